@@ -111,6 +111,8 @@ pub enum Regression {
     UploadWithoutAborts,
     /// The local cleaner removes a tombstone whose older records are in the bucket.
     CleanTieredTombstones,
+    /// A replica evicts records without looking for their objects.
+    EvictWithoutProof,
     /// A controller that the other nodes cannot call stays, and fences them.
     KeepUnreachableController,
     /// A leader that its followers cannot replicate from keeps leading.
@@ -148,6 +150,7 @@ impl Regression {
             Self::IgnorePins,
             Self::UploadWithoutAborts,
             Self::CleanTieredTombstones,
+            Self::EvictWithoutProof,
             Self::KeepUnreachableController,
             Self::IgnoreFailingStreams,
             Self::IgnoreStaleMetadata,

@@ -184,10 +184,7 @@ pub(super) fn sync_dir(path: &Path) -> Result<()> {
 /// there since `dir` was opened, or was synced last. False where the operating system cannot tell whether it worked.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(super) fn sync_file_system(dir: &File, path: &Path) -> Result<bool> {
-    static IS_RELIABLE: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
-        syncfs_reports_errors(&rustix::system::uname().release().to_string_lossy())
-    });
-    if !*IS_RELIABLE && !cfg!(feature = "simulation") {
+    if !cfg!(feature = "simulation") && !whole::trusts_syncfs(dir) {
         return Ok(false);
     }
     // Without a journal, ext4 may write inodes after the call's flush of the disk's cache, so a second flush must follow.

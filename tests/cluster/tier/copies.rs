@@ -137,7 +137,7 @@ async fn a_clone_copies_the_objects_of_its_original_and_deletes_only_its_own() {
 }
 
 /// Runs `later`, stops the nodes, and puts their directories back as they were before.
-async fn roll_back_directories(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
+pub(super) async fn roll_back_directories(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
     site.stop_all().await;
     let places = [1, 2, 3].map(|id| site.data(id));
     places.iter().for_each(|data| copy_tree(data, &data.with_extension("old")));

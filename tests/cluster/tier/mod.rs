@@ -6,7 +6,9 @@ mod copies;
 mod damage;
 mod failures;
 mod first_upload;
+mod last_copy;
 mod readers;
+mod rebuilding;
 mod store_faults;
 mod upstream_bugs;
 

@@ -158,3 +158,26 @@ async fn an_upload_that_is_no_longer_wanted_leaves_no_object() {
     site.until_swept().await;
     site.assert_has(0..10);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_has_small_objects_loaded_side_by_side() {
+    let bucket = FakeBucket::start();
+    let site = start(&bucket).await;
+    site.lead_by("1");
+    site.write(0..1).await;
+    let first = bucket.keys("p/");
+    for number in 1..5 {
+        site.write(number..number + 1).await;
+    }
+    bucket.script(move |it| {
+        (is_of_data(it, "GET") && !first.contains(&it.key)).then_some(Fault::Hold)
+    });
+    site.run("consume t --from 0 --count 1");
+    eventually("all are asked for", || async {
+        let keys = std::collections::BTreeSet::from_iter(
+            bucket.state().held.iter().map(|it| it.key.clone()),
+        );
+        if keys.len() == 4 { Ok(()) } else { Err(format!("{keys:?}")) }
+    })
+    .await;
+}

@@ -29,6 +29,7 @@ use std::time::{Duration, Instant};
 use kontiki_admin::model::{
     Anomaly, Capabilities, Coverage, FaultKind, Finding, Model, OpKind, Setup, Shape, Tiers,
 };
+use kontiki_broker::broker::simulated_tier::check_evictions;
 use kontiki_broker::quorum::database;
 use kontiki_client::net::bucket;
 use kontiki_client::net::simulated::install;
@@ -61,7 +62,7 @@ const OF_LINKS: [Regression; 4] = [
 ];
 
 /// The regressions that need tiered storage.
-const OF_TIERS: [Regression; 7] = [
+const OF_TIERS: [Regression; 8] = [
     Regression::EvictBeforeUpload,
     Regression::CommitWithoutFencing,
     Regression::SweepUnsettledObjects,
@@ -69,6 +70,7 @@ const OF_TIERS: [Regression; 7] = [
     Regression::IgnorePins,
     Regression::UploadWithoutAborts,
     Regression::CleanTieredTombstones,
+    Regression::EvictWithoutProof,
 ];
 /// So many seeds with a link must reach all of [`link::PATHS`], and so many tiered ones all of [`tier::PATHS`].
 const FULL_RUN: u64 = 200;
@@ -175,6 +177,7 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     let cluster = Cluster::new(setup.clone(), settings, root.clone(), idle.handle().clone());
     let tiering =
         tiers.map(|tiers| Tiering { bucket: Bucket::new(&cluster), tiers, pins: Vec::new() });
+    check_evictions(tiering.as_ref().map(|it| it.bucket.eviction_check()));
     bucket::simulated::install(tiering.as_ref().map(|it| Arc::new(it.bucket.clone()) as _));
     install(Some(Arc::new(cluster.clone())));
     let (mut model, mut steps) = (Model::new(&setup), 0);
@@ -188,6 +191,7 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     cluster.end();
     install(None);
     bucket::simulated::install(None);
+    check_evictions(None);
     kontiki_client::link::simulated::install(None);
     let (trace, history) = catch_unwind(World::end).unwrap_or_default();
     database::forget_all();

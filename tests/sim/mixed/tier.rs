@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kontiki_admin::model::{Anomaly, Outcome, Tiers};
 use kontiki_broker::broker::simulated_link::MirrorFacts;
 use kontiki_broker::broker::simulated_tier::{
-    is_purging, note_rows, pin_names, pinned, position, referenced,
+    EvictionCheck, is_purging, note_rows, pin_names, pinned, position, referenced,
 };
 use kontiki_client::net::bucket::{Answer, Entry, Error, Store};
 use kontiki_control::metadata::MetadataImage;
@@ -36,8 +36,12 @@ pub(super) const PATHS: &[&str] = &[
     "a leader compacts objects",
     "a leader deletes objects",
     "a leader gives up abandoned uploads",
+    "a leader rebuilds its lists",
+    "a leader replaces a damaged object",
     "a leader writes a page of objects",
     "a replica evicts records",
+    "a replica keeps the records of a damaged object",
+    "a replica uploads an object again",
     "retention deletes tiered records",
 ];
 
@@ -51,6 +55,8 @@ enum Condition {
     Flaky,
     /// A third of the objects are stored or delivered with a flipped bit.
     Corrupting,
+    /// Half of the new objects are lost once they are read back.
+    Forgetting,
 }
 
 #[derive(Default)]
@@ -60,6 +66,13 @@ struct Objects {
     /// What was first sent under each name.
     sent: BTreeMap<String, Bytes>,
     rewritten: Option<String>,
+    /// These are lost at their next read.
+    doomed: BTreeSet<String>,
+    /// Until they are uploaded again, or an operator puts them back at the end of the round.
+    lost: BTreeMap<String, Bytes>,
+    /// These may have come back after their deletion, which only the daily sweep finds.
+    stored_twice: BTreeSet<String>,
+    evicted_while_lost: Option<String>,
     /// The ids that mirror topics have had. A resync keeps the objects of the old one.
     mirrors: BTreeSet<TopicId>,
 }
@@ -132,7 +145,23 @@ impl Bucket {
     }
 
     pub(super) fn heal(&self) {
-        self.0.lock().condition = Condition::Well;
+        let objects = &mut *self.0.lock();
+        objects.condition = Condition::Well;
+        objects.doomed.clear();
+        objects.stored_twice.extend(objects.lost.keys().cloned());
+        objects.stored.append(&mut objects.lost);
+    }
+
+    /// INV-32. An object is lost before its commit, so no replica can have seen it.
+    pub(super) fn eviction_check(&self) -> EvictionCheck {
+        let objects = self.0.clone();
+        Box::new(move |eviction| {
+            let mut objects = objects.lock();
+            let mut needed = eviction.objects(&|name| objects.sent[name].clone()).into_iter();
+            if let Some(name) = needed.find(|it| objects.lost.contains_key(it)) {
+                objects.evicted_while_lost = Some(name);
+            }
+        })
     }
 }
 
@@ -141,6 +170,16 @@ impl Store for Bucket {
         self.note_mirror(name);
         let name = name.to_owned();
         self.request(move |objects| {
+            objects.lost.remove(&name);
+            objects.doomed.remove(&name);
+            if objects.sent.contains_key(&name) {
+                objects.stored_twice.insert(name.clone());
+            } else if objects.condition == Condition::Forgetting
+                && !name.contains("/identity/")
+                && pick(&[true, false])
+            {
+                objects.doomed.insert(name.clone());
+            }
             if *objects.sent.entry(name.clone()).or_insert_with(|| bytes.clone()) != bytes {
                 objects.rewritten = Some(name.clone());
             }
@@ -157,6 +196,9 @@ impl Store for Bucket {
             let at = |position: u64| usize::try_from(position).expect("small").min(bytes.len());
             let bytes =
                 range.map_or_else(|| bytes.clone(), |it| bytes.slice(at(it.start)..at(it.end)));
+            if objects.doomed.remove(&name) {
+                objects.lost.extend(objects.stored.remove_entry(&name));
+            }
             Ok(objects.transfer(&name, bytes, 8))
         })
     }
@@ -210,15 +252,17 @@ pub(super) fn find_step_back(earlier: &MetadataImage, later: &MetadataImage) -> 
 impl Driver<'_> {
     /// Between two steps of the generator.
     pub(super) async fn change_tiers(&mut self, mirrors: &[String]) {
-        use Condition::{Away, Corrupting, Flaky, Slow, Well};
+        use Condition::{Away, Corrupting, Flaky, Forgetting, Slow, Well};
         if self.tiering.is_some() && random(|random| random.below(12)) == 0 {
             self.release_pins(1);
             self.pin().await;
         }
         let Some(Tiering { bucket, tiers, .. }) = &mut self.tiering else { return };
         if random(|random| random.below(10)) == 0 {
-            let condition =
-                pick(&[Well, Well, Well, Well, Away, Slow, Slow, Flaky, Flaky, Corrupting]);
+            let condition = pick(&[
+                Well, Well, Well, Well, Away, Slow, Slow, Flaky, Flaky, Corrupting, Forgetting,
+                Forgetting,
+            ]);
             bucket.0.lock().condition = condition;
             note(format!("the bucket is {condition:?}"));
         }
@@ -263,7 +307,10 @@ impl Driver<'_> {
         for [begun, rows] in pins.drain(..pins.len().saturating_sub(kept)) {
             objects.stored.remove(&begun);
             let pin = objects.stored.remove(&rows).unwrap_or_default();
-            problems.extend(pinned(&pin, &|name| objects.stored.get(name).cloned()).err());
+            problems.extend(
+                pinned(&pin, &|name| objects.stored.get(name).or(objects.lost.get(name)).cloned())
+                    .err(),
+            );
         }
         drop(objects);
         if let Some(problem) = problems.pop() {
@@ -275,6 +322,14 @@ impl Driver<'_> {
     pub(super) async fn judge_bucket(&mut self) {
         let Some(bucket) = self.tiering.as_ref().map(|it| it.bucket.clone()) else { return };
         self.release_pins(0);
+        let evicted = bucket.0.lock().evicted_while_lost.take();
+        if let Some(name) = evicted {
+            self.report(
+                Anomaly::Lost,
+                None,
+                format!("INV-32: records were evicted while {name} was lost"),
+            );
+        }
         let (began, mut orphan_seen, mut broken_since) = (elapsed(), elapsed(), None);
         while !self.has_failed() {
             self.look();
@@ -291,7 +346,9 @@ impl Driver<'_> {
                         (Anomaly::Phantom, format!("{name} was written with two contents"))
                     }
                     (None, Err(problem)) => (Anomaly::Lost, problem),
-                    (None, Ok(needed)) => match names.find(|name| !needed.contains(*name)) {
+                    (None, Ok(needed)) => match names.find(|name| {
+                        !needed.contains(*name) && !objects.stored_twice.contains(*name)
+                    }) {
                         Some(name) => {
                             orphan_seen = elapsed();
                             (Anomaly::Blocked, format!("{name} is never deleted"))

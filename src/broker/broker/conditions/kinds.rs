@@ -117,6 +117,8 @@ kinds! {
         "restore access to the bucket; `kontiki tier describe` shows every broker and partition";
     TIER_FAILING = warning "tier-failing",
         "`kontiki tier describe` shows every error, and `kontiki tier check` finds missing objects";
+    EVICTION_BLOCKED = warning "tier-eviction-blocked",
+        "`kontiki tier check` names the remedy for a damaged object; the disk fills meanwhile";
     TIER_UPLOAD_HELD = warning "tier-upload-held",
         "let the transaction end, or find it with `kontiki txn list` and abort it";
     BACKUP_FAILING = warning "backup-failing",

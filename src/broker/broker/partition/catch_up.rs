@@ -115,6 +115,7 @@ impl Partition {
         reason: &str,
     ) -> Result<(), FollowerError> {
         let from = self.log.end_offset();
+        self.save_if_last_copy(at)?;
         let emptied = self.log.truncate_fully(at);
         // On a full disk, the last step can fail when the records are already gone.
         if (self.log.start_offset(), self.log.end_offset()) != (at, at) {

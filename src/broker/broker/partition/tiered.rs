@@ -135,6 +135,19 @@ impl Partition {
         (end < local || (is_empty && end < point)).then_some(point)
     }
 
+    /// Before the log restarts at `at`. While an object is damaged, the records below may exist nowhere else.
+    pub(super) fn save_if_last_copy(&self, at: Offset) -> Result<(), FollowerError> {
+        let from = self.log.start_offset().max(self.log.first_offset());
+        if from < self.log.end_offset().min(at)
+            && !self.log.is_damaged()
+            && self.tier.get().is_some_and(|it| it.has_damage())
+        {
+            let saved = self.log.save_tail(from)?;
+            warn!(partition = %self.name(), ?saved, "local records saved, because the bucket has a damaged object");
+        }
+        Ok(())
+    }
+
     /// Whether this log has another record at the last offset of `root`.
     pub(in crate::broker) fn contradicts(&self, root: &Part) -> bool {
         let is_local = (self.log.start_offset()..self.log.end_offset()).contains(&(root.end - 1));

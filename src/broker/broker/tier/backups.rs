@@ -13,7 +13,6 @@ use super::bucket::corrupt;
 use super::{Error, Result, Tiering};
 use crate::broker::Broker;
 use crate::controller::Refusal;
-use crate::controller::tier::ChangeTiers;
 use crate::metadata::tier::Tier;
 use crate::net::bucket::Location;
 use crate::storage::remote::{BACKUPS, NOTING_MAX, PINS, PinName, Pins};
@@ -110,7 +109,7 @@ impl Tiering {
 
     /// The rows with records in the bucket, at least as new as any that was committed before the call.
     pub(super) async fn current_rows(&self) -> Result<Pins> {
-        self.ask(ChangeTiers::Partitions(Vec::new())).await?;
+        self.catch_up().await?;
         let rows = self.publication.image().rows::<Tier>();
         Ok(Pins { rows: rows.iter().filter(|it| it.1.live_root().is_some()).collect() })
     }

@@ -106,8 +106,12 @@ impl Bucket {
     }
 
     /// Reads the object back, because local records are deleted on the strength of it.
-    pub(super) async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
-        self.note(0, name, self.store.put(name, bytes.clone()).await.as_ref().err())?;
+    pub(super) async fn put(&self, mark: Option<&str>, name: &str, bytes: Bytes) -> Result<()> {
+        let stored = match mark {
+            Some(mark) => self.store.put_beside(mark, name, bytes.clone()),
+            None => self.store.put(name, bytes.clone()),
+        };
+        self.note(0, name, stored.await.as_ref().err())?;
         self.uploaded_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         let mut position = 0;
         for piece in bytes.chunks(READ_BACK_SIZE).filter(|_| !regressed!(TrustUploads)) {

@@ -115,7 +115,7 @@ async fn check(
     if reads_from.is_none() {
         replica.problems.lock().read = None;
     }
-    let deadline = time::now() + READ_FOR;
+    let (deadline, suspects) = (time::now() + READ_FOR, replica.suspects());
     let (mut open, mut parts) = (Vec::from_iter(row.root), Vec::new());
     while let Some(part) = open.pop() {
         let is_wanted = reads_from.is_none_or(|from| part.end > from.max(row.start));
@@ -147,6 +147,9 @@ async fn check(
             .into_iter()
             .try_for_each(|(part, error)| checked.note(replica, &part, error))?;
         read_suspects(replica, &parts, deadline, &mut checked).await?;
+        if checked.missing.is_empty() && checked.corrupt.is_empty() {
+            replica.forget_damage(|id| suspects.contains(id));
+        }
         let own = parts.iter().filter(|part| folder.owns(&part.id)).count();
         checked.unreferenced = (listed.len() + checked.missing.len()).saturating_sub(own) as u64;
     }
@@ -160,8 +163,10 @@ async fn read_suspects(
     deadline: Instant,
     checked: &mut Checked,
 ) -> Result<()> {
-    let (bucket, suspects) = (replica.tiering.bucket()?, replica.problems.lock().corrupt.clone());
-    for part in parts.iter().filter(|it| it.id.kind == Kind::Data && suspects.contains(&it.id)) {
+    let (bucket, suspects) = (replica.tiering.bucket()?, replica.suspects());
+    for part in
+        parts.iter().filter(|it| it.id.kind == Kind::Data && replica.is_among(&suspects, it))
+    {
         if time::now() >= deadline && !checked.corrupt.is_empty() {
             break;
         }
@@ -170,7 +175,7 @@ async fn read_suspects(
             continue;
         }
         match bucket.read_object(part, replica.folder.partition).await {
-            Ok(_) => _ = replica.problems.lock().corrupt.remove(&part.id),
+            Ok(_) => replica.forget_damage(|id| *id == part.id),
             Err(error) => checked.note(replica, part, error)?,
         }
     }
@@ -185,7 +190,13 @@ impl Broker {
         reads_from: Option<Offset>,
     ) -> std::result::Result<Checked, Refusal> {
         let (partition, replica) = self.led_tier(id)?;
-        self.on_tier(boxed(async move { check(&partition, &replica, reads_from).await })).await
+        self.on_tier(boxed(async move {
+            let checked = check(&partition, &replica, reads_from).await;
+            // The keeper repeats it if the controller is away.
+            let _ = replica.share_damage(&partition).await;
+            checked
+        }))
+        .await
     }
 
     /// Returns whether the row or an object changed. A new row can end the leader epoch, so the objects are left to a second call.
@@ -201,13 +212,16 @@ impl Broker {
             let mut slot = slot.lock().await;
             let lead = Lead::current(&mut slot, &partition, &replica).await?;
             let lead = lead.ok_or(Error::Superseded)?;
+            let is_marked_again = Box::pin(lead.restore_mark()).await?;
+            lead.rebuild_at = time::now();
             if lead.repair(discards).await? {
                 replica.problems.lock().lead = None;
                 return Ok(true);
             }
             let is_changed = lead.repair_objects().await?;
-            *replica.problems.lock() = super::Problems::default();
-            Ok(is_changed)
+            let mut problems = replica.problems.lock();
+            *problems = super::Problems { shared_in: problems.shared_in, ..Default::default() };
+            Ok(is_changed || is_marked_again)
         }))
         .await
     }

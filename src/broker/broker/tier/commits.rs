@@ -9,8 +9,8 @@ use super::{Error, Replica, Result, Tiering};
 use crate::controller::envelope::Request;
 use crate::controller::tier::{ChangeTiers, TierChange, TierUpdate};
 use crate::controller::{ControllerCall, ControllerReply};
+use crate::types::LeaderEpoch;
 use crate::types::tasks::{boxed, sleep, timeout};
-use crate::types::{LeaderEpoch, TopicIdPartition};
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Between two requests, so that busy partitions share one batch of the metadata log.
@@ -29,8 +29,7 @@ impl Replica {
         leader_epoch: LeaderEpoch,
         change: TierChange,
     ) -> impl Future<Output = Result<()>> + Send + use<> {
-        let partition =
-            TopicIdPartition { topic_id: self.folder.topic_id, partition: self.folder.partition };
+        let partition = self.id();
         let (sender, answer) = oneshot::channel();
         let was_sending = {
             let mut commits = self.tiering.commits.lock();
@@ -62,8 +61,13 @@ impl Tiering {
         }
     }
 
+    /// Returns once this broker has all metadata that was committed before the call.
+    pub(super) async fn catch_up(&self) -> Result<()> {
+        self.ask(ChangeTiers::Partitions(Vec::new())).await
+    }
+
     /// Returns once this broker has applied the metadata as of the decision.
-    pub(super) async fn ask(&self, request: ChangeTiers) -> Result<()> {
+    pub(super) async fn ask(&self, request: impl Request) -> Result<()> {
         let call = ControllerCall::new(format!("broker-{}", self.node_id), request.to_request());
         let failed = |reason: &str| Error::Failed(format!("cannot update the metadata: {reason}"));
         let reply = self.control.submit(call, CONTROLLER_TIMEOUT).await;

@@ -3,8 +3,6 @@
 //! Invariant: lower groups come first, so a tombstone never goes before what it deletes. Each commit raises `cleaned`
 //! over its group, so no replica serves an older record from its own disk afterwards.
 
-use std::sync::Arc;
-
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::lead::Lead;
@@ -77,8 +75,7 @@ impl Lead {
         let mut has_room = pass.unmapped_end.is_some_and(|end| from < end);
         if has_room {
             let (_, part) = self.group_at(row, from).await?;
-            let object =
-                self.tiering.bucket()?.read_object(&part[0], self.folder.partition).await?;
+            let object = self.read_data(&part[0]).await?;
             pass.next = part[0].end;
             (has_room, pass) =
                 off_worker(move || Ok((pass.rules.map(&object).map_err(refused)?, pass))).await?;
@@ -93,10 +90,14 @@ impl Lead {
     async fn group_at(&self, row: &Tier, offset: Offset) -> Result<(List, Vec<Part>)> {
         let mut list = self.draft(row).await?;
         let (first, mut size) = (self.open_page(&mut list, offset).await?, 0);
+        // A merged object has the age of its newest record, so retention needs it as small as a segment.
+        let settings = self.log().settings();
+        let segment_size = settings.cleanup_policy.delete.then(|| settings.segment_bytes.into());
+        let size_max = segment_size.unwrap_or(u64::MAX).min(OBJECT_SIZE as u64);
         let group = list.parts[first..].iter().take_while(|part| {
             let before = std::mem::replace(&mut size, 0);
             size = before + part.size;
-            part.id.kind == Kind::Data && (before == 0 || size <= OBJECT_SIZE as u64)
+            part.id.kind == Kind::Data && (before == 0 || size <= size_max)
         });
         let group = Vec::from_iter(group.copied());
         if group.is_empty() { Err(Error::Superseded) } else { Ok((list, group)) }
@@ -142,12 +143,12 @@ impl Lead {
         group: &[Part],
         mut pass: Box<Pass>,
     ) -> Result<(Option<Part>, Box<Pass>)> {
-        let (tiering, end) = (Arc::clone(&self.tiering), group[group.len() - 1].end);
+        let end = group[group.len() - 1].end;
         let size = group.iter().map(|part| part.size).sum::<u64>().try_into().unwrap_or(0);
         let (mut output, mut is_changed) =
             (ObjectBuilder::new(group[0].base, size), group.len() > 1);
         for part in group {
-            let object = tiering.bucket()?.read_object(part, self.folder.partition).await?;
+            let object = self.read_data(part).await?;
             let rewritten = off_worker(move || {
                 let is_changed = pass.rules.rewrite(&object, end, &mut output).map_err(refused)?;
                 Ok((is_changed, pass, output))

@@ -1,4 +1,4 @@
-//! What is wrong with this broker's bucket, its scheduled backups and the tiered partitions that it leads.
+//! What is wrong with this broker's bucket, its scheduled backups and its tiered replicas.
 
 use super::backups::BackupStatus;
 use crate::broker::Broker;
@@ -28,13 +28,22 @@ impl Broker {
         };
         for partition in self.registry.all().values() {
             let Some(replica) = partition.tier.get() else { continue };
-            if partition.led_epoch().is_none()
-                || !partition.log().tier().is_some_and(|it| it.is_enabled)
-            {
+            if !partition.log().is_tiered() {
                 continue;
             }
             let name = partition.name();
-            if let Some(cause) = replica.problem().or_else(|| of_all.clone()) {
+            if partition.led_epoch().is_none() {
+                if let Some(error) = &replica.problems.lock().eviction {
+                    let cause =
+                        format!("broker {node} keeps records that it should evict: {error}");
+                    found.add_partition(
+                        &kinds::EVICTION_BLOCKED,
+                        &name.topic,
+                        name.partition,
+                        &cause,
+                    );
+                }
+            } else if let Some(cause) = replica.problem().or_else(|| of_all.clone()) {
                 found.add_partition(&kinds::TIER_FAILING, &name.topic, name.partition, &cause);
             } else if let Some(cause) = replica.upload_obstacle() {
                 found.add_partition(&kinds::TIER_UPLOAD_HELD, &name.topic, name.partition, &cause);

@@ -1,28 +1,154 @@
-//! Missing and corrupt objects: the leader reports them, and uploads them again while its log has their records.
+//! Missing and corrupt objects: the leader records them in the metadata, and a replica that has their records uploads them again.
 //!
 //! Invariant: an object is uploaded again only with the bytes that it had. So that needs no commit, and it also repairs
 //! the backups that refer to the object.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::bucket::Listed;
 use super::check::lacking;
 use super::lead::Lead;
-use super::{Error, Miss, Replica, Result, off_worker};
-use crate::metadata::tier::{Kind, Part};
+use super::{Error, Problems, Replica, Result, off_worker};
+use crate::broker::partition::Partition;
+use crate::controller::tier::ReportDamage;
+use crate::metadata::tier::{DamagedObjects, Kind, ObjectId, Part};
+use crate::protocol::envelope::Message;
+use crate::storage::remote::{Object, object_name};
 use crate::types::log::warn;
+use crate::types::probes::mark;
 
 impl Replica {
-    /// Reports it like a failed read.
     pub(super) fn note_damage(&self, part: &Part, damage: &Error) {
-        if matches!(damage, Error::Corrupt { .. }) {
-            self.problems.lock().corrupt.insert(part.id);
+        if self.problems.lock().damaged.insert(part.id, damage.clone()).is_none() {
+            warn!(folder = %self.folder, error = %damage, "cannot read tiered records");
+            self.wake.notify_one();
         }
-        let _ = self.note_read::<()>(Err(Miss::Failed(damage.to_string())));
+    }
+
+    /// The objects that were damaged when they were last looked at.
+    pub(super) fn suspects(&self) -> BTreeSet<ObjectId> {
+        self.problems.lock().damaged.keys().copied().collect()
+    }
+
+    pub(super) fn forget_damage(&self, is_settled: impl Fn(&ObjectId) -> bool) {
+        self.problems.lock().damaged.retain(|id, _| !is_settled(id));
+    }
+
+    /// Stands for the corrupt objects that the row has no room for. No object has generation 0.
+    fn unlisted(&self) -> ObjectId {
+        self.folder.id(0, 0, Kind::Data)
+    }
+
+    pub(super) fn is_among(&self, suspects: &BTreeSet<ObjectId>, part: &Part) -> bool {
+        suspects.contains(&part.id) || suspects.contains(&self.unlisted())
+    }
+
+    /// Missing objects come last, because any listing finds them again.
+    fn to_row(&self, damaged: &BTreeMap<ObjectId, Error>) -> DamagedObjects {
+        let (missing, others): (Vec<_>, Vec<_>) =
+            damaged.iter().partition(|it| matches!(it.1, Error::Missing(_)));
+        let more = "more objects are corrupt; see `kontiki tier check --read`";
+        let more =
+            (others.len() > DamagedObjects::COUNT_MAX).then(|| (self.unlisted(), more.to_owned()));
+        let listed = others.into_iter().chain(missing).take(DamagedObjects::COUNT_MAX);
+        DamagedObjects(listed.map(|(id, error)| (*id, error.to_string())).chain(more).collect())
+    }
+
+    fn recorded_damage(&self) -> DamagedObjects {
+        let row =
+            self.tiering.publication.with_image(|it| it.rows::<DamagedObjects>().get(&self.id()));
+        row.unwrap_or_default()
+    }
+
+    pub(in crate::broker) fn has_damage(&self) -> bool {
+        !self.recorded_damage().0.is_empty() || !self.problems.lock().damaged.is_empty()
+    }
+
+    pub(super) fn has_read_errors(&self) -> bool {
+        let problems = self.problems.lock();
+        problems.read.is_some() || !problems.damaged.is_empty()
+    }
+
+    /// A new leader takes over the recorded damage, and then keeps the row up to date.
+    pub(super) async fn share_damage(&self, partition: &Partition) -> Result<()> {
+        let Some(leader_epoch) = partition.led_epoch() else {
+            self.forget_damage(|_| true);
+            return Ok(());
+        };
+        let (image, id) = (self.tiering.publication.image(), self.id());
+        // The image is published after the replica has taken its role.
+        if image.partition(id).is_none_or(|it| it.leader_epoch != leader_epoch) {
+            return Ok(());
+        }
+        let recorded = self.recorded_damage();
+        let objects = {
+            let Problems { damaged, shared_in, .. } = &mut *self.problems.lock();
+            if shared_in.replace(leader_epoch) != Some(leader_epoch) {
+                for (id, text) in &recorded.0 {
+                    damaged.entry(*id).or_insert_with(|| Error::failed(text));
+                }
+            }
+            if partition.log().tier().is_none_or(|it| it.row.live_root().is_none()) {
+                damaged.clear();
+            }
+            self.to_row(damaged)
+        };
+        if objects.0.keys().eq(recorded.0.keys())
+            || image.format_level() < ReportDamage::SCHEMA.level
+        {
+            return Ok(());
+        }
+        Box::pin(self.tiering.ask(ReportDamage { partition: id, leader_epoch, objects })).await
+    }
+
+    /// False if the log no longer has those batches: they were evicted or compacted.
+    pub(super) async fn upload_again(
+        &self,
+        partition: &Partition,
+        part: Part,
+        damage: &Error,
+    ) -> Result<bool> {
+        let (tiering, log) = (&self.tiering, partition.log().clone());
+        if partition.led_epoch().is_some() {
+            self.note_damage(&part, damage);
+        }
+        if part.id.kind != Kind::Data
+            || !self.folder.owns(&part.id)
+            || part.base < log.start_offset()
+        {
+            return Ok(false);
+        }
+        let _memory = tiering.uploads.acquire().await;
+        let rebuilt = off_worker(move || {
+            let object = log.read_object(part.base..part.end).ok();
+            Ok(object.and_then(|it| it.finish(part.id, part.age_base_ms)))
+        });
+        let Some((_, bytes)) = rebuilt.await?.filter(|it| it.0 == part) else { return Ok(false) };
+        tiering.bucket()?.copy_pace.admit(bytes.len(), || tiering.settings().copy_rate).await;
+        // The purge of a deleted topic would miss a late upload.
+        tiering.catch_up().await?;
+        if tiering.publication.image().partition(self.id()).is_none() {
+            return Err(Error::Superseded);
+        }
+        tiering.put(&object_name(&part.id, self.folder.partition), bytes).await?;
+        self.forget_damage(|id| *id == part.id);
+        mark!("a replica uploads an object again");
+        warn!(partition = %partition.name(), %damage, "an object was uploaded again from the local log");
+        Ok(true)
     }
 }
 
 impl Lead {
+    /// Downloads a committed data object, and records it if it is damaged.
+    pub(super) async fn read_data(&self, part: &Part) -> Result<Object> {
+        let read = self.tiering.bucket()?.read_object(part, self.folder.partition).await;
+        if let Some(damage) = read.as_ref().err().filter(|it| it.is_damage()) {
+            self.tiering.confirm_bucket().await?;
+            self.replica.note_damage(part, damage);
+        }
+        read
+    }
+
     /// Of the objects that a listing lacks, and those that a check has found corrupt. Returns whether there were any.
     pub(super) async fn repair_objects(&mut self) -> Result<bool> {
         let (tiering, row, number) = (self.tiering.clone(), self.row()?, self.folder.partition);
@@ -30,8 +156,9 @@ impl Lead {
         let bucket = tiering.bucket()?;
         let parts = bucket.read_closure(root, number).await?;
         let listed = bucket.list_objects(self.folder, None).await?;
-        let suspects = self.replica.problems.lock().corrupt.clone();
-        let damaged = self.find_damaged(&parts, &listed, |it| suspects.contains(&it.id)).await?;
+        let suspects = self.replica.suspects();
+        let damaged =
+            self.find_damaged(&parts, &listed, |it| self.replica.is_among(&suspects, it)).await?;
         let has_any = !damaged.is_empty();
         self.upload_damaged(damaged).await?.map_or(Ok(has_any), Err)
     }
@@ -51,7 +178,7 @@ impl Lead {
     }
 
     /// Compares `parts` with the listing, and downloads the remaining data objects that `reads` selects.
-    async fn find_damaged(
+    pub(super) async fn find_damaged(
         &self,
         parts: &[Part],
         listed: &[Listed],
@@ -64,10 +191,13 @@ impl Lead {
                 continue;
             }
             match self.tiering.bucket()?.read_object(part, self.folder.partition).await {
-                Err(damage @ Error::Corrupt { .. }) => damaged.push((*part, damage)),
+                Err(damage) if damage.is_damage() => damaged.push((*part, damage)),
                 read => drop(read?),
             }
         }
+        let start = self.row()?.start;
+        damaged.retain(|it| it.0.end > start);
+        damaged.iter().for_each(|(part, damage)| self.replica.note_damage(part, damage));
         Ok(damaged)
     }
 
@@ -81,32 +211,12 @@ impl Lead {
             if part.end <= self.row()?.start {
                 continue;
             }
-            if self.upload_again(part).await? {
-                warn!(partition = %self.partition.name(), %damage, "an object was uploaded again from the local log");
-            } else {
-                self.replica.note_damage(&part, &damage);
+            if !self.replica.upload_again(&self.partition, part, &damage).await?
+                && !Box::pin(self.replace(&part)).await?
+            {
                 first.get_or_insert(damage);
             }
         }
         Ok(first)
-    }
-
-    /// False if the log no longer has those batches: they were evicted or compacted.
-    async fn upload_again(&mut self, part: Part) -> Result<bool> {
-        let (tiering, log) = (self.tiering.clone(), self.log().clone());
-        if part.id.kind != Kind::Data || part.base < log.start_offset() {
-            return Ok(false);
-        }
-        let _memory = tiering.uploads.acquire().await;
-        let rebuilt = off_worker(move || {
-            let object = log.read_object(part.base..part.end).ok();
-            Ok(object.and_then(|it| it.finish(part.id, part.age_base_ms)))
-        });
-        match rebuilt.await? {
-            Some((rebuilt, bytes)) if rebuilt == part => {
-                self.put_data(&part.id, bytes).await.map(|()| true)
-            }
-            _ => Ok(false),
-        }
     }
 }

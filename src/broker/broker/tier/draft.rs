@@ -59,7 +59,7 @@ impl Lead {
         let bucket = tiering.bucket()?;
         bucket.copy_pace.admit(bytes.len(), || tiering.settings().copy_rate).await;
         self.before_upload().await?;
-        bucket.put(&name, bytes).await
+        tiering.put(&name, bytes).await
     }
 
     async fn put_list(&self, mut list: List, id: ObjectId) -> Result<Option<Part>> {
@@ -67,7 +67,7 @@ impl Lead {
         list.parts.shrink_to_fit();
         let bytes = list.encode();
         let Some(part) = list.summary(id, &bytes) else { return Ok(None) };
-        self.tiering.bucket()?.put(&object_name(&id, self.folder.partition), bytes.into()).await?;
+        self.tiering.put(&object_name(&id, self.folder.partition), bytes.into()).await?;
         self.tiering.remember(&part, Arc::new(list));
         Ok(Some(part))
     }

@@ -5,7 +5,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -23,6 +23,8 @@ use crate::types::{Uuid, random, time};
 const CHECK_EVERY: u32 = 30;
 /// `kontiki tier purge` tells by these checks whether a cluster runs.
 const CHECK_PAUSE_MAX: Duration = Duration::from_mins(1);
+/// Lifecycle rules count in days.
+const RENEW_EVERY: Duration = Duration::from_hours(12);
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 const RETRY_MIN: Duration = Duration::from_millis(50);
 
@@ -32,6 +34,7 @@ pub(super) struct BucketState {
     found: Mutex<Option<Uuid>>,
     /// `None` until the first check ends.
     health: Mutex<Option<Result<()>>>,
+    renewed: Mutex<Option<Instant>>,
     /// Held while this broker proposes the mark in it.
     proposal: tokio::sync::Mutex<Option<Uuid>>,
 }
@@ -97,19 +100,42 @@ impl Tiering {
         if let Some(mark) = mark {
             self.find_mark(mark).await?;
             if self.publication.with_image(MetadataImage::purger) == Some(self.node_id) {
-                self.bucket()?
-                    .put(&self.identity_name("alive"), Bytes::from_static(b"alive\n"))
-                    .await?;
+                self.put(&self.identity_name("alive"), Bytes::from_static(b"alive\n")).await?;
+                self.renew_mark(mark).await?;
             }
         }
         if probes { self.probe().await } else { Ok(()) }
+    }
+
+    /// Stores an object in the marked bucket.
+    pub(super) async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+        let mark = self.mark().map(|it| self.identity_name(it));
+        self.bucket()?.put(mark.as_deref(), name, bytes).await
+    }
+
+    fn mark_text(&self) -> Bytes {
+        format!("Kontiki cluster {}\n", self.cluster_id).into()
+    }
+
+    pub(super) async fn write_mark(&self, mark: Uuid) -> Result<()> {
+        self.bucket()?.put(None, &self.identity_name(mark), self.mark_text()).await
+    }
+
+    /// Keeps the mark younger than the records, for a lifecycle rule that expires old objects.
+    async fn renew_mark(&self, mark: Uuid) -> Result<()> {
+        let (renewed, now) = (*self.bucket_state.renewed.lock(), time::now());
+        if renewed.is_none_or(|at| now >= at + RENEW_EVERY) {
+            self.put(&self.identity_name(mark), self.mark_text()).await?;
+            *self.bucket_state.renewed.lock() = Some(now);
+        }
+        Ok(())
     }
 
     /// Tries each permission that tiered storage needs.
     async fn probe(&self) -> Result<()> {
         let (bucket, name) =
             (self.bucket()?, self.identity_name(format!("probe-{}", self.node_id)));
-        bucket.put(&name, Bytes::from_static(b"probe\n")).await?;
+        self.put(&name, Bytes::from_static(b"probe\n")).await?;
         bucket.list(&format!("{}/{IDENTITY}", self.cluster_id)).await?;
         bucket.delete(&[name]).await
     }
@@ -122,7 +148,8 @@ impl Tiering {
                 *self.bucket_state.found.lock() = None;
                 return Err(Error::Failed(format!(
                     "{} lacks {name}, so it is not the bucket that this cluster uses; give every broker the same \
-                     remote.storage.url, and share a directory between them",
+                     remote.storage.url, and share a directory between them; if only that object was deleted, \
+                     `kontiki tier repair TOPIC` restores it",
                     bucket.location
                 )));
             }
@@ -147,7 +174,7 @@ impl Tiering {
         }
         let (bucket, own) = (self.bucket()?, *proposal.get_or_insert_with(random::uuid));
         let name = self.identity_name(own);
-        bucket.put(&name, format!("Kontiki cluster {}\n", self.cluster_id).into()).await?;
+        self.write_mark(own).await?;
         self.ask(ChangeTiers::MarkBucket(own)).await?;
         let mark = self.mark().ok_or(Error::Superseded)?;
         *proposal = None;

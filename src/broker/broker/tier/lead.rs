@@ -33,6 +33,8 @@ pub(super) struct Lead {
     pub(super) progress: Progress,
     /// Uploaded for the next generation.
     pub(super) staged: Vec<Part>,
+    /// Likewise, in place of committed objects.
+    pub(super) replacements: Vec<Part>,
     pub(super) pass: Option<Box<Pass>>,
     /// The generation at which compaction last found nothing to do, and when it looks again.
     pub(super) clean_until: Option<(u64, Instant)>,
@@ -40,6 +42,8 @@ pub(super) struct Lead {
     pub(super) sweep: Option<(Tier, Instant)>,
     /// When the next sweep is planned.
     pub(super) plan_sweep_at: Instant,
+    /// When a rebuild of the lists may be tried again.
+    pub(super) rebuild_at: Instant,
     /// Until when the controller's last answer allows uploads.
     confirmed_until: Instant,
 }
@@ -67,10 +71,12 @@ impl Lead {
                 is_verified: false,
                 progress: Progress::default(),
                 staged: Vec::new(),
+                replacements: Vec::new(),
                 pass: None,
                 clean_until: None,
                 sweep: None,
                 plan_sweep_at: time::now(),
+                rebuild_at: time::now(),
                 confirmed_until: time::now(),
             });
         }
@@ -123,8 +129,8 @@ impl Lead {
             Box::pin(self.compact()).await,
             Box::pin(self.sweep()).await,
         ];
-        // A root that is gone may have a successor.
-        self.is_verified &= !steps.iter().any(|it| matches!(it, Err(Error::Missing(_))));
+        // A root that is gone may have a successor, or must be rebuilt.
+        self.is_verified &= !steps.iter().any(|it| it.as_ref().is_err_and(Error::is_damage));
         let has_more = steps.contains(&Ok(true));
         match steps.into_iter().find_map(Result::err) {
             Some(error) if !has_more => Err(error),
@@ -146,6 +152,7 @@ impl Lead {
         }
         (self.generation, self.confirmed_until) = (next.generation, confirmed_until);
         self.staged.clear();
+        self.replacements.clear();
         if let Some(root) = replaced {
             self.tiering.cache.lock().forget_list(root.id);
         }

@@ -1,14 +1,14 @@
 //! Tiered storage on a broker (`docs/decisions/0034-tiered-storage.md`).
 //!
 //! ```text
-//! each tiered replica:  keeper --> eviction
+//! each tiered replica:  keeper --> eviction --> bucket
 //!                  leader too  --> retention --------------------------------> commits --> controller
 //!                              --> lead: recovery, upload, compaction, sweep --> bucket
 //! fetch, ListOffsets:   read, search --> cache --> bucket
 //! the broker:           identity, purge, backups --> bucket
 //! ```
 //! Invariants: produce, replication, start and elections never wait for anything here. A local record is evicted only
-//! after a committed root lists it (INV-32). Without `remote.storage.url` and a tiered topic there is no thread or task.
+//! after its replica has found it in the bucket (INV-32). Without `remote.storage.url` and a tiered topic there is no thread or task.
 
 pub mod backups;
 pub mod bucket;
@@ -19,23 +19,27 @@ mod compaction;
 mod conditions;
 mod damage;
 mod draft;
+mod eviction;
 mod identity;
 mod keeper;
 mod lead;
 pub(super) mod metrics;
 mod purge;
 mod read;
+mod rebuild;
 mod recovery;
+mod replace;
 mod restore;
 mod retention;
 mod search;
 #[cfg(feature = "simulation")]
 pub mod simulated;
 pub mod status;
+mod survey;
 mod sweep;
 mod upload;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
@@ -65,7 +69,7 @@ use crate::net::{BoxFuture, Identity};
 use crate::storage::TierState;
 use crate::storage::remote::{BLOCK_SIZE, Folder};
 use crate::types::tasks::{boxed, spawn_on};
-use crate::types::{ClusterId, NodeId, Offset, TopicIdPartition};
+use crate::types::{ClusterId, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// Objects that are in memory at a time for uploads.
 const UPLOADS_MAX: usize = 2;
@@ -89,6 +93,10 @@ pub enum Error {
 }
 
 impl Error {
+    fn is_damage(&self) -> bool {
+        matches!(self, Self::Missing(_) | Self::Corrupt { .. })
+    }
+
     fn failed(reason: impl ToString) -> Self {
         Self::Failed(reason.to_string())
     }
@@ -144,17 +152,24 @@ pub(super) struct Replica {
 #[derive(Debug, Default)]
 struct Problems {
     local: Option<String>,
+    eviction: Option<String>,
     lead: Option<String>,
     /// With its last time, because readers may give up.
     read: Option<(String, Instant)>,
     /// The first offset of the open transaction that holds uploads back, and since when.
     transaction: Option<(Offset, Instant)>,
     read_logged_at: Option<Instant>,
-    /// For the next check and repair, because a listing does not show them.
-    corrupt: BTreeSet<ObjectId>,
+    /// Of a leader: the objects that were missing or corrupt, until they are read whole, uploaded again or deleted.
+    damaged: BTreeMap<ObjectId, Error>,
+    /// The last leadership that has taken over the damage in the metadata.
+    shared_in: Option<LeaderEpoch>,
 }
 
 impl Replica {
+    fn id(&self) -> TopicIdPartition {
+        TopicIdPartition { topic_id: self.folder.topic_id, partition: self.folder.partition }
+    }
+
     /// Has the log start offset raised, soon.
     pub(super) fn want_start(&self, start: Offset) {
         if self.wanted_start.fetch_max(start, Ordering::Relaxed) < start {
@@ -167,7 +182,11 @@ impl Replica {
         let has_bucket = |image: &MetadataImage| {
             image.broker(follower).is_some_and(|it| it.registration.has_bucket())
         };
-        self.tiering.settings.load().skips_tiered && self.tiering.publication.with_image(has_bucket)
+        self.tiering.settings.load().skips_tiered
+            && self.tiering.publication.with_image(has_bucket)
+            && self.tiering.bucket_health() == Some(Ok(()))
+            && !self.is_held.load(Ordering::Relaxed)
+            && !self.has_damage()
     }
 }
 

@@ -15,11 +15,11 @@ use crate::broker::partition::FetchLimits;
 use crate::metadata::tier::{Kind, Part, Tier};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::PartitionError;
-use crate::storage::remote::{Block, Index, List, object_name};
+use crate::storage::remote::{BLOCK_SIZE, Block, Index, List, object_name};
 use crate::storage::{Aborted, Slice};
 use crate::types::log::warn;
 use crate::types::tasks::{boxed, sleep};
-use crate::types::{Offset, TopicIdPartition, time};
+use crate::types::{Offset, time};
 
 /// After this, readers are told that the bucket does not answer. The load goes on.
 const SLOW_AFTER: Duration = Duration::from_secs(10);
@@ -110,10 +110,28 @@ impl Replica {
         read
     }
 
+    /// Those of the objects that hold the next `blocks`, side by side. Small objects would otherwise be read one at a time.
+    fn load_indexes(
+        &self,
+        row: &Tier,
+        (part, index, from): &(Part, Arc<Index>, usize),
+        local_offset: Offset,
+        blocks: usize,
+    ) {
+        let mut left = blocks.saturating_sub(index.blocks.len() - from) as u64;
+        let (mut look, mut offset) = (self.look(None), part.end);
+        while left > 0 && offset < local_offset.min(row.end()) {
+            let Ok(next) = look.object_at(row, offset) else { return };
+            if matches!(look.index(&next), Err(Miss::Failed(_))) {
+                return;
+            }
+            (left, offset) = (left.saturating_sub(next.size.div_ceil(BLOCK_SIZE as u64)), next.end);
+        }
+    }
+
     fn read_ahead(&self, row: &Tier, mut next: (Part, Arc<Index>, usize), local_offset: Offset) {
-        let id =
-            TopicIdPartition { topic_id: self.folder.topic_id, partition: self.folder.partition };
-        let mut left = self.tiering.cache.lock().window(id, time::now());
+        let mut left = self.tiering.cache.lock().window(self.id(), time::now());
+        self.load_indexes(row, &next, local_offset, 2 * left);
         let run_min = RUN.min(left / 2).max(1);
         while left > 0 {
             let (part, index, from) = &next;
@@ -132,14 +150,23 @@ impl Replica {
     }
 }
 
+fn absent(offset: Offset) -> Miss {
+    Miss::Failed(format!(
+        "offset {offset} is neither on this broker nor in the bucket; see `kontiki tier describe`"
+    ))
+}
+
 impl Look<'_> {
     /// The block that holds `offset`, or the next batch.
     fn locate(&mut self, row: &Tier, offset: Offset) -> Looked<(Part, Arc<Index>, usize)> {
-        let absent = || {
-            Miss::Failed(format!(
-                "offset {offset} is neither on this broker nor in the bucket; see `kontiki tier describe`"
-            ))
-        };
+        let part = self.object_at(row, offset)?;
+        let index = self.index(&part)?;
+        let number = Some(index.position(offset)).filter(|it| *it < index.blocks.len());
+        Ok((part, index, number.ok_or_else(|| absent(offset))?))
+    }
+
+    fn object_at(&mut self, row: &Tier, offset: Offset) -> Looked<Part> {
+        let absent = || absent(offset);
         let mut part = *row.root.as_ref().filter(|root| offset < root.end).ok_or_else(absent)?;
         while part.id.kind != Kind::Data {
             part = *self
@@ -148,9 +175,7 @@ impl Look<'_> {
                 .filter(|it| it.base <= offset)
                 .ok_or_else(absent)?;
         }
-        let index = self.index(&part)?;
-        let number = Some(index.position(offset)).filter(|it| *it < index.blocks.len());
-        Ok((part, index, number.ok_or_else(absent)?))
+        Ok(part)
     }
 
     /// `Ok(None)`: the caller must start the load.
@@ -158,8 +183,9 @@ impl Look<'_> {
         let now = time::now();
         self.tiering.bucket().map_err(|error| Miss::Failed(error.to_string()))?;
         let found = self.tiering.cache.lock().find(key, self.waiting.as_deref_mut(), now);
-        if matches!(found, Found::Failed(Error::Corrupt { .. })) {
-            self.problems.lock().corrupt.insert(key.0);
+        // An unmounted directory lacks every object, so a missing one is left to the sweep.
+        if let Found::Failed(error @ Error::Corrupt { .. }) = &found {
+            self.problems.lock().damaged.insert(key.0, error.clone());
         }
         match found {
             Found::Ready(value) => Ok(Some(value)),

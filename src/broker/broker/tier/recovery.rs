@@ -26,7 +26,7 @@ fn newer_roots(listed: &[Listed], generation: u64) -> Vec<&Listed> {
 }
 
 /// `None` if an object is missing or corrupt.
-fn unless_damaged<T>(result: Result<T>) -> Result<Option<T>> {
+pub(super) fn unless_damaged<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(Error::Missing(_) | Error::Corrupt { .. }) => Ok(None),
         result => result.map(Some),
@@ -74,6 +74,7 @@ impl Lead {
         } else if is_outdated && !newer_roots(&listed, row.generation).is_empty() {
             return self.hold(row.generation + 1).await;
         }
+        Box::pin(self.rebuild_damaged_lists()).await?;
         self.progress = Progress::default();
         if let Some(root) = self.row()?.live_root() {
             self.progress = tiering.list(root, self.folder.partition).await?.progress.clone();
@@ -132,7 +133,7 @@ impl Lead {
     }
 
     /// Whether this log and the root have the same batch before `end`.
-    async fn shares_batch(&self, root: &Part, end: Offset) -> Result<bool> {
+    pub(super) async fn shares_batch(&self, root: &Part, end: Offset) -> Result<bool> {
         let remote =
             self.tiering.bucket()?.read_batch(*root, self.folder.partition, end - 1).await?;
         let log = self.log().clone();

@@ -1,14 +1,59 @@
 //! What the simulator sees of tiered storage.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use bytes::Bytes;
 
 use crate::broker::Broker;
 use crate::metadata::MetadataImage;
-use crate::metadata::tier::{Kind, Purge, Tier};
+use crate::metadata::tier::{Kind, Part, Purge, Tier};
 use crate::storage::remote::{BACKUPS, List, Object, PINS, PinName, Pins, object_name};
 use crate::types::{ClusterId, Offset, TopicIdPartition};
+
+/// Local records that a replica is about to delete.
+#[derive(Debug)]
+pub struct Eviction {
+    root: Part,
+    partition: i32,
+    offsets: Range<Offset>,
+}
+
+/// Sees each eviction of the nodes on this thread.
+pub type EvictionCheck = Box<dyn Fn(&Eviction)>;
+
+thread_local! {
+    static EVICTION_CHECK: RefCell<Option<EvictionCheck>> = const { RefCell::new(None) };
+}
+
+/// Replaces the check.
+pub fn check_evictions(check: Option<EvictionCheck>) {
+    EVICTION_CHECK.set(check);
+}
+
+pub(super) fn note_eviction(root: Part, partition: i32, offsets: Range<Offset>) {
+    let eviction = Eviction { root, partition, offsets };
+    EVICTION_CHECK.with_borrow(|check| check.iter().for_each(|check| check(&eviction)));
+}
+
+impl Eviction {
+    /// The names of the objects that a read of these records then needs. `get` has every list that was ever stored.
+    pub fn objects(&self, get: &dyn Fn(&str) -> Bytes) -> Vec<String> {
+        let (mut open, mut names) = (vec![self.root], Vec::new());
+        while let Some(part) = open.pop() {
+            let name = object_name(&part.id, self.partition);
+            if part.id.kind != Kind::Data {
+                let parts = List::of(&part, &get(&name)).expect("as it was sent").parts.into_iter();
+                open.extend(
+                    parts.filter(|it| it.base < self.offsets.end && it.end > self.offsets.start),
+                );
+            }
+            names.push(name);
+        }
+        names
+    }
+}
 
 /// The generation, log start offset and end of a partition's tier. `None` if it was never tiered.
 pub fn position(image: &MetadataImage, id: TopicIdPartition) -> Option<(u64, Offset, Offset)> {

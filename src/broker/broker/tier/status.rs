@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
 use super::backups::BackupStatus;
+use super::{Problems, Replica};
 use crate::broker::partition::Partition;
 use crate::broker::{Broker, disk_watch};
 use crate::types::{Offset, TopicId, TopicIdPartition, time};
@@ -46,7 +46,11 @@ impl Replica {
         let mut problems = self.problems.lock();
         problems.read.take_if(|(_, at)| time::now() > *at + READ_PROBLEM_FOR);
         let read = problems.read.as_ref().map(|it| &it.0);
-        problems.lead.as_ref().or(problems.local.as_ref()).or(read).cloned()
+        let Problems { lead, local, eviction, damaged, .. } = &*problems;
+        let of_steps = [lead, local, eviction].into_iter().flatten().next().cloned();
+        of_steps
+            .or_else(|| damaged.values().next_back().map(ToString::to_string))
+            .or_else(|| read.cloned())
     }
 
     pub(super) fn note_held_at(&self, offset: Option<Offset>) {

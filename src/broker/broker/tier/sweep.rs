@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::check::lacking;
 use super::lead::Lead;
 use super::{Error, Result};
 use crate::metadata::tier::{Kind, ObjectId, Tier};
@@ -27,7 +26,7 @@ const IDLE_MIN: Duration = Duration::from_secs(20);
 impl Lead {
     pub(super) async fn sweep(&mut self) -> Result<bool> {
         let (row, now, delay) = (self.row()?, time::now(), self.tiering.settings().delete_delay);
-        if self.sweep.is_none() && now >= self.plan_sweep_at {
+        if self.sweep.is_none() && (now >= self.plan_sweep_at || self.replica.has_read_errors()) {
             let count = row.root.map_or(0, |root| root.count);
             let wait =
                 Duration::from_millis(count.saturating_mul(WAIT_PER_OBJECT_MS)).min(WAIT_MAX);
@@ -70,7 +69,17 @@ impl Lead {
         if let Some(root) = &row.root {
             parts = bucket.read_closure(root, self.folder.partition).await?;
         }
-        self.upload_damaged(lacking(self.folder, &parts, &listed)).await?;
+        let mut suspects = self.replica.suspects();
+        suspects.retain(|id| id.generation <= row.generation || !self.folder.owns(id));
+        let damaged =
+            self.find_damaged(&parts, &listed, |it| self.replica.is_among(&suspects, it)).await?;
+        damaged.iter().for_each(|it| _ = suspects.remove(&it.0.id));
+        self.replica.forget_damage(|id| suspects.contains(id));
+        if self.upload_damaged(damaged).await?.is_some() {
+            // An object that compaction has replaced may have the last copy.
+            self.plan_sweep_at = time::now();
+            return Ok(());
+        }
         let needed = BTreeSet::from_iter(parts.into_iter().map(|it| it.id));
         let settled = if regressed!(SweepUnsettledObjects) { u64::MAX } else { row.generation };
         let dead = listed.iter().filter(|it| it.id.generation <= settled);

@@ -65,7 +65,7 @@ impl Lead {
 
     /// Whether replicas may differ in the tombstones that they have removed. Below format level 6, only a log keeps a
     /// trace of an earlier policy.
-    fn may_be_compacted(&self) -> bool {
+    pub(super) fn may_be_compacted(&self) -> bool {
         let image = self.tiering.publication.image();
         image.was_ever_compacted(self.folder.topic_id) || self.log().has_been_compacted()
     }
@@ -147,7 +147,7 @@ impl Lead {
         if !self.folder.owns(&part.id) {
             let tiering = self.tiering.clone();
             let _memory = tiering.uploads.acquire().await;
-            let object = tiering.bucket()?.read_object(part, self.folder.partition).await?;
+            let object = self.read_data(part).await?;
             let (id, Part { base, end, age_base_ms, .. }) = (self.next_id(Kind::Data), *part);
             let copy = off_worker(move || {
                 object.copy(base, end).finish(id, age_base_ms).ok_or(Error::Superseded)

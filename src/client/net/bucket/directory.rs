@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rustix::fs::{AtFlags, Mode, OFlags, mkdirat, openat, renameat, unlinkat};
+use rustix::io::Errno;
 
 use super::store::{Answer, Store};
 use super::{Entry, Error};
@@ -28,6 +30,14 @@ type Work<T> = Box<dyn FnOnce(&Path) -> io::Result<T> + Send>;
 impl Directory {
     pub(super) fn new(root: &Path) -> Self {
         Self(Arc::new(root.to_owned()))
+    }
+
+    fn write(&self, mark: Option<String>, name: String, bytes: Bytes) -> Answer<'static, ()> {
+        self.run(Box::new(move |root| {
+            let put = || put(root, mark.as_deref(), &name, &bytes);
+            // A deletion may have removed an empty folder on the way.
+            put().or_else(|it| if is_missing(&it) { put() } else { Err(it) })
+        }))
     }
 
     fn run<T: Send + 'static>(&self, work: Work<T>) -> Answer<'static, T> {
@@ -50,25 +60,37 @@ fn is_missing(error: &io::Error) -> bool {
     error.kind() == ErrorKind::NotFound
 }
 
-fn put(root: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let (path, mut folders) = (root.join(name), vec![root.to_owned()]);
+/// All paths start from one descriptor, so an unmount cannot separate the object from the mark.
+fn put(root: &Path, mark: Option<&str>, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let root = File::open(root)?;
+    let open = |path: &Path, flags| {
+        openat(&root, path, flags | OFlags::CLOEXEC, Mode::from_raw_mode(0o666)).map(File::from)
+    };
+    if let Some(mark) = mark {
+        open(mark.as_ref(), OFlags::RDONLY).map_err(|error| {
+            io::Error::other(format!(
+                "cannot open the mark {mark}, so it may not be mounted: {error}"
+            ))
+        })?;
+    }
+    let mut folders = vec![PathBuf::from(".")];
     for part in Path::new(name).parent().into_iter().flatten() {
         let folder = folders[folders.len() - 1].join(part);
-        fs::create_dir(&folder)
-            .or_else(|it| if it.kind() == ErrorKind::AlreadyExists { Ok(()) } else { Err(it) })?;
+        mkdirat(&root, &folder, Mode::from_raw_mode(0o777))
+            .or_else(|it| if it == Errno::EXIST { Ok(()) } else { Err(it) })?;
         folders.push(folder);
     }
-    let unfinished = root.join(format!("{name}#{:x}", random::seed()));
-    let write = || {
-        let mut file = File::create_new(&unfinished)?;
+    let unfinished = format!("{name}#{:x}", random::seed());
+    let write = || -> io::Result<()> {
+        let mut file = open(unfinished.as_ref(), OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL)?;
         for piece in bytes.chunks(SYNC_SIZE) {
             file.write_all(piece)?;
             file.sync_data()?;
         }
-        fs::rename(&unfinished, &path)
+        Ok(renameat(&root, &unfinished, &root, name)?)
     };
-    write().inspect_err(|_| _ = fs::remove_file(&unfinished))?;
-    folders.iter().rev().try_for_each(|folder| File::open(folder)?.sync_all())
+    write().inspect_err(|_| _ = unlinkat(&root, &unfinished, AtFlags::empty()))?;
+    folders.iter().rev().try_for_each(|folder| open(folder, OFlags::RDONLY)?.sync_all())
 }
 
 fn get(path: &Path, range: Option<Range<u64>>, mut bytes: Vec<u8>) -> io::Result<Bytes> {
@@ -112,12 +134,11 @@ fn delete(root: &Path, name: &str) -> io::Result<()> {
 
 impl Store for Directory {
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
-        let name = name.to_owned();
-        self.run(Box::new(move |root| {
-            // A deletion may have removed an empty folder on the way.
-            put(root, &name, &bytes)
-                .or_else(|it| if is_missing(&it) { put(root, &name, &bytes) } else { Err(it) })
-        }))
+        self.write(None, name.to_owned(), bytes)
+    }
+
+    fn put_beside<'a>(&'a self, mark: &'a str, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
+        self.write(Some(mark.to_owned()), name.to_owned(), bytes)
     }
 
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Answer<'a, Bytes> {

@@ -18,6 +18,10 @@ pub type Answer<'a, T> = BoxFuture<'a, Result<T, Error>>;
 pub trait Store: Send + Sync {
     /// Stores the whole object durably, or nothing.
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()>;
+    /// As `put`. A store that can be replaced under its URL, as a mount can, writes only to the one that has `_mark`.
+    fn put_beside<'a>(&'a self, _mark: &'a str, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
+        self.put(name, bytes)
+    }
     /// A range beyond the end of the object fails, or gives fewer bytes.
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Answer<'a, Bytes>;
     /// All objects below the folder.

@@ -21,7 +21,7 @@ use super::judge::Ruling;
 use super::link::{ChangeLink, SyncAcls, SyncTopics, UpdateMirrors};
 use super::operations::CheckRemoval;
 use super::request::refuse;
-use super::tier::ChangeTiers;
+use super::tier::{ChangeTiers, ReportDamage};
 use super::{
     ControllerReply, ControllerRequest, Decision, DecisionContext, OperationReply, RECORDS_MAX,
     Refusal, ReportOfflineRequest, StopCheck,
@@ -41,6 +41,7 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<ChangeTiers>(),
     request::<Ruling>(),
     request::<CheckRemoval>(),
+    request::<ReportDamage>(),
     #[cfg(any(test, feature = "testing"))]
     request::<testing::PutNote>(),
 ]);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
 use crate::controller::request::refuse;
-use crate::metadata::config::topic_def;
+use crate::metadata::config::{list_items, topic_def};
 use crate::metadata::tier::{
     COPY_DISABLE, COPY_LAG_BYTES, COPY_LAG_MS, DELETE_ON_DISABLE, ENABLE, LOCAL_BYTES, LOCAL_MS,
     OnceCompacted, TIER_LEVEL, Tier,
@@ -14,6 +14,8 @@ use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::types::{ConfigResource, NodeId, text};
 
+const POLICY: &str = "cleanup.policy";
+const COMPACTION_LAG: &str = "max.compaction.lag.ms";
 /// The retention, the local retention and the copy lag, by time and by size.
 const LIMITS: [[&str; 3]; 2] =
     [["retention.ms", LOCAL_MS, COPY_LAG_MS], ["retention.bytes", LOCAL_BYTES, COPY_LAG_BYTES]];
@@ -37,12 +39,22 @@ pub(in crate::controller) fn check_configs<'a>(
         (false, true) => check_cluster(image, topic)?,
         (true, true) => {}
     }
+    let value = |key| own(key).map(String::as_str).or_else(|| default(image, key));
+    if is_on(COPY_DISABLE)
+        && [ENABLE, COPY_DISABLE, POLICY, COMPACTION_LAG].into_iter().any(is_changed)
+        && value(POLICY).is_some_and(|it| list_items(it).any(|it| it == "compact"))
+        && value(COMPACTION_LAG).is_some_and(|it| it.parse() != Ok(i64::MAX))
+    {
+        return invalid(format!(
+            "with {COPY_DISABLE}=true, tombstones do not reach the records in the bucket, so {COMPACTION_LAG} cannot be kept; \
+             set it to {}, or keep uploading",
+            i64::MAX
+        ));
+    }
     for keys in LIMITS {
         if keys.into_iter().chain([ENABLE, COPY_DISABLE]).any(is_changed) {
-            let values = keys.map(|key| {
-                let text = own(key).map(String::as_str).or_else(|| default(image, key));
-                (key, text.and_then(|it| it.parse().ok()).unwrap_or(-1))
-            });
+            let values =
+                keys.map(|key| (key, value(key).and_then(|it| it.parse().ok()).unwrap_or(-1)));
             check_limits(values, is_on(COPY_DISABLE))?;
         }
     }

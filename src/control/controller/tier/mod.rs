@@ -4,6 +4,7 @@
 //! controller fences writers and the bucket need not.
 
 mod configs;
+mod damage;
 #[cfg(test)]
 mod tier_test;
 
@@ -12,12 +13,13 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::configs::{check_configs, follow_compaction, follow_configs};
+pub use self::damage::ReportDamage;
 use super::envelope::{Access, Request};
 use super::partition_change::reelection;
 use super::request::refuse;
 use super::{DecisionContext, Refusal};
 use crate::metadata::security::AclOperation;
-use crate::metadata::tier::{BucketMark, OnceCompacted, Purge, Tier, schema};
+use crate::metadata::tier::{BucketMark, DamagedObjects, OnceCompacted, Purge, Tier, schema};
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
@@ -211,6 +213,9 @@ pub(super) fn deletion(
     if purges && (image.is_tiered(&topic.name) || !records.is_empty()) {
         records.push(MetadataRecord::put_row(&topic.topic_id, &Purge));
     }
+    let damaged = image.rows::<DamagedObjects>();
+    let ids = topic.partition_ids().filter(|id| damaged.get(id).is_some());
+    records.extend(ids.map(|id| MetadataRecord::remove_row::<DamagedObjects>(&id)));
     if image.rows::<OnceCompacted>().get(&topic.topic_id).is_some() {
         records.push(MetadataRecord::remove_row::<OnceCompacted>(&topic.topic_id));
     }

@@ -265,3 +265,43 @@ fn the_request_matches_its_golden_bytes() {
         .with::<TierChange>("TierChange")
         .check();
 }
+
+#[test]
+fn only_the_leader_records_damage_and_it_goes_with_the_topic() {
+    let mut world = world(DamagedObjects::SCHEMA.level, 2);
+    let TierChange::Commit { row, .. } = commit(0, 10) else { unreachable!() };
+    let damaged = DamagedObjects([(row.root.unwrap().id, "missing".to_owned())].into());
+    let sound = DamagedObjects::default();
+    world.fence(1);
+    for (epoch_lag, objects, has_row) in [
+        (1, &damaged, false),
+        (0, &damaged, true),
+        (1, &sound, true),
+        (0, &sound, false),
+        (0, &damaged, true),
+    ] {
+        let leader_epoch = LeaderEpoch(world.partition(1, 0).leader_epoch.0 - epoch_lag);
+        let request = ReportDamage { partition: ID, leader_epoch, objects: objects.clone() };
+        world.call(request.to_request()).unwrap();
+        assert_eq!(world.image.rows::<DamagedObjects>().get(&ID).is_some(), has_row);
+    }
+    let records = deletion(&world.image, world.image.topic("t").unwrap(), false);
+    apply(&mut world.image, records);
+    assert!(world.image.rows::<DamagedObjects>().is_empty());
+}
+
+#[test]
+fn a_report_of_damage_matches_its_golden_bytes() {
+    Golden::new("tier-damage").with::<ReportDamage>("ReportDamage").check();
+}
+
+#[test]
+fn a_deadline_for_compaction_needs_uploads() {
+    let all =
+        [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1000"), (COPY_DISABLE, "true")];
+    for last in all {
+        let mut world = tiered();
+        configure(&mut world, &Vec::from_iter(all.into_iter().filter(|it| *it != last))).unwrap();
+        assert!(configure(&mut world, &[last]).unwrap_err().contains("max.compaction.lag.ms"));
+    }
+}

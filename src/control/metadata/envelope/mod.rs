@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use super::demotion::Demotion;
 use super::link::{Link, LinkedAcl, Mirror, MirrorTopic};
 use super::tables::{self, Configs, Table};
-use super::tier::{BucketMark, OnceCompacted, Purge, Tier};
+use super::tier::{BucketMark, DamagedObjects, OnceCompacted, Purge, Tier};
 use super::{FORMAT_LEVEL_MAX, MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed, malformed};
 use crate::types::ConfigResource;
@@ -33,6 +33,7 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<BucketMark>(),
     table::<OnceCompacted>(),
     table::<Demotion>(),
+    table::<DamagedObjects>(),
     #[cfg(any(test, feature = "testing"))]
     table::<testing::NoteV1>(),
     #[cfg(any(test, feature = "testing"))]

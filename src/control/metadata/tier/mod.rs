@@ -4,6 +4,7 @@
 //! start offset. Only the partition's leader changes it, except that turning tiering off empties it.
 
 mod compacted;
+mod damage;
 mod settings;
 
 use std::collections::BTreeMap;
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::compacted::OnceCompacted;
+pub use self::damage::DamagedObjects;
 pub use self::settings::{
     COPY_DISABLE, COPY_LAG_MS, DELETE_ON_DISABLE, ENABLE, LOCAL_BYTES, LOCAL_MS, Limit,
 };

@@ -9,16 +9,21 @@ use std::path::Path;
 const UNWRITTEN_PER_FILE: u64 = 256 << 10;
 const UNWRITTEN_MAX: u64 = 64 << 20;
 
-/// A descriptor for `syncfs`, on ext4 and XFS. It is not shared, because a failed write is reported to it only once.
+/// Whether a successful `syncfs` on this directory means that its files are durable: on ext4 and XFS, with a recent kernel.
 ///
 /// Elsewhere the call may not reach the disk (FUSE), or may fail because another program ran out of space (btrfs).
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
-pub(in super::super) fn open_file_system(dir: &Path) -> Option<File> {
+pub(super) fn trusts_syncfs(dir: &File) -> bool {
     const EXT4: rustix::fs::FsWord = 0xef53;
     const XFS: rustix::fs::FsWord = 0x5846_5342;
-    let release = rustix::system::uname().release().to_string_lossy().into_owned();
-    let opened = File::open(dir).ok().filter(|_| super::syncfs_reports_errors(&release))?;
-    matches!(rustix::fs::fstatfs(&opened).ok()?.f_type, EXT4 | XFS).then_some(opened)
+    super::syncfs_reports_errors(&rustix::system::uname().release().to_string_lossy())
+        && rustix::fs::fstatfs(dir).is_ok_and(|it| matches!(it.f_type, EXT4 | XFS))
+}
+
+/// A descriptor for `syncfs`, if that is trusted. It is not shared, because a failed write is reported to it only once.
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+pub(in super::super) fn open_file_system(dir: &Path) -> Option<File> {
+    File::open(dir).ok().filter(trusts_syncfs)
 }
 
 #[cfg(any(not(target_os = "linux"), feature = "portable"))]
@@ -45,6 +50,13 @@ fn is_little(meminfo: &str, files: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(all(target_os = "linux", not(feature = "simulation")))]
+    #[test]
+    fn no_caller_gets_a_syncfs_on_another_file_system() {
+        let path = Path::new("/dev");
+        assert!(!super::super::sync_file_system(&File::open(path).unwrap(), path).unwrap());
+    }
 
     #[test]
     fn a_round_does_not_wait_for_much_more_than_its_own_writes() {

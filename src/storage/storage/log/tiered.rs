@@ -22,6 +22,9 @@ use crate::types::probes::regressed;
 use crate::types::time::now;
 use crate::types::{Offset, TimestampMs};
 
+/// Unless the local retention is shorter.
+const OPEN_MIN_MS: TimestampMs = 60_000;
+
 /// What the metadata says of a partition that is tiered, or was.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TierState {
@@ -46,6 +49,12 @@ impl Span {
     pub fn local_age_ms(&self, now_ms: TimestampMs) -> TimestampMs {
         let is_usable = (0..=now_ms).contains(&self.max_timestamp_ms);
         now_ms.saturating_sub(if is_usable { self.max_timestamp_ms } else { self.opened_ms })
+    }
+
+    /// For closing the active segment. Old timestamps, as in a replay, must not make a tiny object each time.
+    pub fn roll_age_ms(&self, now_ms: TimestampMs) -> TimestampMs {
+        let (age_ms, open_ms) = (self.local_age_ms(now_ms), now_ms.saturating_sub(self.opened_ms));
+        if (0..OPEN_MIN_MS).contains(&open_ms) { age_ms.min(open_ms) } else { age_ms }
     }
 
     /// For retention.
@@ -195,5 +204,18 @@ impl PartitionLog {
             }
         }
         Ok(object)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_timestamps_count_only_once_the_segment_was_open_for_a_minute() {
+        let opened_ms = 7_200_000;
+        let span = Span { offsets: 0..1, size: 1, max_timestamp_ms: 0, opened_ms, is_active: true };
+        assert_eq!(span.roll_age_ms(opened_ms + 59_999), 59_999);
+        assert_eq!(span.roll_age_ms(opened_ms + 60_000), 7_260_000);
     }
 }

@@ -134,6 +134,42 @@ impl Index {
         ENVELOPE.open(sealed.unwrap_or_default()).map_err(Corrupt::because)
     }
 
+    /// The bytes at the end of an object that give the size of its index.
+    pub fn footer_range(object_size: u64) -> Range<u64> {
+        object_size.saturating_sub(FOOTER_SIZE as u64)..object_size
+    }
+
+    /// As [`Index::range`], for an object that nothing names.
+    pub fn range_by_footer(object_size: u64, footer: &[u8]) -> Result<Range<u64>, Corrupt> {
+        let size = u32::from_be_bytes(footer.try_into().map_err(Corrupt::because)?);
+        Ok(Self::footer_range(object_size).start.saturating_sub(size.into())..object_size)
+    }
+
+    /// Names the object whose index is encoded as `bytes`. `None` without a block.
+    pub fn summary(
+        &self,
+        id: ObjectId,
+        bytes: &[u8],
+        base: Offset,
+        epochs: [LeaderEpoch; 2],
+        written_ms: TimestampMs,
+    ) -> Option<Part> {
+        let last = self.blocks.last()?;
+        let max_timestamp_ms = self.blocks.iter().map(|it| it.max_timestamp_ms).max()?;
+        Some(Part {
+            id,
+            base,
+            end: last.end,
+            epochs,
+            size: last.range().end as u64,
+            count: 1,
+            max_timestamp_ms,
+            age_base_ms: if max_timestamp_ms >= 0 { max_timestamp_ms } else { written_ms },
+            index_size: size_of_bytes(bytes),
+            index_crc: crc32c::crc32c(bytes),
+        })
+    }
+
     /// The number of the first block that ends after `offset`.
     pub fn position(&self, offset: Offset) -> usize {
         self.blocks.partition_point(|block| block.end <= offset)
@@ -244,24 +280,12 @@ impl ObjectBuilder {
 
     /// `None` without a batch. Retention goes by `written_ms` if no record has a timestamp.
     pub fn finish(mut self, id: ObjectId, written_ms: TimestampMs) -> Option<(Part, Bytes)> {
-        let max_timestamp_ms = self.index.blocks.iter().map(|it| it.max_timestamp_ms).max()?;
         for block in &mut self.index.blocks {
             block.crc = crc32c::crc32c(&self.bytes[block.range()]);
         }
         let mut index = ENVELOPE.seal(&self.index);
         index.extend(size_of_bytes(&index).to_be_bytes());
-        let part = Part {
-            id,
-            base: self.base,
-            end: self.end(),
-            epochs: self.epochs,
-            size: self.bytes.len() as u64,
-            count: 1,
-            max_timestamp_ms,
-            age_base_ms: if max_timestamp_ms >= 0 { max_timestamp_ms } else { written_ms },
-            index_size: size_of_bytes(&index),
-            index_crc: crc32c::crc32c(&index),
-        };
+        let part = self.index.summary(id, &index, self.base, self.epochs, written_ms)?;
         self.bytes.reserve_exact(index.len());
         self.bytes.extend(index);
         Some((part, self.bytes.into()))

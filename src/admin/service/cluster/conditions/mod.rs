@@ -149,6 +149,7 @@ fn state_of_partitions(kind: &ConditionKind) -> &'static str {
         (&kinds::MIRROR_PAUSED, "with a paused mirror"),
         (&kinds::TRANSACTION_HANGING, "with a hanging transaction"),
         (&kinds::TIER_FAILING, "with failing tiered storage"),
+        (&kinds::EVICTION_BLOCKED, "with a follower that cannot evict"),
         (&kinds::TIER_UPLOAD_HELD, "with uploads held back"),
         (&kinds::MIRROR_FAILED, "no longer mirrored"),
         (&kinds::MIRROR_STALLED, "with a stalled mirror"),

@@ -146,9 +146,10 @@ impl TierCheck {
             _ => trim,
         };
         let is_local = self.local_start_offset.is_some_and(|it| it <= damage.start_offset);
-        match is_local {
+        let is_list = damage.name.rsplit('.').next() != Some("data");
+        match is_local || is_list {
             true => format!(
-                "run `kontiki tier repair {topic}` before the leader evicts them; if that fails, put it back, or {last_resort}"
+                "run `kontiki tier repair {topic}`; if that fails, put it back, or {last_resort}"
             ),
             false => format!("put it back, or {last_resort}"),
         }

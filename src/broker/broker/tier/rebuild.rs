@@ -1,0 +1,123 @@
+//! Replaces a lost root, page or mark. They hold nothing that the row, the data objects and the log do not have.
+//!
+//! Invariant: a rebuilt root covers the offsets of the old one, and never mixes two states of a compacted log.
+
+use super::Result;
+use super::bucket::Bucket;
+use super::lead::Lead;
+use super::recovery::unless_damaged;
+use super::survey::Survey;
+use crate::metadata::tier::{Kind, Part, Tier};
+use crate::storage::remote::{Folder, List, Progress};
+use crate::types::log::warn;
+use crate::types::probes::mark;
+use crate::types::time;
+
+/// Task intervals after a rebuild that lacked objects. Each attempt reads from every object.
+const RETRY_AFTER: u32 = 600;
+
+impl Lead {
+    /// Does nothing if the root and its pages can be read. If they cannot be rebuilt, they stay recorded as damaged.
+    pub(super) async fn rebuild_damaged_lists(&mut self) -> Result<()> {
+        let (tiering, row) = (self.tiering.clone(), self.row()?);
+        let Some(root) = row.live_root() else { return Ok(()) };
+        let damage = match tiering.bucket()?.read_closure(root, self.folder.partition).await {
+            Err(damage) if damage.is_damage() => damage,
+            read => return read.map(drop),
+        };
+        self.replica.note_damage(root, &damage);
+        if time::now() < self.rebuild_at {
+            return Ok(());
+        }
+        let Some(mut parts) = self.find_parts(root).await? else {
+            self.rebuild_at = time::now() + tiering.settings().interval * RETRY_AFTER;
+            warn!(partition = %self.partition.name(), %damage, "cannot rebuild the list of objects from the bucket and the log");
+            return Ok(());
+        };
+        parts.retain(|it| it.end > row.start);
+        let borrowed_end = parts.iter().rfind(|it| !self.folder.owns(&it.id)).map(|it| it.end);
+        let borrowed = borrowed_end.map_or(0..0, |end| row.start..end);
+        let progress = Progress { cleaned: row.cleaned, borrowed, ..Progress::default() };
+        let topic = self.partition.name().topic.to_string();
+        self.pass = None;
+        self.publish(List { topic, start: row.start, progress, parts }).await?;
+        self.replica.forget_damage(|id| id.kind != Kind::Data);
+        mark!("a leader rebuilds its lists");
+        warn!(partition = %self.partition.name(), %damage, "the list of objects was rebuilt");
+        Ok(())
+    }
+
+    /// Data objects for the offsets of the root. It uploads those that only the log has.
+    async fn find_parts(&mut self, root: &Part) -> Result<Option<Vec<Part>>> {
+        let tiering = self.tiering.clone();
+        let (bucket, folder) = (tiering.bucket()?, Folder::of(&root.id, self.folder.partition));
+        let mut listed = bucket.list_objects(self.folder, None).await?;
+        // The metadata is older than the bucket. A commit would let the sweep delete the newer objects.
+        if root.end < self.log().start_offset()
+            || listed.iter().any(|it| it.id.generation > self.generation + 1)
+        {
+            return Ok(None);
+        }
+        if folder != self.folder {
+            listed = bucket.list_objects(folder, None).await?;
+        }
+        let mut survey = Survey::take(bucket, *root, &listed).await?;
+        let (is_compacted, start) = (self.may_be_compacted(), self.row()?.start);
+        if !is_compacted {
+            survey.drop_superseded();
+            for part in std::mem::take(&mut survey.objects) {
+                if part.end <= self.log().start_offset()
+                    || self.shares_batch(&part, part.end).await?
+                {
+                    survey.objects.push(part);
+                }
+            }
+        }
+        if let Some(parts) = survey.exact() {
+            return Ok(Some(parts));
+        }
+        let mut parts = if is_compacted { Vec::new() } else { survey.contiguous(start) };
+        let next = parts.last().map_or(start, |it| it.end);
+        if next < self.log().start_offset() {
+            return Ok(None);
+        }
+        if next < root.end {
+            parts.extend(self.upload_range(next..root.end).await?);
+        }
+        Ok(Some(parts))
+    }
+
+    /// Writes the mark again if the bucket lacks it, but has the current objects of a partition. While no partition has any, any
+    /// object of the cluster will do. Returns whether it wrote it.
+    pub(super) async fn restore_mark(&self) -> Result<bool> {
+        let tiering = &self.tiering;
+        let Some(mark) = tiering.mark() else { return Ok(false) };
+        if tiering.confirm_bucket().await.is_ok() {
+            return Ok(false);
+        }
+        let rows = tiering.publication.image().rows::<Tier>();
+        let own = self.row()?.live_root().map(|root| (*root, self.folder.partition));
+        let witness = own
+            .or_else(|| rows.iter().find_map(|(id, row)| Some((*row.live_root()?, id.partition))));
+        let bucket = tiering.bucket()?;
+        let is_ours = match witness {
+            Some((root, number)) => has_records(bucket, root, number).await?,
+            None => !bucket.list(&tiering.cluster_id.to_string()).await?.is_empty(),
+        };
+        if is_ours {
+            tiering.write_mark(mark).await?;
+            warn!(%mark, "the mark of the bucket was restored");
+        }
+        Ok(is_ours)
+    }
+}
+
+async fn has_records(bucket: &Bucket, root: Part, partition: i32) -> Result<bool> {
+    if unless_damaged(bucket.find_objects(&root, partition).await)?.is_some() {
+        return Ok(true);
+    }
+    let listed = bucket.list_objects(Folder::of(&root.id, partition), None).await?;
+    let survey = Survey::take(bucket, root, &listed).await?;
+    let parts = survey.exact().unwrap_or_else(|| survey.contiguous(root.base));
+    Ok(parts.last().is_some_and(|it| it.end == root.end))
+}

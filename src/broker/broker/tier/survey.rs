@@ -1,0 +1,205 @@
+//! Finds the data objects of a root without its lists.
+//!
+//! A folder also has objects that were replaced or never committed. An object gives its first offset, but not the gap that
+//! compaction may have left before it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+
+use super::Result;
+use super::bucket::{Bucket, Listed, corrupt};
+use super::recovery::unless_damaged;
+use crate::metadata::tier::{Kind, Part};
+use crate::record::batches;
+use crate::storage::remote::Index;
+use crate::types::Offset;
+
+const READS_MAX: usize = 8;
+
+/// The readable objects that a root may have listed, newest first.
+pub(super) struct Survey {
+    root: Part,
+    pub(super) objects: Vec<Part>,
+}
+
+impl Survey {
+    /// `listed` is the folder of the root.
+    pub(super) async fn take(bucket: &Bucket, root: Part, listed: &[Listed]) -> Result<Self> {
+        let is_candidate = |it: &&Listed| {
+            it.id.kind == Kind::Data
+                && it.is_whole
+                && it.size > 0
+                && it.id.generation <= root.id.generation
+        };
+        let mut objects = Vec::new();
+        for group in Vec::from_iter(listed.iter().filter(is_candidate)).chunks(READS_MAX) {
+            let reads = Vec::from_iter(group.iter().map(|it| summarise(bucket, it, &root)));
+            for read in join_all(reads).await {
+                objects.extend(unless_damaged(read)?.flatten());
+            }
+        }
+        objects.retain(|it| it.end > root.base && it.end <= root.end);
+        objects.sort_unstable_by_key(|it| Reverse(it.id));
+        Ok(Self { root, objects })
+    }
+
+    /// For an uncompacted topic. Where a later generation has uploaded an offset again, the earlier objects from there on were
+    /// abandoned or discarded, and may hold other records.
+    pub(super) fn drop_superseded(&mut self) {
+        let mut sorted = self.objects.clone();
+        sorted.sort_by_key(|it| it.base);
+        for (at, first) in sorted.iter().enumerate() {
+            for second in sorted[at + 1..].iter().take_while(|it| it.base < first.end) {
+                let (old, new) =
+                    if first.id < second.id { (first, second) } else { (second, first) };
+                let between = old.id.generation..new.id.generation;
+                self.objects
+                    .retain(|it| it.end <= new.base || !between.contains(&it.id.generation));
+            }
+        }
+    }
+
+    /// The newest object for each offset, if they add up to the summary in the root.
+    pub(super) fn exact(&self) -> Option<Vec<Part>> {
+        let mut by_end = BTreeMap::<_, Part>::new();
+        for part in &self.objects {
+            if by_end.range(part.base + 1..).next().is_none_or(|it| it.1.base >= part.end) {
+                by_end.insert(part.end, *part);
+            }
+        }
+        let (mut parts, root) = (self.without_emptied(by_end.into_values().collect())?, &self.root);
+        let mut end = root.base;
+        for part in &mut parts {
+            (part.base, end) = (part.base.min(end), part.end);
+        }
+        let epochs = [parts.first()?.epochs[0], parts.last()?.epochs[1]];
+        let newest = parts.iter().map(|it| it.max_timestamp_ms).max()?;
+        let expected = (root.size, root.end, root.epochs, root.max_timestamp_ms);
+        ((size_of_all(&parts), end, epochs, newest) == expected).then_some(parts)
+    }
+
+    /// Leaves the root's number of objects. Those that compaction has emptied lie just before the object that replaced them.
+    /// `None` unless exactly one such run explains the surplus.
+    fn without_emptied(&self, mut parts: Vec<Part>) -> Option<Vec<Part>> {
+        let count = parts.len().checked_sub(self.root.count.try_into().ok()?)?;
+        let size = size_of_all(&parts).checked_sub(self.root.size)?;
+        if count > 0 {
+            let mut ends = (count..parts.len()).filter(|end| {
+                let (run, generation) = (&parts[end - count..*end], parts[*end].id.generation);
+                size_of_all(run) == size && run.iter().all(|it| it.id.generation < generation)
+            });
+            let end = ends.next().filter(|_| ends.next().is_none())?;
+            parts.drain(end - count..end);
+        }
+        Some(parts)
+    }
+
+    /// The longest sequence without a gap from `start`. In a compacted topic, it could revive a key.
+    pub(super) fn contiguous(&self, start: Offset) -> Vec<Part> {
+        let (mut sorted, mut by_end) = (self.objects.clone(), BTreeMap::new());
+        sorted.sort_by_key(|it| it.end);
+        for part in sorted.into_iter().filter(|it| it.end > start) {
+            if part.base <= start || by_end.contains_key(&part.base) {
+                by_end.entry(part.end).or_insert(part);
+            }
+        }
+        let backwards = std::iter::successors(by_end.values().last(), |it| by_end.get(&it.base));
+        let mut parts = Vec::from_iter(backwards.copied());
+        parts.reverse();
+        parts
+    }
+}
+
+fn size_of_all(parts: &[Part]) -> u64 {
+    parts.iter().map(|it| it.size).sum()
+}
+
+/// Reads the index, and the first and the last block.
+async fn summarise(bucket: &Bucket, object: &Listed, root: &Part) -> Result<Option<Part>> {
+    let Listed { id, name, size, .. } = object;
+    let footer = bucket.get(name, Some(Index::footer_range(*size))).await?;
+    let range = Index::range_by_footer(*size, &footer).map_err(corrupt(name))?;
+    let encoded = bucket.get(name, Some(range)).await?;
+    let (index, mut headers) = (Index::decode(&encoded).map_err(corrupt(name))?, Vec::new());
+    let mut blocks = index.blocks.iter();
+    for block in blocks.next().into_iter().chain(blocks.next_back()) {
+        let range = block.range().start as u64..block.range().end as u64;
+        let bytes = bucket.get(name, Some(range)).await?;
+        headers.extend(
+            batches(&block.open(&bytes).map_err(corrupt(name))?).flatten().map(|it| it.header),
+        );
+    }
+    Ok(headers.first().zip(headers.last()).and_then(|(first, last)| {
+        let epochs = [first.leader_epoch, last.leader_epoch];
+        index.summary(*id, &encoded, first.base_offset, epochs, root.age_base_ms)
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::remote::Folder;
+    use crate::types::{LeaderEpoch, Uuid};
+
+    /// Of a root for the offsets 0 to 30. Objects come newest first, and have a byte for each offset.
+    fn survey(count: u64, size: u64, objects: &[(i64, i64)]) -> Survey {
+        let folder = Folder { cluster_id: Uuid::ZERO, topic_id: Uuid::ZERO, partition: 0 };
+        let part = |&(base, end): &(i64, i64)| Part {
+            id: folder.id(
+                objects.iter().rev().position(|it| *it == (base, end)).unwrap_or(0) as u64,
+                1,
+                Kind::Data,
+            ),
+            base,
+            end,
+            epochs: [LeaderEpoch(0); 2],
+            size: end.abs_diff(base),
+            count: 1,
+            max_timestamp_ms: 0,
+            age_base_ms: 0,
+            index_size: 0,
+            index_crc: 0,
+        };
+        Survey {
+            root: Part { count, size, ..part(&(0, 30)) },
+            objects: objects.iter().map(part).collect(),
+        }
+    }
+
+    fn ranges(parts: Vec<Part>) -> Vec<(i64, i64)> {
+        parts.iter().map(|it| (it.base, it.end)).collect()
+    }
+
+    #[test]
+    fn compacted_objects_are_taken_only_if_they_add_up() {
+        let exact = |objects| survey(2, 13, objects).exact().map(ranges);
+        assert_eq!(exact(&[(25, 30), (2, 10), (20, 30), (0, 10)]), Some(vec![(0, 10), (10, 30)]));
+        assert_eq!(exact(&[(25, 30)]), None, "one is missing");
+        assert_eq!(exact(&[(25, 30), (0, 10)]), None, "one is an older version");
+        assert_eq!(exact(&[(25, 30), (2, 10), (10, 20)]), Some(vec![(0, 10), (10, 30)]));
+        assert_eq!(exact(&[(25, 30), (12, 20), (2, 10)]), None, "either may be the emptied one");
+    }
+
+    #[test]
+    fn a_sequence_passes_an_abandoned_upload_and_ends_at_a_gap() {
+        let found = survey(4, 30, &[(25, 30), (10, 20), (0, 15), (0, 10)]).contiguous(0);
+        assert_eq!(ranges(found), [(0, 10), (10, 20)]);
+    }
+
+    #[test]
+    fn a_sequence_needs_no_trimmed_object() {
+        assert_eq!(
+            ranges(survey(3, 30, &[(20, 30), (10, 20)]).contiguous(10)),
+            [(10, 20), (20, 30)]
+        );
+    }
+
+    #[test]
+    fn a_discarded_object_does_not_stand_in_for_a_lost_one() {
+        let mut survey = survey(3, 30, &[(20, 30), (0, 10), (10, 20), (0, 9)]);
+        survey.drop_superseded();
+        assert_eq!((survey.exact(), ranges(survey.contiguous(0))), (None, vec![(0, 10)]));
+    }
+}
