@@ -77,15 +77,37 @@ pub(super) struct Flow {
     raft_follower: OnceLock<i32>,
 }
 
+/// Where one direction of a connection is within its frames.
+#[derive(Debug, Default)]
+pub(super) struct Position {
+    frame_left: usize,
+    header: Vec<u8>,
+}
+
 impl Flow {
     pub(super) fn new(dialler: i32, listener: i32) -> Self {
         Self { dialler, listener, is_replica: OnceLock::new(), raft_follower: OnceLock::new() }
     }
 
-    /// Looks at the frame that a chunk begins with, if any.
-    pub(super) fn inspect(&self, receiver: i32, chunk: &[u8]) {
-        let Some((header, rest)) = chunk.split_first_chunk::<FRAME_HEADER_SIZE>() else { return };
-        let Ok(header) = FrameHeader::decode(header, usize::MAX) else { return };
+    /// Looks at the frames that begin in the next chunk. If it missed an append, it would take the reply for one.
+    pub(super) fn inspect(&self, receiver: i32, position: &mut Position, mut chunk: &[u8]) {
+        loop {
+            let skipped = position.frame_left.min(chunk.len());
+            let wanted = (FRAME_HEADER_SIZE - position.header.len()).min(chunk.len() - skipped);
+            position.frame_left -= skipped;
+            position.header.extend(&chunk[skipped..skipped + wanted]);
+            chunk = &chunk[skipped + wanted..];
+            let Some(header) = position.header.first_chunk() else { return };
+            position.frame_left =
+                FrameHeader::decode(header, usize::MAX).map_or(usize::MAX, |header| {
+                    self.on_frame(receiver, &header, chunk);
+                    header.body_size + header.payload_size
+                });
+            position.header.clear();
+        }
+    }
+
+    fn on_frame(&self, receiver: i32, header: &FrameHeader, rest: &[u8]) {
         match (header.kind, rest.get(..header.body_size)) {
             (Kind::Hello, Some(body)) if receiver == self.listener => {
                 let hello: Result<Hello, _> = codec::decode("hello", body, body.len() as u64);
@@ -108,14 +130,35 @@ mod tests {
     fn flow(dialler: i32, listener: i32, purpose: Purpose) -> Flow {
         let flow = Flow::new(dialler, listener);
         let hello = Hello { cluster_id: None, node: None, purpose, software: String::new() };
-        flow.inspect(listener, &Frame::new(Kind::Hello, 0, &hello).encode_head());
+        flow.inspect(
+            listener,
+            &mut Position::default(),
+            &Frame::new(Kind::Hello, 0, &hello).encode_head(),
+        );
         if purpose == Purpose::Control {
             // An append and its reply.
             for receiver in [listener, dialler] {
-                flow.inspect(receiver, &Frame::new(Kind::RaftAppend, 1, &()).encode_head());
+                flow.inspect(
+                    receiver,
+                    &mut Position::default(),
+                    &Frame::new(Kind::RaftAppend, 1, &()).encode_head(),
+                );
             }
         }
         flow
+    }
+
+    #[test]
+    fn an_append_is_found_wherever_the_chunks_end() {
+        let [other, append] =
+            [Kind::WhoAmI, Kind::RaftAppend].map(|it| Frame::new(it, 1, &7).encode_head());
+        let bytes = [&other[..], &append[..]].concat();
+        for size in 1..=bytes.len() {
+            let (flow, mut position) = (Flow::new(2, 1), Position::default());
+            bytes.chunks(size).for_each(|chunk| flow.inspect(1, &mut position, chunk));
+            flow.inspect(2, &mut Position::default(), &append);
+            assert!(Barrier::new(1, Rule::Metadata).holds(&flow, 1), "chunks of {size}");
+        }
     }
 
     #[test]

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::barrier::{Barrier, Flow, Rule};
+use super::barrier::{Barrier, Flow, Position, Rule};
 use crate::cli::dev::apart;
 use crate::cli::error::Failure;
 use crate::types::tasks::boxed;
@@ -207,12 +207,13 @@ async fn pump(
     receiver: i32,
 ) {
     let mut chunk = vec![0; CHUNK_SIZE];
+    let mut position = Position::default();
     loop {
         if link.wait_for(|link| !link.is_cut).await.is_err() {
             return;
         }
         let size = from.read(&mut chunk).await.unwrap_or(0);
-        flow.inspect(receiver, &chunk[..size]);
+        flow.inspect(receiver, &mut position, &chunk[..size]);
         // A barrier also holds back the end of a connection.
         let is_open = |all: &Vec<Barrier>| !all.iter().any(|it| it.holds(flow, size));
         if barriers.wait_for(is_open).await.is_err() || size == 0 {

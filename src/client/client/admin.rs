@@ -97,7 +97,7 @@ impl Admin {
 
     /// Brokers and all topics, as of now.
     pub async fn describe_cluster(&self) -> Result<ClusterView, Error> {
-        Ok(self.cluster.fetch_all().await?.into())
+        Ok(self.cluster.fetch_confirmed(None).await?.into())
     }
 
     /// Reloads the broker addresses that calls to a single replica use.
@@ -116,7 +116,7 @@ impl Admin {
 
     /// One topic, as of now.
     pub async fn describe_topic(&self, name: &str) -> Result<TopicView, Error> {
-        let mut reply = self.cluster.fetch(Some(vec![name.to_owned()])).await?;
+        let mut reply = self.cluster.fetch_confirmed(Some(vec![name.to_owned()])).await?;
         match reply.topics.pop() {
             Some(topic) => Ok(topic),
             None => self.cluster.find_elsewhere(name).await,
@@ -527,8 +527,12 @@ impl Admin {
                         Bytes::new(),
                         left,
                     );
+                    let sent = Instant::now();
                     match asked.await {
                         Ok((Ok(reply), _)) => {
+                            if once.is_some() {
+                                self.cluster.follow_answer(address, sent.elapsed(), deadline).await;
+                            }
                             // Copies of a change are one, where they can be told to be copies.
                             let is_uncertain = is_uncertain && !self.cluster.knows_copies;
                             return Ok(Answer { reply, is_uncertain });

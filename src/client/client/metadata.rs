@@ -259,15 +259,27 @@ impl Cluster {
         Ok(())
     }
 
-    /// After [`Cluster::check_quorum`], from the node that passed it: an isolated node may answer faster.
-    pub(super) async fn fetch_all(&self) -> Result<MetadataReply, Error> {
-        let (confirmed, question) = (self.confirmed.lock().take(), MetadataRequest { topics: None });
+    /// Sends the next read to a node that has applied what `address` has just answered, after `took`.
+    pub(super) async fn follow_answer(&self, address: &HostPort, took: Duration, deadline: Instant) {
+        if took < ROUND_MAX {
+            *self.preferred.lock() = Some(address.clone());
+            *self.confirmed.lock() = Some(address.clone());
+        } else if self.knows_copies {
+            // A broker that gets no metadata answers when it gives up waiting for it, which takes longer than a round.
+            // The change is made, whether or not a better node is found.
+            let _ = timeout_at(deadline, Box::pin(self.check_quorum(Instant::now() + ROUND_MAX))).await;
+        }
+    }
+
+    /// After [`Cluster::check_quorum`] or a change, from the node that answered it: an isolated node may answer faster.
+    pub(super) async fn fetch_confirmed(&self, topics: Option<Vec<String>>) -> Result<MetadataReply, Error> {
+        let (confirmed, question) = (self.confirmed.lock().take(), MetadataRequest { topics });
         if let Some(address) = confirmed
             && let Ok(reply) = self.ask_each(&[address], Kind::ClientMetadata, &question, Ok).await
         {
             return Ok(reply);
         }
-        self.fetch(None).await
+        self.fetch(question.topics).await
     }
 
     /// The error for a topic that does not exist, with the nearest that does.

@@ -88,3 +88,17 @@ async fn only_a_node_in_touch_with_the_controller_says_whether_a_topic_exists() 
     let found = client.cluster.find_elsewhere(TOPIC).await;
     assert!(matches!(found, Err(Error::UnknownTopic { .. })), "{found:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_is_not_read_back_from_a_broker_that_gets_no_metadata() {
+    let (world, client) = brokers(1, 0).await;
+    world.lock().changes = 1;
+    // Node 1 has forwarded the topic's deletion, and has given up waiting for it.
+    (world.lock().unaware, world.lock().cut_off) = (Some(2), Some((1, 0)));
+    let stale = world.lock().addresses[0].clone();
+    let deadline = Instant::now() + Duration::from_secs(60);
+    for (seconds, is_shown) in [(0, true), (5, false)] {
+        client.cluster.follow_answer(&stale, Duration::from_secs(seconds), deadline).await;
+        assert_eq!(client.admin().describe_topic(TOPIC).await.is_ok(), is_shown);
+    }
+}
