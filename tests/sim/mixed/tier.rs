@@ -72,6 +72,8 @@ struct Objects {
     lost: BTreeMap<String, Bytes>,
     /// These may have come back after their deletion, which only the daily sweep finds.
     stored_twice: BTreeSet<String>,
+    /// Their repair is not corrupted too, because an eviction reads only the index.
+    once_lost: BTreeSet<String>,
     evicted_while_lost: Option<String>,
     /// The ids that mirror topics have had. A resync keeps the objects of the old one.
     mirrors: BTreeSet<TopicId>,
@@ -183,7 +185,8 @@ impl Store for Bucket {
             if *objects.sent.entry(name.clone()).or_insert_with(|| bytes.clone()) != bytes {
                 objects.rewritten = Some(name.clone());
             }
-            let bytes = objects.transfer(&name, bytes, 4);
+            let is_spared = objects.once_lost.contains(&name);
+            let bytes = if is_spared { bytes } else { objects.transfer(&name, bytes, 4) };
             objects.stored.insert(name, bytes);
             Ok(())
         })
@@ -198,6 +201,7 @@ impl Store for Bucket {
                 range.map_or_else(|| bytes.clone(), |it| bytes.slice(at(it.start)..at(it.end)));
             if objects.doomed.remove(&name) {
                 objects.lost.extend(objects.stored.remove_entry(&name));
+                objects.once_lost.insert(name.clone());
             }
             Ok(objects.transfer(&name, bytes, 8))
         })
@@ -331,6 +335,7 @@ impl Driver<'_> {
             );
         }
         let (began, mut orphan_seen, mut broken_since) = (elapsed(), elapsed(), None);
+        let mut put_back = 0;
         while !self.has_failed() {
             self.look();
             let mut deadline = began + HEALED_WITHIN;
@@ -338,6 +343,14 @@ impl Driver<'_> {
             kept.push("/identity/".to_owned());
             let (anomaly, text) = {
                 let objects = bucket.0.lock();
+                let left = objects
+                    .stored_twice
+                    .iter()
+                    .filter(|it| objects.stored.contains_key(*it))
+                    .count();
+                if left < std::mem::replace(&mut put_back, left) {
+                    orphan_seen = elapsed();
+                }
                 let needed = referenced(&self.image, &|name| objects.stored.get(name).cloned());
                 let mut names =
                     objects.stored.keys().filter(|name| !kept.iter().any(|it| name.contains(it)));

@@ -18,6 +18,7 @@ use crate::types::{Offset, tasks, time};
 
 /// An upload is read back in pieces of this size.
 const READ_BACK_SIZE: usize = 8 << 20;
+const CORRUPT_READS: usize = 3;
 /// As many as one request of S3 takes.
 const DELETIONS_MAX: usize = 1000;
 pub(super) const OPERATIONS: [&str; 4] = ["put", "get", "list", "delete"];
@@ -161,19 +162,44 @@ impl Bucket {
         Ok(listed.into_iter().filter_map(identify).collect())
     }
 
+    /// An object counts as corrupt only if each read gives the same bytes. A repair must not overwrite a sound object.
+    pub(super) async fn read<T>(
+        &self,
+        name: &str,
+        range: Option<Range<u64>>,
+        open: impl Fn(Bytes) -> std::result::Result<T, Corrupt>,
+    ) -> Result<T> {
+        let (mut first, mut reads) = (None, 0);
+        loop {
+            let bytes = self.get(name, range.clone()).await?;
+            let reason = match open(bytes.clone()) {
+                Ok(opened) => return Ok(opened),
+                Err(reason) => reason,
+            };
+            reads += 1;
+            if *first.get_or_insert_with(|| bytes.clone()) != bytes {
+                return Err(Error::Failed(format!(
+                    "{name} is damaged on its way from the bucket: {reason}"
+                )));
+            } else if reads == CORRUPT_READS {
+                return Err(corrupt(name)(reason));
+            }
+        }
+    }
+
     pub(super) async fn read_list(&self, part: &Part, partition: i32) -> Result<List> {
         let name = object_name(&part.id, partition);
-        List::of(part, &self.get(&name, None).await?).map_err(corrupt(&name))
+        self.read(&name, None, |bytes| List::of(part, &bytes)).await
     }
 
     pub(super) async fn read_index(&self, part: &Part, partition: i32) -> Result<Index> {
         let name = object_name(&part.id, partition);
-        Index::of(part, &self.get(&name, Some(Index::range(part))).await?).map_err(corrupt(&name))
+        self.read(&name, Some(Index::range(part)), |bytes| Index::of(part, &bytes)).await
     }
 
     pub async fn read_object(&self, part: &Part, partition: i32) -> Result<Object> {
         let name = object_name(&part.id, partition);
-        Object::of(part, self.get(&name, None).await?).map_err(corrupt(&name))
+        self.read(&name, None, |bytes| Object::of(part, bytes)).await
     }
 
     /// The batch below `part` that holds `offset`, or else the next one.

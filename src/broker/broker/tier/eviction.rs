@@ -46,7 +46,8 @@ pub(super) async fn evict(partition: &Arc<Partition>, replica: &Replica) -> Resu
     let state = current()?;
     let offsets = log.start_offset().max(state.row.start)..plan(partition, replica, &state)?.0;
     let Some(root) = state.row.live_root().filter(|_| !offsets.is_empty()) else { return Ok(()) };
-    let reads_all = replica.has_damage();
+    // The last attempt may have failed to read its own upload back.
+    let reads_all = replica.has_damage() || replica.problems.lock().eviction.is_some();
     let (found_end, failure) = find(replica, *root, &offsets, reads_all).await?;
     // Tiering may have been turned off meanwhile, or damage found.
     let start = found_end.min(plan(partition, replica, &current()?)?.0);

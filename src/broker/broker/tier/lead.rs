@@ -3,6 +3,7 @@
 //! Invariant: all state here belongs to one leader epoch and to the generation that this leader last saw or committed.
 //! Any other change of the row starts it afresh.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use super::compaction::Pass;
 use super::{Error, Replica, Result, Tiering, off_worker};
 use crate::broker::partition::Partition;
 use crate::controller::tier::TierChange;
-use crate::metadata::tier::{Part, Tier};
+use crate::metadata::tier::{ObjectId, Part, Tier};
 use crate::storage::PartitionLog;
 use crate::storage::remote::{Folder, Progress};
 use crate::types::{LeaderEpoch, Offset, time};
@@ -44,6 +45,8 @@ pub(super) struct Lead {
     pub(super) plan_sweep_at: Instant,
     /// When a rebuild of the lists may be tried again.
     pub(super) rebuild_at: Instant,
+    /// The data objects that were read for it.
+    pub(super) surveyed: BTreeMap<ObjectId, Part>,
     /// Until when the controller's last answer allows uploads.
     confirmed_until: Instant,
 }
@@ -77,6 +80,7 @@ impl Lead {
                 sweep: None,
                 plan_sweep_at: time::now(),
                 rebuild_at: time::now(),
+                surveyed: BTreeMap::new(),
                 confirmed_until: time::now(),
             });
         }

@@ -3,17 +3,15 @@
 //! Invariant: a rebuilt root covers the offsets of the old one, and never mixes two states of a compacted log.
 
 use super::Result;
-use super::bucket::Bucket;
 use super::lead::Lead;
 use super::recovery::unless_damaged;
-use super::survey::Survey;
 use crate::metadata::tier::{Kind, Part, Tier};
 use crate::storage::remote::{Folder, List, Progress};
 use crate::types::log::warn;
 use crate::types::probes::mark;
 use crate::types::time;
 
-/// Task intervals after a rebuild that lacked objects. Each attempt reads from every object.
+/// Task intervals after a rebuild that lacked objects. Each attempt lists the whole folder.
 const RETRY_AFTER: u32 = 600;
 
 impl Lead {
@@ -41,6 +39,7 @@ impl Lead {
         let topic = self.partition.name().topic.to_string();
         self.pass = None;
         self.publish(List { topic, start: row.start, progress, parts }).await?;
+        self.surveyed.clear();
         self.replica.forget_damage(|id| id.kind != Kind::Data);
         mark!("a leader rebuilds its lists");
         warn!(partition = %self.partition.name(), %damage, "the list of objects was rebuilt");
@@ -61,7 +60,7 @@ impl Lead {
         if folder != self.folder {
             listed = bucket.list_objects(folder, None).await?;
         }
-        let mut survey = Survey::take(bucket, *root, &listed).await?;
+        let mut survey = self.survey(*root, &listed).await?;
         let (is_compacted, start) = (self.may_be_compacted(), self.row()?.start);
         if !is_compacted {
             survey.drop_superseded();
@@ -89,8 +88,8 @@ impl Lead {
 
     /// Writes the mark again if the bucket lacks it, but has the current objects of a partition. While no partition has any, any
     /// object of the cluster will do. Returns whether it wrote it.
-    pub(super) async fn restore_mark(&self) -> Result<bool> {
-        let tiering = &self.tiering;
+    pub(super) async fn restore_mark(&mut self) -> Result<bool> {
+        let tiering = self.tiering.clone();
         let Some(mark) = tiering.mark() else { return Ok(false) };
         if tiering.confirm_bucket().await.is_ok() {
             return Ok(false);
@@ -101,7 +100,7 @@ impl Lead {
             .or_else(|| rows.iter().find_map(|(id, row)| Some((*row.live_root()?, id.partition))));
         let bucket = tiering.bucket()?;
         let is_ours = match witness {
-            Some((root, number)) => has_records(bucket, root, number).await?,
+            Some((root, number)) => self.has_records(root, number).await?,
             None => !bucket.list(&tiering.cluster_id.to_string()).await?.is_empty(),
         };
         if is_ours {
@@ -110,14 +109,15 @@ impl Lead {
         }
         Ok(is_ours)
     }
-}
 
-async fn has_records(bucket: &Bucket, root: Part, partition: i32) -> Result<bool> {
-    if unless_damaged(bucket.find_objects(&root, partition).await)?.is_some() {
-        return Ok(true);
+    async fn has_records(&mut self, root: Part, partition: i32) -> Result<bool> {
+        let bucket = self.tiering.bucket()?;
+        if unless_damaged(bucket.find_objects(&root, partition).await)?.is_some() {
+            return Ok(true);
+        }
+        let listed = bucket.list_objects(Folder::of(&root.id, partition), None).await?;
+        let survey = self.survey(root, &listed).await?;
+        let parts = survey.exact().unwrap_or_else(|| survey.contiguous(root.base));
+        Ok(parts.last().is_some_and(|it| it.end == root.end))
     }
-    let listed = bucket.list_objects(Folder::of(&root.id, partition), None).await?;
-    let survey = Survey::take(bucket, root, &listed).await?;
-    let parts = survey.exact().unwrap_or_else(|| survey.contiguous(root.base));
-    Ok(parts.last().is_some_and(|it| it.end == root.end))
 }

@@ -6,17 +6,14 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use futures_util::future::join_all;
-
 use super::Result;
-use super::bucket::{Bucket, Listed, corrupt};
+use super::bucket::Listed;
+use super::lead::Lead;
 use super::recovery::unless_damaged;
-use crate::metadata::tier::{Kind, Part};
+use crate::metadata::tier::{Kind, ObjectId, Part};
 use crate::record::batches;
-use crate::storage::remote::Index;
+use crate::storage::remote::{Corrupt, Index};
 use crate::types::Offset;
-
-const READS_MAX: usize = 8;
 
 /// The readable objects that a root may have listed, newest first.
 pub(super) struct Survey {
@@ -24,27 +21,28 @@ pub(super) struct Survey {
     pub(super) objects: Vec<Part>,
 }
 
-impl Survey {
-    /// `listed` is the folder of the root.
-    pub(super) async fn take(bucket: &Bucket, root: Part, listed: &[Listed]) -> Result<Self> {
-        let is_candidate = |it: &&Listed| {
-            it.id.kind == Kind::Data
-                && it.is_whole
-                && it.size > 0
-                && it.id.generation <= root.id.generation
-        };
+impl Lead {
+    /// `listed` is the folder of the root. A leader downloads each sound object once, however many attempts it needs.
+    pub(super) async fn survey(&mut self, root: Part, listed: &[Listed]) -> Result<Survey> {
         let mut objects = Vec::new();
-        for group in Vec::from_iter(listed.iter().filter(is_candidate)).chunks(READS_MAX) {
-            let reads = Vec::from_iter(group.iter().map(|it| summarise(bucket, it, &root)));
-            for read in join_all(reads).await {
-                objects.extend(unless_damaged(read)?.flatten());
+        for Listed { id, name, is_whole, .. } in listed {
+            if id.kind != Kind::Data || !is_whole || id.generation > root.id.generation {
+                continue;
             }
+            if !self.surveyed.contains_key(id) {
+                let _memory = self.tiering.uploads.acquire().await;
+                let read = self.tiering.bucket()?.read(name, None, |it| summarise(*id, &it, &root));
+                self.surveyed.extend(unless_damaged(read.await)?.flatten().map(|it| (*id, it)));
+            }
+            objects.extend(self.surveyed.get(id).copied());
         }
         objects.retain(|it| it.end > root.base && it.end <= root.end);
         objects.sort_unstable_by_key(|it| Reverse(it.id));
-        Ok(Self { root, objects })
+        Ok(Survey { root, objects })
     }
+}
 
+impl Survey {
     /// For an uncompacted topic. Where a later generation has uploaded an offset again, the earlier objects from there on were
     /// abandoned or discarded, and may hold other records.
     pub(super) fn drop_superseded(&mut self) {
@@ -116,24 +114,22 @@ fn size_of_all(parts: &[Part]) -> u64 {
     parts.iter().map(|it| it.size).sum()
 }
 
-/// Reads the index, and the first and the last block.
-async fn summarise(bucket: &Bucket, object: &Listed, root: &Part) -> Result<Option<Part>> {
-    let Listed { id, name, size, .. } = object;
-    let footer = bucket.get(name, Some(Index::footer_range(*size))).await?;
-    let range = Index::range_by_footer(*size, &footer).map_err(corrupt(name))?;
-    let encoded = bucket.get(name, Some(range)).await?;
-    let (index, mut headers) = (Index::decode(&encoded).map_err(corrupt(name))?, Vec::new());
-    let mut blocks = index.blocks.iter();
-    for block in blocks.next().into_iter().chain(blocks.next_back()) {
-        let range = block.range().start as u64..block.range().end as u64;
-        let bytes = bucket.get(name, Some(range)).await?;
-        headers.extend(
-            batches(&block.open(&bytes).map_err(corrupt(name))?).flatten().map(|it| it.header),
-        );
+/// Verifies all of it, because an upload that failed its read-back stays in the folder until the next sweep.
+fn summarise(
+    id: ObjectId,
+    bytes: &[u8],
+    root: &Part,
+) -> std::result::Result<Option<Part>, Corrupt> {
+    let (index, mut first, mut last, mut size) = (Index::decode(bytes)?, None, None, 0);
+    for block in &index.blocks {
+        for batch in batches(&block.open(bytes.get(block.range()).unwrap_or_default())?).flatten() {
+            first.get_or_insert((batch.header.base_offset, batch.header.leader_epoch));
+            last = Some(batch.header.leader_epoch);
+        }
+        size = block.range().end;
     }
-    Ok(headers.first().zip(headers.last()).and_then(|(first, last)| {
-        let epochs = [first.leader_epoch, last.leader_epoch];
-        index.summary(*id, &encoded, first.base_offset, epochs, root.age_base_ms)
+    Ok(first.zip(last).and_then(|((base, first), last)| {
+        index.summary(id, bytes.get(size..)?, base, [first, last], root.age_base_ms)
     }))
 }
 

@@ -15,7 +15,7 @@ use crate::types::TopicIdPartition;
 pub struct DamagedObjects(pub BTreeMap<ObjectId, String>);
 
 impl DamagedObjects {
-    /// In one row. Replicas distrust all objects of a partition that has a row, so it need not be complete.
+    /// In one row, beside an entry that stands for the rest.
     pub const COUNT_MAX: usize = 8;
 }
 

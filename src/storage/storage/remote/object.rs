@@ -134,17 +134,6 @@ impl Index {
         ENVELOPE.open(sealed.unwrap_or_default()).map_err(Corrupt::because)
     }
 
-    /// The bytes at the end of an object that give the size of its index.
-    pub fn footer_range(object_size: u64) -> Range<u64> {
-        object_size.saturating_sub(FOOTER_SIZE as u64)..object_size
-    }
-
-    /// As [`Index::range`], for an object that nothing names.
-    pub fn range_by_footer(object_size: u64, footer: &[u8]) -> Result<Range<u64>, Corrupt> {
-        let size = u32::from_be_bytes(footer.try_into().map_err(Corrupt::because)?);
-        Ok(Self::footer_range(object_size).start.saturating_sub(size.into())..object_size)
-    }
-
     /// Names the object whose index is encoded as `bytes`. `None` without a block.
     pub fn summary(
         &self,
