@@ -342,7 +342,7 @@ async fn an_internal_topic_gets_all_its_replicas_when_brokers_come() {
 
 #[tokio::test]
 async fn a_coordinator_that_cannot_load_is_reported() {
-    let mut nodes = Nodes::start(1, Durability::PageCache).await;
+    let nodes = Nodes::start(1, Durability::PageCache).await;
     nodes.create_topic(NodeId(1), "t", 1, 1).await;
     let node = commit_surely(&nodes, 1).await;
     let mut truncated = BatchBuilder::new(Compression::None);
@@ -351,8 +351,10 @@ async fn a_coordinator_that_cannot_load_is_reported() {
     let admission = Admission { by_coordinator: true, guard: None };
     drop(partition(nodes.broker(node)).append_under(&epochs, bytes, time::now() + LONG, admission));
     commit_surely(&nodes, 2).await;
-    nodes.kill(node);
-    nodes.restart(node).await;
+    // An append that fails makes the coordinator load again.
+    let log = partition(nodes.broker(node)).log().clone();
+    log.update_config(Arc::new(TopicConfig { max_message_bytes: 1, ..(*log.config()).clone() }));
+    assert_eq!(commit_once(nodes.broker(node), 3).await, Err(ErrorCode::InvalidCommitOffsetSize));
     until("it is reported", || {
         let mut found = Observations::default();
         nodes.broker(node).coordinators().groups.observe(&mut found);
