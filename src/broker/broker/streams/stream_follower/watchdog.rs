@@ -58,7 +58,7 @@ impl Watchdog {
     }
 
     pub(super) fn on_ping_returned(&mut self) {
-        self.connection.iter_mut().for_each(|it| it.is_pinging = false);
+        self.connection.iter_mut().for_each(|it| (it.is_pinging, it.silent) = (false, 0));
         (self.failing, self.has_stalled) = (0, false);
     }
 
@@ -111,6 +111,16 @@ mod tests {
 
     fn fails(watchdog: &Watchdog) -> bool {
         watchdog.failure(Duration::from_secs(1)).is_some()
+    }
+
+    #[test]
+    fn an_answered_ping_is_not_followed_by_another_at_once() {
+        let mut watchdog = connected();
+        watchdog.on_tick();
+        assert!(watchdog.take_ping().is_some());
+        watchdog.on_bytes();
+        watchdog.on_ping_returned();
+        assert!(watchdog.take_ping().is_none());
     }
 
     #[test]
