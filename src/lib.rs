@@ -12,7 +12,7 @@ pub mod cli;
 pub use kontiki_admin::fuzzing;
 #[cfg(not(feature = "simulation"))]
 use kontiki_admin::model;
-use kontiki_admin::service;
+use kontiki_admin::{backup, service};
 use kontiki_client::security;
 use kontiki_server::logging;
 #[cfg(feature = "simulation")]

@@ -5,6 +5,7 @@
 pub mod service;
 
 pub mod admin;
+pub mod backup;
 
 pub mod config;
 pub mod model;

@@ -15,9 +15,7 @@ use super::error::Failure;
 use super::output::{Output, Progress, count, escape, table, warn};
 use super::session::Session;
 use super::utc::utc;
-use crate::service::cluster::backup::{
-    self, BackupRequest, Location, Observer, Part, Selection, Summary,
-};
+use crate::backup::{self, BackupRequest, Location, Observer, Part, Selection, Summary};
 use crate::types::units::Size;
 
 /// Back up a running cluster to a directory or a bucket, and inspect backups

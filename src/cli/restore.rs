@@ -8,7 +8,7 @@ use super::error::Failure;
 use super::output::{say, table, warn};
 use super::pairs::parse_config;
 use super::session::Session;
-use crate::service::cluster::backup::{RestoreReport, RestoreRequest};
+use crate::backup::{RestoreReport, RestoreRequest};
 use crate::types::units::Size;
 
 /// Restore a backup into a new cluster, with every record at its offset

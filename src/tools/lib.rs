@@ -6,7 +6,7 @@ pub mod checker;
 
 pub mod cli;
 
-use kontiki_admin::{config, node, service};
+use kontiki_admin::{backup, config, node, service};
 use kontiki_client::client;
 use kontiki_protocol::{protocol, types};
 use kontiki_server::schema;

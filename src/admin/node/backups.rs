@@ -9,12 +9,12 @@ use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
+use crate::backup::{Attempt, Outcome};
 use crate::broker::Broker;
 use crate::broker::tier::backups::{BackupStatus, Schedule};
 use crate::net::bucket::Interrupt;
 use crate::service::Service;
 use crate::service::cluster::BrokerAccess;
-use crate::service::cluster::backup::{Attempt, Outcome};
 use crate::types::log::{info, warn};
 use crate::types::time;
 

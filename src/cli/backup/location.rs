@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 
+use crate::backup::Location;
 use crate::cli::error::Failure;
 use crate::cli::output::escape;
 use crate::config::read_properties;
 use crate::net::bucket::{BucketSettings, BucketUrl, CREDENTIALS, Interrupt};
-use crate::service::cluster::backup::Location;
 
 #[derive(Debug, Clone)]
 pub(in crate::cli) enum Place {

@@ -2,10 +2,10 @@
 
 use tokio::sync::watch;
 
+use crate::backup::Location;
 use crate::cli::error::Failure;
 use crate::net::bucket::Interrupt;
 use crate::node::StopSignals;
-use crate::service::cluster::backup::Location;
 use crate::types::tasks::boxed;
 
 /// Has the signal that arrived. Until it watches, signals end the process.

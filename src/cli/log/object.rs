@@ -9,8 +9,8 @@ use serde_json::json;
 use super::super::backup::{BucketArgs, place};
 use super::super::error::Failure;
 use super::dump::{Printer, batch_fields, damage};
+use crate::backup::read_object;
 use crate::record::batches;
-use crate::service::cluster::backup::read_object;
 use crate::storage::remote::{Index, List, object_name};
 use crate::types::Offset;
 

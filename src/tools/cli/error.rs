@@ -4,9 +4,9 @@ use std::io;
 use std::process::ExitCode;
 
 use super::output::{escape, say};
+use crate::backup;
 use crate::client;
 use crate::service::NO_CONTROLLER;
-use crate::service::cluster::backup;
 
 /// The cluster, or the system, said no.
 const REFUSED: u8 = 1;

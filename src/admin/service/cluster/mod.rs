@@ -9,7 +9,6 @@
 
 pub mod access;
 pub mod acls;
-pub mod backup;
 mod blockers;
 mod broker_access;
 pub mod brokers;
@@ -105,8 +104,13 @@ impl ClusterService {
         omission(self.source.hidden_topics(context).await.filter(|_| is_told).as_ref())
     }
 
+    /// How many user topics the caller may not describe. `None` if no broker tells.
+    pub(crate) async fn hidden_user_topics(&self, context: &RequestContext) -> Option<usize> {
+        self.source.hidden_topics(context).await.map(|it| it.user_topics)
+    }
+
     /// Authorizes the caller and returns the client that carries the operation out.
-    async fn admin_for(
+    pub(crate) async fn admin_for(
         &self,
         context: &RequestContext,
         operation: AclOperation,

@@ -147,7 +147,7 @@ impl ClusterService {
     }
 
     /// The room of all live brokers together; `None` if one does not report it.
-    pub(super) async fn total_room(&self, cluster: &ClusterView) -> Option<u64> {
+    pub(crate) async fn total_room(&self, cluster: &ClusterView) -> Option<u64> {
         let (dirs, failures) =
             timeout(CHECK_TIMEOUT, self.all_log_dirs(cluster)).await.ok()?.ok()?;
         let free = usage(cluster, &dirs, &self.tier_tails(cluster).await).free;

@@ -84,7 +84,7 @@ async fn all_links(admin: &Admin) -> Result<Vec<LinkStatus>> {
 }
 
 /// The partitions to which a link may still write.
-pub(super) async fn mirror_partitions(admin: &Admin) -> Result<BTreeSet<TopicIdPartition>> {
+pub(crate) async fn mirror_partitions(admin: &Admin) -> Result<BTreeSet<TopicIdPartition>> {
     let mirrors = all_links(admin).await?.into_iter().flat_map(|it| it.mirrors);
     let open = mirrors.filter(|it| it.state.follows() || it.state == MirrorState::PendingStopped);
     Ok(open.map(|it| it.id()).collect())

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::super::{BrokerAccess, ClusterService};
 use super::create::BackupReport;
 use super::manifest::Manifest;
 use super::medium::{Location, Medium};
@@ -17,6 +16,7 @@ use crate::broker::Broker;
 use crate::broker::tier::backups::Schedule;
 use crate::net::bucket::{self, Interrupt};
 use crate::service::Service;
+use crate::service::cluster::{BrokerAccess, ClusterService};
 use crate::storage::remote::{BACKUPS, NOTING_MAX, PINS, PinName, Pins};
 use crate::types::{ClusterId, TimestampMs, Uuid, random, time};
 

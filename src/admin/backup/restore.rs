@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use super::super::ClusterService;
 use super::import::{Batches, restored_end};
 use super::limits::{NEW_PARTITIONS_MAX, RequestLimit, when_admitted};
 use super::manifest::{Group, Topic};
@@ -15,6 +14,7 @@ use super::settings::{self, KEEP_ALL};
 use super::{Error, Observer, Result, concurrently, some_of};
 use crate::client::{Admin, OffsetQuery};
 use crate::controller::ConfigOperation;
+use crate::service::cluster::ClusterService;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{ConfigResource, Offset, TopicPartition};
 

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::super::ClusterService;
 use super::borrow::Borrowing;
 use super::defaults::{Origin, Target};
 use super::groups::PresentGroups;
@@ -19,6 +18,7 @@ use crate::client::{Admin, ClusterView, LogReader, NewTopic, OffsetQuery};
 use crate::metadata::config::group_def;
 use crate::metadata::tier;
 use crate::protocol::native::TopicView;
+use crate::service::cluster::ClusterService;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
 use crate::types::{ConfigResource, Offset, TopicIdPartition, time};

@@ -5,8 +5,6 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use super::super::ClusterService;
-use super::super::links::mirror_partitions;
 use super::brokers::Brokers;
 use super::copy::{PartitionCopy, Pass};
 use super::cut::Cut;
@@ -21,6 +19,8 @@ use crate::broker::Broker;
 use crate::client::{Admin, LogReader, OffsetQuery};
 use crate::metadata::InternalTopic;
 use crate::protocol::native::TopicView;
+use crate::service::cluster::ClusterService;
+use crate::service::cluster::links::mirror_partitions;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::storage::remote::Pins;
 use crate::types::text::count;
@@ -175,7 +175,7 @@ impl ClusterService {
         request: &BackupRequest,
     ) -> Result<()> {
         let selection = &request.selection;
-        let hidden = self.source.hidden_topics(context).await.map(|it| it.user_topics);
+        let hidden = self.hidden_user_topics(context).await;
         let is_wanted =
             |name: &str| InternalTopic::of_name(name).is_none() && selection.has_topic(name);
         if hidden == Some(0) || !admin.may_hide_among(&selection.prefixes(), &is_wanted).await? {
