@@ -13,6 +13,7 @@ const PARSERS: &[(&str, Check)] = &[
     ("acl-settings", acl::settings::fuzz),
     ("caller-preamble", net::on_behalf::fuzz),
     ("certificate", tls::fuzz::subject),
+    ("certificate-chain", tls::fuzz::certificate_chain),
     ("gssapi-layers", gssapi::layers::fuzz),
     ("http-credentials", admin::credentials::fuzz),
     ("initial-users", config::initial_users::fuzz),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::path::Path;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -20,12 +21,30 @@ pub(crate) struct Request {
     pub(crate) key: String,
     query: BTreeMap<String, String>,
     headers: BTreeMap<String, String>,
-    body: Vec<u8>,
+    pub(crate) body: Vec<u8>,
+    /// It has an absolute URL, as for a proxy.
+    pub(crate) is_proxied: bool,
+}
+
+impl Request {
+    /// Empty if it is absent.
+    pub(crate) fn header(&self, name: &str) -> &str {
+        self.headers.get(name).map_or("", String::as_str)
+    }
+}
+
+/// Writes a file for `remote.storage.credentials.file`.
+pub(crate) fn write_keys(path: &Path, token: &str) {
+    let keys = [("session.token", token), ("access.key.id", KEY_ID), ("secret.access.key", "s")];
+    let lines = keys.map(|(key, value)| format!("rsm.config.storage.aws.{key}={value}\n"));
+    std::fs::write(path, lines.concat()).expect("written");
 }
 
 #[derive(Clone, Copy)]
 pub(crate) enum Fault {
     Refuse(u16, &'static str),
+    /// With this body.
+    Answer(u16, &'static str),
     /// The request takes effect, and the connection ends.
     LoseAnswer,
     CutAnswer,
@@ -46,6 +65,8 @@ pub(crate) struct State {
     pub(crate) change_at_data: Option<Objects>,
     pub(crate) now_s: u32,
     pub(crate) held: Vec<Request>,
+    /// Slows down uploads on new connections.
+    pub(crate) pause_per_100_kb: Duration,
     script: Option<Script>,
 }
 
@@ -90,11 +111,13 @@ impl FakeBucket {
 
 fn serve(mut socket: &TcpStream, state: &Mutex<State>) -> io::Result<()> {
     let mut input = BufReader::new(socket);
-    while let Some(request) = read_request(&mut input)? {
+    let pause = state.lock().pause_per_100_kb;
+    while let Some(request) = read_request(&mut input, pause)? {
         let mut state = state.lock();
         let fault = state.script.as_mut().and_then(|script| script(&request));
         let answer = match fault {
             Some(Fault::Refuse(status, code)) => error(status, code),
+            Some(Fault::Answer(status, body)) => response(status, "", body.as_bytes()),
             Some(Fault::Hold) => {
                 state.held.push(request);
                 Vec::new()
@@ -114,7 +137,7 @@ fn serve(mut socket: &TcpStream, state: &Mutex<State>) -> io::Result<()> {
     Ok(())
 }
 
-fn read_request(input: &mut impl BufRead) -> io::Result<Option<Request>> {
+fn read_request(input: &mut impl BufRead, pause: Duration) -> io::Result<Option<Request>> {
     let lines = input.by_ref().lines().take_while(|it| !it.as_ref().is_ok_and(String::is_empty));
     let lines: Vec<String> = lines.collect::<io::Result<_>>()?;
     let Some((first, headers)) = lines.split_first() else { return Ok(None) };
@@ -123,14 +146,23 @@ fn read_request(input: &mut impl BufRead) -> io::Result<Option<Request>> {
         .collect();
     let mut body =
         vec![0; headers.get("content-length").map_or(0, |it| it.parse().expect("a size"))];
-    Read::read_exact(input, &mut body)?;
+    for part in body.chunks_mut(100_000) {
+        thread::sleep(pause);
+        Read::read_exact(input, part)?;
+    }
     let [method, target, _] = first.split(' ').collect::<Vec<_>>()[..] else { return Ok(None) };
+    let host = headers.get("host").map_or("", String::as_str);
+    let relative = target.strip_prefix(&format!("http://{host}"));
+    let (is_proxied, target) = (relative.is_some(), relative.unwrap_or(target));
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let path = form_urlencoded::parse(&path.as_bytes()[1..]).next().unwrap_or_default().0;
-    let (bucket, key) = path.split_once('/').unwrap_or((&path, ""));
+    let (bucket, key) = match host.split_once(".localhost") {
+        Some((bucket, _)) => (bucket, &*path),
+        None => path.split_once('/').unwrap_or((&path, "")),
+    };
     let query = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
     let [method, bucket, key] = [method, bucket, key].map(str::to_owned);
-    Ok(Some(Request { method, bucket, key, query, headers, body }))
+    Ok(Some(Request { method, bucket, key, query, headers, body, is_proxied }))
 }
 
 fn response(status: u16, headers: &str, body: &[u8]) -> Vec<u8> {

@@ -10,6 +10,7 @@ fn secret_names() -> impl Iterator<Item = &'static str> {
         .map(|setting| setting.name)
         .chain(["sasl.scram.initial.users", "delegation.token.master.key"])
         .chain([REGISTRY_USER, REGISTRY_TOKEN])
+        .chain(["remote.storage.proxy.password", "schema.registry.proxy.password"])
 }
 
 /// Why the value of a setting that is no secret must be refused without being shown.
@@ -27,7 +28,7 @@ pub(super) fn in_value(key: &str, value: &str) -> Option<String> {
                 .to_owned(),
         )
     } else if (key.ends_with(".endpoint.url") && authority.is_some_and(|it| it.contains('@')))
-        || (key == REGISTRY_URL && value.contains('@'))
+        || ((key == REGISTRY_URL || key.ends_with(".proxy.url")) && value.contains('@'))
     {
         Some("the URL must not contain a user name or password".to_owned())
     } else {

@@ -4,6 +4,7 @@
 //! it when it ends, whatever ends it. It listens on a Unix socket in a directory of the user, named after the base port;
 //! the other `dev` commands find it there.
 
+mod admin_port;
 mod child;
 mod control;
 mod gateway;

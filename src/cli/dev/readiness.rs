@@ -1,13 +1,13 @@
 //! Asking a node whether it is ready, as a load balancer would.
 
-use std::io;
-use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use bytes::Bytes;
+use hyper::{Request, StatusCode};
+use tokio::time::sleep;
+use tokio_rustls::TlsConnector;
 
+use super::admin_port::send;
 use super::secure::Probe;
 
 /// Between two questions to a node that is not ready.
@@ -18,36 +18,28 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// Completes when the node with this admin port says that it is ready.
 pub(super) async fn wait_until_ready(admin_port: u16) {
-    while !matches!(timeout(ANSWER_MAX, is_ready(admin_port)).await, Ok(Ok(true))) {
+    while !is_ready(admin_port, None).await {
         sleep(INTERVAL).await;
     }
 }
 
 /// As [`wait_until_ready`], over HTTPS.
 pub(super) async fn wait_until_ready_over_tls(admin_port: u16, probe: Probe) {
-    let probe = &probe;
-    let is_ready =
-        || async move { ask(probe.connect((Ipv4Addr::LOCALHOST, admin_port).into()).await?).await };
-    while !matches!(timeout(ANSWER_MAX, is_ready()).await, Ok(Ok(true))) {
+    while !is_ready(admin_port, Some(&probe.connector)).await {
         sleep(INTERVAL_TLS).await;
     }
 }
 
-async fn is_ready(admin_port: u16) -> io::Result<bool> {
-    ask(TcpStream::connect((Ipv4Addr::LOCALHOST, admin_port)).await?).await
-}
-
-async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<bool> {
-    let request = "GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-    stream.write_all(request.as_bytes()).await?;
-    stream.flush().await?;
-    let mut status = [0; 12];
-    stream.read_exact(&mut status).await?;
-    Ok(&status == b"HTTP/1.1 200")
+async fn is_ready(admin_port: u16, tls: Option<&TlsConnector>) -> bool {
+    let request = Request::get("/readyz").body(Bytes::new()).expect("a valid request");
+    send(admin_port, tls, request, ANSWER_MAX).await.is_ok_and(|it| it.status() == StatusCode::OK)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
     use super::*;

@@ -17,6 +17,7 @@ mod calls;
 mod connector;
 pub mod fetch;
 mod framed;
+pub mod http;
 mod identity;
 mod listener;
 mod log_limit;

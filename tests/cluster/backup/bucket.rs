@@ -11,19 +11,19 @@ use super::site::{Server, Site};
 use crate::fake_bucket::{FakeBucket, Fault, KEY_ID};
 use crate::harness::{Ports, eventually, kontiki};
 
-const AT: &str = "s3://b/prod --bucket-config s3";
-const SECRET: &str = "made-up-secret";
+pub(super) const AT: &str = "s3://b/prod --bucket-config s3";
+pub(super) const SECRET: &str = "made-up-secret";
 const AWAY: Fault = Fault::Refuse(503, "SlowDown");
 
 /// A cluster with the topic `t`, and a bucket whose settings are in the file `s3`.
-struct Stage {
-    site: Site,
-    source: Server,
-    bucket: FakeBucket,
+pub(super) struct Stage {
+    pub(super) site: Site,
+    pub(super) source: Server,
+    pub(super) bucket: FakeBucket,
 }
 
 impl Stage {
-    async fn new(retries: usize) -> Self {
+    pub(super) async fn new(retries: usize) -> Self {
         let stage = Self {
             site: Site::new(),
             source: Server::start(&[]).await,
@@ -35,7 +35,7 @@ impl Stage {
         stage
     }
 
-    fn configure(&self, file: &str, last_line: &str) {
+    pub(super) fn configure(&self, file: &str, last_line: &str) {
         let text = format!(
             "remote.storage.endpoint={}\nrsm.config.storage.aws.access.key.id={KEY_ID}\n\
              rsm.config.storage.aws.secret.access.key={SECRET}\n{last_line}\n",
@@ -45,7 +45,7 @@ impl Stage {
     }
 
     #[track_caller]
-    fn run(&self, line: &str, code: i32, expected: &str) -> Value {
+    pub(super) fn run(&self, line: &str, code: i32, expected: &str) -> Value {
         let (json, said) = self.site.run(&self.source.address, line, code);
         let all = format!("{json} {said}");
         assert!(all.contains(expected) && !all.contains(SECRET), "{line}: {all}");
@@ -54,7 +54,7 @@ impl Stage {
 
     /// The bucket has exactly the files of its generations, which are intact.
     #[track_caller]
-    fn assert_tidy(&self, at: &str) {
+    pub(super) fn assert_tidy(&self, at: &str) {
         let found = self.run(&format!("backup verify {at}"), 0, "");
         let count = |folder| json!(self.bucket.keys(&format!("prod/{folder}")).len());
         assert_eq!((count("data/"), count("locks/")), (found["files"].clone(), json!(0)));
@@ -86,7 +86,7 @@ impl Stage {
         status.code()
     }
 
-    async fn assert_restores(&self, at: &str) {
+    pub(super) async fn assert_restores(&self, at: &str) {
         let target = Server::start(&[]).await;
         self.site.ok(&target, &format!("restore {at}"));
         assert!(target.read("t", 0).await == self.source.read("t", 0).await);

@@ -9,4 +9,5 @@ mod increments;
 mod limits;
 mod load;
 mod site;
+mod store_rules;
 mod writers;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{Site, URL};
-use crate::fake_bucket::{FakeBucket, Fault, KEY_ID, Request};
+use crate::fake_bucket::{FakeBucket, Fault, KEY_ID, Request, write_keys};
 use crate::harness::eventually;
 
 const OVERLOADED: Fault = Fault::Refuse(503, "SlowDown");
@@ -30,6 +30,48 @@ async fn start(bucket: &FakeBucket) -> Site {
 
 fn is_of_data(request: &Request, method: &str) -> bool {
     request.method == method && request.key.rsplit('.').next() == Some("data")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_follow_the_rules_of_a_store_and_take_a_new_token_without_a_restart() {
+    let (bucket, file) = (FakeBucket::start(), tempfile::NamedTempFile::new().unwrap());
+    let require = |token: &'static str| {
+        bucket.script(move |it| {
+            let is_protected = it.header("x-amz-server-side-encryption-aws-kms-key-id") == "k"
+                && !it.header("x-amz-checksum-sha256").is_empty();
+            let is_allowed = it.header("proxy-authorization") == "Basic YTpi"
+                && it.header("host").starts_with("b.")
+                && it.header("x-amz-security-token") == token
+                && (is_protected || ["GET", "DELETE"].contains(&it.method.as_str()));
+            (!is_allowed).then_some(Fault::Refuse(403, "AccessDenied"))
+        });
+    };
+    require("first");
+    write_keys(file.path(), "first");
+    let site = Site::without_topic(&[
+        (URL, "s3://b/p"),
+        ("remote.storage.endpoint", &bucket.endpoint.replace("127.0.0.1", "localhost")),
+        ("remote.storage.proxy.url", &bucket.endpoint),
+        ("remote.storage.proxy.username", "a"),
+        ("remote.storage.proxy.password", "b"),
+        ("remote.storage.addressing.style", "virtual"),
+        ("remote.storage.delete.mode", "single"),
+        ("remote.storage.encryption.type", "aws:kms"),
+        ("remote.storage.encryption.kms.key.id", "k"),
+        ("remote.storage.credentials.file", file.path().to_str().unwrap()),
+    ])
+    .await;
+    site.create("");
+    fs::write(&file, "").unwrap();
+    site.write(0..10).await;
+    require("second");
+    site.produce(10..20);
+    site.until("the file is named", |it| it.to_string().contains("a changed file was not loaded"))
+        .await;
+    write_keys(file.path(), "second");
+    site.until_evicted(20).await;
+    site.assert_has(0..20);
+    site.until_swept().await;
 }
 
 /// KAFKA-15776.

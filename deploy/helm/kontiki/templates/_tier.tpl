@@ -38,9 +38,9 @@ remote.backup.{{ $name }}: {{ int64 $value | quote }}
 
 {{/* Takes a list of a setting's name and value. Keeps the bucket's secrets out of the ConfigMap; a placeholder is none. */}}
 {{- define "kontiki.checkBucketSecret" }}
-{{- $isKey := regexMatch `^rsm\.config\.storage\.(aws\.secret\.access\.key|azure\.account\.key|azure\.sas\.token|gcs\.credentials\.json)$` (first .) }}
-{{- $isOfTls := regexMatch `^remote\.storage\.ssl\.(.*\.password|keystore\.key)$` (first .) }}
-{{- if and (or $isKey $isOfTls) (last .) (not (regexMatch `^\$\{[^}]+\}$` (toString (last .)))) }}
+{{- $isKey := regexMatch `^rsm\.config\.storage\.(aws\.secret\.access\.key|aws\.session\.token|azure\.account\.key|azure\.sas\.token|gcs\.credentials\.json)$` (first .) }}
+{{- $isOfConnection := regexMatch `^remote\.storage\.(.*\.password|ssl\.keystore\.key)$` (first .) }}
+{{- if and (or $isKey $isOfConnection) (last .) (not (regexMatch `^\$\{[^}]+\}$` (toString (last .)))) }}
 {{- fail (printf "config: %s would be readable in the ConfigMap; use tieredStorage.credentialsSecret or a config provider" (first .)) }}
 {{- end }}
 {{- end }}

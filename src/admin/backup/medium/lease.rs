@@ -135,13 +135,17 @@ impl Lease {
                 "the lock could not be renewed for 90 s, so another command may have it".to_owned(),
             )
         };
-        let left = self.renewed.lock().left_at(Renewed::now()).ok_or_else(lost)?;
+        let renewed = self.renewed.clone();
         let within = |objects| {
-            let requests = requests(objects);
+            let mut requests = Box::pin(requests(objects));
             async move {
-                let late =
-                    |_| Err(Error::Failed("no answer while the lock was certain".to_owned()));
-                timeout(left, requests).await.unwrap_or_else(late)
+                // Each renewal gives a slow request more time.
+                loop {
+                    let left = renewed.lock().left_at(Renewed::now()).ok_or_else(lost)?;
+                    if let Ok(result) = timeout(left, &mut requests).await {
+                        return result;
+                    }
+                }
             }
         };
         self.bucket.start(within).wait()

@@ -171,7 +171,8 @@ pub(super) async fn request(
         body => request.header("content-type", "application/json").body(body.to_string().into()),
     };
     let request = request.map_err(|error| Miss::refused(error.to_string()))?;
-    let fetch = Fetch { address, tls: None, connect_timeout: within, read_timeout: within };
+    let fetch =
+        Fetch { address, tls: None, proxy: None, connect_timeout: within, read_timeout: within };
     let answer = spawn_blocking(move || fetch.send(request)).await;
     let (status, body) =
         answer.unwrap_or_else(|error| Err(error.to_string())).map_err(Miss::unknown)?;

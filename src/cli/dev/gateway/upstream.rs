@@ -1,26 +1,20 @@
 //! Requests from the gateway to the admin ports of the nodes, and the choice of the node.
 
-use std::io;
-use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::client::conn::http1;
+use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST, HeaderMap, HeaderName, ORIGIN};
-use hyper::{Method, Request, Response, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use hyper::{Method, Request, StatusCode, Uri};
 use tokio::sync::watch;
-use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::Answer;
 use crate::admin::console;
+use crate::cli::dev::admin_port;
 use crate::cli::dev::child::State;
-use crate::types::tasks::boxed;
+use crate::net::http;
 
 /// Longer than the admin port's own limit, so that its answer arrives.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(35);
@@ -121,40 +115,17 @@ impl Upstream {
             return Err(Unanswered::NotSent);
         }
         let gone = async { drop(nodes.wait_for(is_away).await) };
-        let answer = Box::pin(self.connect_and_send(node.admin_port, request));
-        tokio::select! {
-            answer = timeout(ANSWER_TIMEOUT, answer) => answer.unwrap_or(Err(Unanswered::Lost)),
-            () = gone => Err(Unanswered::Lost),
-        }
-    }
-
-    async fn connect_and_send(
-        &self,
-        port: u16,
-        request: &Request<Bytes>,
-    ) -> Result<Answer, Unanswered> {
-        let not_sent = |_: io::Error| Unanswered::NotSent;
-        let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.map_err(not_sent)?;
-        socket.set_nodelay(true).map_err(not_sent)?;
-        let answer = match &self.tls {
-            None => exchange(socket, request).await,
-            Some(tls) => {
-                let stream = tls.connect(Ipv4Addr::LOCALHOST.into(), socket).await;
-                exchange(stream.map_err(not_sent)?, request).await
-            }
+        let answer =
+            admin_port::send(node.admin_port, self.tls.as_ref(), request.clone(), ANSWER_TIMEOUT);
+        let answer = tokio::select! {
+            answer = Box::pin(answer) => answer,
+            () = gone => return Err(Unanswered::Lost),
         };
-        answer.map_err(|_| Unanswered::Lost)
+        let mut answer = answer.map_err(|error| match error {
+            http::Error::Connect(_) => Unanswered::NotSent,
+            http::Error::TimedOut | http::Error::Incomplete(_) => Unanswered::Lost,
+        })?;
+        answer.headers_mut().remove(CONNECTION);
+        Ok(answer.map(Full::new))
     }
-}
-
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    request: &Request<Bytes>,
-) -> hyper::Result<Answer> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // It ends when the sender and the response are dropped.
-    tokio::spawn(boxed(connection));
-    let (mut head, body) = sender.send_request(request.clone().map(Full::new)).await?.into_parts();
-    head.headers.remove(CONNECTION);
-    Ok(Response::from_parts(head, Full::new(body.collect().await?.to_bytes())))
 }

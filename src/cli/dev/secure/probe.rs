@@ -18,7 +18,7 @@ use super::{CA, Secrets};
 
 /// Presents the node's own certificate to listeners that ask for one.
 pub(in crate::cli) struct Probe {
-    connector: TlsConnector,
+    pub(in crate::cli::dev) connector: TlsConnector,
     certificate: CertificateDer<'static>,
 }
 
@@ -37,10 +37,7 @@ impl Probe {
         Ok(Self { connector: Arc::new(config).into(), certificate })
     }
 
-    pub(in crate::cli::dev) async fn connect(
-        &self,
-        address: SocketAddr,
-    ) -> io::Result<TlsStream<TcpStream>> {
+    async fn connect(&self, address: SocketAddr) -> io::Result<TlsStream<TcpStream>> {
         let socket = TcpStream::connect(address).await?;
         Box::pin(self.connector.connect(address.ip().into(), socket)).await
     }

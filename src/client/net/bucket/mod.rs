@@ -1,7 +1,7 @@
 //! Objects under one prefix of a bucket in S3, a compatible store, GCS or Azure (`docs/buckets.md`).
 //!
 //! ```text
-//! settings --> providers (object_store: signatures, retries) --> http (connections, TLS, failures)
+//! settings --> renewal (changed files) --> providers (object_store: signatures, retries) --> http --> refusal
 //! node: the settings of a broker --> store: a bucket or a directory, for tiered storage
 //! ```
 //! Invariants: every request is idempotent, credentials come only from where the settings say, and no error has a key.
@@ -13,6 +13,8 @@ mod directory;
 mod http;
 mod node;
 mod providers;
+mod refusal;
+mod renewal;
 mod settings;
 #[cfg(test)]
 mod settings_test;
@@ -31,6 +33,7 @@ use object_store::{GetOptions, ObjectMeta, ObjectStore, PutOptions};
 pub use self::blocking::{Bucket, Interrupt, Pending, Runner};
 use self::http::Problem;
 pub use self::node::file_path;
+use self::renewal::Renewing;
 pub use self::settings::{BucketSettings, BucketUrl, CREDENTIALS};
 #[cfg(feature = "simulation")]
 pub use self::store::Answer;
@@ -54,11 +57,17 @@ impl From<object_store::Error> for Error {
         match (Problem::cause_of(&error), &error) {
             (Some(problem), _) => Self::Failed(problem.to_string()),
             (None, object_store::Error::NotFound { .. }) => Self::Missing,
-            (None, _) => Self::Failed(format!(
-                "{:.400}; check the URL and {}",
-                error.to_string(),
-                settings::ENDPOINT
-            )),
+            (None, _) => {
+                let text = refusal::printable(&error.to_string());
+                // The library's type for one refused object of a deletion is private.
+                Self::Failed(if text.contains("request failed for key") {
+                    format!("{text}; check the permission to delete, and the bucket's retention")
+                } else if text.to_ascii_lowercase().contains("token") {
+                    format!("{text}; check the credentials")
+                } else {
+                    format!("{text}; check the URL and {}", settings::ENDPOINT)
+                })
+            }
         }
     }
 }
@@ -75,14 +84,14 @@ pub struct Entry {
 /// The requests. Names are relative to the prefix, with `/` between folders.
 #[derive(Clone)]
 pub struct Objects {
-    store: Arc<dyn ObjectStore>,
+    store: Arc<Renewing>,
     prefix: Path,
 }
 
 impl Objects {
     /// Reads key files and trust stores, and sends nothing.
     fn open(settings: &BucketSettings) -> std::result::Result<Self, String> {
-        let store = providers::connect(settings, &|name| std::env::var(name).ok())?;
+        let store = Renewing::open(settings)?;
         Ok(Self { store, prefix: settings.url.prefix.clone() })
     }
 
@@ -92,38 +101,57 @@ impl Objects {
 
     /// Replaces the whole object, or nothing.
     pub async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
-        self.store.put_opts(&self.path(name), bytes.into(), PutOptions::default()).await?;
-        Ok(())
+        let (path, bytes) = (&self.path(name), &bytes);
+        let put = self.store.run(|store| {
+            Box::pin(async move {
+                Ok(store.put_opts(path, bytes.clone().into(), PutOptions::default()).await?)
+            })
+        });
+        put.await.map(drop)
     }
 
     pub async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes> {
         let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
-        Ok(self.store.get_opts(&self.path(name), options).await?.bytes().await?)
+        let (path, options) = (&self.path(name), &options);
+        let get = self.store.run(|store| {
+            Box::pin(async move { Ok(store.get_opts(path, options.clone()).await?.bytes().await?) })
+        });
+        get.await
     }
 
     /// All objects below `folder`.
     pub async fn list(&self, folder: &str) -> Result<Vec<Entry>> {
-        let folder = self.path(folder);
-        let found: Vec<ObjectMeta> = self.store.list(Some(&folder)).try_collect().await?;
+        let folder = &self.path(folder);
+        let list = self.store.run(|store| {
+            Box::pin(async move { Ok(store.list(Some(folder)).try_collect::<Vec<_>>().await?) })
+        });
+        let found = list.await?;
         let entry = |it: ObjectMeta| {
             let (size, modified_ms) = (it.size, it.last_modified.timestamp_millis());
-            Some(Entry { name: relative(&it.location, &folder)?, size, modified_ms })
+            Some(Entry { name: relative(&it.location, folder)?, size, modified_ms })
         };
         Ok(found.into_iter().filter_map(entry).collect())
     }
 
     /// The objects and folders directly in `folder`.
     pub async fn children(&self, folder: &str) -> Result<Vec<String>> {
-        let folder = self.path(folder);
-        let found = self.store.list_with_delimiter(Some(&folder)).await?;
+        let folder = &self.path(folder);
+        let list = self.store.run(|store| {
+            Box::pin(async move { Ok(store.list_with_delimiter(Some(folder)).await?) })
+        });
+        let found = list.await?;
         let paths = found.objects.iter().map(|it| &it.location).chain(&found.common_prefixes);
-        Ok(paths.filter_map(|it| relative(it, &folder)).collect())
+        Ok(paths.filter_map(|it| relative(it, folder)).collect())
     }
 
     /// An object that does not exist is no error.
     pub async fn delete(&self, names: &[String]) -> Result<()> {
+        self.store.run(|store| Box::pin(self.delete_in(store, names))).await
+    }
+
+    async fn delete_in(&self, store: Arc<dyn ObjectStore>, names: &[String]) -> Result<()> {
         let paths: Vec<_> = names.iter().map(|name| Ok(self.path(name))).collect();
-        let mut results = self.store.delete_stream(stream::iter(paths).boxed());
+        let mut results = store.delete_stream(stream::iter(paths).boxed());
         while let Some(result) = results.next().await {
             match result.map_err(Error::from) {
                 Ok(_) | Err(Error::Missing) => {}

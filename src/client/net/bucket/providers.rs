@@ -5,21 +5,25 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::{BackoffConfig, ObjectStore, RetryConfig};
+use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
 
 use super::http::Http;
 use super::settings::{
-    AWS_KEY_ID, AWS_SECRET, AZURE_ACCOUNT, AZURE_KEY, AZURE_SAS, BucketSettings, CREDENTIALS,
-    Credentials, ENDPOINT, GCS_KEY, GCS_KEY_PATH, Provider, REGION, check_value,
+    ADDRESSING, AWS_KEY_ID, AWS_SECRET, AWS_TOKEN, AZURE_ACCOUNT, AZURE_KEY, AZURE_SAS,
+    BucketSettings, CHECKSUM, CREDENTIALS, CREDENTIALS_FILE, Credentials, DELETE_MODE, ENCRYPTION,
+    ENDPOINT, GCS_KEY, GCS_KEY_PATH, KMS_KEY, Provider, REGION, check_value,
 };
 
 const RETRY_TIME_MAX: Duration = Duration::from_mins(5);
 const GCLOUD_LOGIN: &str = ".config/gcloud/application_default_credentials.json";
+const GOOGLE_KEY_FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
+const STS_ENDPOINT: &str = "AWS_ENDPOINT_URL_STS";
 
 type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 /// By the name of their variable, which in lower case is `object_store`'s name too.
@@ -44,6 +48,7 @@ const OF_S3: Variables = Variables {
     optional: &[
         ("AWS_SESSION_TOKEN", ""),
         ("AWS_ROLE_SESSION_NAME", ""),
+        (STS_ENDPOINT, ""),
         ("AWS_DEFAULT_REGION", REGION),
         ("AWS_REGION", REGION),
         ("AWS_ENDPOINT_URL", ENDPOINT),
@@ -52,13 +57,16 @@ const OF_S3: Variables = Variables {
     settings: &[
         (AWS_KEY_ID, "AWS_ACCESS_KEY_ID"),
         (AWS_SECRET, "AWS_SECRET_ACCESS_KEY"),
+        (AWS_TOKEN, "AWS_SESSION_TOKEN"),
+        (ENCRYPTION, "AWS_SERVER_SIDE_ENCRYPTION"),
+        (KMS_KEY, "AWS_SSE_KMS_KEY_ID"),
         (REGION, "AWS_REGION"),
         (ENDPOINT, "AWS_ENDPOINT_URL"),
     ],
 };
 
 const OF_GCS: Variables = Variables {
-    logins: &[&["GOOGLE_APPLICATION_CREDENTIALS"]],
+    logins: &[&[GOOGLE_KEY_FILE]],
     optional: &[],
     settings: &[
         (GCS_KEY, "GOOGLE_SERVICE_ACCOUNT_KEY"),
@@ -91,8 +99,11 @@ pub(super) fn options(settings: &BucketSettings, lookup: Lookup<'_>) -> Result<O
         Provider::Azure => &OF_AZURE,
     };
     let mut options = Options::new();
-    if settings.credentials == Credentials::Environment {
-        let read = |name: &&'static str| Some((*name, lookup(name).filter(|it| !it.is_empty())?));
+    let read = |name: &&'static str| Some((*name, lookup(name).filter(|it| !it.is_empty())?));
+    if (provider, settings.credentials) == (Provider::Azure, Credentials::Instance) {
+        // It selects one of the machine's user-assigned identities.
+        options.extend(read(&"AZURE_CLIENT_ID"));
+    } else if settings.credentials == Credentials::Environment {
         let login = variables.logins.iter().find_map(|names| names.iter().map(read).collect());
         options = login.ok_or_else(|| {
             let sets: Vec<_> = variables.logins.iter().map(|it| it.join(" and ")).collect();
@@ -106,13 +117,19 @@ pub(super) fn options(settings: &BucketSettings, lookup: Lookup<'_>) -> Result<O
         }
         for (name, setting) in variables.optional.iter().filter(|it| settings.get(it.1).is_none()) {
             if let Some((name, value)) = read(name) {
-                check_value(name, setting, &value)?;
+                check_value(name, if name == STS_ENDPOINT { ENDPOINT } else { setting }, &value)?;
                 options.push((name, value));
             }
         }
     }
     let set = variables.settings.iter();
     options.extend(set.filter_map(|(key, name)| Some((*name, settings.get(key)?.to_owned()))));
+    if settings.get(ADDRESSING) == Some("virtual") {
+        let is_endpoint = |name| variables.optional.contains(&(name, ENDPOINT));
+        if let Some((_, endpoint)) = options.iter_mut().rfind(|it| is_endpoint(it.0)) {
+            *endpoint = with_bucket_in_host(endpoint, &settings.url.name)?;
+        }
+    }
 
     let has_account = || options.iter().any(|it| it.0 == "AZURE_STORAGE_ACCOUNT_NAME");
     let has_login = || lookup("HOME").is_some_and(|it| Path::new(&it).join(GCLOUD_LOGIN).exists());
@@ -126,18 +143,61 @@ pub(super) fn options(settings: &BucketSettings, lookup: Lookup<'_>) -> Result<O
     }
 }
 
+/// The library adds the bucket only to Amazon's own host names.
+fn with_bucket_in_host(endpoint: &str, bucket: &str) -> Result<String, String> {
+    let hosted = endpoint.trim_end_matches('/').replacen("://", &format!("://{bucket}."), 1);
+    // Neither kind of IP address is valid after a label.
+    match url::Url::parse(&hosted) {
+        Ok(_) => Ok(hosted),
+        Err(_) => Err(format!("{ADDRESSING} is virtual, so {ENDPOINT} needs a host name")),
+    }
+}
+
+/// The setting or variable that names the file of a GCS key, and its path.
+fn gcs_key_file(settings: &BucketSettings, lookup: Lookup<'_>) -> Option<(&'static str, String)> {
+    match (settings.url.provider, settings.credentials) {
+        (Provider::Gcs, Credentials::Environment) => {
+            Some((GOOGLE_KEY_FILE, lookup(GOOGLE_KEY_FILE)?))
+        }
+        _ => Some((GCS_KEY_PATH, settings.get(GCS_KEY_PATH)?.to_owned())),
+    }
+}
+
+/// The files that [`connect`] reads. The library reads the token files of workload identities again by itself.
+pub(super) fn files(settings: &BucketSettings, lookup: Lookup<'_>) -> Vec<String> {
+    let named = settings.tls.files().chain(settings.get(CREDENTIALS_FILE)).map(str::to_owned);
+    named.chain(gcs_key_file(settings, lookup).map(|it| it.1)).collect()
+}
+
 pub(super) fn connect(
     settings: &BucketSettings,
     lookup: Lookup<'_>,
+    has_connected: &Arc<AtomicBool>,
 ) -> Result<Arc<dyn ObjectStore>, String> {
+    let settings = &settings.with_keys_of_file()?;
     let options = options(settings, lookup)?;
-    if let Some(path) = settings.get(GCS_KEY_PATH) {
-        std::fs::File::open(path).map_err(|error| format!("{GCS_KEY_PATH}={path}: {error}"))?;
-    }
-    let http = Http::new(settings)?;
+    let http = Http::new(settings, has_connected.clone())?;
     // The library's message can quote a part of the key.
-    build(settings, options, http)
-        .map_err(|_| format!("cannot read a valid key from {}", settings.credentials_source()))
+    build(settings, options, http).map_err(|_| key_problem(settings, lookup))
+}
+
+fn key_problem(settings: &BucketSettings, lookup: Lookup<'_>) -> String {
+    let key = match gcs_key_file(settings, lookup) {
+        Some((name, path)) if path.contains('{') => return format!("{name}: expected a path"),
+        Some((name, path)) => match std::fs::read(&path) {
+            Ok(key) => key,
+            Err(error) => return format!("{name}={path}: {error}"),
+        },
+        None => settings.get(GCS_KEY).unwrap_or_default().into(),
+    };
+    let key: serde_json::Value = serde_json::from_slice(&key).unwrap_or_default();
+    let problem = format!("cannot read a valid key from {}", settings.credentials_source());
+    match key["type"].as_str() {
+        None | Some("service_account" | "authorized_user") => problem,
+        Some(other) => format!(
+            "{problem}: the type {other:?} is not supported; use a service account's key, or {CREDENTIALS}=instance"
+        ),
+    }
 }
 
 fn build(
@@ -154,14 +214,24 @@ fn build(
     let options = options.into_iter().map(|(name, value)| (name.to_ascii_lowercase(), value));
     Ok(match settings.url.provider {
         Provider::S3 => {
-            let mut builder = AmazonS3Builder::new().with_bucket_name(name);
+            let mut builder = AmazonS3Builder::new()
+                .with_bucket_name(name)
+                .with_virtual_hosted_style_request(settings.get(ADDRESSING) == Some("virtual"))
+                .with_disable_bulk_delete(settings.get(DELETE_MODE) == Some("single"));
+            // The signature needs this hash anyway.
+            if settings.get(CHECKSUM) != Some("none") {
+                builder = builder.with_checksum_algorithm(Checksum::SHA256);
+            }
             for (key, value) in options {
                 builder = builder.with_config(key.parse()?, value);
             }
             Arc::new(builder.with_retry(retry).with_http_connector(http).build()?)
         }
         Provider::Gcs => {
-            let mut builder = GoogleCloudStorageBuilder::new().with_bucket_name(name);
+            // Its default options would look like those of a metadata service to `Http`.
+            let mut builder = GoogleCloudStorageBuilder::new()
+                .with_client_options(ClientOptions::new())
+                .with_bucket_name(name);
             for (key, value) in options {
                 builder = builder.with_config(key.parse()?, value);
             }

@@ -2,19 +2,32 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use object_store::path::Path;
 
-use crate::net::fetch::parse_http;
+use crate::net::http::{Proxy, parse_http};
 use crate::net::tls;
+use crate::properties::read_properties;
 use crate::types::nearest;
 
 pub const CREDENTIALS: &str = "remote.storage.credentials";
 pub(super) const ENDPOINT: &str = "remote.storage.endpoint";
 pub(super) const REGION: &str = "remote.storage.region";
 pub(super) const RETRIES: &str = "remote.storage.retries";
+pub(super) const CREDENTIALS_FILE: &str = "remote.storage.credentials.file";
+pub(super) const TIMEOUT: &str = "remote.storage.timeout.ms";
+pub(super) const ADDRESSING: &str = "remote.storage.addressing.style";
+pub(super) const CHECKSUM: &str = "remote.storage.checksum";
+pub(super) const DELETE_MODE: &str = "remote.storage.delete.mode";
+pub(super) const ENCRYPTION: &str = "remote.storage.encryption.type";
+pub(super) const KMS_KEY: &str = "remote.storage.encryption.kms.key.id";
+const PROXY_URL: &str = "remote.storage.proxy.url";
+const PROXY_USER: &str = "remote.storage.proxy.username";
+const PROXY_PASSWORD: &str = "remote.storage.proxy.password";
 pub(super) const AWS_KEY_ID: &str = "rsm.config.storage.aws.access.key.id";
 pub(super) const AWS_SECRET: &str = "rsm.config.storage.aws.secret.access.key";
+pub(super) const AWS_TOKEN: &str = "rsm.config.storage.aws.session.token";
 pub(super) const GCS_KEY: &str = "rsm.config.storage.gcs.credentials.json";
 pub(super) const GCS_KEY_PATH: &str = "rsm.config.storage.gcs.credentials.path";
 pub(super) const AZURE_ACCOUNT: &str = "rsm.config.storage.azure.account.name";
@@ -23,17 +36,30 @@ pub(super) const AZURE_SAS: &str = "rsm.config.storage.azure.sas.token";
 
 const PREFIX: &str = "remote.storage.";
 const RETRIES_DEFAULT: usize = 10;
+const TIMEOUT_MS_DEFAULT: u64 = 30_000;
+const TIMEOUT_MS_MAX: u64 = 600_000;
 
 /// Each name, the setting that it stands for, and the only provider that has it.
-const NAMES: [(&str, &str, Option<Provider>); 15] = [
+const NAMES: [(&str, &str, Option<Provider>); 26] = [
     (CREDENTIALS, CREDENTIALS, None),
     (ENDPOINT, ENDPOINT, None),
     (RETRIES, RETRIES, None),
+    (CREDENTIALS_FILE, CREDENTIALS_FILE, None),
+    (TIMEOUT, TIMEOUT, None),
+    (ADDRESSING, ADDRESSING, Some(Provider::S3)),
+    (CHECKSUM, CHECKSUM, Some(Provider::S3)),
+    (DELETE_MODE, DELETE_MODE, Some(Provider::S3)),
+    (ENCRYPTION, ENCRYPTION, Some(Provider::S3)),
+    (KMS_KEY, KMS_KEY, Some(Provider::S3)),
+    (PROXY_URL, PROXY_URL, None),
+    (PROXY_USER, PROXY_USER, None),
+    (PROXY_PASSWORD, PROXY_PASSWORD, None),
     (REGION, REGION, Some(Provider::S3)),
     ("rsm.config.storage.s3.region", REGION, Some(Provider::S3)),
     ("rsm.config.storage.s3.endpoint.url", ENDPOINT, Some(Provider::S3)),
     (AWS_KEY_ID, AWS_KEY_ID, Some(Provider::S3)),
     (AWS_SECRET, AWS_SECRET, Some(Provider::S3)),
+    (AWS_TOKEN, AWS_TOKEN, Some(Provider::S3)),
     ("rsm.config.storage.gcs.endpoint.url", ENDPOINT, Some(Provider::Gcs)),
     (GCS_KEY, GCS_KEY, Some(Provider::Gcs)),
     (GCS_KEY_PATH, GCS_KEY_PATH, Some(Provider::Gcs)),
@@ -126,6 +152,8 @@ impl fmt::Display for BucketUrl {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Credentials {
     Static,
+    /// Static keys in a file of their own, which may change.
+    File,
     Environment,
     /// From the cloud's metadata service.
     Instance,
@@ -136,6 +164,9 @@ pub struct BucketSettings {
     pub url: BucketUrl,
     pub(super) credentials: Credentials,
     pub(super) retries: usize,
+    /// Of a request that makes no progress.
+    pub(super) timeout: Duration,
+    pub(super) proxy: Option<Proxy>,
     pub(super) tls: tls::Settings,
     values: BTreeMap<&'static str, String>,
 }
@@ -160,7 +191,25 @@ impl BucketSettings {
         let retries = values.get(RETRIES).map_or(Some(RETRIES_DEFAULT), |it| it.parse().ok());
         let retries = retries.ok_or_else(|| format!("{RETRIES}: expected a number from 0 on"))?;
         let credentials = credentials(url.provider, &values)?;
-        Ok(Self { url, credentials, retries, tls, values })
+        let timeout_ms = values.get(TIMEOUT).map_or(Some(TIMEOUT_MS_DEFAULT), |it| it.parse().ok());
+        let timeout = (timeout_ms.filter(|ms| (1..=TIMEOUT_MS_MAX).contains(ms)))
+            .map(Duration::from_millis)
+            .ok_or_else(|| format!("{TIMEOUT}: expected a number from 1 to {TIMEOUT_MS_MAX}"))?;
+        let proxy = Proxy::read(PREFIX, |key| properties.get(key).map(String::as_str))?;
+        if values.contains_key(KMS_KEY) && values.get(ENCRYPTION).is_none_or(|it| it == "AES256") {
+            return Err(format!("{KMS_KEY} needs {ENCRYPTION}=aws:kms or aws:kms:dsse"));
+        }
+        Ok(Self { url, credentials, retries, timeout, proxy, tls, values })
+    }
+
+    /// These settings, with the keys that the credentials file has now.
+    pub(super) fn with_keys_of_file(&self) -> Result<Self, String> {
+        let mut settings = self.clone();
+        if let Some(path) = self.get(CREDENTIALS_FILE) {
+            let keys = read_keys(path, self.url.provider);
+            settings.values.extend(keys.map_err(|it| format!("{CREDENTIALS_FILE}={path}: {it}"))?);
+        }
+        Ok(settings)
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&str> {
@@ -174,6 +223,7 @@ impl BucketSettings {
                 let keys = self.url.provider.keys().into_iter().filter(|it| self.get(it).is_some());
                 keys.collect::<Vec<_>>().join(" and ")
             }
+            Credentials::File => format!("the keys in {CREDENTIALS_FILE}"),
             Credentials::Environment => "the credentials in the environment".to_owned(),
             Credentials::Instance => "the instance's role".to_owned(),
         }
@@ -228,7 +278,13 @@ pub(super) fn check_value(key: &str, setting: &str, value: &str) -> Result<(), S
         }
         ENDPOINT if url::Url::parse(value).is_err() => "a valid host name or address",
         REGION | AZURE_ACCOUNT if !is_label() => "letters, digits and hyphens",
-        GCS_KEY | GCS_KEY_PATH => return Ok(()),
+        ADDRESSING if !["path", "virtual"].contains(&value) => "path or virtual",
+        CHECKSUM if !["sha256", "none"].contains(&value) => "sha256 or none",
+        DELETE_MODE if !["batch", "single"].contains(&value) => "batch or single",
+        ENCRYPTION if !["AES256", "aws:kms", "aws:kms:dsse"].contains(&value) => {
+            "AES256, aws:kms or aws:kms:dsse"
+        }
+        GCS_KEY | GCS_KEY_PATH | CREDENTIALS_FILE | PROXY_USER | PROXY_PASSWORD => return Ok(()),
         _ if value.starts_with(['"', '\'']) => "a value without quotes",
         _ if value.starts_with("${") => {
             "config.providers to declare the provider of this placeholder"
@@ -239,6 +295,23 @@ pub(super) fn check_value(key: &str, setting: &str, value: &str) -> Result<(), S
     Err(format!("{key}: expected {expected}"))
 }
 
+fn read_keys(path: &str, provider: Provider) -> Result<BTreeMap<&'static str, String>, String> {
+    let allowed = match provider {
+        Provider::S3 => &[AWS_KEY_ID, AWS_SECRET, AWS_TOKEN][..],
+        Provider::Gcs => &[GCS_KEY],
+        Provider::Azure => &[AZURE_KEY, AZURE_SAS],
+    };
+    let mut keys = BTreeMap::from([(CREDENTIALS, "static".to_owned())]);
+    for (key, value) in read_properties(path.as_ref())? {
+        let setting = allowed.iter().find(|it| **it == key);
+        let setting = *setting.ok_or_else(|| format!("expected only {}", allowed.join(", ")))?;
+        check_value(setting, setting, &value)?;
+        keys.insert(setting, value);
+    }
+    credentials(provider, &keys)?;
+    Ok(keys)
+}
+
 fn credentials(provider: Provider, values: &BTreeMap<&str, String>) -> Result<Credentials, String> {
     let [first, second] = provider.keys();
     let count = [first, second].into_iter().filter(|it| values.contains_key(it)).count();
@@ -247,6 +320,13 @@ fn credentials(provider: Provider, values: &BTreeMap<&str, String>) -> Result<Cr
         Provider::Gcs | Provider::Azure => (1, format!("either {first} or {second}")),
     };
     match (values.get(CREDENTIALS).map(String::as_str), count) {
+        (_, 0) if values.contains_key(AWS_TOKEN) => Err(format!("{AWS_TOKEN} needs {keys}")),
+        (None | Some("static"), 0) if values.contains_key(CREDENTIALS_FILE) => {
+            Ok(Credentials::File)
+        }
+        _ if values.contains_key(CREDENTIALS_FILE) => {
+            Err(format!("{CREDENTIALS_FILE} is set, so remove {CREDENTIALS}, {first} and {second}"))
+        }
         (None, 0) => Err(format!(
             "the bucket needs credentials: set {CREDENTIALS} to environment or instance, or set {keys}"
         )),

@@ -1,5 +1,7 @@
 //! URLs, settings and variables, up to a client that has sent nothing.
 
+use std::sync::Arc;
+
 use super::providers::{connect, options};
 use super::{BucketSettings, BucketUrl};
 
@@ -21,7 +23,7 @@ fn read(url: &str, line: &str) -> Result<BucketSettings, String> {
 fn opened(url: &str, line: &str, variables: &str) -> Result<String, String> {
     let lookup = |name: &str| pairs(variables).find(|it| it.0 == name).map(|it| it.1);
     let settings = read(url, line)?;
-    connect(&settings, &lookup)?;
+    connect(&settings, &lookup, &Arc::default())?;
     Ok(options(&settings, &lookup)?.iter().map(|it| it.0).collect::<Vec<_>>().join(" "))
 }
 
@@ -97,6 +99,52 @@ fn wrong_settings_are_named_without_their_values() {
     assert!(!format!("{:?}", read("s3://b", S3_KEYS)).contains("hush"));
 }
 
+#[test]
+fn options_that_cannot_take_effect_are_refused() {
+    for (line, expected) in [
+        ("addressing.style=hush", "expected path or virtual"),
+        ("addressing.style=virtual", "needs a host name"),
+        ("checksum=md5", "expected sha256 or none"),
+        ("delete.mode=hush", "expected batch or single"),
+        ("encryption.type=sse-c", "expected AES256"),
+        ("encryption.kms.key.id=k", "needs remote.storage.encryption.type"),
+        ("timeout.ms=0", "a number from 1"),
+        ("credentials.file=f", "is set, so remove"),
+        ("proxy.url=http://a:hush@127.0.0.1:1", "a login goes in"),
+        ("proxy.url=https://127.0.0.1:1", "expected http://"),
+        ("proxy.password=hush", "set both"),
+        ("proxy.password=hush remote.storage.proxy.username=a", "no effect without"),
+    ] {
+        let error = opened("s3://b", &format!("{S3_KEYS} remote.storage.{line}"), "").unwrap_err();
+        assert!(error.contains(expected) && !error.contains("hush"), "{line}: {error}");
+    }
+}
+
+#[test]
+fn a_file_without_usable_keys_is_refused_with_its_cause() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let line = format!("remote.storage.credentials.file={}", file.path().display());
+    let variable = format!("GOOGLE_APPLICATION_CREDENTIALS={}", file.path().display());
+    for (url, line, content, expected) in [
+        ("s3://b", &*line, "", "static credentials need"),
+        ("s3://b", &line, "hush.hush", "expected only rsm"),
+        ("az://b", &line, S3_KEYS, "expected only rsm.config.storage.azure"),
+        ("gs://b", ENVIRONMENT, r#"{"type":"external_account"}"#, "\"external_account\" is not"),
+    ] {
+        std::fs::write(&file, content).unwrap();
+        let error = opened(url, line, &variable).unwrap_err();
+        assert!(error.contains(expected) && !error.contains("hush"), "{content}: {error}");
+    }
+}
+
+#[test]
+fn an_azure_instance_takes_only_the_id_of_its_identity_from_the_environment() {
+    let line = "remote.storage.credentials=instance rsm.config.storage.azure.account.name=n";
+    let found = options(&read("az://b", line).unwrap(), &|_| Some("x".to_owned())).unwrap();
+    let expected = ["AZURE_CLIENT_ID", "AZURE_STORAGE_ACCOUNT_NAME", "AZURE_STORAGE_ENDPOINT"];
+    assert_eq!(Vec::from_iter(found.iter().map(|it| it.0)), expected);
+}
+
 /// With none, the library would ask the metadata service.
 #[test]
 fn credentials_come_only_from_where_the_settings_say() {
@@ -126,7 +174,9 @@ fn the_library_knows_every_login() {
     for (url, variables) in [
         (
             "s3://b",
-            "AWS_WEB_IDENTITY_TOKEN_FILE=f AWS_ROLE_ARN=r AWS_ROLE_SESSION_NAME=s".to_owned(),
+            "AWS_WEB_IDENTITY_TOKEN_FILE=f AWS_ROLE_ARN=r AWS_ROLE_SESSION_NAME=s \
+             AWS_ENDPOINT_URL_STS=http://127.0.0.1:1"
+                .to_owned(),
         ),
         ("s3://b", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=/x AWS_DEFAULT_REGION=r".to_owned()),
         ("s3://b", format!("{uri} AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=f")),

@@ -116,7 +116,7 @@ fn load_verifier(
 ) -> Result<Option<Arc<Verifier>>, String> {
     let problem = |reason: &str| settings.problem(stores::trust_source(settings), reason);
     let verifies_host_names = settings.verifies_host_names()?;
-    let trusted = match (stores::trusted(settings)?, client_auth) {
+    let verifier = match (stores::trusted(settings)?, client_auth) {
         // With a trust store, any listener can be dialled: another broker may make it the inter-broker listener.
         (trusted, None)
             if settings.usage == Usage::Accept && trusted.as_ref().is_none_or(Vec::is_empty) =>
@@ -124,15 +124,16 @@ fn load_verifier(
             return Ok(None);
         }
         (Some(trusted), _) if trusted.is_empty() => return Err(problem("contains no certificate")),
-        (Some(trusted), _) => trusted,
+        (Some(trusted), _) => Verifier::new(trusted),
         // With the system's CAs, any publicly issued certificate would authenticate.
         (None, Some(mode)) => {
             return Err(problem(&format!("must be set for {}={mode}", settings.key(CLIENT_AUTH))));
         }
         (None, None) => stores::system_trusted()
+            .map(Verifier::of_system)
             .ok_or_else(|| problem("must be set, because this system has no CA bundle"))?,
     };
-    let mut verifier = Verifier::new(trusted).map_err(|_| problem(INVALID))?;
+    let mut verifier = verifier.map_err(|_| problem(INVALID))?;
     verifier.verifies_host_names = verifies_host_names;
     verifier.requires_client_certificate = settings.requires_client_certificate();
     Ok(Some(Arc::new(verifier)))

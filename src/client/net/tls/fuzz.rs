@@ -1,9 +1,18 @@
 //! Fuzzing entry points for stores, certificates and principal mapping rules.
 
+use std::time::Duration;
+
+use tokio_rustls::rustls::client::danger::ServerCertVerifier;
+use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
+
 use super::principal::MappingRules;
 use super::settings::{KEY_PASSWORD, KEYSTORE_PASSWORD};
 use super::stores::{self, pem};
-use super::{Settings, Usage, certificate, chain, host};
+use super::verifier::Verifier;
+use super::{Settings, Usage, certificate, chain, failure, host};
+
+/// The start of 2030, when the seeds are valid.
+const SEEDS_VALID_AT_S: u64 = 1_893_456_000;
 
 /// The first line has the rules, the rest is a subject.
 pub fn mapping_rules(data: &[u8]) {
@@ -34,6 +43,31 @@ pub fn binary_store(data: &[u8]) {
     };
     let settings = Settings::of_listener("A", Usage::Both, password);
     stores::fuzz(data, &settings);
+}
+
+/// Certificates in DER, one after another: the leaf first, and the trusted one last.
+pub fn certificate_chain(data: &[u8]) {
+    is_valid_chain(data);
+}
+
+/// Under both kinds of trust store.
+pub(super) fn is_valid_chain(mut data: &[u8]) -> bool {
+    let mut all = Vec::new();
+    while let Ok((rest, _)) = x509_parser::parse_x509_certificate(data) {
+        all.push(CertificateDer::from(data[..data.len() - rest.len()].to_vec()));
+        data = rest;
+    }
+    let [leaf, issuers @ .., root] = &all[..] else { return false };
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(SEEDS_VALID_AT_S));
+    chain::fuzz(&all, now);
+    let name = "localhost".try_into().expect("a valid name");
+    let verdicts = [Verifier::new, Verifier::of_system].map(|trusting| {
+        trusting(vec![root.clone()])?.verify_server_cert(leaf, issuers, &name, &[], now)
+    });
+    for error in verdicts.iter().filter_map(|it| it.as_ref().err()) {
+        assert!(!failure::describe(error).contains('\n'));
+    }
+    verdicts.iter().all(Result::is_ok)
 }
 
 pub fn subject(data: &[u8]) {

@@ -37,6 +37,9 @@ mod settings;
 mod signature;
 mod signer;
 mod stores;
+mod system;
+#[cfg(test)]
+mod system_test;
 mod verifier;
 
 use std::collections::BTreeMap;

@@ -134,6 +134,11 @@ impl Settings {
         STORES.iter().any(|key| self.get(key).is_some())
     }
 
+    /// The paths of the stores.
+    pub fn files(&self) -> impl Iterator<Item = &str> {
+        [KEYSTORE_LOCATION, TRUSTSTORE_LOCATION].into_iter().filter_map(|key| self.get(key))
+    }
+
     pub fn requires_client_certificate(&self) -> bool {
         self.get(CLIENT_AUTH).is_some_and(|mode| mode.eq_ignore_ascii_case("required"))
     }

@@ -13,6 +13,7 @@ use super::host;
 use super::refusal::Refusal;
 use super::signature::{Algorithm, PublicKey, SCHEMES};
 use super::stores::Certificates;
+use super::system::{self, SystemRoots};
 
 /// Java clients refuse handshake messages over 32 KiB, so a longer list of issuers is not sent.
 const ISSUER_HINTS_SIZE_MAX: usize = 16 << 10;
@@ -20,6 +21,8 @@ const ISSUER_HINTS_SIZE_MAX: usize = 16 << 10;
 #[derive(Debug)]
 pub(super) struct Verifier {
     pub(super) trusted: TrustStore,
+    /// If set, it judges the chains of servers, and `trusted` only explains a refusal.
+    system: Option<SystemRoots>,
     issuer_hints: Vec<DistinguishedName>,
     pub(super) verifies_host_names: bool,
     pub(super) requires_client_certificate: bool,
@@ -34,10 +37,17 @@ impl Verifier {
         }
         Ok(Self {
             trusted,
+            system: None,
             issuer_hints,
             verifies_host_names: true,
             requires_client_certificate: true,
         })
+    }
+
+    pub(super) fn of_system(bundle: Certificates) -> Result<Self, Error> {
+        let roots = SystemRoots::new(bundle);
+        let verifier = Self::new(roots.certificates.clone())?;
+        Ok(Self { system: Some(roots), ..verifier })
     }
 
     /// Everything about a server's certificate except its name.
@@ -47,7 +57,11 @@ impl Verifier {
         issuers: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        self.trusted.verify(leaf, issuers, Role::Server, now)
+        let as_in_java = || self.trusted.verify(leaf, issuers, Role::Server, now);
+        let Some(roots) = &self.system else { return as_in_java() };
+        roots
+            .verify(leaf, issuers, now)
+            .or_else(|error| as_in_java().and(Err(system::refusal(leaf, &error))))
     }
 
     pub(super) fn verify_name(
@@ -56,7 +70,11 @@ impl Verifier {
         issuers: &[CertificateDer<'_>],
         name: &ServerName<'_>,
     ) -> Result<(), Error> {
-        Ok(host::check(&parse(der)?, &self.trusted.above(der, issuers)?, name)?)
+        host::check(&parse(der)?, &self.trusted.above(der, issuers)?, name)?;
+        if self.system.is_some() {
+            system::verify_name(der, name).map_err(|error| system::refusal(der, &error))?;
+        }
+        Ok(())
     }
 }
 

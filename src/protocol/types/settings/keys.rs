@@ -109,6 +109,12 @@ keys! {
         "Bearer token for the schema registry.";
     "schema.registry.timeout.ms" = "5000",
         "Time limit for downloading one schema with its references, at most 60000.";
+    "schema.registry.proxy.url" = "",
+        "HTTP proxy for the schema registry, as `http://HOST[:PORT]`.";
+    "schema.registry.proxy.username" = "",
+        "User name at that proxy.";
+    "schema.registry.proxy.password" = "",
+        "Password at that proxy.";
     "schema.registry.ssl.truststore.location" = "",
         "As ssl.truststore.location, for the schema registry.";
     "schema.registry.ssl.truststore.password" = "",
@@ -159,6 +165,26 @@ keys! {
         "Region of an S3 bucket.";
     "remote.storage.retries" = "",
         "Retries of one request to the bucket; default: 2. A step that fails is repeated later.";
+    "remote.storage.credentials.file" = "",
+        "Properties file with the bucket's keys or token. It is read again when it changes.";
+    "remote.storage.timeout.ms" = "",
+        "A request to the bucket fails after this long without progress; default: 30000.";
+    "remote.storage.addressing.style" = "",
+        "Where the name of an S3 bucket goes in URLs: path (default), or virtual for the host name.";
+    "remote.storage.checksum" = "",
+        "Checksum header of uploads to S3: sha256 (default), which Object Lock needs, or none.";
+    "remote.storage.delete.mode" = "",
+        "How objects in S3 are deleted: batch (default), or single for a store without DeleteObjects.";
+    "remote.storage.encryption.type" = "",
+        "Server-side encryption that uploads to S3 ask for: AES256, aws:kms or aws:kms:dsse. Default: the bucket's.";
+    "remote.storage.encryption.kms.key.id" = "",
+        "Id or ARN of the KMS key for remote.storage.encryption.type.";
+    "remote.storage.proxy.url" = "",
+        "HTTP proxy for the bucket, as `http://HOST[:PORT]`.";
+    "remote.storage.proxy.username" = "",
+        "User name at that proxy.";
+    "remote.storage.proxy.password" = "",
+        "Password at that proxy.";
     "remote.storage.ssl.truststore.location" = "",
         "As ssl.truststore.location, for the bucket.";
     "remote.storage.ssl.truststore.password" = "",
@@ -189,6 +215,8 @@ keys! {
         "Id of the static key for S3.";
     "rsm.config.storage.aws.secret.access.key" = "",
         "Secret of the static key for S3.";
+    "rsm.config.storage.aws.session.token" = "",
+        "Session token of a temporary key for S3.";
     "rsm.config.storage.gcs.credentials.path" = "",
         "File with the key of a GCS service account.";
     "rsm.config.storage.gcs.credentials.json" = "",

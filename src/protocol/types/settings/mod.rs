@@ -164,9 +164,14 @@ pub fn is_listener_store(key: &str) -> bool {
 /// Whether the value of this key must never be shown.
 pub fn is_secret(key: &str) -> bool {
     const WORDS: [&str; 5] = ["password", "secret", "jaas", "credential", ".key"];
+    const SHOWN: [&str; 3] = [
+        "remote.storage.credentials",
+        "remote.storage.credentials.file",
+        "remote.storage.encryption.kms.key.id",
+    ];
     let prefixes = ["schema.registry.", "remote.storage."];
     match find_for_key(prefixes.iter().find_map(|it| key.strip_prefix(it)).unwrap_or(key)) {
-        _ if key == "remote.storage.credentials" => false,
+        _ if SHOWN.contains(&key) => false,
         _ if [keys::REGISTRY_USER, keys::REGISTRY_TOKEN].contains(&key) => true,
         _ if key.ends_with("sasl.scram.initial.users") => true,
         Some(setting) if find(setting.name).is_some() => setting.kind == Kind::Password,

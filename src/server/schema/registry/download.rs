@@ -154,6 +154,7 @@ impl Download<'_> {
         let fetch = Fetch {
             address: address.clone(),
             tls: self.tls.clone(),
+            proxy: self.settings.proxy.clone(),
             connect_timeout: timeout,
             read_timeout: timeout,
         };

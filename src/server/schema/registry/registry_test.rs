@@ -28,6 +28,14 @@ async fn a_schema_or_its_absence_is_requested_once_with_the_login() {
 }
 
 #[tokio::test]
+async fn requests_go_to_the_configured_proxy() {
+    let (origin, proxy) = (MockRegistry::start(), MockRegistry::start());
+    proxy.respond(&format!("{}/schemas/ids/1", origin.url()), 200, json!({"schema": "\"int\""}));
+    let registry = client(&origin.url(), &[("proxy.url", &proxy.url())]);
+    assert!(registry.schema(Number(1)).await.is_ok() && origin.requests().is_empty());
+}
+
+#[tokio::test]
 async fn bad_responses_fail_only_their_schema_and_lead_nowhere_else() {
     let (mock, other) = (MockRegistry::start(), MockRegistry::start());
     let registry = client(&mock.url(), &[]);

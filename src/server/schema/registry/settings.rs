@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use hyper::Uri;
 use hyper::header::HeaderValue;
 
-use crate::net::fetch::parse_http;
+use crate::net::http::{Proxy, parse_http};
 use crate::net::tls::{self, Tls};
 use crate::types::{HostPort, nearest};
 
@@ -31,6 +31,7 @@ pub struct RegistrySettings {
     pub(super) authorization: Option<HeaderValue>,
     /// For one schema with its references.
     pub(super) timeout: Duration,
+    pub(super) proxy: Option<Proxy>,
     tls: Option<tls::Settings>,
 }
 
@@ -46,7 +47,11 @@ impl RegistrySettings {
             })?;
         let tls = tls_settings(properties)?;
         let authorization = authorization(get(USER_INFO), get(TOKEN))?;
+        let proxy = Proxy::read(PREFIX, get)?;
         let Some(urls) = get(URL) else {
+            if proxy.is_some() {
+                return Err(format!("{URL} must be set, because a proxy for it is"));
+            }
             if authorization.is_some() || tls.has_stores() {
                 return Err(format!("{URL} must be set, because a login or store for it is"));
             }
@@ -62,7 +67,8 @@ impl RegistrySettings {
             return Err(format!("{URL}: with TLS, every URL must start with https://"));
         }
         let timeout = Duration::from_millis(timeout_ms);
-        let settings = Self { servers, authorization, timeout, tls: uses_tls.then_some(tls) };
+        let settings =
+            Self { servers, authorization, timeout, proxy, tls: uses_tls.then_some(tls) };
         settings.load_tls()?;
         Ok(Some(settings))
     }
@@ -84,7 +90,9 @@ impl fmt::Debug for RegistrySettings {
 fn tls_settings(properties: &BTreeMap<String, String>) -> Result<tls::Settings, String> {
     let mut options = BTreeMap::new();
     for (key, value) in properties.iter().filter(|(key, _)| !KEYS.contains(&key.as_str())) {
-        let Some(name) = key.strip_prefix(PREFIX) else { continue };
+        let Some(name) = key.strip_prefix(PREFIX).filter(|it| !Proxy::KEYS.contains(it)) else {
+            continue;
+        };
         if !name.starts_with("ssl.") {
             return Err(match nearest(key, KEYS.iter().copied()) {
                 Some(nearest) => format!("{key} is not supported; did you mean {nearest}?"),

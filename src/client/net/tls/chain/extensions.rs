@@ -13,6 +13,7 @@ const ENFORCED: &[&str] = &["15", "17", "19", "30", "32", "33", "36", "37", "54"
 const CRL_DISTRIBUTION_POINTS: &str = "2.5.29.31";
 /// Microsoft's and Netscape's "server gated cryptography", which Java takes for `serverAuth`.
 const GATED_SERVER: &[&str] = &["1.3.6.1.4.1.311.10.3.3", "2.16.840.1.113730.4.1"];
+const NETSCAPE_TYPE: &str = "2.16.840.1.113730.1.1";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::net::tls) enum Role {
@@ -50,19 +51,28 @@ pub(super) fn check_issuers(path: &[&Link<'_>]) -> Result<(), Refusal> {
         let below = issuers[depth + 1..].iter().filter(|it| !it.is_self_issued()).count();
         let limit = certificate.basic_constraints().ok().flatten();
         let limit = limit.and_then(|it| it.value.path_len_constraint).filter(|_| depth > 0);
-        let is_old_anchor = depth == 0 && certificate.version() == X509Version::V1;
-        let reason = if !certificate.is_ca() && !is_old_anchor {
-            "has signed another but is not a CA; have it issued with basicConstraints=CA:TRUE"
-        } else if matches!(certificate.key_usage(), Ok(Some(it)) if !it.value.key_cert_sign()) {
-            "has signed another but its key usage forbids that; have it issued with keyCertSign"
-        } else if limit.is_some_and(|limit| below > limit as usize) {
-            "has more CAs below it than its path length allows; use a CA higher up in the chain"
-        } else {
-            continue;
-        };
-        return Err(Refusal::of(certificate, reason));
+        check_issuer(certificate, depth == 0)?;
+        if limit.is_some_and(|limit| below > limit as usize) {
+            let reason = "has more CAs below it than its path length allows; use a CA higher up in the chain";
+            return Err(Refusal::of(certificate, reason));
+        }
     }
     Ok(())
+}
+
+pub(in crate::net::tls) fn check_issuer(
+    certificate: &X509Certificate<'_>,
+    is_trusted: bool,
+) -> Result<(), Refusal> {
+    let is_old_anchor = is_trusted && certificate.version() == X509Version::V1;
+    let reason = if !certificate.is_ca() && !is_old_anchor {
+        "has signed another but is not a CA; have it issued with basicConstraints=CA:TRUE"
+    } else if matches!(certificate.key_usage(), Ok(Some(it)) if !it.value.key_cert_sign()) {
+        "has signed another but its key usage forbids that; have it issued with keyCertSign"
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::of(certificate, reason))
 }
 
 /// As in Java, the extended key usage of issuers does not count.
@@ -71,12 +81,23 @@ pub(super) fn check_role(leaf: &X509Certificate<'_>, role: Role) -> Result<(), R
         let reason = "is a CA's, and its key usage lacks digitalSignature; use one that it issues";
         return Err(Refusal::of(leaf, reason));
     }
+    let (side, netscape_bit) = match role {
+        Role::Server => ("server", 0x40),
+        Role::Client => ("client", 0x80),
+    };
+    let mut types = leaf.extensions().iter().filter(|it| it.oid.to_id_string() == NETSCAPE_TYPE);
+    // A bit string has a tag, a length and the number of unused bits before its first byte.
+    if types.any(|it| !matches!(it.value, [3, _, _, bits, ..] if bits & netscape_bit != 0)) {
+        let reason =
+            format!("does not allow {side} authentication; have it issued without nsCertType");
+        return Err(Refusal::of(leaf, reason).with_kind(CertificateError::InvalidPurpose));
+    }
     let Ok(Some(usage)) = leaf.extended_key_usage() else { return Ok(()) };
     let usage = usage.value;
     let is_gated = usage.other.iter().any(|it| GATED_SERVER.contains(&it.to_id_string().as_str()));
-    let (is_allowed, side) = match role {
-        Role::Server => (usage.server_auth || is_gated, "server"),
-        Role::Client => (usage.client_auth, "client"),
+    let is_allowed = match role {
+        Role::Server => usage.server_auth || is_gated,
+        Role::Client => usage.client_auth,
     };
     if is_allowed || usage.any {
         return Ok(());

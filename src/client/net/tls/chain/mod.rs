@@ -12,7 +12,7 @@ use tokio_rustls::rustls::{CertificateError, DistinguishedName, Error};
 use x509_parser::prelude::X509Certificate;
 
 pub(super) use self::constraints::allows_host;
-pub(super) use self::extensions::Role;
+pub(super) use self::extensions::{Role, check_issuer};
 use super::certificate::{Name, parse};
 use super::refusal::{Refusal, quoted};
 use super::signature::{Algorithm, PublicKey};
@@ -178,14 +178,29 @@ impl<'a> Search<'a> {
                 return Ok(false);
             }
         }
-        for link in &path[1..] {
-            check_dates(&link.certificate, self.now)?;
-            extensions::check_understood(&link.certificate)?;
-        }
-        extensions::check_issuers(path)?;
-        constraints::check(path)?;
-        policies::check(&path[1..])?;
-        Ok(true)
+        check_path(path, self.now).map(|()| true)
+    }
+}
+
+/// Everything but the signatures. `path` starts with the trusted certificate.
+fn check_path(path: &[&Link<'_>], now: UnixTime) -> Result<(), Refusal> {
+    for link in &path[1..] {
+        check_dates(&link.certificate, now)?;
+        extensions::check_understood(&link.certificate)?;
+    }
+    extensions::check_issuers(path)?;
+    constraints::check(path)?;
+    policies::check(&path[1..])
+}
+
+/// Runs the checks that come after the signatures, which a fuzzer cannot make. `chain` starts with the leaf.
+#[cfg(any(test, feature = "testing", fuzzing))]
+pub(super) fn fuzz(chain: &[CertificateDer<'_>], now: UnixTime) {
+    let links = chain.iter().take(LENGTH_MAX + 1).rev().filter_map(|der| Link::parse(der).ok());
+    let links = Vec::from_iter(links);
+    if let [_, .., leaf] = &links[..] {
+        let _ = check_path(&Vec::from_iter(&links), now);
+        let _ = extensions::check_role(&leaf.certificate, Role::Client);
     }
 }
 

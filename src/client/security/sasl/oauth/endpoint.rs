@@ -12,7 +12,8 @@ use hyper::header::{ACCEPT, HOST, USER_AGENT};
 use hyper::http::request::Builder;
 use hyper::{StatusCode, Uri};
 
-use crate::net::fetch::{BODY_SIZE_MAX, Fetch, parse_http};
+use crate::net::fetch::{BODY_SIZE_MAX, Fetch};
+use crate::net::http::{Proxy, parse_http};
 use crate::net::tls::{self, Tls};
 use crate::security::sasl::renewal::millis;
 use crate::security::sasl::{Settings, java_property};
@@ -32,6 +33,7 @@ pub(super) struct Http {
     uri: Uri,
     address: HostPort,
     tls: Option<tls::Settings>,
+    proxy: Option<Proxy>,
     connect_timeout: Duration,
     read_timeout: Duration,
 }
@@ -73,6 +75,7 @@ impl Endpoint {
         let tls = (uri.scheme_str() == Some("https")).then(|| tls_settings(settings)).transpose();
         Ok(Self::Http(Box::new(Http {
             tls: tls.map_err(|reason| problem(&format!("invalid TLS options: {reason}")))?,
+            proxy: proxy(settings, allowed)?,
             uri,
             address,
             connect_timeout: timeout("sasl.login.connect.timeout.ms")?,
@@ -107,6 +110,7 @@ impl Http {
         let fetch = Fetch {
             address: self.address.clone(),
             tls: self.tls.clone().map(|it| Tls::load(it, tls::Metrics::default())).transpose()?,
+            proxy: self.proxy.clone(),
             connect_timeout: self.connect_timeout,
             read_timeout: self.read_timeout,
         };
@@ -124,6 +128,17 @@ fn file_path(text: &str) -> Option<PathBuf> {
     let field = format!("={}", path.replace('+', "%2B").replace('&', "%26"));
     let (_, path) = form_urlencoded::parse(field.as_bytes()).next()?;
     path.starts_with('/').then(|| path.into_owned().into())
+}
+
+/// A proxy receives the requests, so the allow list binds it too.
+fn proxy(settings: &Settings, allowed: Option<&str>) -> Result<Option<Proxy>, String> {
+    let Some(entry) = settings.jaas()? else { return Ok(None) };
+    if let (Some(url), Some(list)) = (entry.get("proxy.url"), allowed)
+        && list.split(',').all(|it| it.trim() != url)
+    {
+        return Err(entry.problem(format!("proxy.url is not allowed; list it in {ALLOWED_URLS}")));
+    }
+    Proxy::read("", |key| entry.get(key)).map_err(|reason| entry.problem(reason))
 }
 
 /// As in Kafka, the stores are JAAS options or else the JVM's, and never the listener's.

@@ -53,6 +53,7 @@ fn check_options(settings: &Settings) -> Result<(), String> {
     for (name, _) in entry.options() {
         // Kafka's brokers need unsecuredLogin options to start, even on a listener that they never dial.
         let is_known = ["clientId", "clientSecret", "scope", "serviceName"].contains(&name)
+            || crate::net::http::Proxy::KEYS.contains(&name)
             || ["ssl.", "extension_", "unsecuredLogin"].iter().any(|it| name.starts_with(it));
         if !is_known {
             return Err(entry.problem(format!("option {name} is not supported; see docs/oauth.md")));

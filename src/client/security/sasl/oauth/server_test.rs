@@ -6,6 +6,8 @@ use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use prometheus_client::registry::Registry;
 use serde_json::json;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::crypto::ring;
@@ -234,10 +236,9 @@ async fn without_keys_logins_fail_as_temporary_until_the_provider_answers() {
     assert!(user(&server, token(1)).await.unwrap_err().reason.contains("timed out"));
 }
 
-#[tokio::test]
-async fn https_uses_the_trust_store_of_the_jaas_options() {
-    let [own, other] =
-        [(); 2].map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap());
+/// With its certificate in PEM.
+async fn https_provider() -> (Arc<Provider>, String) {
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
     #[expect(deprecated, reason = "ring has no post-quantum key exchange, but needs only cc")]
     let config = ServerConfig::builder_with_provider(ring::default_provider().into());
@@ -245,13 +246,58 @@ async fn https_uses_the_trust_store_of_the_jaas_options() {
     let config = config.with_single_cert(vec![own.cert.der().clone()], key).unwrap();
     let provider = Provider::start(Some(Arc::new(config).into())).await;
     provider.publish(&[jwk(1)]);
+    (provider, own.cert.pem())
+}
+
+/// The URL of a proxy that opens tunnels to `target` for the login `a:b`.
+async fn start_proxy(target: String) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((socket, _)) = listener.accept().await {
+            let (mut socket, mut head) = (BufReader::new(socket), String::new());
+            while socket.read_line(&mut head).await.unwrap() > 2 {}
+            assert!(head.starts_with(&format!("CONNECT {target} ")), "{head}");
+            if head.contains("Proxy-Authorization: Basic YTpi\r\n") {
+                let mut server = TcpStream::connect(&target).await.unwrap();
+                socket.write_all(b"HTTP/1.0 200 Established\r\n\r\n").await.unwrap();
+                let _ = copy_bidirectional(&mut socket, &mut server).await;
+            } else {
+                let _ = socket.write_all(b"HTTP/1.1 407 Login\r\n\r\n").await;
+            }
+        }
+    });
+    url
+}
+
+#[tokio::test]
+async fn https_goes_through_a_tunnel_of_the_configured_proxy() {
+    let (provider, certificate) = https_provider().await;
+    let proxy = start_proxy(provider.url.split('/').nth(2).unwrap().to_owned()).await;
+    let settings = |password: &str| {
+        let entry = jaas(&format!(
+            "ssl.truststore.certificates={certificate:?} proxy.url={proxy:?} proxy.username=a proxy.password={password}"
+        ));
+        listener(&provider.url, &[("sasl.jaas.config", &entry)])
+    };
+    let reason = user(&server(&settings("wrong")).unwrap(), token(1)).await.unwrap_err().reason;
+    assert!(reason.contains("407 Proxy Authentication Required; check proxy.username"), "{reason}");
+    user(&server(&settings("b")).unwrap(), token(1)).await.unwrap();
+    let unlisted = super::endpoint::Endpoint::among(&settings("b"), JWKS_URL, Some(&provider.url));
+    assert!(unlisted.is_err_and(|it| it.contains("proxy.url is not allowed")));
+}
+
+#[tokio::test]
+async fn https_uses_the_trust_store_of_the_jaas_options() {
+    let (provider, certificate) = https_provider().await;
+    let other = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let store = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&store, other.cert.pem()).unwrap();
     let entry =
         jaas(&format!("ssl.truststore.type=PEM ssl.truststore.location={:?}", store.path()));
     let server = server(&listener(&provider.url, &[("sasl.jaas.config", &entry)])).unwrap();
     assert!(user(&server, token(1)).await.unwrap_err().reason.contains("cannot connect"));
-    std::fs::write(&store, own.cert.pem()).unwrap();
+    std::fs::write(&store, certificate).unwrap();
     eventually(async || user(&server, token(1)).await.is_ok()).await;
 }
 
