@@ -14,6 +14,7 @@ use super::connect::Connect;
 use super::error::Failure;
 use super::output::{Output, Progress, count, escape, table, warn};
 use super::session::Session;
+use super::topic::confirm;
 use super::utc::utc;
 use crate::backup::{self, BackupRequest, Location, Observer, Part, Selection, Summary};
 use crate::types::units::Size;
@@ -55,6 +56,11 @@ enum BackupCommand {
         #[arg(long, value_enum, default_value_t = Output::Table)]
         output: Output,
     },
+    /// Remove one generation, and the files that no other needs; needs no cluster
+    #[command(
+        after_help = "Example:\n  kontiki backup remove /backups/prod --generation 12 --dry-run"
+    )]
+    Remove(RemoveArgs),
     /// Rebuild a lost or damaged index from the manifests; needs no cluster and removes nothing
     #[command(after_help = "Example:\n  kontiki backup repair /backups/prod --dry-run")]
     Repair {
@@ -86,6 +92,24 @@ struct CreateArgs {
     prune_dropped: bool,
     #[command(flatten)]
     connect: Connect,
+}
+
+#[derive(Debug, Args)]
+struct RemoveArgs {
+    #[command(flatten)]
+    location: LocationArgs,
+    /// Any generation but the newest
+    #[arg(long, value_name = "NUMBER")]
+    generation: u32,
+    /// Show the generation, but remove nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask on a terminal
+    #[arg(long)]
+    yes: bool,
+    /// Output format
+    #[arg(long, value_enum, default_value_t = Output::Table)]
+    output: Output,
 }
 
 #[derive(Debug, Args)]
@@ -131,6 +155,7 @@ impl Observer for Bars {
 pub(super) async fn run(args: BackupArgs) -> Result<(), Failure> {
     let problems = match args.command {
         BackupCommand::Create(args) => return create(args).await,
+        BackupCommand::Remove(args) => return remove(args).await,
         BackupCommand::Repair { location, dry_run, output } => {
             return repair(location, dry_run, output).await;
         }
@@ -198,6 +223,17 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
     })
 }
 
+async fn remove(args: RemoveArgs) -> Result<(), Failure> {
+    let RemoveArgs { location, generation, dry_run, yes, output } = args;
+    if !dry_run && !yes {
+        let question = format!("This removes generation {generation}. Type yes to go on: ");
+        confirm(&question, "nothing was removed")?;
+    }
+    let removal = at(location, |it| backup::remove(it, generation, dry_run)).await?;
+    let verb = if removal.removed { "removed" } else { "would remove" };
+    output.print(&removal, || format!("{verb} {}", describe(&removal.summary)))
+}
+
 async fn repair(location: LocationArgs, dry_run: bool, output: Output) -> Result<(), Failure> {
     let repair = at(location, |it| backup::repair(it, dry_run)).await?;
     warn(&repair.warnings);
@@ -236,7 +272,10 @@ fn to_table(generations: &[Summary]) -> String {
             Size(it.size).to_string(),
         ]
     });
-    table(["generation", "taken", "cluster", "topics", "groups", "size"], rows)
+    let text = table(["generation", "taken", "cluster", "topics", "groups", "size"], rows);
+    let kept = generations.last().into_iter().flat_map(|it| &it.forgotten).map(ToString::to_string);
+    let notes = generations.iter().filter_map(|it| it.problem.clone()).chain(kept);
+    notes.fold(text, |text, note| format!("{text}\n{}", escape(&note)))
 }
 
 fn with_problems(text: String, problems: &[String]) -> String {

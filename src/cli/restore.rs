@@ -33,6 +33,9 @@ pub(super) struct RestoreArgs {
     /// Continue into topics that exist, if they are empty or hold only the beginning of this backup
     #[arg(long)]
     resume: bool,
+    /// Restore what is readable of an incomplete or damaged generation, and name the rest
+    #[arg(long)]
+    partial: bool,
     /// Verify the backup, check the cluster and show the plan, but write nothing
     #[arg(long)]
     dry_run: bool,
@@ -42,11 +45,25 @@ pub(super) struct RestoreArgs {
 
 pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
     let RestoreArgs {
-        location, generation, selection, replication_factor, configs, resume, ..
+        location,
+        generation,
+        selection,
+        replication_factor,
+        configs,
+        resume,
+        partial,
+        ..
     } = args;
     let (location, selection) = (location.read()?, selection.into());
-    let request =
-        RestoreRequest { location, generation, selection, replication_factor, configs, resume };
+    let request = RestoreRequest {
+        location,
+        generation,
+        selection,
+        replication_factor,
+        configs,
+        resume,
+        partial,
+    };
     let Session { service, context, output } = &Session::open(&args.connect).await?;
     let signals = Signals::of(&request.location)?;
     let plan =
@@ -82,9 +99,10 @@ fn to_text(report: &RestoreReport) -> String {
         ]
     });
     format!(
-        "{}\n\n{} {}",
+        "{}\n\n{} {}{}",
         table(["topic", "partitions", "replicas", "size", "action"], rows),
         if report.restored { "restored" } else { "would restore" },
+        if report.summary.left_out.is_empty() { "" } else { "a part of " },
         describe(&report.summary)
     )
 }

@@ -1,8 +1,11 @@
 //! `kontiki tier`.
 
+use std::time::Duration;
+
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use serde_json::json;
+use tokio::time::timeout;
 
 use super::backup::{BucketArgs, Place, place};
 use super::connect::Connect;
@@ -19,6 +22,8 @@ use crate::types::TopicId;
 use crate::types::units::Size;
 
 const NO_TOPIC: &str = "no topic is tiered";
+/// For a cluster that is expected to be gone.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// Describe, check, repair and purge tiered storage
 #[derive(Debug, Args)]
@@ -104,6 +109,7 @@ async fn purge(args: PurgeArgs, connect: &Connect) -> Result<(), Failure> {
     let location =
         args.bucket.read(args.place.ok_or_else(|| Failure::usage("pass a URL or --topic-id"))?)?;
     let mut purged = backup::purge(&location, true)?;
+    refuse_running(connect, &purged.cluster_id).await?;
     let what = format!(
         "{} ({}) of cluster {}",
         count(purged.objects, "object"),
@@ -117,6 +123,20 @@ async fn purge(args: PurgeArgs, connect: &Connect) -> Result<(), Failure> {
     connect.output.print(&purged, || {
         format!("{} {what}", if purged.deleted { "deleted" } else { "would delete" })
     })
+}
+
+/// A cluster in which no broker reaches the bucket leaves no sign of life there.
+async fn refuse_running(connect: &Connect, cluster_id: &str) -> Result<(), Failure> {
+    let ask = async { connect.client().await.ok()?.admin().refresh().await.ok()?.cluster_id };
+    if connect.is_given()
+        && let Ok(Some(found)) = timeout(ANSWER_MAX, Box::pin(ask)).await
+        && found.to_string() == cluster_id
+    {
+        return Err(Failure::refused(format!(
+            "cluster {cluster_id} is running, although it has not written to this folder lately; see `kontiki tier describe`"
+        )));
+    }
+    Ok(())
 }
 
 pub(super) async fn run(args: TierArgs) -> Result<(), Failure> {

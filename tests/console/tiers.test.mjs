@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { cluster, confirm, eventually, press, rowWith, screenshot, see } from "./harness.mjs";
 
 const flags = ["--tiered", "--nodes", "1", "--set", "remote.log.manager.task.interval.ms=50"];
-const site = cluster(flags, (site) => site.healthy());
+const site = cluster([...flags, "--set", "remote.backup.interval.ms=1000"], (site) => site.healthy());
 
 const produce = (partition, value) => site.api("POST", "v1/topics/cold/records", { records: [{ partition, value }] });
 
@@ -24,11 +24,13 @@ site.test("no page is green or keeps loading while a tiered topic cannot be read
   });
   await page.goto("/#/tiers");
   await see(rowWith(page, "cold-0"), "healthy");
+  await see(rowWith(page, "Generation"), "healthy");
 
   await rename(bucket, `${bucket}.away`);
   await produce(1, "still local");
   await see(rowWith(page, "Broker 1"), "problem");
   await see(rowWith(page, "cold-0"), "problem");
+  await see(rowWith(page, "Generation"), "problem");
   await screenshot(page, "tiers");
   for (const route of ["", "topics", "topics/cold", "topics/cold/partitions/0"]) {
     await page.goto(`/#/${route}`);

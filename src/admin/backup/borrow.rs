@@ -1,22 +1,19 @@
 //! Restores the tiered records of a scheduled backup.
 //!
 //! A topic that stays tiered in the same bucket borrows the objects: it serves them at once, and copies them in the
-//! background. Any other gets their batches imported.
+//! background. Any other gets their batches imported, as does a damaged partition.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::limits::RequestLimit;
-use super::manifest::{Manifest, Topic};
-use super::store::Store;
-use super::{Error, Observer, Result, some_of};
+use super::manifest::{Manifest, Partition, Topic};
+use super::{Error, Result, some_of};
 use crate::client::Admin;
 use crate::metadata::tier::Part;
 use crate::protocol::envelope::Sealed;
-use crate::record::batches;
 use crate::service::tier_calls::{FindRoot, RestoreTier};
-use crate::types::{Offset, TimestampMs, TopicIdPartition};
+use crate::types::{Offset, TopicIdPartition};
 
 /// Partitions at a time. Their commits share requests to the controller.
 const CONCURRENCY: usize = 64;
@@ -27,16 +24,19 @@ pub(super) struct Borrowing {
     /// Those that borrow.
     topics: BTreeSet<String>,
     /// The ids of the clusters that they borrow from.
-    lenders: BTreeSet<String>,
-    /// By topic, the largest timestamp of its oldest object.
-    pub(super) oldest_ms: BTreeMap<String, TimestampMs>,
+    pub(super) lenders: BTreeSet<String>,
 }
 
 impl Borrowing {
-    pub(super) async fn decide(admin: &Admin, manifest: &Manifest) -> Result<Self> {
+    /// `sound` is a root that the backup's bucket has, with its partition number.
+    pub(super) async fn decide(
+        admin: &Admin,
+        manifest: &Manifest,
+        sound: Option<(i32, Part)>,
+    ) -> Result<Self> {
         let tiered =
             manifest.topics.iter().filter(|it| it.is_tiered() && it.roots().next().is_some());
-        let Some((number, root)) = tiered.clone().flat_map(Topic::roots).next() else {
+        let Some((number, root)) = sound.filter(|_| tiered.clone().next().is_some()) else {
             return Ok(Self::default());
         };
         let is_shared = match admin.call_enveloped(&FindRoot(root, number)).await {
@@ -47,58 +47,37 @@ impl Borrowing {
         Ok(Self { topics, ..Self::default() })
     }
 
+    /// `None` unless the partition borrows.
+    pub(super) fn root_of(&self, topic: &str, partition: &Partition) -> Option<Part> {
+        partition.root.filter(|_| partition.salvage.is_none() && self.topics.contains(topic))
+    }
+
+    fn roots_of(&self, topic: &Topic) -> impl Iterator<Item = Part> {
+        topic.partitions.iter().filter_map(|it| self.root_of(&topic.name, it))
+    }
+
     /// The bytes that are imported.
     pub(super) fn size_of(&self, topic: &Topic) -> u64 {
-        topic.size() - if self.topics.contains(&topic.name) { topic.tiered_size() } else { 0 }
+        topic.size() - self.roots_of(topic).map(|it| it.size).sum::<u64>()
     }
 
-    /// Finds every object, and reads those that are imported.
-    pub(super) fn check(
-        &mut self,
-        store: &Store,
-        manifest: &Manifest,
-        limit: RequestLimit,
-        observer: &dyn Observer,
-    ) -> Result<()> {
-        let roots = Vec::from_iter(manifest.roots());
-        if roots.is_empty() {
-            return Ok(());
-        }
-        let partitions =
-            manifest.topics.iter().flat_map(|topic| topic.roots().map(move |it| (topic, it.0)));
-        for ((topic, number), found) in partitions.zip(store.objects()?.find(roots)?) {
-            for part in found? {
-                let oldest_ms =
-                    self.oldest_ms.entry(topic.name.clone()).or_insert(part.age_base_ms);
-                *oldest_ms = part.age_base_ms.min(*oldest_ms);
-                if self.topics.contains(&topic.name) {
-                    self.lenders.insert(part.id.cluster_id.to_string());
-                } else {
-                    limit.check_batch(&topic.name, check_object(store, part, number, observer)?)?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    pub(super) fn warning(&self) -> Option<String> {
-        (!self.topics.is_empty()).then(|| {
+    pub(super) fn warning(&self, manifest: &Manifest) -> Option<String> {
+        let topics = manifest.topics.iter().filter(|it| self.roots_of(it).next().is_some());
+        let names: Vec<_> = topics.map(|it| &it.name).collect();
+        (!names.is_empty()).then(|| {
             format!(
                 "these topics read the objects of cluster {} until they have copied them, which `kontiki tier describe` shows; \
                  those objects must stay until then: {}",
                 Vec::from_iter(self.lenders.iter().cloned()).join(" and "),
-                some_of(&Vec::from_iter(&self.topics))
+                some_of(&names)
             )
         })
     }
 
     /// The offset at which the import of a partition that ends at `end` goes on.
     pub(super) fn end_of(&self, topic: &Topic, index: usize, end: Offset) -> Offset {
-        if end == 0 && self.topics.contains(&topic.name) {
-            topic.partitions[index].tiered_end()
-        } else {
-            end
-        }
+        let root = self.root_of(&topic.name, &topic.partitions[index]);
+        root.filter(|_| end == 0).map_or(end, |root| root.end)
     }
 
     /// Gives their objects to the partitions that are empty.
@@ -112,7 +91,8 @@ impl Borrowing {
         for topic in manifest.topics.iter().filter(|it| self.topics.contains(&it.name)) {
             let topic_id = admin.describe_topic(&topic.name).await?.topic_id;
             for (partition, (index, it)) in (0..).zip(topic.partitions.iter().enumerate()) {
-                if let Some(root) = it.root.filter(|_| is_empty(topic, index)) {
+                if let Some(root) = self.root_of(&topic.name, it).filter(|_| is_empty(topic, index))
+                {
                     let call = RestoreTier {
                         partition: TopicIdPartition { topic_id, partition },
                         root,
@@ -126,16 +106,4 @@ impl Borrowing {
             .map(|(partition, call)| admin.call_leader::<()>(*partition, call, None));
         calls.buffer_unordered(CONCURRENCY).try_collect().await.map_err(Error::from)
     }
-}
-
-/// Returns the size of the largest batch.
-pub(super) fn check_object(
-    store: &Store,
-    part: Part,
-    number: i32,
-    observer: &dyn Observer,
-) -> Result<usize> {
-    let bytes = store.objects()?.read(part, number)?;
-    observer.advance(part.size);
-    Ok(batches(&bytes).flatten().map(|it| it.header.size).max().unwrap_or(0))
 }

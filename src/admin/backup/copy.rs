@@ -57,6 +57,8 @@ pub(super) struct PartitionCopy {
     /// The earlier generation's records could not be reused.
     pub(super) is_recopied: bool,
     pub(super) findings: Findings,
+    /// Why it is left out. It keeps the uploaded records, and those that were copied before.
+    pub(super) failure: Option<String>,
 }
 
 impl PartitionCopy {
@@ -83,6 +85,7 @@ impl PartitionCopy {
             hasher: None,
             is_recopied: false,
             findings: Findings::default(),
+            failure: None,
         }
     }
 
@@ -93,6 +96,16 @@ impl PartitionCopy {
     /// As of the last pass and its cut.
     pub(super) fn group_offsets(&self) -> Option<&OffsetsLog> {
         self.findings.offsets.as_ref().or(self.offsets.as_ref())
+    }
+
+    /// Gives back an error that is not about this partition.
+    pub(super) fn leave_out(&mut self, error: Error) -> Result<()> {
+        if !error.is_partial() {
+            return Err(error);
+        }
+        self.failure = Some(error.to_string());
+        (self.offsets, self.findings) = (None, Findings::default());
+        Ok(())
     }
 
     /// Copies up to `end`. `start` is the log start offset, if it was looked up.
@@ -131,7 +144,7 @@ impl PartitionCopy {
             if !is_continued {
                 restarts += 1;
                 if restarts > RESTARTS_MAX {
-                    return Err(Error::Refused(format!(
+                    return Err(Error::Unreadable(format!(
                         "records of {} are deleted faster than they can be copied",
                         self.name
                     )));
@@ -197,34 +210,42 @@ impl PartitionCopy {
     /// Takes the batches that begin below `end`. Returns whether they hold a record for every offset.
     fn take(&mut self, pass: &Pass<'_>, bytes: &[u8], end: Offset) -> Result<bool> {
         let (mut size, mut is_whole, mut oldest_ms) = (0, true, None);
-        for batch in batches(bytes) {
-            let batch = batch?;
-            let header = &batch.header;
-            is_whole &= header.base_offset <= self.state.end_offset;
-            if header.base_offset >= end {
-                self.state.end_offset = end;
-                break;
+        let mut follow_all = || -> Result<()> {
+            for batch in batches(bytes) {
+                let batch = batch?;
+                let header = &batch.header;
+                is_whole &= header.base_offset <= self.state.end_offset;
+                if header.base_offset >= end {
+                    self.state.end_offset = end;
+                    break;
+                }
+                batch.check_crc().map_err(|error| {
+                    let offset = header.base_offset;
+                    Error::Unreadable(format!(
+                        "{} is damaged at offset {offset}: {error}",
+                        self.name
+                    ))
+                })?;
+                is_whole &= header.record_count > header.last_offset_delta;
+                self.follow(pass.cut, &batch)?;
+                self.state.end_offset = header.next_offset();
+                self.state.last_batch = Some(BatchId::of(header));
+                let timestamp_ms = Some(header.max_timestamp_ms).filter(|ms| *ms >= 0);
+                oldest_ms = oldest_ms.into_iter().chain(timestamp_ms).min();
+                size += header.size;
+                if self.state.end_offset >= end {
+                    break;
+                }
             }
-            batch.check_crc().map_err(|error| {
-                let offset = header.base_offset;
-                Error::Refused(format!("{} is damaged at offset {offset}: {error}", self.name))
-            })?;
-            is_whole &= header.record_count > header.last_offset_delta;
-            self.follow(pass.cut, &batch)?;
-            self.state.end_offset = header.next_offset();
-            self.state.last_batch = Some(BatchId::of(header));
-            let timestamp_ms = Some(header.max_timestamp_ms).filter(|ms| *ms >= 0);
-            oldest_ms = oldest_ms.into_iter().chain(timestamp_ms).min();
-            size += header.size;
-            if self.state.end_offset >= end {
-                break;
-            }
-        }
+            Ok(())
+        };
+        // The batches before a damaged one are written, because the state has passed them.
+        let followed = follow_all();
         if size > 0 && self.offsets.is_none() {
             self.write(pass.store, &bytes[..size], oldest_ms)?;
         }
         pass.observer.advance(size as u64);
-        Ok(is_whole)
+        followed.map(|()| is_whole)
     }
 
     fn write(&mut self, store: &Store, bytes: &[u8], oldest_ms: Option<i64>) -> Result<()> {

@@ -40,9 +40,20 @@ pub(super) struct Cut {
     boundaries: BTreeMap<ProducerId, Boundary>,
     /// Their transactions have no coordinator here, so every marker counts.
     pub(super) mirrors: BTreeSet<TopicIdPartition>,
+    /// Every marker counts in all partitions.
+    is_loose: bool,
 }
 
 impl Cut {
+    /// It can split a transaction that is committing. Group offsets are still not ahead of the records.
+    pub(super) async fn without_coordinators(
+        high_watermarks: impl Future<Output = Result<Offsets>>,
+    ) -> Result<Self> {
+        let taken_ms = time::wall_ms();
+        let first = Rc::new(high_watermarks.await?);
+        Ok(Self { taken_ms, first, is_loose: true, ..Self::default() })
+    }
+
     pub(super) async fn take(
         admin: &Admin,
         reader: &LogReader,
@@ -71,7 +82,7 @@ impl Cut {
         let (mut width, mut deadline) = (pending.len(), Instant::now() + watch.timeout());
         while let Some(id) = pending.first() {
             if Instant::now() > deadline {
-                return Err(Error::Refused(format!(
+                return Err(Error::Unreadable(format!(
                     "found no point between two transactions of {id:?} within {:?}; check it with `kontiki txn describe`, or raise --timeout",
                     watch.timeout()
                 )));
@@ -134,7 +145,7 @@ impl Cut {
         marker: &BatchHeader,
     ) -> Result<bool, String> {
         match self.boundaries.get(&marker.producer_id) {
-            _ if self.mirrors.contains(&partition) => Ok(true),
+            _ if self.is_loose || self.mirrors.contains(&partition) => Ok(true),
             Some(Boundary::Epoch(epoch)) => Ok(marker.producer_epoch <= *epoch),
             Some(Boundary::Offsets(offsets)) if offsets.contains_key(&partition) => {
                 Ok(marker.base_offset < offsets[&partition])

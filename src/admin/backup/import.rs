@@ -59,7 +59,7 @@ impl<'a> Batches<'a> {
             object: Bytes::new(),
             files: partition.files.iter(),
             file: None,
-            next_offset: partition.tiered_end(),
+            next_offset: if partition.salvage.is_some() { 0 } else { partition.tiered_end() },
         }
     }
 
@@ -68,7 +68,10 @@ impl<'a> Batches<'a> {
             return Ok(None);
         };
         if self.objects.is_none() {
-            let mut parts = self.store.objects()?.find(vec![(self.number, root)])?.remove(0)?;
+            let mut parts = match &self.partition.salvage {
+                Some(salvage) => salvage.objects.clone(),
+                None => self.store.objects()?.find(vec![(self.number, root)])?.remove(0)?,
+            };
             parts.retain(|part| part.end > self.from.max(self.partition.start_offset));
             self.objects = Some(parts.into_iter());
         }
@@ -83,7 +86,7 @@ impl<'a> Batches<'a> {
     }
 
     fn next_batch(&mut self) -> Result<Option<(BatchHeader, Vec<u8>)>> {
-        let stored = self.next_stored()?;
+        let stored = self.next_kept()?;
         let Some(mut bytes) = stored.or_else(|| self.next_closing()) else { return Ok(None) };
         let producer_id = BatchHeader::parse(&bytes)?.producer_id;
         if producer_id >= 0 {
@@ -92,6 +95,18 @@ impl<'a> Batches<'a> {
         let header = BatchHeader::parse(&bytes)?;
         self.next_offset = header.next_offset();
         Ok(Some((header, bytes)))
+    }
+
+    fn next_kept(&mut self) -> Result<Option<Vec<u8>>> {
+        let Some(salvage) = &self.partition.salvage else { return self.next_stored() };
+        while let Some(bytes) = self.next_stored()? {
+            let header = BatchHeader::parse(&bytes)?;
+            // Objects that were found without their list can overlap others.
+            if header.base_offset >= self.next_offset && !salvage.leaves_out(&header) {
+                return Ok(Some(bytes));
+            }
+        }
+        Ok(None)
     }
 
     fn next_stored(&mut self) -> Result<Option<Vec<u8>>> {

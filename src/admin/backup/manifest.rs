@@ -1,6 +1,7 @@
 //! The stored format of a backup's index and manifests: a header line with version and checksum, then JSON.
 //!
-//! Versions are frozen by `tests/golden/backup-N`. Only a manifest that refers to objects of tiered storage has version 2.
+//! Versions are frozen by `tests/golden/backup-N`. A manifest that refers to objects of tiered storage has version 2, and one
+//! that lacks records of the cluster has version 4.
 //! Any change that an older reader must not ignore raises the version.
 
 use std::collections::BTreeMap;
@@ -10,6 +11,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::gaps::Gap;
+use super::rollback::Forgotten;
+use super::salvage::Salvage;
 use super::{Error, Part, Result};
 use crate::metadata::security::AclBinding;
 use crate::metadata::tier;
@@ -17,7 +21,8 @@ use crate::record::BatchHeader;
 use crate::types::{Offset, ProducerId, TimestampMs};
 
 const MAGIC: &str = "kontiki-backup";
-const VERSION_MAX: u32 = 2;
+/// The checksum does not cover the version, so no two differ in a single bit.
+const VERSIONS: [u32; 3] = [1, 2, 4];
 
 pub(super) type Configs = BTreeMap<String, String>;
 
@@ -48,9 +53,17 @@ pub(super) struct Manifest {
     /// Of a scheduled backup: the cluster's mark in the bucket, which tells apart clusters with the same id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) bucket_mark: Option<String>,
-    /// Of a scheduled backup: why its objects could not all be found when it was taken.
+    /// Of a scheduled backup: why it was not complete when it was taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) problem: Option<String>,
+    /// The details of the problem. Earlier releases do not record them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) left_out: Vec<Gap>,
+    /// The cluster's metadata has recorded this generation.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_noted: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) forgotten: Vec<Forgotten>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -86,6 +99,9 @@ pub(super) struct Partition {
     pub(super) open: Vec<OpenTransaction>,
     /// Offsets of commit markers that came after the cut. A restore writes abort markers there.
     pub(super) rolled_back: Vec<Offset>,
+    /// Set by a restore that takes only what is readable.
+    #[serde(skip)]
+    pub(super) salvage: Option<Salvage>,
 }
 
 /// Record batches as the leader stored them, in `data/GENERATION/NUMBER.log`.
@@ -98,6 +114,9 @@ pub(super) struct DataFile {
     pub(super) end_offset: Offset,
     /// The smallest of its batches' largest timestamps.
     pub(super) oldest_ms: Option<TimestampMs>,
+    /// Set by a restore: the other fields describe the sound beginning of a damaged file.
+    #[serde(skip)]
+    pub(super) is_prefix: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,12 +194,23 @@ pub struct Summary {
     pub broker_configs: usize,
     pub acls: usize,
     pub quotas: usize,
+    /// Why it is incomplete, in one line.
+    pub problem: Option<String>,
+    pub left_out: Vec<Gap>,
+    pub forgotten: Vec<Forgotten>,
 }
 
 impl Partition {
     /// Where its files take over from its objects.
     pub(super) fn tiered_end(&self) -> Offset {
         self.root.map_or(0, |root| root.end)
+    }
+
+    fn tiered_size(&self) -> u64 {
+        match &self.salvage {
+            Some(salvage) => salvage.objects.iter().map(|it| it.size).sum(),
+            None => self.root.map_or(0, |root| root.size),
+        }
     }
 }
 
@@ -191,7 +221,7 @@ impl Topic {
     }
 
     pub(super) fn tiered_size(&self) -> u64 {
-        self.roots().map(|it| it.1.size).sum()
+        self.partitions.iter().map(Partition::tiered_size).sum()
     }
 
     pub(super) fn size(&self) -> u64 {
@@ -223,7 +253,8 @@ impl Manifest {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        encode(if self.roots().next().is_some() { 2 } else { 1 }, self)
+        let whole = if self.roots().next().is_some() { 2 } else { 1 };
+        encode(if self.omission().is_some() { 4 } else { whole }, self)
     }
 
     pub(super) fn summary(&self) -> Summary {
@@ -241,6 +272,9 @@ impl Manifest {
             broker_configs: configs.map(BTreeMap::len).sum(),
             acls: settings.acls.len(),
             quotas: settings.quotas.len(),
+            problem: self.problem.clone(),
+            left_out: self.left_out.clone(),
+            forgotten: self.forgotten.clone(),
         }
     }
 }
@@ -269,9 +303,9 @@ pub(super) fn decode<T: DeserializeOwned>(path: &Path, bytes: &[u8]) -> Result<T
         (Some(MAGIC), Some(Ok(version))) => version,
         _ => return Err(no_header()),
     };
-    if !(1..=VERSION_MAX).contains(&version) {
+    if !VERSIONS.contains(&version) {
         return Err(Error::Refused(format!(
-            "{} has backup format {version}, and this release reads formats 1 to {VERSION_MAX}; use the release that wrote it",
+            "{} has backup format {version}, and this release reads formats {VERSIONS:?}; use the release that wrote it",
             path.display()
         )));
     }

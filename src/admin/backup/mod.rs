@@ -1,9 +1,9 @@
 //! Online, incremental backups to a directory or a bucket, and restoring them into a cluster (`docs/backup.md`).
 //!
 //! ```text
-//! create --> copy (one partition), cut (which transactions count), offsets (groups), settings --> store, manifest --> prune
-//! plan   --> verify, import (one partition), settings, defaults (inherited configs), groups, limits --> restore
-//! scheduled --> create;  plan, restore --> borrow --> objects (of tiered storage) <-- verify, import, purge
+//! create --> job --> copy (one partition), cut (which transactions count), offsets (groups), settings --> store, manifest --> prune
+//! plan   --> check --> verify, salvage;  import (one partition), settings, defaults (inherited configs), groups, limits --> restore
+//! scheduled --> create --> gaps, rollback;  plan, restore --> borrow --> objects (of tiered storage) <-- verify, import, purge
 //! ```
 //! Both are ordinary clients, and use blocking I/O: they are for a process outside the cluster, or a thread of their own.
 //!
@@ -11,12 +11,15 @@
 
 mod borrow;
 mod brokers;
+mod check;
 mod copy;
 mod create;
 mod cut;
 mod defaults;
+mod gaps;
 mod groups;
 mod import;
+mod job;
 mod limits;
 mod manifest;
 mod medium;
@@ -26,6 +29,8 @@ mod plan;
 mod prune;
 pub mod purge;
 mod restore;
+mod rollback;
+mod salvage;
 mod scheduled;
 mod selection;
 mod settings;
@@ -42,6 +47,7 @@ pub use self::manifest::Summary;
 pub use self::medium::Location;
 pub use self::objects::read_object;
 pub use self::plan::{RestoreReport, RestoreRequest};
+pub use self::prune::remove;
 pub use self::purge::purge;
 pub(crate) use self::scheduled::{Attempt, Outcome};
 pub use self::selection::{Part, Selection};
@@ -61,6 +67,9 @@ pub enum Error {
     /// A file of the backup is missing or does not have the content that was written.
     #[error("the backup is damaged or incomplete: {0}")]
     Damaged(String),
+    /// A partition or a transaction of the cluster cannot be copied as it is.
+    #[error("{0}")]
+    Unreadable(String),
 }
 
 type Result<T, E = Error> = std::result::Result<T, E>;
@@ -72,6 +81,15 @@ impl From<record::Refusal> for Error {
 }
 
 impl Error {
+    /// Whether it may concern only a part of the cluster, and not the backup's files or its user.
+    fn is_partial(&self) -> bool {
+        match self {
+            Self::Cluster(error) => !error.is_access_denied(),
+            Self::Unreadable(_) => true,
+            Self::Refused(_) | Self::Damaged(_) => false,
+        }
+    }
+
     fn io<'a>(verb: &'a str, path: &'a Path) -> impl FnOnce(io::Error) -> Self + 'a {
         move |error| Self::Refused(format!("cannot {verb} {}: {error}", path.display()))
     }

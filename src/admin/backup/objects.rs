@@ -30,7 +30,9 @@ impl std::fmt::Debug for Objects {
 impl Objects {
     pub(super) fn open(location: &Location) -> Result<Self> {
         let (location, interrupt) = match location.clone() {
-            Location::Directory(path) => (bucket::Location::Directory(path), Interrupt::default()),
+            Location::Directory(path) | Location::Marked(path, _) => {
+                (bucket::Location::Directory(path), Interrupt::default())
+            }
             Location::Bucket(settings, interrupt) => {
                 (bucket::Location::Bucket(settings), interrupt)
             }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use super::borrow::Borrowing;
+use super::check::{Ages, Check, PARTIAL_ADVICE};
 use super::defaults::{Origin, Target};
 use super::groups::PresentGroups;
 use super::import::{Batches, restored_end};
@@ -12,7 +13,6 @@ use super::limits::{self, NEW_PARTITIONS_MAX, RequestLimit};
 use super::manifest::{Configs, Manifest, Settings, Summary, Topic};
 use super::medium::Location;
 use super::store::{PATIENCE, Store};
-use super::verify::check_file;
 use super::{Error, Observer, Part, Result, Selection, concurrently, settings, some_of};
 use crate::client::{Admin, ClusterView, LogReader, NewTopic, OffsetQuery};
 use crate::metadata::config::group_def;
@@ -34,6 +34,8 @@ pub struct RestoreRequest {
     pub configs: Vec<(String, String)>,
     /// Accept topics that exist, if they hold nothing but a beginning of the backup.
     pub resume: bool,
+    /// Accept an incomplete or damaged generation, and restore what is readable.
+    pub partial: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -88,10 +90,11 @@ impl ClusterService {
             target_id.map(|id| id.to_string()).as_deref(),
             PATIENCE,
         )?;
-        let mut manifest = store.manifest(store.choose(request.generation)?)?;
+        let mut manifest = read_manifest(&store, request)?;
         let origin = Origin::of(&manifest);
         let mut warnings =
             narrow(&mut manifest, request).map_err(|it| suggest_generation(it, &store, request))?;
+        refuse_omission(&manifest, &store, request)?;
         let reader = LogReader::new(admin);
         let view = reader.refresh().await?;
         let brokers = view.brokers.values().filter(|broker| !broker.fenced).count();
@@ -114,17 +117,11 @@ impl ClusterService {
         let validated = manifest.topics.iter().map(|topic| validate(admin, topic, &view));
         concurrently(validated).await?;
 
-        let mut borrowing = Box::pin(Borrowing::decide(admin, &manifest)).await?;
-        observer
-            .begin("verified", Some(manifest.topics.iter().map(|it| borrowing.size_of(it)).sum()));
-        borrowing.check(&store, &manifest, limit, observer).map_err(|it| store.explain(it))?;
-        warnings.extend(borrowing.warning());
-        for topic in &manifest.topics {
-            for file in topic.files() {
-                let largest = check_file(&store, file, observer).map_err(|it| store.explain(it))?;
-                limit.check_batch(&topic.name, largest)?;
-            }
-        }
+        let check = Check { store: &store, limit, observer, is_partial: request.partial };
+        let (borrowing, ages) = Box::pin(check.run(admin, &mut manifest)).await?;
+        manifest.problem = manifest.incomplete(&manifest.left_out);
+        warnings.extend(manifest.left_out.iter().map(|gap| format!("incomplete: {gap}")));
+        warnings.extend(borrowing.warning(&manifest));
         observer.begin("compared", None);
         let mut existing = BTreeMap::new();
         for topic in &manifest.topics {
@@ -166,7 +163,7 @@ impl ClusterService {
             (&origin, &manifest),
             request.replication_factor.is_some(),
         ));
-        warnings.extend(warn_of_expiry(&manifest, &borrowing));
+        warnings.extend(warn_of_expiry(&manifest, &ages));
         let details = manifest.topics.iter().map(|topic| RestoredTopic {
             name: topic.name.clone(),
             partitions: topic.partitions.len(),
@@ -214,6 +211,28 @@ fn keep_finished(
     finished
 }
 
+fn read_manifest(store: &Store, request: &RestoreRequest) -> Result<Manifest> {
+    store.manifest(store.choose(request.generation)?).map_err(|error| match error {
+        Error::Damaged(problem) => Error::Damaged(format!(
+            "{problem}; `kontiki backup list` shows the generations that --generation can choose"
+        )),
+        other => other,
+    })
+}
+
+fn refuse_omission(manifest: &Manifest, store: &Store, request: &RestoreRequest) -> Result<()> {
+    let Some(omission) = manifest.omission().filter(|_| !request.partial) else { return Ok(()) };
+    let is_complete = |generation: &&u32| {
+        store.manifest(**generation).is_ok_and(|mut it| {
+            !it.left_out.iter().any(|gap| gap.is_selected(&request.selection))
+                && narrow(&mut it, request).is_ok()
+        })
+    };
+    let complete = store.generations().iter().rfind(is_complete);
+    let complete = complete.map(|it| format!(", or --generation {it}, the newest complete one"));
+    Err(Error::Refused(format!("{omission}; {PARTIAL_ADVICE}{}", complete.unwrap_or_default())))
+}
+
 /// Adds the newest generation that has the selected topics to the error of one that lacks them.
 fn suggest_generation(error: Error, store: &Store, request: &RestoreRequest) -> Error {
     let has_topics = |generation: &&u32| {
@@ -235,6 +254,10 @@ fn narrow(manifest: &mut Manifest, request: &RestoreRequest) -> Result<Vec<Strin
     let absent = manifest.skipped.iter().filter(|part| selection.has(**part));
     warnings.extend(absent.map(|part| format!("the backup was taken with --skip {}", part.name())));
     manifest.topics.retain(|topic| selection.has_topic(&topic.name));
+    // Damage is looked for afresh.
+    manifest.left_out.retain(|gap| !gap.damaged && gap.is_selected(selection));
+    manifest.forgotten.retain(|it| it.topics.iter().any(|name| selection.has_topic(name)));
+    warnings.extend(manifest.forgotten.iter().map(ToString::to_string));
     for topic in &mut manifest.topics {
         topic.configs.extend(request.configs.iter().cloned());
         topic.replication_factor = request.replication_factor.unwrap_or(topic.replication_factor);
@@ -479,12 +502,12 @@ fn warn_of_own_configs(topic: &Topic, found: &TopicView) -> Option<String> {
         .then(|| format!("topic {} exists with other configs: {}", topic.name, fates.join(", ")))
 }
 
-fn warn_of_expiry(manifest: &Manifest, borrowing: &Borrowing) -> Option<String> {
+fn warn_of_expiry(manifest: &Manifest, ages: &Ages) -> Option<String> {
     let now_ms = time::wall_ms();
     let expires = |topic: &&Topic| {
         let value = |key: &str| topic.configs.get(key).or_else(|| topic.retention.get(key));
         let retention_ms = value("retention.ms").and_then(|it| it.parse::<i64>().ok());
-        let tiered_ms = borrowing.oldest_ms.get(&topic.name).copied();
+        let tiered_ms = ages.get(&topic.name).copied();
         let oldest_ms = topic.files().filter_map(|file| file.oldest_ms).chain(tiered_ms).min();
         value("cleanup.policy").is_some_and(|policy| policy.contains("delete"))
             && retention_ms

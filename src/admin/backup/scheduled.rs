@@ -1,27 +1,33 @@
 //! Backups that a broker takes into `CLUSTER_ID/backups` in the bucket of tiered storage.
 //!
 //! They refer to the uploaded records, and copy only the rest. The roots are noted before the cut, and hold only
-//! transactions that have ended. So the cut has all of those too.
+//! transactions that have ended. So the cut has all of those too. What cannot be read is left out and named.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::create::BackupReport;
-use super::manifest::Manifest;
+use super::gaps::Gap;
+use super::manifest::{Manifest, Summary};
 use super::medium::{Location, Medium};
 use super::store::{INDEX, Store};
-use super::{BackupRequest, Error, Observer, Result, Selection, repair};
+use super::{BackupRequest, Error, Observer, Result, Selection, repair, rollback};
 use crate::broker::Broker;
-use crate::broker::tier::backups::Schedule;
+use crate::broker::tier::backups::{Schedule, Shortfall};
+use crate::metadata::tier::{DamagedObjects, LastBackup};
 use crate::net::bucket::{self, Interrupt};
+use crate::protocol::envelope::Message;
 use crate::service::Service;
 use crate::service::cluster::{BrokerAccess, ClusterService};
 use crate::storage::remote::{BACKUPS, NOTING_MAX, PINS, PinName, Pins};
-use crate::types::{ClusterId, TimestampMs, Uuid, random, time};
+use crate::types::{ClusterId, TimestampMs, TopicIdPartition, Uuid, random, time};
 
-/// How long a partition may be without a leader.
-const DEADLINE: Duration = Duration::from_secs(30);
+/// How long a partition may be without a leader: one interval, within these bounds.
+const DEADLINE_MIN: Duration = Duration::from_secs(10);
+const DEADLINE_MAX: Duration = Duration::from_secs(30);
+/// The interval after an incomplete generation, unless the usual one is shorter.
+const INCOMPLETE_INTERVAL: Duration = Duration::from_mins(10);
 
 pub(super) const UNAUTHENTICATED: &str =
     "ACLs apply to scheduled backups unless the inter-broker listener authenticates nodes";
@@ -41,14 +47,32 @@ pub(crate) struct Attempt {
 
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
-    /// The newest generation that had all its objects, and the time of its cut.
+    /// The newest complete generation, and the time of its cut.
     pub(crate) newest: Option<(u32, TimestampMs)>,
-    /// The bytes that were copied. If no backup was due, the problem of the last generation or `None`.
-    pub(crate) taken: Option<std::result::Result<u64, String>>,
+    /// The last generation, or why it was not written.
+    pub(crate) last: Option<std::result::Result<Summary, String>>,
+    /// Bytes, if a generation was written.
+    pub(crate) copied: Option<u64>,
     /// `None` after a failure.
     pub(crate) due_in: Option<Duration>,
     /// The next backup must not build on the earlier ones.
     pub(crate) is_damaged: bool,
+}
+
+impl Summary {
+    /// What an operator must know about the last generation, in words and for conditions.
+    pub(crate) fn shortfall(&self) -> (Option<String>, Option<Shortfall>) {
+        let kept = self.forgotten.iter().map(ToString::to_string);
+        let text = self.problem.iter().cloned().chain(kept).reduce(|all, it| all + "; " + &it);
+        let gaps = self.left_out.iter().filter_map(|it| Some((it.topic.clone(), it.partition?)));
+        let shortfall = Shortfall {
+            partitions: gaps.collect(),
+            kept_generations: self.forgotten.iter().map(|it| it.generation).collect(),
+        };
+        // A problem that names no partition counts as a failure.
+        let is_named = self.problem.is_none() || !shortfall.partitions.is_empty();
+        (text, is_named.then_some(shortfall))
+    }
 }
 
 struct Silent;
@@ -71,24 +95,25 @@ impl Attempt {
         let (last, newest) = self.survey(&location).unzip();
         let newest = newest.flatten();
         let mut outcome = Outcome { newest, is_damaged: self.is_damaged, ..Outcome::default() };
-        let due_in = self.due_in(last.as_ref().map(|it| it.taken_ms));
+        let due_in = last.as_ref().map_or(Duration::ZERO, |it| self.due_in(it));
         if self.is_first || !due_in.is_zero() {
-            let taken = last.and_then(|it| it.problem).map(Err);
-            return Outcome { taken, due_in: Some(due_in), ..outcome };
+            return Outcome { last: last.map(Ok), due_in: Some(due_in), ..outcome };
         }
         let taken = Box::pin(self.take(location)).await;
-        if let Ok(BackupReport { summary, .. }) = &taken {
-            outcome.newest = Some((summary.generation, summary.taken_ms));
-            outcome.due_in = Some(self.due_in(Some(summary.taken_ms)));
+        if let Ok(BackupReport { summary, copied, .. }) = &taken {
+            if summary.problem.is_none() {
+                outcome.newest = Some((summary.generation, summary.taken_ms));
+            }
+            (outcome.due_in, outcome.copied) = (Some(self.due_in(summary)), Some(*copied));
         }
         outcome.is_damaged =
             matches!(taken, Err(Error::Damaged(_))) || (self.is_damaged && taken.is_err());
-        outcome.taken = Some(taken.map(|it| it.copied).map_err(|error| error.to_string()));
+        outcome.last = Some(taken.map(|it| it.summary).map_err(|error| error.to_string()));
         outcome
     }
 
-    /// The last generation, and the newest that had all its objects. Only the first attempt looks further back for that.
-    fn survey(&self, location: &Location) -> Option<(Manifest, Option<(u32, TimestampMs)>)> {
+    /// The last generation, and the newest complete one. Only the first attempt looks further back for that.
+    fn survey(&self, location: &Location) -> Option<(Summary, Option<(u32, TimestampMs)>)> {
         let store = Store::open_for(location, None, Duration::ZERO).ok()?;
         let mut manifests =
             store.generations().iter().rev().map_while(|it| store.manifest(*it).ok());
@@ -96,31 +121,35 @@ impl Attempt {
         let if_whole = |it: &Manifest| it.problem.is_none().then_some((it.generation, it.taken_ms));
         let earlier = || self.is_first.then(|| manifests.find_map(|it| if_whole(&it))).flatten();
         let newest = if_whole(&last).or_else(earlier);
-        Some((last, newest))
+        Some((last.summary(), newest))
     }
 
     /// A backup from the future is one of a clock that was wrong.
-    fn due_in(&self, taken_ms: Option<TimestampMs>) -> Duration {
-        let age_ms = taken_ms.map_or(u64::MAX, |it| time::wall_ms().abs_diff(it));
-        self.schedule.interval.saturating_sub(Duration::from_millis(age_ms))
+    fn due_in(&self, last: &Summary) -> Duration {
+        let age = Duration::from_millis(time::wall_ms().abs_diff(last.taken_ms));
+        let limit = if last.problem.is_some() { INCOMPLETE_INTERVAL } else { Duration::MAX };
+        self.schedule.interval.min(limit).saturating_sub(age)
     }
 
     async fn take(&self, location: Location) -> Result<BackupReport> {
         // Nothing is written to another bucket, or where a mount is missing.
         let (_, mark) = rows(&self.broker).await?;
+        let location = location.beside(mark);
         if self.is_damaged {
             // The backup reports what this leaves.
             let _ = repair(&location, false);
         }
+        let Schedule { cluster_id, interval, .. } = self.schedule;
+        let deadline = interval.clamp(DEADLINE_MIN, DEADLINE_MAX);
         let (service, context) =
-            ClusterService::remote(self.access.client(&self.service, DEADLINE).await?);
+            ClusterService::remote(self.access.client(&self.service, deadline).await?);
         let request = BackupRequest {
             location,
             selection: Selection::default(),
             full: self.is_damaged,
             keep: Some(self.schedule.keep),
             prune_dropped: true,
-            scheduler: Some((self.broker.clone(), mark)),
+            scheduler: Some(Scheduler { broker: self.broker.clone(), cluster_id, mark }),
         };
         Box::pin(service.back_up(&context, &request, &Silent)).await.map_err(|error| match error {
             Error::Cluster(error) if error.is_access_denied() => {
@@ -131,12 +160,87 @@ impl Attempt {
     }
 }
 
+/// The broker that takes a scheduled backup, and the mark of its bucket.
+#[derive(Debug)]
+pub struct Scheduler {
+    broker: Arc<Broker>,
+    cluster_id: ClusterId,
+    mark: Uuid,
+}
+
+impl Scheduler {
+    /// Whether every broker can read a generation with gaps, and the metadata can record a generation.
+    pub(super) fn has_format(&self) -> bool {
+        self.broker.image().format_level() >= LastBackup::SCHEMA.level
+    }
+
+    pub(super) async fn begin(&self, store: &Store) -> Result<Pins> {
+        check_mark(store, self.mark)?;
+        pin(store, &self.broker).await.inspect_err(|_| _ = store.release_pins())
+    }
+
+    /// Adds what the generation lacks to its manifest, and writes it.
+    pub(super) async fn commit(
+        &self,
+        store: &mut Store,
+        previous: Option<&Manifest>,
+        mut manifest: Manifest,
+    ) -> Result<Manifest> {
+        manifest.left_out.extend(self.find_damage(store, &manifest)?);
+        manifest.problem = manifest.incomplete(&manifest.left_out);
+        manifest.bucket_mark = Some(self.mark.to_string());
+        manifest.is_noted = self.has_format();
+
+        let noted = self.broker.image().rows::<LastBackup>().get(&self.cluster_id);
+        let ahead = previous
+            .filter(|it| it.is_noted && noted.is_none_or(|row| row.generation < it.generation));
+        manifest.forgotten = previous.map(|it| it.forgotten.clone()).unwrap_or_default();
+        manifest.forgotten.extend(ahead.and_then(|it| rollback::forgotten(it, &manifest)));
+        // Normally the note comes first, so that a crash does not look like a rollback. After one, it would erase the proof.
+        if ahead.is_none() {
+            self.note(&manifest).await?;
+        }
+        store.commit(&manifest)?;
+        if ahead.is_some() {
+            self.note(&manifest).await?;
+        }
+        Ok(manifest)
+    }
+
+    async fn note(&self, manifest: &Manifest) -> Result<()> {
+        if !manifest.is_noted {
+            return Ok(());
+        }
+        self.broker.note_backup(manifest.generation).await.map_err(|it| Error::Refused(it.message))
+    }
+
+    /// The partitions with an object that is not listed, or that their leader has found corrupt.
+    fn find_damage(&self, store: &Store, manifest: &Manifest) -> Result<Vec<Gap>> {
+        let (known, mut gaps) = (self.broker.image().rows::<DamagedObjects>(), Vec::new());
+        let found = store.objects()?.find(manifest.roots().collect())?;
+        let tiered = manifest.topics.iter().flat_map(|it| it.roots().map(move |root| (it, root.0)));
+        for ((topic, partition), found) in tiered.zip(found) {
+            let id = topic.id.parse().map(|topic_id| TopicIdPartition { topic_id, partition });
+            let known = id.ok().and_then(|id| known.get(&id)).unwrap_or_default().0;
+            let cause = match found {
+                Ok(parts) => parts.iter().find_map(|it| known.get(&it.id).cloned()),
+                Err(Error::Damaged(problem)) => {
+                    Some(format!("{problem}; see `kontiki tier check`"))
+                }
+                Err(error) => Some(error.to_string()),
+            };
+            gaps.extend(cause.map(|it| Gap::damaged(&topic.name, partition, it)));
+        }
+        Ok(gaps)
+    }
+}
+
 async fn rows(broker: &Broker) -> Result<(Pins, Uuid)> {
     broker.rows_to_pin().await.map_err(|refusal| Error::Refused(refusal.message))
 }
 
 /// Fails if the generations are those of an earlier cluster with this id, which the new ones would push out.
-pub(super) fn check_mark(store: &Store, mark: Uuid) -> Result<String> {
+fn check_mark(store: &Store, mark: Uuid) -> Result<()> {
     let mark = mark.to_string();
     for generation in store.generations() {
         if store
@@ -150,11 +254,11 @@ pub(super) fn check_mark(store: &Store, mark: Uuid) -> Result<String> {
             )));
         }
     }
-    Ok(mark)
+    Ok(())
 }
 
 /// Keeps the current objects of tiered storage for the next generation.
-pub(super) async fn pin(store: &Store, broker: &Broker) -> Result<Pins> {
+async fn pin(store: &Store, broker: &Broker) -> Result<Pins> {
     store.release_pins()?;
     let (name, began) =
         (PinName { generation: store.next_generation(), random: random::seed() }, time::now());
@@ -167,15 +271,6 @@ pub(super) async fn pin(store: &Store, broker: &Broker) -> Result<Pins> {
         )));
     }
     Ok(pins)
-}
-
-/// Fails with the problem that the manifest is to record.
-pub(super) fn check_objects(store: &Store, manifest: &Manifest) -> std::result::Result<(), String> {
-    let found = store.objects().and_then(|it| it.find(manifest.roots().collect()));
-    found.and_then(|all| all.into_iter().try_for_each(|it| it.map(drop))).map_err(|error| {
-        let generation = manifest.generation;
-        format!("generation {generation} was written, but {error}; see `kontiki tier check`")
-    })
 }
 
 /// The scheduled backups below `remote.storage.url`, or below the folder of a cluster in it. `names` are those at the top.

@@ -88,17 +88,30 @@ impl Store {
                 None => Err(Error::Refused(format!("{} is not a Kontiki backup", root.display()))),
             };
         }
-        let deadline = time::now() + if names.contains(PINS) { patience } else { Duration::ZERO };
-        while let Err(error) = store.medium.lock(Access::Read) {
+        store.lock(Access::Read, if names.contains(PINS) { patience } else { Duration::ZERO })?;
+        Ok(store)
+    }
+
+    /// Exchanges the lock of a reader for that of a writer.
+    pub(super) fn into_writer(self) -> Result<Self> {
+        let mut store = Self::new(&self.location)?;
+        drop(self);
+        store.lock(Access::Write, if store.is_scheduled()? { PATIENCE } else { Duration::ZERO })?;
+        Ok(store)
+    }
+
+    /// Waits for the lock, and reads the index.
+    fn lock(&mut self, access: Access, patience: Duration) -> Result<()> {
+        let deadline = time::now() + patience;
+        while let Err(error) = self.medium.lock(access) {
             // The listing fails after a signal.
-            if time::now() >= deadline || store.medium.names("").is_err() {
+            if time::now() >= deadline || self.medium.names("").is_err() {
                 return Err(error);
             }
             std::thread::sleep(LOCK_POLL);
         }
-        store.index = store.read_index()?;
-        store.catch_up()?;
-        Ok(store)
+        self.index = self.read_index()?;
+        self.catch_up().map(drop)
     }
 
     fn new(location: &Location) -> Result<Self> {
@@ -257,7 +270,8 @@ impl Store {
     }
 
     pub(super) fn manifest(&self, generation: u32) -> Result<Manifest> {
-        let manifest = self.read_manifest(generation)?;
+        let mut manifest = self.read_manifest(generation)?;
+        manifest.forgotten.retain(|it| self.generations().contains(&it.generation));
         if manifest.cluster_id != self.index.cluster_id {
             let path = self.manifest_path(generation);
             return Err(Error::damaged(&path, "it belongs to another cluster"));
@@ -477,7 +491,7 @@ fn missing_index(dir: &Path) -> Error {
 }
 
 /// `None` for damage. Other errors pass.
-fn undamaged<T>(result: Result<T>) -> Result<Option<T>> {
+pub(super) fn undamaged<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(Error::Damaged(_)) => Ok(None),
         other => other.map(Some),

@@ -96,9 +96,30 @@ fn a_lost_or_damaged_index_is_rebuilt() {
 fn a_directory_that_has_gone_is_not_created_again() {
     let parent = tempfile::tempdir().unwrap();
     let (mount, dir) = (parent.path().join("mount"), parent.path().join("mount/backups"));
-    at(&dir).create(true).unwrap();
+    at(&dir).create().unwrap();
     let store = Store::open_to_write(&at(&dir), "x").unwrap();
     fs::remove_dir_all(&mount).unwrap();
     assert!(store.new_file().is_err() && store.write_pin("pin", Vec::new()).is_err());
-    assert!(at(&dir).create(false).is_err() && !mount.exists());
+    assert!(!mount.exists());
+}
+
+#[test]
+fn a_scheduled_backup_writes_nothing_to_a_bare_mount_point() {
+    let (home, mark) = (tempfile::tempdir().unwrap(), crate::types::Uuid([7; 16]));
+    let [mount, volume] = ["mount", "volume"].map(|it| home.path().join(it));
+    fs::create_dir_all(mount.join("identity")).unwrap();
+    fs::write(mount.join(format!("identity/{mark}")), "").unwrap();
+    let location = at(&mount.join("backups")).beside(mark);
+    let mut store = Store::open_to_write(&location, "x").unwrap();
+
+    // The mount point has the folders that an earlier release has left there.
+    fs::rename(&mount, &volume).unwrap();
+    fs::create_dir_all(mount.join("backups")).unwrap();
+    store.write_pin("pin", Vec::new()).unwrap();
+    store.append(&store.new_file().unwrap(), b"records").unwrap();
+    store.commit(&Manifest { generation: 1, ..Manifest::default() }).unwrap();
+    let error = Store::open_to_write(&location, "x").unwrap_err();
+    assert!(error.to_string().contains("cannot find the mark"), "{error}");
+    assert_eq!(fs::read_dir(mount.join("backups")).unwrap().count(), 0);
+    assert!(volume.join("backups/manifest-1").exists());
 }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use serde::Serialize;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::borrow::check_object;
+use super::check::check_object;
 use super::manifest::{DataFile, Summary, format_checksum};
 use super::medium::{Location, read_error};
 use super::store::Store;
@@ -28,18 +28,23 @@ impl FileReader {
     pub(super) fn open(store: &Store, file: &DataFile) -> Result<Self> {
         let path = store.path(file);
         let (input, size) = store.open_file(file)?;
-        if size != file.size {
+        if size != file.size && !file.is_prefix {
             return Err(Error::damaged(&path, format!("it has {size} bytes, not {}", file.size)));
         }
         let checksum = file.checksum.clone();
-        Ok(Self { path, input, left: size, hasher: Box::default(), checksum })
+        Ok(Self { path, input, left: file.size, hasher: Box::default(), checksum })
+    }
+
+    /// Of the batches that were read.
+    pub(super) fn checksum(&self) -> String {
+        format_checksum(self.hasher.digest())
     }
 
     /// `None` at the end, once the checksum of the whole file has matched.
     pub(super) fn next_batch(&mut self) -> Result<Option<(BatchHeader, Vec<u8>)>> {
         let path = &self.path;
         if self.left == 0 {
-            return match format_checksum(self.hasher.digest()) == self.checksum {
+            return match self.checksum() == self.checksum {
                 true => Ok(None),
                 false => Err(Error::damaged(path, "its checksum does not match")),
             };
@@ -82,6 +87,8 @@ pub struct Listing {
 pub struct Verification {
     pub intact: Vec<u32>,
     pub damaged: Vec<u32>,
+    /// Not damaged, but written without a part of the cluster.
+    pub incomplete: Vec<u32>,
     pub files: usize,
     pub size: u64,
     pub problems: Vec<String>,
@@ -163,8 +170,13 @@ pub fn verify(
                 }
             }
         }
-        let list = if is_intact { &mut found.intact } else { &mut found.damaged };
-        list.push(generation);
+        let omission = manifest.and_then(|it| it.omission());
+        match (is_intact, &omission) {
+            (true, None) => found.intact.push(generation),
+            (true, Some(_)) => found.incomplete.push(generation),
+            (false, _) => found.damaged.push(generation),
+        }
+        found.problems.extend(omission);
     }
     let mut told = BTreeSet::new();
     found.problems.retain(|it| told.insert(it.clone()));

@@ -39,10 +39,11 @@ pub(super) async fn run(
     access: Arc<BrokerAccess>,
 ) {
     let (mut state, mut is_damaged) = (None::<(BackupStatus, Instant)>, false);
+    let is_on_duty = || broker.image().backup_broker() == Some(schedule.node_id);
     loop {
         broker.set_backup_status(state.as_ref().map(|it| it.0.clone()));
         sleep(POLL).await;
-        if broker.image().backup_broker() != Some(schedule.node_id) {
+        if !is_on_duty() {
             state = None;
             continue;
         }
@@ -55,6 +56,7 @@ pub(super) async fn run(
                     since_ms: time::wall_ms(),
                     newest: None,
                     problem: None,
+                    shortfall: None,
                 },
                 Instant::now(),
             )
@@ -72,24 +74,33 @@ pub(super) async fn run(
             is_first,
             is_damaged,
         });
-        let outcome = outcome.await;
+        let relieved = async {
+            while is_on_duty() {
+                sleep(POLL).await;
+            }
+        };
+        // An attempt can hang on the store for which this broker has lost the duty.
+        let outcome = tokio::select! {
+            outcome = outcome => outcome,
+            () = relieved => continue,
+        };
         is_damaged = outcome.is_damaged;
         status.newest = outcome.newest.or(status.newest);
         *due = Instant::now() + outcome.due_in.unwrap_or(RETRY.min(schedule.interval));
-        match outcome.taken {
+        match outcome.last {
             None => {}
-            Some(Ok(copied)) => {
-                info!(
-                    generation = outcome.newest.map(|it| it.0),
-                    copied, "scheduled backup written"
-                );
-                status.problem = None;
+            Some(Ok(last)) => {
+                let (generation, (problem, shortfall)) = (last.generation, last.shortfall());
+                if let Some(copied) = outcome.copied {
+                    info!(generation, copied, problem, "scheduled backup written");
+                }
+                (status.problem, status.shortfall) = (problem, shortfall);
             }
             Some(Err(error)) => {
                 if status.problem.as_ref() != Some(&error) {
                     warn!(error, "the scheduled backup failed");
                 }
-                status.problem = Some(error);
+                (status.problem, status.shortfall) = (Some(error), None);
             }
         }
     }
@@ -116,6 +127,6 @@ async fn on_thread(attempt: Attempt) -> Outcome {
     let _ =
         std::thread::Builder::new().name("backup".to_owned()).stack_size(STACK_SIZE).spawn(work);
     let failed =
-        |_| Outcome { taken: Some(Err("cannot start a thread".to_owned())), ..Outcome::default() };
+        |_| Outcome { last: Some(Err("cannot start a thread".to_owned())), ..Outcome::default() };
     outcome.await.unwrap_or_else(failed)
 }

@@ -254,6 +254,7 @@ impl<'a> Wiring<'a> {
                 streams: self.streams.clone(),
                 logs: self.logs.clone(),
                 isolation: self.isolation.clone(),
+                tiering: self.tiering.clone(),
             }),
             identity: self.identity.clone(),
             control: self.control.clone(),

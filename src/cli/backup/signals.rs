@@ -16,7 +16,7 @@ impl Signals {
     /// Watches from the start if the location is a bucket, whose lock would outlive the process.
     pub(in crate::cli) fn of(location: &Location) -> Result<Self, Failure> {
         match location {
-            Location::Directory(_) => Ok(Self::default()),
+            Location::Directory(_) | Location::Marked(..) => Ok(Self::default()),
             Location::Bucket(_, interrupt) => Self::watch(interrupt.clone()),
         }
     }

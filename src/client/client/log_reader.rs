@@ -50,12 +50,20 @@ struct Route {
 pub struct LogReader {
     admin: Admin,
     routes: ArcSwap<BTreeMap<TopicIdPartition, Route>>,
+    /// How long a partition is tried.
+    patience: ArcSwap<Duration>,
 }
 
 impl LogReader {
     /// Knows no partition until [`LogReader::refresh`] is called.
     pub fn new(admin: &Admin) -> Self {
-        Self { admin: admin.clone(), routes: ArcSwap::default() }
+        let patience = ArcSwap::from_pointee(admin.cluster.deadline);
+        Self { admin: admin.clone(), routes: ArcSwap::default(), patience }
+    }
+
+    /// Later calls give a partition up after this time, in place of the client's deadline.
+    pub fn set_patience(&self, patience: Duration) {
+        self.patience.store(Arc::new(patience));
     }
 
     /// All topics, from a node that is in touch with the active controller.
@@ -81,16 +89,26 @@ impl LogReader {
         partitions: &[TopicIdPartition],
         query: OffsetQuery,
     ) -> Result<BTreeMap<TopicIdPartition, Offset>, Error> {
+        let found = self.each_offset(partitions, query).await?;
+        found.into_iter().map(|(id, offset)| Ok((id, offset?))).collect()
+    }
+
+    /// As [`LogReader::offsets`], with a result for each partition.
+    pub async fn each_offset(
+        &self,
+        partitions: &[TopicIdPartition],
+        query: OffsetQuery,
+    ) -> Result<BTreeMap<TopicIdPartition, Result<Offset, Error>>, Error> {
         let mut retry = self.retry();
         let mut offsets = BTreeMap::new();
         loop {
             let routes = self.routes.load_full();
-            let mut failed = None;
+            let mut failed = Vec::new();
             let mut by_leader: BTreeMap<&HostPort, Vec<TopicIdPartition>> = BTreeMap::new();
             for id in partitions.iter().filter(|id| !offsets.contains_key(*id)) {
                 match routes.get(id).map(|route| &route.leader) {
                     Some(Some(leader)) => by_leader.entry(leader).or_default().push(*id),
-                    Some(None) => failed = Some((*id, NO_LEADER.to_owned())),
+                    Some(None) => failed.push((*id, NO_LEADER.to_owned())),
                     None => {}
                 }
             }
@@ -106,19 +124,22 @@ impl LogReader {
                         return Err(Error::Protocol("expected one result per partition".into()));
                     }
                     Err(cause) => {
-                        failed = Some((ids[0], cause));
+                        failed.extend(ids.iter().map(|id| (*id, cause.clone())));
                         continue;
                     }
                 };
                 for (id, result) in ids.iter().zip(results) {
-                    match result {
-                        Ok(listed) => _ = offsets.insert(*id, listed.offset),
-                        Err(error) => failed = Some((*id, passing_cause(error)?)),
+                    match result.map_err(passing_cause) {
+                        Ok(listed) => _ = offsets.insert(*id, Ok(listed.offset)),
+                        Err(Ok(cause)) => failed.push((*id, cause)),
+                        Err(Err(error)) => _ = offsets.insert(*id, Err(error)),
                     }
                 }
             }
-            let Some((id, cause)) = failed else { return Ok(offsets) };
-            self.pause(&mut retry, id, &cause).await?;
+            if failed.is_empty() || !self.pause(&mut retry).await {
+                offsets.extend(failed.iter().map(|(id, it)| (*id, Err(self.timed_out(*id, it)))));
+                return Ok(offsets);
+            }
         }
     }
 
@@ -181,7 +202,9 @@ impl LogReader {
                     Err(error) => passing_cause(error)?,
                 },
             };
-            self.pause(&mut retry, id, &cause).await?;
+            if !self.pause(&mut retry).await {
+                return Err(self.timed_out(id, &cause));
+            }
         }
     }
 
@@ -201,24 +224,23 @@ impl LogReader {
     }
 
     fn retry(&self) -> Retry {
-        Retry::until(Instant::now() + self.admin.cluster.deadline)
+        Retry::until(Instant::now() + **self.patience.load())
     }
 
-    /// Waits and looks for new leaders, or gives up at the deadline.
-    async fn pause(
-        &self,
-        retry: &mut Retry,
-        id: TopicIdPartition,
-        cause: &str,
-    ) -> Result<(), Error> {
-        if !retry.pause().await {
-            let name = self.routes.load().get(&id).map(|it| it.name.clone()).unwrap_or_default();
-            let (within, cause) = (self.admin.cluster.deadline, format!("{name}: {cause}"));
-            return Err(Error::Deadline { what: "reading a partition", within, cause });
+    /// Waits and looks for new leaders. False at the deadline.
+    async fn pause(&self, retry: &mut Retry) -> bool {
+        let goes_on = retry.pause().await;
+        if goes_on {
+            // Without an answer, the next attempt uses the old leaders.
+            let _ = self.refresh().await;
         }
-        // Without an answer, the next attempt uses the old leaders.
-        let _ = self.refresh().await;
-        Ok(())
+        goes_on
+    }
+
+    fn timed_out(&self, id: TopicIdPartition, cause: &str) -> Error {
+        let name = self.routes.load().get(&id).map(|it| it.name.clone()).unwrap_or_default();
+        let (within, cause) = (**self.patience.load(), format!("{name}: {cause}"));
+        Error::Deadline { what: "reading a partition", within, cause }
     }
 }
 

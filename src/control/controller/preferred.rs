@@ -19,22 +19,25 @@ pub fn misplaced(
     settled: &BTreeSet<NodeId>,
     count_max: usize,
 ) -> Vec<TopicIdPartition> {
-    let is_misplaced = |id: TopicIdPartition, partition: &PartitionImage| {
+    let unfit = image.unfit_for_tiers();
+    let is_misplaced = |id: TopicIdPartition, topic: &TopicImage, partition: &PartitionImage| {
         partition.replicas.first().is_some_and(|first| {
             partition.leader != *first
                 && settled.contains(first)
                 && partition.isr.contains(first)
                 && image.can_serve(*first, id)
+                && !(unfit.contains(first) && image.is_tiered(&topic.name))
         })
     };
-    let all = all_partitions(image).filter(|(id, _, partition)| is_misplaced(*id, partition));
+    let all =
+        all_partitions(image).filter(|(id, topic, partition)| is_misplaced(*id, topic, partition));
     all.map(|(id, ..)| id).take(count_max).collect()
 }
 
 /// Elects the first replicas of these partitions, or of all.
 pub(super) fn elect(image: &MetadataImage, asked: Option<&[TopicIdPartition]>) -> Decision {
     let acceptable = |node| image.is_active(node);
-    let demoted = image.demotions();
+    let (demoted, unfit) = (image.demotions(), image.unfit_for_tiers());
     let sweep = Sweep { prefers_first: true, ..Sweep::new(image, &acceptable) };
     elect_each(image, asked, |id, topic, old| {
         let first = old.replicas.first().copied().unwrap_or(NodeId::NONE);
@@ -44,6 +47,10 @@ pub(super) fn elect(image: &MetadataImage, asked: Option<&[TopicIdPartition]>) -
         }
         if let Some(demotion) = demoted.get(&first) {
             let sentence = format!("the preferred replica {first} is demoted: {}", demotion.cause);
+            return refuse(ErrorCode::PreferredLeaderNotAvailable, sentence);
+        }
+        if unfit.contains(&first) && image.is_tiered(&topic.name) {
+            let sentence = format!("the preferred replica {first} cannot use the bucket");
             return refuse(ErrorCode::PreferredLeaderNotAvailable, sentence);
         }
         let changed = sweep.change(id, old, old.clone(), image.min_isr(&topic.name));

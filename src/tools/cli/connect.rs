@@ -79,6 +79,13 @@ impl Connect {
         }
     }
 
+    /// Whether an option or a variable says how to reach a cluster.
+    pub fn is_given(&self) -> bool {
+        self.bootstrap.is_some()
+            || std::env::var_os("KONTIKI_BOOTSTRAP").is_some()
+            || self.command_config().is_some()
+    }
+
     pub fn timeout(&self) -> Duration {
         Duration::from_secs(self.timeout)
     }

@@ -13,23 +13,23 @@ use super::copies::copy_tree;
 use super::{Site, URL, files, lines};
 use crate::harness::eventually;
 
-const SCHEDULE: [(&str, &str); 2] =
+pub(super) const SCHEDULE: [(&str, &str); 2] =
     [("remote.backup.interval.ms", "200"), ("remote.backup.keep", "2")];
 const COPY_RATE: &str = "remote.log.manager.copy.max.bytes.per.second";
-const COMMITTED: &str = "--until-end --isolation-level read_committed";
+pub(super) const COMMITTED: &str = "--until-end --isolation-level read_committed";
 
 impl Site {
-    fn url(&self) -> String {
+    pub(super) fn url(&self) -> String {
         format!("file://{}", self.bucket.display())
     }
 
-    fn folder(&self) -> PathBuf {
+    pub(super) fn folder(&self) -> PathBuf {
         let cluster = self.cluster.get(self.cluster.any(), "/v1/cluster").expect("answered").json();
         self.bucket.join(cluster["cluster_id"].as_str().expect("an id"))
     }
 
     /// Waits for two, because the first may have noted its roots earlier.
-    async fn until_backed_up(&self) {
+    pub(super) async fn until_backed_up(&self) {
         for _ in 0..2 {
             let now_ms = time::wall_ms();
             self.until_printed("tier describe", |it| {
@@ -39,8 +39,17 @@ impl Site {
         }
     }
 
+    /// Waits for more generations than are kept, complete or not. Returns the listing.
+    pub(super) async fn until_more_generations(&self) -> Vec<Value> {
+        let list = format!("backup list {}", self.folder().display());
+        let newest = |it: &Value| it["generations"].as_array()?.last()?["generation"].as_u64();
+        let wanted = newest(&self.json(&list)).expect("a generation") + 3;
+        let listing = self.until_printed(&list, |it| newest(it) >= Some(wanted)).await;
+        listing["generations"].as_array().expect("a list").clone()
+    }
+
     /// No backup is taken or removed while the result lives.
-    async fn hold_backups(&self) -> File {
+    pub(super) async fn hold_backups(&self) -> File {
         let lock = File::open(self.folder().join("backups/lock")).expect("opened");
         eventually("no backup is being written", || async {
             lock.try_lock_shared().map_err(|it| it.to_string())
@@ -57,7 +66,7 @@ struct Lost {
     url: String,
 }
 
-fn make_old(folder: &Path) {
+pub(super) fn make_old(folder: &Path) {
     for file in files(folder) {
         File::open(file).and_then(|it| it.set_modified(SystemTime::UNIX_EPOCH)).expect("set");
     }
@@ -228,11 +237,9 @@ async fn another_broker_takes_over_and_a_missing_object_fails_the_backup() {
     let sound = site.until_printed("tier describe", is_named).await["backups"]["generation"]
         .as_u64()
         .unwrap();
-    let later = site.folder().join(format!("backups/manifest-{}", sound + 3));
-    eventually("more backups fail", || async { fs::metadata(&later).map_err(|it| it.to_string()) })
-        .await;
+    site.until_more_generations().await;
     assert_eq!(site.json("tier describe")["backups"]["generation"], sound);
-    assert!(later.with_file_name(format!("manifest-{sound}")).exists());
+    assert!(site.folder().join(format!("backups/manifest-{sound}")).exists());
     fs::rename(object.with_extension("away"), object).unwrap();
     site.until_printed("tier describe", |it| {
         it["backups"].is_object() && it["backups"]["problem"].is_null()

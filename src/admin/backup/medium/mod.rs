@@ -13,6 +13,7 @@ use self::bucket::InBucket;
 use self::directory::Directory;
 use super::{Error, Result};
 use crate::net::bucket::{BucketSettings, Interrupt};
+use crate::types::Uuid;
 
 /// The folder of the data files.
 pub(super) const DATA: &str = "data";
@@ -22,22 +23,28 @@ pub(super) const LOCK_NAMES: [&str; 2] = [directory::LOCK, lease::FOLDER];
 #[derive(Debug, Clone)]
 pub enum Location {
     Directory(PathBuf),
+    /// In a cluster's folder of tiered storage. It can be opened only while that folder has this mark.
+    Marked(PathBuf, Uuid),
     Bucket(Box<BucketSettings>, Interrupt),
 }
 
 impl Location {
     /// Creates a directory that is missing.
-    pub(super) fn create(&self, with_parents: bool) -> Result<()> {
-        if let Self::Directory(path) = self {
-            directory::create(path, with_parents)
-        } else {
-            Ok(())
+    pub(super) fn create(&self) -> Result<()> {
+        if let Self::Directory(path) = self { directory::create(path) } else { Ok(()) }
+    }
+
+    /// Keeps writes away from the bare mount point of a directory.
+    pub(super) fn beside(self, mark: Uuid) -> Self {
+        match self {
+            Self::Directory(path) => Self::Marked(path, mark),
+            other => other,
         }
     }
 
     pub(super) fn child(&self, name: &str) -> Self {
         match self {
-            Self::Directory(path) => Self::Directory(path.join(name)),
+            Self::Directory(path) | Self::Marked(path, _) => Self::Directory(path.join(name)),
             Self::Bucket(settings, interrupt) => {
                 let mut settings = settings.clone();
                 settings.url = settings.url.child(name);
@@ -49,7 +56,7 @@ impl Location {
     /// With its own name there.
     pub(super) fn parent(&self) -> Option<(Self, String)> {
         match self {
-            Self::Directory(path) => {
+            Self::Directory(path) | Self::Marked(path, _) => {
                 let path = path.canonicalize().unwrap_or_else(|_| path.clone());
                 Some((
                     Self::Directory(path.parent()?.to_owned()),
@@ -67,7 +74,8 @@ impl Location {
 
     pub(super) fn open(&self) -> Result<Box<dyn Medium>> {
         Ok(match self {
-            Self::Directory(path) => Box::new(Directory::new(path)),
+            Self::Directory(path) => Box::new(Directory::open(path)?),
+            Self::Marked(path, mark) => Box::new(Directory::beside(path, *mark)?),
             Self::Bucket(settings, interrupt) => Box::new(InBucket::open(settings, interrupt)?),
         })
     }

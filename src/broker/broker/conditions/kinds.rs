@@ -123,6 +123,10 @@ kinds! {
         "let the transaction end, or find it with `kontiki txn list` and abort it";
     BACKUP_FAILING = warning "backup-failing",
         "`kontiki tier describe` gives the error; the backup is repeated by itself";
+    BACKUP_INCOMPLETE = warning "backup-incomplete",
+        "`kontiki tier describe` gives the cause; the last complete generations are kept meanwhile";
+    BACKUP_AHEAD = warning "backup-ahead",
+        "`kontiki tier describe` names the topics; restore them, and release the generation with `kontiki backup remove`";
     MIRROR_FAILED = warning "mirror-failed",
         "`kontiki mirror resync TOPIC` copies the topic again; `kontiki link failover NAME --topic TOPIC` keeps its records";
     MIRROR_STALLED = warning "mirror-stalled",

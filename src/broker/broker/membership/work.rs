@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::isolation::Isolation;
 use crate::broker::Broker;
 use crate::broker::streams::stream_follower::FollowerStreams;
+use crate::broker::tier::Tiering;
 use crate::controller::judge::BrokerWork;
 use crate::net::Identity;
 use crate::quorum::Quorum;
@@ -19,6 +20,7 @@ pub(in crate::broker) struct Work {
     pub(in crate::broker) streams: Arc<FollowerStreams>,
     pub(in crate::broker) logs: LogDirs,
     pub(in crate::broker) isolation: Arc<Isolation>,
+    pub(in crate::broker) tiering: Arc<Tiering>,
 }
 
 impl Worker for Work {
@@ -28,6 +30,7 @@ impl Worker for Work {
             failing_streams: self.streams.failures(),
             sync_time: self.logs.sync_time().map(|(time, dir)| (time, dir.display().to_string())),
             disk_stall: self.logs.stall(),
+            bucket: self.tiering.bucket_checks(),
         }
     }
 

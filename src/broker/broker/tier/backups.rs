@@ -13,7 +13,8 @@ use super::bucket::corrupt;
 use super::{Error, Result, Tiering};
 use crate::broker::Broker;
 use crate::controller::Refusal;
-use crate::metadata::tier::Tier;
+use crate::controller::tier::NoteBackup;
+use crate::metadata::tier::{LastBackup, Tier};
 use crate::net::bucket::Location;
 use crate::storage::remote::{BACKUPS, NOTING_MAX, PINS, PinName, Pins};
 use crate::types::probes::regressed;
@@ -55,6 +56,18 @@ pub struct BackupStatus {
     pub newest: Option<(u32, TimestampMs)>,
     /// Of the last attempt.
     pub problem: Option<String>,
+    /// Set if that attempt has written a generation. The problem then says the same in words.
+    #[serde(skip)]
+    pub shortfall: Option<Shortfall>,
+}
+
+/// What a generation lacks.
+#[derive(Debug, Clone, Default)]
+pub struct Shortfall {
+    /// By topic and number.
+    pub partitions: Vec<(String, i32)>,
+    /// Earlier generations with records that the metadata has forgotten.
+    pub kept_generations: Vec<u32>,
 }
 
 impl BackupStatus {
@@ -124,6 +137,13 @@ impl Broker {
     #[doc(hidden)]
     pub fn set_backup_status(&self, status: Option<BackupStatus>) {
         *self.tiering.backups.status.lock() = status;
+    }
+
+    /// Records a generation in the metadata.
+    #[doc(hidden)]
+    pub async fn note_backup(&self, generation: u32) -> std::result::Result<(), Refusal> {
+        let (tiering, note) = (self.tiering.clone(), NoteBackup(LastBackup { generation }));
+        self.on_tier(boxed(async move { tiering.ask(note).await })).await
     }
 
     /// What a backup pins, and the mark of the bucket. Fails unless this broker's bucket is the cluster's.

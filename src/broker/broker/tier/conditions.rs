@@ -19,8 +19,8 @@ impl Broker {
             let cause = format!("broker {node} cannot use the bucket of tiered storage: {error}");
             found.add(Observation::new(&kinds::BUCKET_UNUSABLE, cause).on(node));
         }
-        if let Some(cause) = tiering.backups.status.lock().as_ref().and_then(backup_failure) {
-            found.add(Observation::new(&kinds::BACKUP_FAILING, cause));
+        if let Some(status) = &*tiering.backups.status.lock() {
+            observe_backups(status, found);
         }
         let of_all = match tiering.bucket {
             Some(_) => outage.map(|_| format!("broker {node} cannot use the bucket")),
@@ -52,12 +52,29 @@ impl Broker {
     }
 }
 
+fn observe_backups(status: &BackupStatus, found: &mut Observations) {
+    if let Some(cause) = backup_failure(status) {
+        found.add(Observation::new(&kinds::BACKUP_FAILING, cause));
+    }
+    let Some(shortfall) = &status.shortfall else { return };
+    for (topic, number) in &shortfall.partitions {
+        let cause = "the last scheduled backup could not take all of it";
+        found.add_partition(&kinds::BACKUP_INCOMPLETE, topic, *number, cause);
+    }
+    for generation in &shortfall.kept_generations {
+        let cause = format!(
+            "generation {generation} of the scheduled backups has records that the cluster lost with its newer metadata"
+        );
+        found.add(Observation::new(&kinds::BACKUP_AHEAD, cause));
+    }
+}
+
 /// Without the error, which may name any topic or group.
 fn backup_failure(status: &BackupStatus) -> Option<String> {
-    if status.problem.is_some() {
+    if status.problem.is_some() && status.shortfall.is_none() {
         return Some("the last scheduled backup failed".to_owned());
     }
     let age_ms = status.age_ms();
     (age_ms > status.interval_ms.saturating_mul(2).saturating_add(BACKUP_GRACE_MS))
-        .then(|| format!("no scheduled backup was taken for {} minutes", age_ms / 60_000))
+        .then(|| format!("no complete scheduled backup was taken for {} minutes", age_ms / 60_000))
 }

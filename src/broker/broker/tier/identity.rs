@@ -11,6 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{Error, Result, Tiering};
+use crate::controller::judge::BucketChecks;
 use crate::controller::tier::ChangeTiers;
 use crate::metadata::MetadataImage;
 use crate::metadata::tier::BucketMark;
@@ -33,10 +34,18 @@ pub(super) struct BucketState {
     /// The mark that was last found.
     found: Mutex<Option<Uuid>>,
     /// `None` until the first check ends.
-    health: Mutex<Option<Result<()>>>,
+    health: Mutex<Option<Health>>,
     renewed: Mutex<Option<Instant>>,
     /// Held while this broker proposes the mark in it.
     proposal: tokio::sync::Mutex<Option<Uuid>>,
+}
+
+#[derive(Debug)]
+struct Health {
+    result: Result<()>,
+    checked: Instant,
+    /// The first check in a row that has passed, or failed, like the last.
+    since: Instant,
 }
 
 /// Reports a wrong setting at the start, and an outage while no partition has work.
@@ -44,7 +53,7 @@ pub(super) async fn watch(tiering: Arc<Tiering>) {
     let (mut has_probed, mut due) = (false, time::now());
     while !tiering.is_stopped() {
         let (mark, interval) = (tiering.mark(), tiering.settings().interval.max(RETRY_MIN));
-        let is_well = matches!(*tiering.bucket_state.health.lock(), Some(Ok(())));
+        let is_well = tiering.bucket_health() == Some(Ok(()));
         if !is_well || time::now() >= due || (mark.is_some() && !tiering.knows_bucket()) {
             let mut check = pin!(tiering.check(mark, !has_probed || mark.is_none()));
             let checked = loop {
@@ -77,13 +86,31 @@ impl Tiering {
 
     /// `None` without a bucket, and until it was tried.
     pub(super) fn bucket_health(&self) -> Option<Result<()>> {
-        self.bucket_state.health.lock().clone()
+        self.bucket_state.health.lock().as_ref().map(|it| it.result.clone())
+    }
+
+    /// Without `remote.storage.url` in a cluster that has a bucket, every check would have failed.
+    pub(in crate::broker) fn bucket_checks(&self) -> Option<BucketChecks> {
+        if !self.has_bucket() && self.mark().is_some() {
+            let (first_age, last_age) = (Duration::MAX, Duration::ZERO);
+            return Some(BucketChecks { passed: false, first_age, last_age });
+        }
+        self.bucket_state.health.lock().as_ref().map(|it| BucketChecks {
+            passed: it.result.is_ok(),
+            first_age: time::now() - it.since,
+            last_age: time::now() - it.checked,
+        })
     }
 
     fn set_health(&self, health: Result<()>) {
-        let before = self.bucket_state.health.lock().replace(health.clone());
+        let before = {
+            let (mut known, checked) = (self.bucket_state.health.lock(), time::now());
+            let alike = known.as_ref().filter(|it| it.result.is_ok() == health.is_ok());
+            let since = alike.map_or(checked, |it| it.since);
+            known.replace(Health { result: health.clone(), checked, since })
+        };
         let url = self.bucket.as_ref().map(|it| it.location.to_string());
-        match (before.map(|it| it.is_ok()), health) {
+        match (before.map(|it| it.result.is_ok()), health) {
             (None | Some(false), Ok(())) => info!(url, "the bucket of tiered storage is ready"),
             (None | Some(true), Err(error)) => {
                 error!(url, %error, "cannot use the bucket of tiered storage")
@@ -99,12 +126,18 @@ impl Tiering {
     async fn check(&self, mark: Option<Uuid>, probes: bool) -> Result<()> {
         if let Some(mark) = mark {
             self.find_mark(mark).await?;
+            self.write_alive().await?;
             if self.publication.with_image(MetadataImage::purger) == Some(self.node_id) {
-                self.put(&self.identity_name("alive"), Bytes::from_static(b"alive\n")).await?;
                 self.renew_mark(mark).await?;
             }
         }
         if probes { self.probe().await } else { Ok(()) }
+    }
+
+    /// Every broker writes one: so each finds out whether it can write, and one is enough to keep `kontiki tier purge` away.
+    async fn write_alive(&self) -> Result<()> {
+        let name = self.identity_name(format!("alive-{}", self.node_id));
+        self.put(&name, Bytes::from_static(b"alive\n")).await
     }
 
     /// Stores an object in the marked bucket.
@@ -136,7 +169,11 @@ impl Tiering {
         let (bucket, name) =
             (self.bucket()?, self.identity_name(format!("probe-{}", self.node_id)));
         self.put(&name, Bytes::from_static(b"probe\n")).await?;
-        bucket.list(&format!("{}/{IDENTITY}", self.cluster_id)).await?;
+        let listed = bucket.list(&format!("{}/{IDENTITY}", self.cluster_id)).await?;
+        // The metadata has forgotten this folder, which may still have the only copy of records.
+        if self.mark().is_none() && listed.iter().any(|it| !it.name.starts_with("probe-")) {
+            self.write_alive().await?;
+        }
         bucket.delete(&[name]).await
     }
 

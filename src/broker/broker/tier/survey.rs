@@ -7,12 +7,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::Result;
-use super::bucket::Listed;
+use super::bucket::{Bucket, Listed};
 use super::lead::Lead;
 use super::recovery::unless_damaged;
 use crate::metadata::tier::{Kind, ObjectId, Part};
 use crate::record::batches;
-use crate::storage::remote::{Corrupt, Index};
+use crate::storage::remote::{Corrupt, Folder, Index};
 use crate::types::Offset;
 
 /// The readable objects that a root may have listed, newest first.
@@ -25,10 +25,7 @@ impl Lead {
     /// `listed` is the folder of the root. A leader downloads each sound object once, however many attempts it needs.
     pub(super) async fn survey(&mut self, root: Part, listed: &[Listed]) -> Result<Survey> {
         let mut objects = Vec::new();
-        for Listed { id, name, is_whole, .. } in listed {
-            if id.kind != Kind::Data || !is_whole || id.generation > root.id.generation {
-                continue;
-            }
+        for Listed { id, name, .. } in listed.iter().filter(|it| may_list(&root, it)) {
             if !self.surveyed.contains_key(id) {
                 let _memory = self.tiering.uploads.acquire().await;
                 let read = self.tiering.bucket()?.read(name, None, |it| summarise(*id, &it, &root));
@@ -36,13 +33,67 @@ impl Lead {
             }
             objects.extend(self.surveyed.get(id).copied());
         }
-        objects.retain(|it| it.end > root.base && it.end <= root.end);
-        objects.sort_unstable_by_key(|it| Reverse(it.id));
-        Ok(Survey { root, objects })
+        Ok(Survey::new(root, objects))
     }
 }
 
+impl Bucket {
+    /// For a restore: the data objects of a root in order, some of which may be damaged. In place of a lost list it takes
+    /// the objects of that time in its folder, which it downloads.
+    pub async fn trace_objects(
+        &self,
+        root: Part,
+        partition: i32,
+        is_compacted: bool,
+    ) -> Result<Vec<Part>> {
+        let (mut open, mut parts, mut seen) = (vec![root], Vec::new(), BTreeMap::new());
+        while let Some(part) = open.pop() {
+            if part.id.kind == Kind::Data {
+                parts.push(part);
+            } else if let Some(list) = unless_damaged(self.read_list(&part, partition).await)? {
+                open.extend(list.parts);
+            } else {
+                let mut survey = self.survey(part, partition, &mut seen).await?;
+                if !is_compacted {
+                    survey.drop_superseded();
+                }
+                parts.extend(survey.exact().unwrap_or_else(|| survey.newest()));
+            }
+        }
+        parts.sort_unstable_by_key(|it| it.end);
+        Ok(parts)
+    }
+
+    async fn survey(
+        &self,
+        list: Part,
+        partition: i32,
+        seen: &mut BTreeMap<ObjectId, Option<Part>>,
+    ) -> Result<Survey> {
+        let listed = self.list_objects(Folder::of(&list.id, partition), None).await?;
+        let mut objects = Vec::new();
+        for Listed { id, name, .. } in listed.iter().filter(|it| may_list(&list, it)) {
+            if !seen.contains_key(id) {
+                let read = self.read(name, None, |it| summarise(*id, &it, &list)).await;
+                seen.extend([(*id, unless_damaged(read)?.flatten())]);
+            }
+            objects.extend(seen[id].map(|it| if list.id.is_restored { it.restored() } else { it }));
+        }
+        Ok(Survey::new(list, objects))
+    }
+}
+
+fn may_list(list: &Part, object: &Listed) -> bool {
+    object.id.kind == Kind::Data && object.is_whole && object.id.generation <= list.id.generation
+}
+
 impl Survey {
+    fn new(root: Part, mut objects: Vec<Part>) -> Self {
+        objects.retain(|it| it.end > root.base && it.end <= root.end);
+        objects.sort_unstable_by_key(|it| Reverse(it.id));
+        Self { root, objects }
+    }
+
     /// For an uncompacted topic. Where a later generation has uploaded an offset again, the earlier objects from there on were
     /// abandoned or discarded, and may hold other records.
     pub(super) fn drop_superseded(&mut self) {
@@ -59,15 +110,20 @@ impl Survey {
         }
     }
 
-    /// The newest object for each offset, if they add up to the summary in the root.
-    pub(super) fn exact(&self) -> Option<Vec<Part>> {
+    /// The newest object for each offset, in order.
+    fn newest(&self) -> Vec<Part> {
         let mut by_end = BTreeMap::<_, Part>::new();
         for part in &self.objects {
             if by_end.range(part.base + 1..).next().is_none_or(|it| it.1.base >= part.end) {
                 by_end.insert(part.end, *part);
             }
         }
-        let (mut parts, root) = (self.without_emptied(by_end.into_values().collect())?, &self.root);
+        by_end.into_values().collect()
+    }
+
+    /// The newest objects, if they add up to the summary in the root.
+    pub(super) fn exact(&self) -> Option<Vec<Part>> {
+        let (mut parts, root) = (self.without_emptied(self.newest())?, &self.root);
         let mut end = root.base;
         for part in &mut parts {
             (part.base, end) = (part.base.min(end), part.end);

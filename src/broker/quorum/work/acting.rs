@@ -136,7 +136,10 @@ impl ControllerLoop {
                 warn!(%node_id, cause = demotion.cause, "demoting a broker");
             }
             Ruling::Restore(node_id) => info!(%node_id, "restoring a demoted broker"),
-            Ruling::Reroute(_) => {}
+            Ruling::BucketFault(node_id) => {
+                warn!(%node_id, "a broker cannot use the bucket; moving its work to others");
+            }
+            Ruling::Reroute(_) | Ruling::EndBucketFault(_) => {}
         }
         let (answering, answer) = oneshot::channel();
         let call = ControllerCall::new("controller", ruling.to_request());

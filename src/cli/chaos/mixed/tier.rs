@@ -97,8 +97,13 @@ impl Trial {
             let lock = fs::File::open(folder.join("backups/lock"))
                 .ok()
                 .filter(|it| it.try_lock_shared().is_ok());
-            if let Some(_lock) =
-                lock.map(FileLock).filter(|_| backups["taken_ms"].as_i64() > Some(began_ms))
+            // A later generation may be incomplete.
+            let next = backups["generation"].as_u64().unwrap_or(0) + 1;
+            let is_last = backups["problem"].is_null()
+                && !folder.join(format!("backups/manifest-{next}")).exists();
+            if let Some(_lock) = lock
+                .map(FileLock)
+                .filter(|_| is_last && backups["taken_ms"].as_i64() > Some(began_ms))
             {
                 return Box::pin(self.restore_from(
                     &folder.display().to_string(),

@@ -21,7 +21,7 @@ use super::judge::Ruling;
 use super::link::{ChangeLink, SyncAcls, SyncTopics, UpdateMirrors};
 use super::operations::CheckRemoval;
 use super::request::refuse;
-use super::tier::{ChangeTiers, ReportDamage};
+use super::tier::{ChangeTiers, NoteBackup, ReportDamage};
 use super::{
     ControllerReply, ControllerRequest, Decision, DecisionContext, OperationReply, RECORDS_MAX,
     Refusal, ReportOfflineRequest, StopCheck,
@@ -42,6 +42,7 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<Ruling>(),
     request::<CheckRemoval>(),
     request::<ReportDamage>(),
+    request::<NoteBackup>(),
     #[cfg(any(test, feature = "testing"))]
     request::<testing::PutNote>(),
 ]);

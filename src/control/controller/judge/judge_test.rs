@@ -22,15 +22,16 @@ struct World {
     disk_stall_ms: [u64; 3],
     stalls: [usize; 3],
     contacts: [Contact; 3],
+    buckets: [Option<BucketChecks>; 3],
 }
 
 impl World {
     fn new() -> Self {
         let mut image = image_with_topic("t", 1);
         image.features.insert(FORMAT_FEATURE.to_owned(), 7);
-        let (now, cuts, disk_stall_ms, stalls, contacts) = Default::default();
+        let (now, cuts, disk_stall_ms, stalls, contacts, buckets) = Default::default();
         let judge = Judge::new(NodeId(3), ms(700));
-        Self { image, judge, now, cuts, sync_ms: [2; 3], disk_stall_ms, stalls, contacts }
+        Self { image, judge, now, cuts, sync_ms: [2; 3], disk_stall_ms, stalls, contacts, buckets }
     }
 
     fn configure(&mut self, key: &str, value: &str) {
@@ -71,6 +72,7 @@ impl World {
                     failing_streams: cuts.map(|it| (NodeId(it.1), failure.clone())).collect(),
                     sync_time: Some((ms(self.sync_ms[index]), "/logs".to_owned())),
                     disk_stall: ms(self.disk_stall_ms[index]),
+                    bucket: self.buckets[index],
                 };
                 let stalls = vec![Stall { age: ms(0), length: ms(1000) }; self.stalls[index]];
                 let Contact { since_call, since_answer } = self.contacts[index];
@@ -310,6 +312,54 @@ fn the_setting_ends_demotions_and_keeps_the_findings() {
     assert_eq!(world.run(7000), Verdict::default());
     world.expect(1, &[1, 2], &[]);
     assert_eq!(world.findings(), [(3, Symptom::SlowDisk, true)]);
+}
+
+impl World {
+    fn tier(&mut self) {
+        let resource = ConfigResource::Topic("t".into());
+        let (key, value) = (crate::metadata::tier::ENABLE.to_owned(), Some("true".to_owned()));
+        apply(&mut self.image, vec![MetadataRecord::Config { resource, key, value }]);
+    }
+
+    /// For each broker: whether its checks passed, and the ages of the first and the last in seconds.
+    fn check_buckets(&mut self, checks: [(bool, u64, u64); 3]) -> Vec<NodeId> {
+        self.buckets = checks.map(|(passed, first, last)| {
+            Some(BucketChecks { passed, first_age: ms(first * 1000), last_age: ms(last * 1000) })
+        });
+        self.run(1000);
+        Vec::from_iter(self.image.unfit_for_tiers())
+    }
+}
+
+#[test]
+fn an_outage_of_the_bucket_moves_nothing_however_late_brokers_notice_its_start_and_end() {
+    let mut world = World::new();
+    world.tier();
+    for checks in [
+        [(false, 25, 0), (true, 900, 26), (true, 900, 29)],
+        [(false, 90, 0), (false, 65, 0), (false, 62, 0)],
+        [(false, 120, 0), (true, 15, 15), (false, 92, 0)],
+    ] {
+        assert_eq!(world.check_buckets(checks), []);
+        world.expect(1, &[1, 2, 3], &[]);
+    }
+}
+
+#[test]
+fn brokers_without_the_bucket_give_up_only_tiered_partitions_until_it_has_worked_for_a_while() {
+    let mut world = World::new();
+    let (failing, passing) = ((false, 20, 0), (true, 900, 10));
+    assert_eq!(world.check_buckets([failing, failing, passing]), nodes(&[1, 2]));
+    world.expect(1, &[1, 2, 3], &[]);
+    world.tier();
+    assert_eq!(world.check_buckets([(true, 9, 9), failing, passing]), nodes(&[1, 2]));
+    world.expect(3, &[1, 2, 3], &[]);
+    let misplaced = |world: &World| {
+        crate::controller::preferred::misplaced(&world.image, &[NodeId(1)].into(), 9).len()
+    };
+    assert_eq!(misplaced(&world), 0);
+    assert_eq!(world.check_buckets([(true, 30, 0), failing, passing]), nodes(&[2]));
+    assert_eq!(misplaced(&world), 1);
 }
 
 #[test]

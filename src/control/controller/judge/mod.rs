@@ -5,6 +5,7 @@
 //! ```
 //! Times are multiples of the broker session, which says how slow the network may be.
 
+mod buckets;
 #[cfg(test)]
 mod judge_test;
 mod report;
@@ -16,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use self::report::{
-    BrokerWork, Finding, ListFindings, Stall, Standing, StreamFailure, WorkReport,
+    BrokerWork, BucketChecks, Finding, ListFindings, Stall, Standing, StreamFailure, WorkReport,
 };
 use self::routes::Obstacles;
 pub use self::ruling::{Reroute, Ruling};
@@ -160,7 +161,10 @@ impl Judge {
                 .failing_streams()
                 .map(|(follower, leader, it)| ((follower, leader), it.length >= 4 * self.session))
                 .gather(),
+            unfit_for_tiers: image.unfit_for_tiers(),
+            with_bucket: views.with_bucket(),
         };
+        let of_buckets = views.bucket_ruling(image);
         for node in demotions.keys() {
             let is_failing = !working.contains(node)
                 || present.iter().any(|it| it.node == *node && it.is_blamed);
@@ -176,6 +180,7 @@ impl Judge {
                 .or_else(|| self.demotion(image, &demotions, &working, now))
                 .or_else(|| self.reroute(image, obstacles));
         }
+        let ruling = ruling.or(of_buckets);
         self.add_probations(image, &demotions);
         // The successor would have to find the symptom again, so the demotion comes first.
         let hands_over =

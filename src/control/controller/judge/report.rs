@@ -38,6 +38,16 @@ pub struct BrokerWork {
     /// The median time of recent syncs in the slowest log directory, and its path. `None` without recent syncs.
     pub sync_time: Option<(Duration, String)>,
     pub disk_stall: Duration,
+    /// `None` without tiered storage, and before the first check.
+    pub bucket: Option<BucketChecks>,
+}
+
+/// A broker's latest checks of the bucket that all had the same outcome.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketChecks {
+    pub passed: bool,
+    pub first_age: Duration,
+    pub last_age: Duration,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

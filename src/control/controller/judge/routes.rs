@@ -17,16 +17,18 @@ pub(super) struct Obstacles {
     pub(super) informed: BTreeSet<NodeId>,
     /// The failing streams by follower and leader, and whether each has failed for long enough to act on.
     pub(super) streams: BTreeMap<(NodeId, NodeId), bool>,
+    pub(super) unfit_for_tiers: BTreeSet<NodeId>,
+    pub(super) with_bucket: BTreeSet<NodeId>,
 }
 
 impl Obstacles {
     pub(super) fn reroutes(&self, image: &MetadataImage) -> Vec<Reroute> {
-        if self.demoted.is_empty() && self.streams.is_empty() {
+        if self.demoted.is_empty() && self.streams.is_empty() && self.unfit_for_tiers.is_empty() {
             return Vec::new();
         }
-        let all = image
-            .with_min_isr()
-            .filter_map(|(id, state, min_isr)| self.reroute(image, id, state, min_isr));
+        let all = image.with_min_isr().filter_map(|(id, state, min_isr)| {
+            self.reroute(image, id, state, min_isr).or_else(|| self.toward_bucket(image, id, state))
+        });
         all.take(REROUTES_MAX).collect()
     }
 
@@ -35,6 +37,37 @@ impl Obstacles {
         let lasting = self.streams.iter().filter(|(_, is_lasting)| **is_lasting);
         lasting.map(|(ends, _)| <[NodeId; 2]>::from(*ends)).any(|ends| {
             ends.contains(&node) && !ends.iter().any(|it| self.demoted.contains_key(it))
+        })
+    }
+
+    /// The old leader stays in the ISR, because replication needs no bucket.
+    fn toward_bucket(
+        &self,
+        image: &MetadataImage,
+        id: TopicIdPartition,
+        state: &PartitionImage,
+    ) -> Option<Reroute> {
+        if !self.unfit_for_tiers.contains(&state.leader)
+            || !image.is_tiered(&image.topic_by_id(id.topic_id)?.name)
+        {
+            return None;
+        }
+        let is_fit = |node: &NodeId| {
+            state.isr.contains(node)
+                && image.can_serve(*node, id)
+                && image.is_active(*node)
+                && self.informed.contains(node)
+                && self.with_bucket.contains(node)
+                && !self.unfit_for_tiers.contains(node)
+                && !self.demoted.contains_key(node)
+                && !state.replicas.iter().any(|it| self.streams.contains_key(&(*it, *node)))
+        };
+        let leader = state.replicas.iter().copied().find(is_fit)?;
+        Some(Reroute {
+            partition: id,
+            partition_epoch: state.partition_epoch,
+            leader,
+            leaving: None,
         })
     }
 

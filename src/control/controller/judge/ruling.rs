@@ -8,6 +8,7 @@ use crate::controller::envelope::{Access, Request};
 use crate::controller::sweep::{Sweep, Unclean};
 use crate::controller::{DecisionContext, Refusal, brokers};
 use crate::metadata::demotion::{Demotion, schema};
+use crate::metadata::tier::BucketFault;
 use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::text::count;
@@ -18,6 +19,8 @@ pub enum Ruling {
     Demote(NodeId, Demotion),
     Restore(NodeId),
     Reroute(Vec<Reroute>),
+    BucketFault(NodeId),
+    EndBucketFault(NodeId),
 }
 
 /// Has no effect if the partition has changed since.
@@ -63,6 +66,8 @@ impl Request for Ruling {
         match self {
             Self::Demote(node, demotion) => format!("demote broker {node}: {}", demotion.cause),
             Self::Restore(node) => format!("end the demotion of broker {node}"),
+            Self::BucketFault(node) => format!("take the work in the bucket from broker {node}"),
+            Self::EndBucketFault(node) => format!("let broker {node} work in the bucket again"),
             Self::Reroute(all) => {
                 format!("avoid a failing node or link in {}", count(all.len(), "partition"))
             }
@@ -84,6 +89,8 @@ impl Ruling {
         match self {
             Self::Demote(node, demotion) => vec![MetadataRecord::put_row(node, demotion)],
             Self::Restore(node) => vec![MetadataRecord::remove_row::<Demotion>(node)],
+            Self::BucketFault(node) => vec![MetadataRecord::put_row(node, &BucketFault)],
+            Self::EndBucketFault(node) => vec![MetadataRecord::remove_row::<BucketFault>(node)],
             Self::Reroute(all) => all.iter().filter_map(|it| it.record(image)).collect(),
         }
     }

@@ -3,6 +3,7 @@
 //! Invariant: a row changes only in the current leader epoch and on top of the generation that its writer saw, so the
 //! controller fences writers and the bucket need not.
 
+mod backups;
 mod configs;
 mod damage;
 #[cfg(test)]
@@ -12,6 +13,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::backups::NoteBackup;
 pub(super) use self::configs::{check_configs, follow_compaction, follow_configs};
 pub use self::damage::ReportDamage;
 use super::envelope::{Access, Request};

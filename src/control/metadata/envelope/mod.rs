@@ -17,7 +17,9 @@ use serde::de::DeserializeOwned;
 use super::demotion::Demotion;
 use super::link::{Link, LinkedAcl, Mirror, MirrorTopic};
 use super::tables::{self, Configs, Table};
-use super::tier::{BucketMark, DamagedObjects, OnceCompacted, Purge, Tier};
+use super::tier::{
+    BucketFault, BucketMark, DamagedObjects, LastBackup, OnceCompacted, Purge, Tier,
+};
 use super::{FORMAT_LEVEL_MAX, MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed, malformed};
 use crate::types::ConfigResource;
@@ -34,6 +36,8 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<OnceCompacted>(),
     table::<Demotion>(),
     table::<DamagedObjects>(),
+    table::<BucketFault>(),
+    table::<LastBackup>(),
     #[cfg(any(test, feature = "testing"))]
     table::<testing::NoteV1>(),
     #[cfg(any(test, feature = "testing"))]

@@ -5,6 +5,7 @@
 
 mod compacted;
 mod damage;
+mod duties;
 mod settings;
 
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::compacted::OnceCompacted;
 pub use self::damage::DamagedObjects;
+pub use self::duties::{BucketFault, LastBackup};
 pub use self::settings::{
     COPY_DISABLE, COPY_LAG_MS, DELETE_ON_DISABLE, ENABLE, LOCAL_BYTES, LOCAL_MS, Limit,
 };
@@ -20,9 +22,7 @@ pub(crate) use self::settings::{COPY_LAG_BYTES, SEGMENT_BYTES_MAX, TopicTiering}
 use super::envelope::Row;
 use super::{MetadataImage, RegisterBrokerRecord};
 use crate::protocol::envelope::{Message, Schema};
-use crate::types::{
-    ClusterId, LeaderEpoch, NodeId, Offset, TimestampMs, TopicId, TopicIdPartition, Uuid,
-};
+use crate::types::{ClusterId, LeaderEpoch, Offset, TimestampMs, TopicId, TopicIdPartition, Uuid};
 
 /// The format level of tiered storage.
 pub(crate) const TIER_LEVEL: i16 = 6;
@@ -212,23 +212,6 @@ impl MetadataImage {
     #[doc(hidden)]
     pub fn is_tiered(&self, topic: &str) -> bool {
         self.topic_configs(topic).and_then(|it| it.get(ENABLE)).is_some_and(|it| it == "true")
-    }
-
-    /// The broker that removes the objects of deleted topics.
-    #[doc(hidden)]
-    pub fn purger(&self) -> Option<NodeId> {
-        self.first_live_with(HAS_BUCKET)
-    }
-
-    /// The broker that takes the scheduled backups.
-    #[doc(hidden)]
-    pub fn backup_broker(&self) -> Option<NodeId> {
-        self.first_live_with(TAKES_BACKUPS)
-    }
-
-    fn first_live_with(&self, feature: &str) -> Option<NodeId> {
-        let mut live = self.brokers.iter().filter(|(_, it)| !it.fenced);
-        live.find(|(_, it)| it.registration.features.contains_key(feature)).map(|(id, _)| *id)
     }
 }
 

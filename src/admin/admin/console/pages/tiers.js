@@ -4,10 +4,10 @@ import { get, path } from "../api.js";
 import { bytes, duration, number, time } from "../format.js";
 import { h, patch } from "../ui/dom.js";
 import { listing, numberColumn, table } from "../ui/table.js";
-import { badge, card, heading, link, muted, notice, partitionLink, prose, stats } from "../ui/widgets.js";
+import { badge, card, heading, link, muted, partitionLink, prose, stats } from "../ui/widgets.js";
 
 /** @import {Column} from "../ui/table.js" */
-/** @import {BrokerBucket, TieredPartition, TieredStorage} from "../views.js" */
+/** @import {BrokerBucket, ScheduledBackups, TieredPartition, TieredStorage} from "../views.js" */
 
 /** @param {{problem: string | null}} it */
 const stateOf = ({ problem }) => (problem ? [badge("problem", "bad"), " ", prose(problem)] : badge("healthy"));
@@ -17,6 +17,13 @@ const BROKERS = [
   { title: "Broker", cell: (it) => link(path`/brokers/${it.node_id}`, `Broker ${it.node_id}`) },
   { title: "Bucket", cell: (it) => it.url ?? muted("None") },
   { title: "State", kind: "wide", cell: (it) => (it.url || it.problem) && stateOf(it) },
+];
+
+/** @type {Column<ScheduledBackups>[]} */
+const BACKUPS = [
+  { title: "Newest complete", cell: (it) => (it.generation ? `Generation ${it.generation}` : muted("None yet")) },
+  { title: "Taken by broker", cell: (it) => link(path`/brokers/${it.node_id}`, String(it.node_id)) },
+  { title: "Last attempt", kind: "wide", cell: (it) => (it.generation || it.problem) && stateOf(it) },
 ];
 
 /** @type {Column<TieredPartition>[]} */
@@ -42,9 +49,14 @@ function summary({ brokers, partitions, backups }) {
       ["In the bucket", total("remote_bytes")],
       ["Upload lag", total("lag_bytes")],
       ["Scheduled backups", backups ? `Every ${duration(backups.interval_ms)}` : "None"],
-      ["Newest backup", backups?.taken_ms ? time(backups.taken_ms) : "None"],
+      ["Newest complete backup", backups?.taken_ms ? time(backups.taken_ms) : "None"],
     ]),
-    backups?.problem && notice("bad", "The last scheduled backup failed. ", prose(backups.problem)),
+    backups &&
+      card(
+        "Scheduled backups",
+        null,
+        table(BACKUPS, [backups], (it) => it.node_id),
+      ),
     card(
       "Brokers",
       null,

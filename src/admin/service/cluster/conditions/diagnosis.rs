@@ -40,7 +40,10 @@ pub(in crate::service::cluster) fn amend(
         if is_finding(&it.kind) {
             replace_waits(explanation, it);
         }
-        let only_waits = it.kind.is(&kinds::TIER_UPLOAD_HELD) || it.kind.is(&kinds::MIRROR_PAUSED);
+        let only_waits =
+            [&kinds::TIER_UPLOAD_HELD, &kinds::MIRROR_PAUSED, &kinds::BACKUP_INCOMPLETE]
+                .into_iter()
+                .any(|kind| it.kind.is(kind));
         let harms_clients = is_blame(it) || (it.scope != Scope::Cluster && !only_waits);
         if harms_clients {
             explanation.summary += &format!("; {}", it.cause);

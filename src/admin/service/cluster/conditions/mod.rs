@@ -150,6 +150,7 @@ fn state_of_partitions(kind: &ConditionKind) -> &'static str {
         (&kinds::TRANSACTION_HANGING, "with a hanging transaction"),
         (&kinds::TIER_FAILING, "with failing tiered storage"),
         (&kinds::EVICTION_BLOCKED, "with a follower that cannot evict"),
+        (&kinds::BACKUP_INCOMPLETE, "with an incomplete backup"),
         (&kinds::TIER_UPLOAD_HELD, "with uploads held back"),
         (&kinds::MIRROR_FAILED, "no longer mirrored"),
         (&kinds::MIRROR_STALLED, "with a stalled mirror"),

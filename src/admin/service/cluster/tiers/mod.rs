@@ -35,10 +35,10 @@ pub struct ScheduledBackups {
     /// The broker that takes them.
     pub node_id: NodeId,
     pub(crate) interval_ms: u64,
-    /// The newest one. Null before the first.
+    /// The newest complete one. Null before the first.
     pub generation: Option<u32>,
     pub taken_ms: Option<TimestampMs>,
-    /// Why the last attempt failed.
+    /// Why the last attempt failed, or what its generation lacks.
     pub problem: Option<String>,
 }
 
@@ -85,7 +85,7 @@ impl TieredStorage {
         let backups = self
             .backups
             .as_ref()
-            .and_then(|it| Some(format!("the scheduled backup failed: {}", it.problem.as_ref()?)));
+            .and_then(|it| Some(format!("the last scheduled backup: {}", it.problem.as_ref()?)));
         brokers.chain(backups).chain(self.partitions.iter().filter_map(of))
     }
 }

@@ -1,0 +1,82 @@
+//! What a generation or a restore lacks.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::manifest::Manifest;
+use super::{Part, Selection, some_of};
+use crate::metadata::InternalTopic;
+
+/// A partition that is not there in full.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    pub(super) topic: String,
+    /// `None` for a cut that may split transactions.
+    pub(super) partition: Option<i32>,
+    pub(super) cause: String,
+    /// All records were taken, but a file or object with some is missing or corrupt. It may be put back.
+    pub(super) damaged: bool,
+}
+
+impl Gap {
+    pub(super) fn unread(topic: &str, partition: i32, cause: impl Into<String>) -> Self {
+        let (topic, cause) = (topic.to_owned(), cause.into());
+        Self { topic, partition: Some(partition), cause, damaged: false }
+    }
+
+    pub(super) fn damaged(topic: &str, partition: i32, cause: impl Into<String>) -> Self {
+        Self { damaged: true, ..Self::unread(topic, partition, cause) }
+    }
+
+    pub(super) fn of_transactions(cause: impl fmt::Display) -> Self {
+        let topic = InternalTopic::TransactionState.name().to_owned();
+        Self { topic, partition: None, cause: cause.to_string(), damaged: false }
+    }
+
+    pub(super) fn is_of(&self, topic: &str, partition: i32) -> bool {
+        self.topic == topic && self.partition == Some(partition)
+    }
+
+    pub(super) fn is_selected(&self, selection: &Selection) -> bool {
+        match InternalTopic::of_name(&self.topic) {
+            Some(InternalTopic::ConsumerOffsets) => selection.has(Part::Groups),
+            Some(InternalTopic::TransactionState) => true,
+            None => selection.has_topic(&self.topic),
+        }
+    }
+
+    fn subject(&self) -> String {
+        let name = |number| format!("{}-{number}", self.topic);
+        self.partition.map_or_else(|| "transactions at the cut".to_owned(), name)
+    }
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.subject(), self.cause)
+    }
+}
+
+/// The first with its cause, and the names of a few more.
+pub(super) fn describe(gaps: &[Gap]) -> Option<String> {
+    let (first, others) = gaps.split_first()?;
+    let mut others: Vec<_> = others.iter().map(Gap::subject).collect();
+    others.retain(|it| *it != first.subject());
+    Some(match others.is_empty() {
+        true => first.to_string(),
+        false => format!("{first}; also {}", some_of(&others)),
+    })
+}
+
+impl Manifest {
+    /// Says what was not taken. Unlike damage, that cannot be mended.
+    pub(super) fn omission(&self) -> Option<String> {
+        let unread: Vec<_> = self.left_out.iter().filter(|it| !it.damaged).cloned().collect();
+        self.incomplete(&unread)
+    }
+
+    pub(super) fn incomplete(&self, gaps: &[Gap]) -> Option<String> {
+        describe(gaps).map(|gaps| format!("generation {} is incomplete: {gaps}", self.generation))
+    }
+}

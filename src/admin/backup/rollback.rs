@@ -1,0 +1,54 @@
+//! Tells records that were deleted from records that older metadata has forgotten, as after `kontiki quorum recover`.
+//!
+//! The metadata records each scheduled generation after its topics were read. Metadata without that record is older than the
+//! generation, so what it lacks was not deleted.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::manifest::{Manifest, Partition, Topic};
+use super::some_of;
+
+/// An earlier generation that stays until an operator removes it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Forgotten {
+    pub(super) generation: u32,
+    pub(super) topics: Vec<String>,
+}
+
+impl fmt::Display for Forgotten {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "generation {} is kept, because the cluster lost records of these topics with its newer metadata: {}",
+            self.generation,
+            some_of(&self.topics)
+        )
+    }
+}
+
+/// Compares the last generation before a rollback with the first one after it.
+pub(super) fn forgotten(before: &Manifest, after: &Manifest) -> Option<Forgotten> {
+    let by_id: BTreeMap<_, _> = after.topics.iter().map(|it| (&it.id, it)).collect();
+    let has_lost = |old: &&Topic| {
+        let Some(new) = by_id.get(&old.id) else { return true };
+        let lacks =
+            |it: &Manifest, number| it.left_out.iter().any(|it| it.is_of(&old.name, number));
+        // Pruning keeps the last whole copy of a partition for as long as it is left out.
+        let is_kept = |number| lacks(after, number) && !lacks(before, number);
+        let mut pairs = (0..).zip(old.partitions.iter().zip(&new.partitions));
+        new.partitions.len() < old.partitions.len()
+            || pairs.any(|(number, (old, new))| has_shrunk(old, new) && !is_kept(number))
+    };
+    let topics: Vec<_> = before.topics.iter().filter(has_lost).map(|it| it.name.clone()).collect();
+    (!topics.is_empty()).then_some(Forgotten { generation: before.generation, topics })
+}
+
+/// Retention raises the start too, but brings no older root back.
+fn has_shrunk(old: &Partition, new: &Partition) -> bool {
+    let commit = |it: &Partition| it.root.map(|root| root.id.generation);
+    new.end_offset < old.end_offset
+        || (new.start_offset > old.start_offset && commit(new) < commit(old))
+}

@@ -1,0 +1,76 @@
+//! Which brokers can use the bucket, and which of them does the cluster's work in it.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::{HAS_BUCKET, TAKES_BACKUPS};
+use crate::metadata::MetadataImage;
+use crate::metadata::envelope::Row;
+use crate::protocol::envelope::{Message, Schema};
+use crate::types::gather::Gather;
+use crate::types::{ClusterId, NodeId};
+
+/// Marks a broker that failed to use the bucket while another used it. It outlasts a restart.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketFault;
+
+impl Message for BucketFault {
+    const SCHEMA: Schema = Schema { name: "BucketFault", number: 20, version: 1, level: 7 };
+}
+
+impl Row for BucketFault {
+    type Key = NodeId;
+
+    fn describe(_: &MetadataImage, node: &NodeId, row: Option<&Self>) -> Option<String> {
+        Some(match row {
+            Some(Self) => format!("broker {node} cannot use the bucket, and hands its work over"),
+            None => format!("broker {node} is no longer passed over for work in the bucket"),
+        })
+    }
+}
+
+/// The last scheduled backup that this metadata has seen. A later generation in the bucket proves a rollback.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastBackup {
+    pub generation: u32,
+}
+
+impl Message for LastBackup {
+    const SCHEMA: Schema = Schema { name: "LastBackup", number: 21, version: 1, level: 7 };
+}
+
+impl Row for LastBackup {
+    type Key = ClusterId;
+
+    fn describe(_: &MetadataImage, _: &ClusterId, _: Option<&Self>) -> Option<String> {
+        None
+    }
+}
+
+impl MetadataImage {
+    /// The broker that removes the objects of deleted topics.
+    #[doc(hidden)]
+    pub fn purger(&self) -> Option<NodeId> {
+        self.fittest_with(HAS_BUCKET)
+    }
+
+    /// The broker that takes the scheduled backups.
+    #[doc(hidden)]
+    pub fn backup_broker(&self) -> Option<NodeId> {
+        self.fittest_with(TAKES_BACKUPS)
+    }
+
+    /// The brokers that lead a tiered partition only if no other can.
+    pub(crate) fn unfit_for_tiers(&self) -> BTreeSet<NodeId> {
+        self.rows::<BucketFault>().keys().filter(|_| self.demotes()).gather()
+    }
+
+    fn fittest_with(&self, feature: &str) -> Option<NodeId> {
+        let (faults, demoted) = (self.rows::<BucketFault>(), self.demotions());
+        let live = self.brokers.iter().filter(|(_, it)| !it.fenced);
+        let able = live.filter(|(_, it)| it.registration.features.contains_key(feature));
+        able.map(|(id, _)| *id)
+            .min_by_key(|id| (faults.get(id).is_some(), demoted.contains_key(id)))
+    }
+}
