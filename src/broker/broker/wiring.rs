@@ -224,7 +224,8 @@ impl<'a> Wiring<'a> {
             deferred: Default::default(),
             deletions: Deletions::new(
                 self.logs.clone(),
-                (config.log_dirs.len() > 1).then(|| config.data.clone()),
+                (config.log_dirs.len() > 1 && !cfg!(feature = "simulation"))
+                    .then(|| config.data.clone()),
             ),
             settings: SettingsFollower::new(
                 self.identity.node_id,

@@ -21,6 +21,10 @@ pub const GROUP_TYPES_LEVEL: i16 = 5;
 
 /// What this build advertises in [`RegisterBrokerRecord::features`].
 pub fn supported_features() -> BTreeMap<String, (i16, i16)> {
+    #[cfg(feature = "simulation")]
+    if crate::types::simulation::IS_FIRST_RELEASE.get() {
+        return BTreeMap::new();
+    }
     BTreeMap::from([(FORMAT_FEATURE.to_owned(), (FORMAT_LEVEL_MIN, FORMAT_LEVEL_MAX))])
 }
 

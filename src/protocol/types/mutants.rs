@@ -121,6 +121,16 @@ pub enum Regression {
     IgnoreStaleMetadata,
     /// A broker with a slow disk keeps leading, and stays in the ISRs.
     IgnoreSlowDisk,
+    /// With older metadata, evicted records count as deleted.
+    ForgetEvictions,
+    /// An object is stored on a bare mount point, and its records are evicted.
+    CommitUnmarkedObjects,
+    /// A new partition directory counts as synced when its first flush begins.
+    TrustBegunFlush,
+    /// A start relies on what a killed process left in the page cache.
+    SkipRecoveredSync,
+    /// In fsync mode, a truncation is not synced before the next flush.
+    SkipTruncationSync,
 }
 
 impl Regression {
@@ -155,6 +165,11 @@ impl Regression {
             Self::IgnoreFailingStreams,
             Self::IgnoreStaleMetadata,
             Self::IgnoreSlowDisk,
+            Self::ForgetEvictions,
+            Self::CommitUnmarkedObjects,
+            Self::TrustBegunFlush,
+            Self::SkipRecoveredSync,
+            Self::SkipTruncationSync,
         ]
         .into_iter()
     }

@@ -1,6 +1,9 @@
 //! The log directories of a broker: what is found at start, what is made, what goes, and the end.
 
-use std::collections::BTreeMap;
+#[cfg(feature = "simulation")]
+mod simulated;
+
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,12 +13,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::absent::{DeletedReplicas, EmptyAtStop};
+use super::absent::{DeletedReplicas, EmptyAtStop, Evicted};
 use super::compaction::{self, Compaction, CompactionFigures};
 use super::describe::DescribedDir;
 use super::expectation::Checkpoint;
-use super::flusher::Unsynced;
-use super::fs::{self, Durable};
+use super::fs::{self, Durable, Unsynced};
 use super::journal::JournalFigures;
 use super::log_dir::{CLEAN_SHUTDOWN, Damages, LogDir, OfflineLog, partition_dir};
 use super::mover::{MoveRefusal, Mover};
@@ -84,17 +86,6 @@ impl LogDirs {
         Self::open_as(Opener::Broker { kept_page_cache }, config, on_durable, journal_size)
     }
 
-    /// As a broker opens them.
-    #[cfg(feature = "simulation")]
-    pub fn open_simulated(
-        config: &StorageConfig,
-        kept_page_cache: bool,
-    ) -> Result<(Self, RecoveredLogs)> {
-        let on_durable: OnDurable = Arc::new(|_| {});
-        // Small enough to wrap around, and to be full at times.
-        Self::open_for_broker(config, &on_durable, kept_page_cache, 256 << 10)
-    }
-
     pub(super) fn open_as(
         opener: Opener,
         config: &StorageConfig,
@@ -135,8 +126,10 @@ impl LogDirs {
             let highest = leftovers.entry(*id).or_insert(*generation);
             *highest = (*highest).max(*generation);
         }
+        let mut strays = Vec::from_iter(listings.iter().flat_map(|it| &it.set_aside).copied());
         let found = start::take_over(&dirs, listings)?;
         let logs = start::recover(found, config, opener)?;
+        dirs.iter().for_each(|opened| Evicted::load(&opened.dir, &logs));
         for (opened, expected) in dirs.iter().zip(expectations) {
             start::sync_recovered(&opened.dir);
             expected.map_or(Ok(()), |expected| start::write_manifest(&opened.dir, &expected))?;
@@ -160,8 +153,10 @@ impl LogDirs {
                 leftovers.remove(&log.id());
             }
             let online = dirs.iter().map(|opened| &opened.dir).filter(|it| it.offline().is_none());
-            deleted
-                .load(&online.collect::<Vec<_>>(), leftovers.into_iter().filter(|_| !has_unread));
+            let held: HashSet<_> = logs.iter().map(|log| log.id()).collect();
+            strays.retain(|(id, _)| !has_unread && !held.contains(id));
+            let leftovers = leftovers.into_iter().filter(|_| !has_unread);
+            deleted.load(&online.collect::<Vec<_>>(), leftovers, &strays);
             empty_at_stop = Some(Arc::new(EmptyAtStop::take(&dirs, previous_broker_epoch, config)));
         }
 
@@ -185,31 +180,6 @@ impl LogDirs {
             threads: Mutex::new(threads),
         };
         Ok((Self { inner: Arc::new(inner) }, logs))
-    }
-
-    /// A round of the flushers.
-    #[cfg(feature = "simulation")]
-    #[doc(hidden)]
-    pub fn flush(&self, on_durable: &OnDurable) {
-        for OpenedDir { dir, .. } in &self.inner.dirs {
-            flusher::round(dir, on_durable);
-        }
-    }
-
-    /// Everything that the housekeepers would do by and by.
-    #[cfg(feature = "simulation")]
-    #[doc(hidden)]
-    pub fn keep_house(&self, on_durable: &OnDurable) {
-        for OpenedDir { dir, .. } in &self.inner.dirs {
-            housekeeper::round(dir, on_durable);
-        }
-    }
-
-    /// The cleaner: each call makes at most one pass.
-    #[cfg(feature = "simulation")]
-    #[doc(hidden)]
-    pub fn cleaner(&self) -> impl FnMut() + Send + use<> {
-        compaction::turns(Arc::clone(&self.inner.compaction))
     }
 
     /// A new, empty log. Cheap: files are made at the first write. The existing one, if there is.
@@ -480,13 +450,6 @@ impl LogDirs {
         let online = self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none());
         let now = crate::types::time::now();
         online.filter_map(|dir| Some((dir.sync_times.median(now)?, &*dir.path))).max()
-    }
-
-    /// Says how long the simulator has waited before the next syncs.
-    #[cfg(feature = "simulation")]
-    #[doc(hidden)]
-    pub fn set_sync_wait(&self, wait: Duration) {
-        self.inner.dirs.iter().for_each(|it| *it.dir.sync_times.waited.lock() = wait);
     }
 
     /// Records how long each directory, named by [`PartitionLog::dir_key`], has been blocking a caller.

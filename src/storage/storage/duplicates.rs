@@ -45,9 +45,8 @@ fn choose(kept: &mut Located, mut other: Located, opener: Opener) -> Result<()> 
     }
     let (dir, log) = other;
     warn!(log = %log.name, kept = %path(kept).display(), "replica found in two log directories");
-    listing::set_aside(&dir, &log.name)?;
-    dir.outdated.lock().insert(log.name);
-    fs::sync_dir(&dir.path)
+    dir.outdated.lock().insert(log.name.clone());
+    fs::Change::of(&dir.path).commit(|| listing::set_aside(&dir, &log.name))
 }
 
 /// The copy with the later leader epoch, then the longer one, has every committed record of the other. Of equal copies,

@@ -4,20 +4,11 @@
 //! journal; logs with large appends go to the syncer. Without a journal, this thread syncs the segments itself.
 
 use std::collections::VecDeque;
-use std::fs::File;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
 
+use super::fs::Unsynced;
 use super::log_dir::LogDir;
-use super::{OnDurable, PartitionLog, Result, fs, syncer};
-
-/// With more files and directories than this, one sync of the file system is cheaper.
-const SINGLE_SYNCS_MAX: usize = 8;
-/// Threads that sync the files of one round.
-const THREADS_MAX: usize = 12;
-const STACK_SIZE: usize = 256 << 10;
+use super::{OnDurable, PartitionLog, syncer};
 
 /// Runs until the queue says `stopping`.
 pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
@@ -37,14 +28,16 @@ pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
     }
 }
 
-/// Whatever is dirty now, without waiting for more.
+/// Journals whatever is dirty now, without waiting for more.
 #[cfg(feature = "simulation")]
 pub(super) fn round(dir: &LogDir, on_durable: &OnDurable) {
+    if !dir.journal.is_enabled() {
+        return;
+    }
     let dirty = std::mem::take(&mut dir.flush.work.lock().dirty);
     if !dirty.is_empty() || dir.journal.has_voids() {
         flush(dir, dirty, on_durable);
     }
-    syncer::round(dir, on_durable);
 }
 
 fn flush(dir: &LogDir, logs: Vec<Arc<PartitionLog>>, on_durable: &OnDurable) {
@@ -63,98 +56,6 @@ fn flush(dir: &LogDir, logs: Vec<Arc<PartitionLog>>, on_durable: &OnDurable) {
         });
         if logs.is_empty() {
             return;
-        }
-    }
-}
-
-/// What a round has to make durable.
-#[derive(Default)]
-pub(super) struct Unsynced {
-    pub(super) files: Vec<Arc<File>>,
-    /// Files that are not open.
-    pub(super) paths: Vec<PathBuf>,
-    pub(super) dirs: Vec<PathBuf>,
-}
-
-impl Unsynced {
-    /// One by one or all together, whichever is cheaper. The latter also waits for other programs' writes.
-    pub(super) fn sync(&self, dir: &LogDir) -> Result<()> {
-        self.sync_through(dir, dir.opened.get())
-    }
-
-    /// As [`Unsynced::sync`], with this descriptor of the directory.
-    pub(super) fn sync_through(&self, dir: &LogDir, opened: Option<&File>) -> Result<()> {
-        self.sync_in(&dir.path, opened.filter(|_| !dir.spans_devices.load(Ordering::Acquire)))
-    }
-
-    /// As [`Unsynced::sync`]. `opened` is the log directory `dir`, if its file system holds all the files.
-    pub(super) fn sync_in(&self, dir: &Path, opened: Option<&File>) -> Result<()> {
-        if self.sync_together(dir, opened)? {
-            return Ok(());
-        }
-        (0..self.count()).try_for_each(|index| self.sync_one(index, dir))
-    }
-
-    /// As [`Unsynced::sync`], but with several threads where the files cannot be synced all together.
-    pub(super) fn sync_many(&self, dir: &LogDir) -> Result<()> {
-        let opened = dir.opened.get().filter(|_| !dir.spans_devices.load(Ordering::Acquire));
-        if self.sync_together(&dir.path, opened)? { Ok(()) } else { self.sync_each(dir) }
-    }
-
-    /// Syncs the file system if that is possible and cheaper. False if it did not.
-    fn sync_together(&self, dir: &Path, opened: Option<&File>) -> Result<bool> {
-        let opened = opened.filter(|_| self.count() > SINGLE_SYNCS_MAX);
-        opened.map_or(Ok(false), |opened| fs::sync_file_system(opened, dir))
-    }
-
-    /// Syncs these files and no others. Syncs that run side by side share the flushes of the disk's cache.
-    pub(super) fn sync_each(&self, dir: &LogDir) -> Result<()> {
-        if cfg!(feature = "simulation") {
-            return self.sync_in(&dir.path, None);
-        }
-        self.files.iter().skip(1).for_each(|file| fs::start_write_back(file));
-        let next = AtomicUsize::new(0);
-        let work = || -> Result<()> {
-            loop {
-                let index = next.fetch_add(1, Ordering::Relaxed);
-                if index >= self.count() {
-                    return Ok(());
-                }
-                let _under_way = dir.syncs.begin();
-                // Of several errors only one is returned, so each must count at once.
-                self.sync_one(index, &dir.path).map_err(|error| dir.fail(error))?;
-            }
-        };
-        thread::scope(|scope| {
-            let spawn = |_| {
-                let builder = thread::Builder::new().name("log-sync".to_owned());
-                builder.stack_size(STACK_SIZE).spawn_scoped(scope, work).ok()
-            };
-            let helpers: Vec<_> =
-                (1..(self.count() / 2).min(THREADS_MAX)).map_while(spawn).collect();
-            let own = work();
-            helpers
-                .into_iter()
-                .fold(own, |all, helper| all.and(helper.join().expect("a sync does not panic")))
-        })
-    }
-
-    fn count(&self) -> usize {
-        self.files.len() + self.paths.len() + self.dirs.len()
-    }
-
-    /// `index` counts through the files, the paths and the directories.
-    fn sync_one(&self, index: usize, dir: &Path) -> Result<()> {
-        let Some(index) = index.checked_sub(self.files.len()) else {
-            return fs::sync(&self.files[index], dir);
-        };
-        let Some(index) = index.checked_sub(self.paths.len()) else {
-            return fs::sync_if_exists(&self.paths[index]);
-        };
-        match fs::sync_dir(&self.dirs[index]) {
-            // The partition was deleted meanwhile.
-            Err(error) if error.is_not_found() => Ok(()),
-            other => other,
         }
     }
 }

@@ -22,11 +22,15 @@ pub mod tape;
 #[cfg(test)]
 pub(super) mod spoil;
 
+mod change;
 mod lease;
+mod unsynced;
 mod whole;
 mod write_back;
 
+pub(super) use change::Change;
 pub(super) use lease::take_lease;
+pub(super) use unsynced::Unsynced;
 pub(super) use whole::{is_little_unwritten, open_file_system};
 pub(super) use write_back::{set_direct, skip_access_times, start_write_back, write_back};
 
@@ -175,7 +179,7 @@ pub(super) fn sync_if_exists(path: &Path) -> Result<()> {
 }
 
 /// Makes the names in a directory durable.
-pub(super) fn sync_dir(path: &Path) -> Result<()> {
+fn sync_dir(path: &Path) -> Result<()> {
     door(path, Op::SyncDir, || File::open(path).and_then(|dir| sync_delay::before(|| dir.sync_all())))
         .map_err(Error::io("sync directory", path))
 }
@@ -183,7 +187,7 @@ pub(super) fn sync_dir(path: &Path) -> Result<()> {
 /// Makes everything durable on the file system of the directory at `path`. It fails for whatever could not be written
 /// there since `dir` was opened, or was synced last. False where the operating system cannot tell whether it worked.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
-pub(super) fn sync_file_system(dir: &File, path: &Path) -> Result<bool> {
+fn sync_file_system(dir: &File, path: &Path) -> Result<bool> {
     if !cfg!(feature = "simulation") && !whole::trusts_syncfs(dir) {
         return Ok(false);
     }
@@ -203,7 +207,7 @@ pub(super) fn syncfs_reports_errors(kernel_release: &str) -> bool {
 }
 
 #[cfg(any(not(target_os = "linux"), feature = "portable"))]
-pub(super) fn sync_file_system(_dir: &File, _path: &Path) -> Result<bool> {
+fn sync_file_system(_dir: &File, _path: &Path) -> Result<bool> {
     Ok(false)
 }
 
@@ -244,13 +248,10 @@ pub(super) fn replace(path: &Path, content: &[u8], durable: Durable) -> Result<(
     let temporary = path.with_added_extension("tmp");
     let file = create(&temporary)?;
     write(&file, &temporary, content, 0)?;
-    if durable == Durable::Now {
-        sync(&file, &temporary)?;
-    }
-    rename(&temporary, path)?;
+    let commit = || rename(&temporary, path);
     match path.parent().filter(|_| durable == Durable::Now) {
-        Some(parent) => sync_dir(parent),
-        None => Ok(()),
+        Some(parent) => Change::of(parent).needs_open(&file, &temporary).commit(commit),
+        None => commit(),
     }
 }
 

@@ -33,6 +33,8 @@ pub(super) struct Listing {
     pub(super) futures: Vec<PathBuf>,
     /// Logs in `-delete` directories, and the generations in the names of those.
     pub(super) deleted: Vec<(TopicIdPartition, Option<u64>)>,
+    /// Likewise in `-stray` directories, if they were replicas.
+    pub(super) set_aside: Vec<(TopicIdPartition, u64)>,
 }
 
 pub(super) struct Lister<'a> {
@@ -69,7 +71,12 @@ impl Lister<'_> {
                 self.dir.chores.work.lock().doom(now(), [path]);
             } else if parse_put_away(file_name, "future").is_some() {
                 listing.futures.push(path);
-            } else if parse_put_away(file_name, "stray").is_some() {
+            } else if let Some(TopicPartition { partition, .. }) =
+                parse_put_away(file_name, "stray")
+            {
+                let id =
+                    find_topic_id(&path).map(|topic_id| TopicIdPartition { topic_id, partition });
+                listing.set_aside.extend(id.zip(parse_generation(file_name)));
                 strays.push(path);
             } else if file_name != META {
                 self.leave(&path, file_name.ends_with("-delete"));

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-use super::absent::DeletedReplicas;
+use super::absent::{DeletedReplicas, Evicted};
 use super::checkpoint::{OffsetMap, format_offsets};
 use super::compaction::Compaction;
 use super::config::OnTrouble;
@@ -91,6 +91,7 @@ pub(super) struct LogDir {
     pub(super) deleted: Arc<DeletedReplicas>,
     /// Of the copy of that list in this directory. Held while it is written.
     pub(super) deleted_generation: Mutex<u64>,
+    pub(super) evicted: Evicted,
     /// One writer of a checkpoint at a time.
     pub(super) manifest: Mutex<Option<ManifestWriter>>,
     /// Links lead from here to another file system, which `syncfs` does not cover.
@@ -227,6 +228,7 @@ impl LogDir {
             outdated: Mutex::default(),
             deleted: Arc::default(),
             deleted_generation: Mutex::default(),
+            evicted: Evicted::default(),
             manifest: Mutex::default(),
             spans_devices: AtomicBool::new(false),
             high_watermarks_moved: AtomicBool::new(false),
@@ -380,6 +382,7 @@ impl LogDir {
         }
         let logs: Vec<Arc<PartitionLog>> = self.logs.lock().values().cloned().collect();
         let logs: Vec<_> = logs.into_iter().map(|log| (log.offsets_to_write(), log)).collect();
+        Evicted::write(self, logs.iter().map(|(_, log)| &**log))?;
         if let Some(manifest) = &mut *manifest {
             let entries = logs
                 .iter()

@@ -267,9 +267,7 @@ impl ManifestWriter {
         match written.and_then(|()| self.write_note(&lock, &dir.join(LOCK))) {
             Err(error) if error.is_full() => {
                 warn!(%error, "manifest removed until the disk has room for it");
-                fs::remove_if_exists(&path.with_added_extension("tmp"))?;
-                fs::remove_if_exists(&path)?;
-                fs::sync_dir(dir)
+                fs::Change::of(dir).remove([path.with_added_extension("tmp"), path])
             }
             written => written,
         }

@@ -123,8 +123,7 @@ pub(super) fn move_log(from: &Path, to: &Path) -> Result<()> {
         }
     }
     warn!(path = %from.display(), "foreign files kept in a former partition directory");
-    fs::sync_dir(to)?;
-    fs::sync_dir(from)
+    fs::Change::of(from).needs_dir(to).needs_dir(to.parent().unwrap_or(to)).sync()
 }
 
 /// Removes a file, or the log in a directory, and the directory if that leaves it empty.

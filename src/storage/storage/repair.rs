@@ -58,18 +58,14 @@ pub fn leftovers(files: &PartitionFiles) -> &[PathBuf] {
 
 /// Repairs a partition directory. Durable when it returns.
 pub fn repair(dir: &Path, repair: &Repair) -> Result<()> {
+    let change = fs::Change::of(dir);
     match repair {
-        Repair::Reindex(base) => reindex(dir, *base, false)?,
-        Repair::CutTail(base) => reindex(dir, *base, true)?,
-        Repair::RewriteEpochs => rewrite_epochs(dir)?,
-        Repair::Remove(path) => fs::remove_if_exists(path)?,
-        Repair::RemoveLeftovers => {
-            for path in leftovers(&PartitionFiles::list(dir)?) {
-                fs::remove_if_exists(path)?;
-            }
-        }
+        Repair::Reindex(base) => change.commit(|| reindex(dir, *base, false)),
+        Repair::CutTail(base) => change.commit(|| reindex(dir, *base, true)),
+        Repair::RewriteEpochs => change.commit(|| rewrite_epochs(dir)),
+        Repair::Remove(path) => change.remove([path.clone()]),
+        Repair::RemoveLeftovers => change.remove(leftovers(&PartitionFiles::list(dir)?).to_vec()),
     }
-    fs::sync_dir(dir)
 }
 
 fn reindex(dir: &Path, base: Offset, may_cut: bool) -> Result<()> {

@@ -12,8 +12,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use super::checkpoint::format_topic_id;
 use super::dirs::put_away_name;
 use super::expectation::{Checkpoint, Expectation, FoundLog};
-use super::flusher::Unsynced;
-use super::fs::{self, Durable, remove_if_exists, sync_dir};
+use super::fs::{self, Change, Durable, Unsynced, remove_if_exists};
 use super::listing::{Lister, Listing, set_aside};
 use super::log::{MOVE_MARK, PARTITION_METADATA, open_log};
 use super::log_dir::{CLEAN_SHUTDOWN, LOCK, LogDir, partition_dir};
@@ -25,6 +24,7 @@ use super::{
 use crate::metadata::config::TopicSettings;
 use crate::types::gather::Gather;
 use crate::types::log::{info, warn};
+use crate::types::probes::regressed;
 use crate::types::time::now;
 use crate::types::{BrokerEpoch, DirectoryId, FileLock};
 
@@ -190,6 +190,10 @@ pub(super) fn write_manifest(dir: &LogDir, expected: &Expectation) -> Result<()>
 pub(super) fn sync_recovered(dir: &LogDir) {
     let mut logs: Vec<_> = dir.logs.lock().values().cloned().collect();
     logs.retain(|log| log.awaits_first_flush());
+    if regressed!(SkipRecoveredSync) {
+        logs.retain(|log| log.durable_end_offset() < log.end_offset());
+        return logs.iter().for_each(|log| log.flush_soon());
+    }
     let (on_durable, started): (OnDurable, _) = (Arc::new(|_| {}), now());
     if !logs.is_empty() && syncer::sync_logs(dir, &logs, &on_durable, Unsynced::sync_many) {
         let (partitions, took) = (logs.len(), started.elapsed());
@@ -226,8 +230,7 @@ pub(super) fn take_over(
                     manifest.absent.insert(log.name, LogEntry { is_frozen: true, ..log.entry });
                 }
             }
-            remove_if_exists(&dir.path.join(CLEAN_SHUTDOWN))?;
-            sync_dir(&dir.path)
+            Change::of(&dir.path).remove([dir.path.join(CLEAN_SHUTDOWN)])
         };
         if or_offline(dir, begin())?.is_some() {
             found.extend(logs.into_iter().map(|log| (Arc::clone(dir), log)));
@@ -245,7 +248,7 @@ fn make_bare(dir: &LogDir, lost: &FoundLog) -> Result<()> {
     }
     let topic_id = format_topic_id(lost.entry.topic_id);
     fs::replace(&path.join(PARTITION_METADATA), topic_id.as_bytes(), Durable::Now)?;
-    sync_dir(&dir.path)?;
+    Change::of(&dir.path).sync()?;
     dir.outdated.lock().remove(&lost.name);
     Ok(())
 }
@@ -259,8 +262,7 @@ fn finish_moves(found: &mut Vec<(Arc<LogDir>, FoundLog)>) -> Result<()> {
     }) {
         let path = partition_dir(&dir.path, &log.name);
         let doomed = dir.path.join(put_away_name(&log.name, "delete"));
-        ownership::move_log(&path, &doomed)?;
-        sync_dir(&dir.path)?;
+        Change::of(&dir.path).commit(|| ownership::move_log(&path, &doomed))?;
         dir.outdated.lock().insert(log.name);
         dir.chores.work.lock().doom(now(), [doomed]);
     }

@@ -5,7 +5,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use super::absent::{DELETED, EMPTY};
+use super::absent::{DELETED, EMPTY, EVICTED};
 use super::checkpoint::{OffsetMap, format_offsets};
 use super::expectation::{Checkpoint, Expectation};
 use super::fs::{self, Durable};
@@ -62,7 +62,7 @@ pub fn is_checkpoint(path: &Path) -> bool {
 /// Whether `path` is the unfinished version of a file that a node writes in a log directory.
 pub fn is_temporary(path: &Path) -> bool {
     let finished = path.with_extension("");
-    let others = [CLEAN_SHUTDOWN, IDENTITY, MANIFEST, LIFE_FILE, DELETED, EMPTY];
+    let others = [CLEAN_SHUTDOWN, IDENTITY, MANIFEST, LIFE_FILE, DELETED, EMPTY, EVICTED];
     path.extension().is_some_and(|extension| extension == "tmp")
         && (is_checkpoint(&finished) || others.iter().any(|name| finished.ends_with(name)))
 }

@@ -6,6 +6,9 @@
 //!
 //! Invariant: one thread at a time is between `begin_flush` and `end_flush` in a directory.
 
+#[cfg(feature = "simulation")]
+pub(super) mod steps;
+
 use std::collections::VecDeque;
 use std::fs::File;
 use std::ops::Range;
@@ -14,7 +17,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::flusher::Unsynced;
+use super::fs::Unsynced;
 use super::journal::Checkpoint;
 use super::log::Dirty;
 use super::log_dir::LogDir;
@@ -111,25 +114,6 @@ pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
     }
 }
 
-/// All that is due, with a whole checkpoint.
-#[cfg(feature = "simulation")]
-pub(super) fn round(dir: &LogDir, on_durable: &OnDurable) {
-    let (dirty, grows, is_due) = {
-        let mut queue = dir.sync.work.lock();
-        let is_due = queue.checkpoint.take_if(|due| *due <= now()).is_some();
-        (std::mem::take(&mut queue.dirty), std::mem::take(&mut queue.grows_journal), is_due)
-    };
-    sync_groups(dir, &dirty, on_durable);
-    if grows {
-        grow_journal(dir);
-    }
-    while write_behind(dir) {}
-    let mut running = is_due.then(|| dir.journal.begin_checkpoint(dir)).flatten();
-    while let Some(checkpoint) = running {
-        running = advance(dir, checkpoint, on_durable);
-    }
-}
-
 fn is_one_sync_cheaper(dir: &LogDir, logs: usize) -> bool {
     logs > GROUP_MAX && !dir.spans_devices.load(Ordering::Acquire) && fs::is_little_unwritten(logs)
 }
@@ -208,56 +192,75 @@ pub(super) fn sync_logs(
     on_durable: &OnDurable,
     sync: impl Fn(&Unsynced, &LogDir) -> Result<()>,
 ) -> bool {
-    if dir.offline().is_some() {
-        return false;
-    }
-    let mut unsynced = Unsynced::default();
-    let mut begun: Vec<Dirty> = Vec::with_capacity(logs.len());
-    for log in logs {
-        match log.begin_flush(dir) {
-            Ok(dirty) => begun.extend(dirty),
-            Err(_) if log.is_gone() => {}
-            Err(error) if error.is_not_found() => {
-                // A checkpoint relies on this sync for the files that are left.
-                log.add_journaled_files(&mut unsynced);
-                if !log.is_damaged() {
-                    postpone(dir, log, &error);
-                }
-            }
-            Err(error) => {
-                dir.fail(error);
-                return false;
-            }
-        }
-    }
-    for dirty in &mut begun {
-        unsynced.files.append(&mut dirty.files);
-        unsynced.paths.append(&mut dirty.paths);
-        unsynced.dirs.append(&mut dirty.dirs);
-    }
-    unsynced.dirs.sort_unstable();
-    unsynced.dirs.dedup();
+    let Some(round) = Round::begin(dir, logs) else { return false };
     let _under_way = dir.syncs.begin();
     let started = now();
-    let mut synced = sync_patiently(dir, || sync(&unsynced, dir));
-    if synced.is_err() && mutated!(RetryFailedSync) {
-        synced = sync(&unsynced, dir);
-    }
-    // After any failure, what the disk says is not believed.
-    if synced.map_err(|error| dir.fail(error)).and_then(|()| dir.check_online()).is_err() {
-        return false;
-    }
-    let mut was_awaited = false;
-    wakes::batched(|| {
-        for dirty in begun.iter().filter(|dirty| dirty.log.end_flush(dirty)) {
-            was_awaited |= dir.durability_of(&dirty.log.settings()) != Durability::PageCache;
-            on_durable(&dirty.log);
+    round.sync(dir, sync) && round.end(dir, started, on_durable)
+}
+
+/// One flush of some logs. Appends and the housekeeper go on between its three parts.
+struct Round {
+    begun: Vec<Dirty>,
+    unsynced: Unsynced,
+}
+
+impl Round {
+    fn begin(dir: &LogDir, logs: &[Arc<PartitionLog>]) -> Option<Self> {
+        dir.check_online().ok()?;
+        let mut unsynced = Unsynced::default();
+        let mut begun: Vec<Dirty> = Vec::with_capacity(logs.len());
+        for log in logs {
+            match log.begin_flush(dir) {
+                Ok(dirty) => begun.extend(dirty),
+                Err(_) if log.is_gone() => {}
+                Err(error) if error.is_not_found() => {
+                    // A checkpoint relies on this sync for the files that are left.
+                    log.add_journaled_files(&mut unsynced);
+                    if !log.is_damaged() {
+                        postpone(dir, log, &error);
+                    }
+                }
+                Err(error) => {
+                    dir.fail(error);
+                    return None;
+                }
+            }
         }
-    });
-    if was_awaited {
-        dir.sync_times.on_synced(started);
+        for dirty in &mut begun {
+            unsynced.files.append(&mut dirty.files);
+            unsynced.paths.append(&mut dirty.paths);
+            unsynced.dirs.append(&mut dirty.dirs);
+        }
+        unsynced.dirs.sort_unstable();
+        unsynced.dirs.dedup();
+        Some(Self { begun, unsynced })
     }
-    true
+
+    fn sync(&self, dir: &LogDir, sync: impl Fn(&Unsynced, &LogDir) -> Result<()>) -> bool {
+        let mut synced = sync_patiently(dir, || sync(&self.unsynced, dir));
+        if synced.is_err() && mutated!(RetryFailedSync) {
+            synced = sync(&self.unsynced, dir);
+        }
+        synced.map_err(|error| dir.fail(error)).is_ok()
+    }
+
+    fn end(self, dir: &LogDir, started: Instant, on_durable: &OnDurable) -> bool {
+        // After any failure, what the disk says is not believed.
+        if dir.offline().is_some() {
+            return false;
+        }
+        let mut was_awaited = false;
+        wakes::batched(|| {
+            for dirty in self.begun.iter().filter(|dirty| dirty.log.end_flush(dirty)) {
+                was_awaited |= dir.durability_of(&dirty.log.settings()) != Durability::PageCache;
+                on_durable(&dirty.log);
+            }
+        });
+        if was_awaited {
+            dir.sync_times.on_synced(started);
+        }
+        true
+    }
 }
 
 /// A segment that is being cut off has no file any more; the next attempt sees the one before it.

@@ -15,7 +15,7 @@ pub(super) fn copy_tree(from: &Path, to: &Path) {
 }
 
 /// Runs `later`, stops the nodes, and puts their metadata back as it was before.
-async fn roll_back_metadata(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
+pub(super) async fn roll_back_metadata(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
     site.stop_all().await;
     let places =
         [1, 2, 3].map(|id| (site.data(id).join("meta"), site.data(id).with_extension("old")));

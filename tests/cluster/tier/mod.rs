@@ -7,6 +7,7 @@ mod damage;
 mod duties;
 mod failures;
 mod first_upload;
+mod forgotten;
 mod last_copy;
 mod partial_backups;
 mod readers;

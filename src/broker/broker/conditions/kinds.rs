@@ -119,6 +119,10 @@ kinds! {
         "`kontiki tier describe` shows every error, and `kontiki tier check` finds missing objects";
     EVICTION_BLOCKED = warning "tier-eviction-blocked",
         "`kontiki tier check` names the remedy for a damaged object; the disk fills meanwhile";
+    TIER_UNLISTED = warning "tier-records-unlisted",
+        "`kontiki tier repair TOPIC` finds the records in the bucket; consumers wait for them meanwhile";
+    TIER_UNKNOWN_OBJECTS = warning "tier-objects-unknown",
+        "if the topic exists, tier it again and run `kontiki tier repair TOPIC`; otherwise restore it from a scheduled backup, or delete the objects with `kontiki tier purge --topic-id ID`";
     TIER_UPLOAD_HELD = warning "tier-upload-held",
         "let the transaction end, or find it with `kontiki txn list` and abort it";
     BACKUP_FAILING = warning "backup-failing",

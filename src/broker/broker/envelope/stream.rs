@@ -9,7 +9,7 @@
 //!
 //! Invariant: an unreadable envelope is answered with an error frame, and the stream goes on.
 
-use crate::broker::partition::{LiveProducers, LogStart, NextStep, Partition, Tiered};
+use crate::broker::partition::{LeaderBase, LiveProducers, LogStart, NextStep, Partition, Tiered};
 use crate::broker::streams::outbox::Outbox;
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
@@ -26,6 +26,7 @@ const PUSHES: Registry<PushHandler> = Registry::new(&[
     push::<LogStart>(),
     push::<LiveProducers>(),
     push::<Tiered>(),
+    push::<LeaderBase>(),
     #[cfg(test)]
     push::<super::envelope_test::AskLogEnd>(),
 ]);

@@ -8,8 +8,7 @@
 //! Invariant: the file is removed by nothing but a directory's loss or a write that failed, and written late rather than
 //! early: an old one names an old registration, which the controller takes for a loss.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
@@ -19,6 +18,8 @@ use serde::{Deserialize, Serialize};
 use super::page_cache::page_cache_id;
 use crate::codec::Envelope;
 use crate::metadata::config::Durability;
+use crate::storage;
+use crate::storage::life_file::{self, remove};
 use crate::types::BrokerEpoch;
 use crate::types::log::warn;
 
@@ -135,26 +136,14 @@ fn read(dir: &Path) -> Option<Life> {
     LIFE.open(&fs::read(dir.join(FILE)).ok()?).ok()
 }
 
-fn write(dir: &Path, life: &Life) -> io::Result<()> {
-    let (path, temporary) = (dir.join(FILE), dir.join(FILE).with_extension("tmp"));
-    let mut file = File::create(&temporary)?;
-    file.write_all(&LIFE.seal(life))?;
-    file.sync_data()?;
-    fs::rename(&temporary, &path)?;
-    File::open(dir)?.sync_all()
-}
-
-/// Needs neither room nor, but to wait for the disk, a descriptor.
-fn remove(dir: &Path) -> io::Result<()> {
-    match fs::remove_file(dir.join(FILE)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => File::open(dir)?.sync_all(),
-    }
+fn write(dir: &Path, life: &Life) -> storage::Result<()> {
+    life_file::write(dir, &LIFE.seal(life))
 }
 
 /// Not if that disk is lost.
-fn passes(error: &io::Error) -> bool {
-    !matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::ROFS))
+fn passes(error: &storage::Error) -> bool {
+    let storage::Error::Io { source, .. } = error else { return false };
+    !matches!(Errno::from_io_error(source), Some(Errno::IO | Errno::ROFS))
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use crate::metadata::tier::{Part, Tier, schema};
 use crate::protocol::envelope::{Message, Schema, Sealed};
 use crate::protocol::native::{ListedOffset, PartitionError, Subscription};
 use crate::replication::LogEnds;
-use crate::storage::{Aborted, AppendError, ReadError, Slice, TimestampedOffset};
+use crate::storage::{Aborted, AppendError, KnownTier, ReadError, Slice, TimestampedOffset};
 use crate::types::log::{error, warn};
 use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, NodeId, Offset, TimestampMs};
@@ -50,7 +50,51 @@ impl Push for Tiered {
     }
 }
 
+/// Tells a follower which offsets are in the bucket, in case the metadata has forgotten them.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::broker) struct LeaderBase(KnownTier);
+
+impl Message for LeaderBase {
+    const SCHEMA: Schema = Schema { name: "LeaderBase", number: 4, version: 1, level: 7 };
+}
+
+impl Push for LeaderBase {
+    fn apply(self, partition: &Partition, _: u32) -> Result<Option<Sealed>, NextStep> {
+        partition.log.learn_tier(self.0);
+        Ok(None)
+    }
+}
+
 impl Partition {
+    /// The cause and the remedy, if this log has evicted records that the metadata does not list.
+    pub(in crate::broker) fn unlisted_problem(&self) -> Option<String> {
+        let (Range { start, end }, topic) = (self.log.unlisted()?, &self.name().topic);
+        let first = match self.log.is_tiered() {
+            true => "",
+            false => "set remote.storage.enable=true and the former retention of the topic, then ",
+        };
+        Some(format!(
+            "offsets {start} to {} were uploaded, but older metadata does not list them; {first}run `kontiki tier repair {topic}`",
+            end - 1
+        ))
+    }
+
+    /// Clients retry this error, where they would skip offsets that are out of range.
+    fn check_listed(&self, offsets: &Range<Offset>) -> Result<(), PartitionError> {
+        let met = self.log.unlisted().filter(|it| it.start < offsets.end && offsets.start < it.end);
+        met.and_then(|_| self.unlisted_problem()).map_or(Ok(()), |it| Err(Miss::Failed(it).into()))
+    }
+
+    /// Without a row, only the replicas can record that a trim gives up unlisted records.
+    pub(super) fn trim_unlisted(&self, state: &State, start: Offset) {
+        if self.log.tier().is_none()
+            && let Some(known) = self.log.known_tier()
+        {
+            self.log.learn_tier(KnownTier { start, ..known });
+            state.streams.iter().for_each(|stream| self.tell_tiered_to(stream));
+        }
+    }
+
     /// The epoch in which this replica leads. Takes no lock.
     pub(in crate::broker) fn led_epoch(&self) -> Option<LeaderEpoch> {
         Some(LeaderEpoch(self.led_epoch.load(Ordering::Acquire)))
@@ -114,6 +158,9 @@ impl Partition {
     pub(super) fn tell_tiered_to(&self, stream: &FollowerStream) {
         if let Some(state) = self.log.tier() {
             self.tell(stream, &Tiered(state.is_enabled));
+        }
+        if let Some(known) = self.log.known_tier() {
+            self.tell(stream, &LeaderBase(known));
         }
     }
 
@@ -207,6 +254,7 @@ impl Partition {
     ) -> Result<(Slice, Vec<Aborted>), PartitionError> {
         let (from, FetchLimits { bytes_max, at_least_one, .. }) = (offsets.start, limits);
         loop {
+            self.check_listed(&(from..from + 1))?;
             if let Some(replica) = self.tier.get()
                 && let local @ 1.. = self.log.local_offset()
                 && let Some(row) = self.log.tier().and_then(|it| it.row.live_root().map(|_| it.row))
@@ -255,8 +303,9 @@ impl Partition {
         let local = local.map_err(|error| unreadable(&error))?;
         // After the local search, so that an eviction in between leaves nothing out.
         let offsets = 0..self.log.start_offset().min(upper);
+        self.check_listed(&offsets)?;
         let Some((replica, state)) = self.tier.get().zip(self.log.tier()) else { return Ok(local) };
-        let offsets = state.row.start..offsets.end;
+        let offsets = self.log.first_offset()..offsets.end;
         Ok(replica.search((&state.row, offsets), from_ms, local, waiting)?)
     }
 
@@ -293,5 +342,15 @@ impl Partition {
             }
             (_, None) => NO_OFFSET,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::codec::testing::Golden;
+
+    #[test]
+    fn the_base_matches_its_golden_bytes() {
+        Golden::new("leader-base").with::<super::LeaderBase>("LeaderBase").check();
     }
 }

@@ -43,6 +43,7 @@ impl Partition {
                 let message = "the log start offset of the tiered partition is not committed";
                 return Err(PartitionError::new(ErrorCode::NotLeaderOrFollower, message));
             }
+            self.trim_unlisted(state, target);
             self.log
                 .raise_start_offset(target)
                 .map_err(|error| PartitionError::new(error.code(), error.to_string()))?;

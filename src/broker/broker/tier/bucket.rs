@@ -108,7 +108,7 @@ impl Bucket {
 
     /// Reads the object back, because local records are deleted on the strength of it.
     pub(super) async fn put(&self, mark: Option<&str>, name: &str, bytes: Bytes) -> Result<()> {
-        let stored = match mark {
+        let stored = match mark.filter(|_| !regressed!(CommitUnmarkedObjects)) {
             Some(mark) => self.store.put_beside(mark, name, bytes.clone()),
             None => self.store.put(name, bytes.clone()),
         };

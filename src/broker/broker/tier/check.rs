@@ -220,7 +220,7 @@ impl Broker {
             }
             let is_changed = lead.repair_objects().await?;
             let mut problems = replica.problems.lock();
-            *problems = super::Problems { shared_in: problems.shared_in, ..Default::default() };
+            (problems.lead, problems.eviction, problems.read) = (None, None, None);
             Ok(is_changed || is_marked_again)
         }))
         .await
@@ -232,6 +232,11 @@ impl Broker {
     ) -> std::result::Result<(Arc<Partition>, Arc<Replica>), Refusal> {
         let partition = self.partition(id).filter(|it| it.led_epoch().is_some());
         let replica = partition.as_ref().and_then(|it| it.tier.get().cloned());
+        if replica.is_none()
+            && let Some(problem) = partition.as_ref().and_then(|it| it.unlisted_problem())
+        {
+            return Err(Refusal::new(ErrorCode::KafkaStorageError, problem));
+        }
         partition.zip(replica).ok_or_else(|| {
             let message =
                 format!("broker {} does not lead it as a tiered partition", self.node_id());

@@ -11,6 +11,15 @@ impl Broker {
     /// Asks neither a disk nor the bucket.
     pub(in crate::broker) fn observe_tiers(&self, found: &mut Observations) {
         let (tiering, node) = (&self.tiering, self.node_id());
+        for partition in self.registry.all().values().filter(|it| it.led_epoch().is_some()) {
+            if let Some(cause) = partition.unlisted_problem() {
+                let name = partition.name();
+                found.add_partition(&kinds::TIER_UNLISTED, &name.topic, name.partition, &cause);
+            }
+        }
+        if let Some(cause) = tiering.describe_unknown() {
+            found.add(Observation::new(&kinds::TIER_UNKNOWN_OBJECTS, cause));
+        }
         if tiering.bucket.is_none() && tiering.mark().is_none() {
             return;
         }

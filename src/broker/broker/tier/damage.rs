@@ -35,12 +35,12 @@ impl Replica {
     }
 
     /// Stands for the corrupt objects that the row has no room for. No object has generation 0.
-    fn unlisted(&self) -> ObjectId {
+    fn overflow(&self) -> ObjectId {
         self.folder.id(0, 0, Kind::Data)
     }
 
     pub(super) fn is_among(&self, suspects: &BTreeSet<ObjectId>, part: &Part) -> bool {
-        suspects.contains(&part.id) || suspects.contains(&self.unlisted())
+        suspects.contains(&part.id) || suspects.contains(&self.overflow())
     }
 
     /// Missing objects come last, because any listing finds them again.
@@ -49,7 +49,7 @@ impl Replica {
             damaged.iter().partition(|it| matches!(it.1, Error::Missing(_)));
         let more = "more objects are corrupt; see `kontiki tier check --read`";
         let more =
-            (others.len() > DamagedObjects::COUNT_MAX).then(|| (self.unlisted(), more.to_owned()));
+            (others.len() > DamagedObjects::COUNT_MAX).then(|| (self.overflow(), more.to_owned()));
         let listed = others.into_iter().chain(missing).take(DamagedObjects::COUNT_MAX);
         DamagedObjects(listed.map(|(id, error)| (*id, error.to_string())).chain(more).collect())
     }
@@ -154,13 +154,15 @@ impl Lead {
         let (tiering, row, number) = (self.tiering.clone(), self.row()?, self.folder.partition);
         let Some(root) = row.live_root() else { return Ok(false) };
         let bucket = tiering.bucket()?;
+        let suspects = self.replica.suspects();
         let parts = bucket.read_closure(root, number).await?;
         let listed = bucket.list_objects(self.folder, None).await?;
-        let suspects = self.replica.suspects();
         let damaged =
             self.find_damaged(&parts, &listed, |it| self.replica.is_among(&suspects, it)).await?;
         let has_any = !damaged.is_empty();
-        self.upload_damaged(damaged).await?.map_or(Ok(has_any), Err)
+        self.upload_damaged(damaged).await?.map_or(Ok(()), Err)?;
+        self.replica.forget_damage(|id| suspects.contains(id));
+        Ok(has_any)
     }
 
     /// Adopting a root lets the log drop the records that its `parts` hold, so this verifies and repairs those objects first.

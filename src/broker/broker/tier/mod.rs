@@ -37,9 +37,10 @@ pub mod simulated;
 pub mod status;
 mod survey;
 mod sweep;
+mod unknown;
 mod upload;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
@@ -115,6 +116,8 @@ pub(super) struct Tiering {
     bucket: Option<Bucket>,
     bucket_state: BucketState,
     backups: Backups,
+    /// Partitions that have objects and no row.
+    unknown: Mutex<BTreeSet<TopicIdPartition>>,
     cache: Mutex<Cache>,
     commits: Mutex<Commits>,
     uploads: Semaphore,
@@ -221,6 +224,7 @@ impl Tiering {
             bucket,
             bucket_state: BucketState::default(),
             backups: Backups::default(),
+            unknown: Mutex::default(),
             cache: Mutex::new(Cache::new(settings.cache_bytes - in_transfer)),
             transfers: Arc::new(Semaphore::new(
                 (in_transfer / BLOCK_SIZE).clamp(TRANSFERS_MIN, TRANSFERS_MAX),
@@ -238,6 +242,7 @@ impl Tiering {
     pub(super) fn start(self: &Arc<Self>) {
         if self.has_bucket() {
             self.spawn(boxed(identity::watch(self.clone())));
+            self.spawn(boxed(unknown::watch(self.clone())));
             self.spawn(boxed(purge::run(self.clone())));
         }
     }

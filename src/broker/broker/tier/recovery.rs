@@ -28,7 +28,7 @@ fn newer_roots(listed: &[Listed], generation: u64) -> Vec<&Listed> {
 /// `None` if an object is missing or corrupt.
 pub(super) fn unless_damaged<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
-        Err(Error::Missing(_) | Error::Corrupt { .. }) => Ok(None),
+        Err(error) if error.is_damage() => Ok(None),
         result => result.map(Some),
     }
 }
@@ -45,8 +45,9 @@ impl Lead {
             |root: &Part| self.folder.owns(&root.id) && listed.iter().all(|it| it.id != root.id);
         let is_gone = row.live_root().is_some_and(is_gone);
         // Then a newer root was committed, even if it cannot be read now.
-        let is_outdated =
-            is_gone || row.live_root().is_some_and(|it| it.end < self.log().start_offset());
+        let is_outdated = self.known_generation() > row.generation
+            || is_gone
+            || row.live_root().is_some_and(|it| it.end < self.log().start_offset());
         let mut end_min = row.end() + i64::from(!is_gone);
         let mut adopted = None;
         for candidate in
@@ -74,6 +75,9 @@ impl Lead {
         } else if is_outdated && !newer_roots(&listed, row.generation).is_empty() {
             return self.hold(row.generation + 1).await;
         }
+        if self.log().unlisted().is_some() {
+            return self.hold(self.known_generation()).await;
+        }
         Box::pin(self.rebuild_damaged_lists()).await?;
         self.progress = Progress::default();
         if let Some(root) = self.row()?.live_root() {
@@ -85,6 +89,11 @@ impl Lead {
         self.is_verified = true;
         self.replica.is_held.store(false, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// The newest that this log has seen committed.
+    fn known_generation(&self) -> u64 {
+        self.log().known_tier().map_or(0, |it| it.generation)
     }
 
     pub(super) async fn check_not_behind(&mut self, listed: &[Listed]) -> Result<()> {
@@ -186,13 +195,14 @@ impl Lead {
                 return verified.map(|()| self.generation != row.generation);
             }
         }
-        let generation = listed.iter().map(|it| it.id.generation).max().unwrap_or_default() + 1;
+        let generation =
+            listed.iter().map(|it| it.id.generation).fold(self.known_generation(), u64::max) + 1;
         match (self.is_enabled, discards) {
             (true, false) => {}
             (true, true) => return self.discard(&roots, &listed, generation).await,
             (false, true) => return self.give_up(generation).await,
             (false, false) => {
-                let reason = "the topic is not tiered; --discard deletes the newer objects";
+                let reason = "the topic is not tiered; set remote.storage.enable=true and its former retention, or delete the newer objects with --discard";
                 return Err(Error::failed(reason));
             }
         }
@@ -225,7 +235,8 @@ impl Lead {
         let newest = newest
             .into_iter()
             .max_by_key(|(root, _, it)| (root.end, lacking(self.folder, it, listed).is_empty()));
-        let (root, list, parts) = newest.ok_or(Error::Superseded)?;
+        let (root, list, parts) =
+            newest.ok_or_else(|| Error::Missing(format!("{}/{ROOTS}/*", self.folder)))?;
         let (row, end) = (self.row()?, self.log().end_offset());
         self.repair_overlap(parts, listed).await?.map_or(Ok(()), Err)?;
         if self.fits(&root).await? {

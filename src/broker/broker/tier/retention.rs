@@ -66,15 +66,19 @@ impl Retention {
         let Some(leader_epoch) = partition.led_epoch() else { return Ok(()) };
         let wanted =
             replica.wanted_start.load(Ordering::Relaxed).min(log.high_watermark_checkpoint());
+        // Older metadata forgets deletions too.
+        let deleted = log.known_tier().map_or(0, |it| it.start.min(log.start_offset()));
+        let wanted = wanted.max(deleted);
         let mut next = (wanted, LeaderEpoch::NONE);
         // After a gap, the bucket may have more than the row says.
         let is_doubtful = replica.is_held.load(Ordering::Relaxed)
+            || log.unlisted().is_some()
             || row.live_root().is_some_and(|root| root.end < log.start_offset());
         if state.is_enabled && log.settings().cleanup_policy.delete && !is_doubtful {
             next = next.max(self.expired(log, replica, row)?);
         }
         let (start, from) = (next.0, log.first_offset());
-        if start > from {
+        if start > from || deleted > row.start {
             let epoch = log.epoch_of(start).unwrap_or(next.1);
             replica.submit(leader_epoch, TierChange::RaiseStart(start, epoch)).await?;
             if start > wanted && log.first_offset() >= start {

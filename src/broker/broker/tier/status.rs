@@ -72,16 +72,20 @@ impl LedTier {
     /// Counts a segment that is partly uploaded as a whole. Takes no partition's lock.
     pub(super) fn of(partition: &Partition) -> Option<Self> {
         let log = partition.log();
-        let state = log.tier().filter(|it| it.is_enabled && partition.led_epoch().is_some())?;
-        let (root, start_offset) = (state.row.live_root(), log.first_offset());
-        let tiered_end_offset = state.row.end().max(start_offset);
+        let unlisted = partition.led_epoch().map(|_| partition.unlisted_problem())?;
+        if !log.is_tiered() && unlisted.is_none() {
+            return None;
+        }
+        let row = log.tier().map(|it| it.row).unwrap_or_default();
+        let (root, start_offset) = (row.live_root(), log.first_offset());
+        let tiered_end_offset = row.end().max(start_offset);
         let spans = log.spans(tiered_end_offset).unwrap_or_default();
         let is_copied = !log.settings().tier.is_copy_disabled;
-        let replica = partition.tier.get()?;
-        let skips = replica.tiering.settings().skips_tiered;
+        let replica = partition.tier.get();
+        let skips = replica.is_some_and(|it| it.tiering.settings().skips_tiered);
         let lag_bytes =
             spans.iter().filter(|it| !it.is_active && is_copied).map(|it| it.size).sum();
-        let outage = || replica.tiering.bucket_health()?.err().filter(|_| lag_bytes > 0);
+        let outage = || replica?.tiering.bucket_health()?.err().filter(|_| lag_bytes > 0);
         Some(Self {
             id: partition.id(),
             start_offset,
@@ -93,12 +97,13 @@ impl LedTier {
             lag_bytes,
             tail_bytes: if skips { spans.iter().map(|it| it.size).sum() } else { log.size() },
             objects: root.map_or(0, |root| root.count),
-            is_borrowing: state.row.is_borrowing()
-                || root.is_some_and(|it| !replica.folder.owns(&it.id)),
+            is_borrowing: row.is_borrowing()
+                || root.zip(replica).is_some_and(|(root, it)| !it.folder.owns(&root.id)),
             problem: replica
-                .problem()
+                .and_then(|it| it.problem())
+                .or(unlisted)
                 .or_else(|| outage().map(|it| it.to_string()))
-                .or_else(|| replica.upload_obstacle()),
+                .or_else(|| replica?.upload_obstacle()),
         })
     }
 }
@@ -107,7 +112,9 @@ impl Broker {
     #[doc(hidden)]
     pub fn report_tiers(&self, is_wanted: &dyn Fn(TopicId) -> bool) -> TierReport {
         let partitions = self.registry.all();
-        let wanted = partitions.values().filter(|it| it.tier.get().is_some() && it.is_usable());
+        let wanted = partitions.values().filter(|it| {
+            (it.tier.get().is_some() || it.log().unlisted().is_some()) && it.is_usable()
+        });
         let wanted = wanted.filter(|it| is_wanted(it.id().topic_id));
         let of = |it: &std::sync::Arc<Partition>| disk_watch::on_log(it.log(), || LedTier::of(it));
         TierReport {

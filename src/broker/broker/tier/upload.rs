@@ -23,6 +23,9 @@ impl Lead {
         if !self.is_enabled {
             return Ok(false);
         }
+        if log.unlisted().is_some() {
+            return self.verify().await.map(|()| true);
+        }
         if from < log.start_offset() {
             return self.skip_gap(from).await.map(|()| true);
         }

@@ -44,6 +44,7 @@ pub struct World {
     next_id: u64,
     ready: Ready,
     current: Group,
+    last: Group,
     /// Groups that do not run now, with their tasks that want to.
     paused: BTreeMap<Group, BTreeSet<u64>>,
     /// What the wall clocks of groups are ahead.
@@ -93,6 +94,7 @@ impl World {
             next_id: 1,
             ready: Arc::default(),
             current: 0,
+            last: 0,
             paused: BTreeMap::new(),
             wall_ahead_ms: BTreeMap::new(),
             machines: BTreeMap::new(),
@@ -137,6 +139,7 @@ impl World {
     /// The task to run; no task when only the clock moved.
     fn next(&mut self) -> Option<(u64, Option<Task>, Waker)> {
         self.steps += 1;
+        self.last = 0;
         loop {
             let id = {
                 let mut ready = self.ready.lock();
@@ -151,7 +154,7 @@ impl World {
                 continue;
             }
             let Some(task) = task.take() else { continue };
-            self.current = *group;
+            (self.current, self.last) = (*group, *group);
             self.trace = mix(self.trace, id);
             let waker = Waker::from(Arc::new(TaskWaker { id, ready: self.ready.clone() }));
             return Some((id, Some(task), waker));
@@ -189,6 +192,11 @@ impl World {
 
     pub fn current_group(&self) -> Group {
         self.current
+    }
+
+    /// The group that ran in the last step.
+    pub fn last_group(&self) -> Group {
+        self.last
     }
 
     /// Adds a task to a group.

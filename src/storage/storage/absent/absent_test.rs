@@ -11,9 +11,10 @@ use crate::codec::testing::Golden;
 use crate::metadata::PartitionImage;
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::metadata::test_support::{image_with_brokers, nodes, partition};
+use crate::metadata::tier::Tier;
 use crate::record::Compression;
 use crate::storage::tests::test_support::{TOPIC_ID, append, batch, name, wait_until};
-use crate::storage::{LogDirs, OnDurable, PartitionLog, StorageConfig};
+use crate::storage::{KnownTier, LogDirs, OnDurable, PartitionLog, StorageConfig, TierState};
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, TopicIdPartition};
 
 const ME: NodeId = NodeId(1);
@@ -57,6 +58,7 @@ fn is_lost(dirs: &LogDirs, log: &PartitionLog) -> bool {
 fn the_lists_match_their_golden_bytes() {
     let golden = Golden::new("absent-replicas").with::<DeletedList>("DeletedList");
     golden.with::<EmptyAtStop>("EmptyAtStop").check();
+    Golden::new("evicted-records").with::<super::evicted::KnownTiers>("KnownTiers").check();
 }
 
 #[test]
@@ -91,6 +93,44 @@ fn a_deletion_that_a_crash_kept_from_the_list_is_found_by_its_directory() {
     fs::remove_file(root.path().join("a").join(DELETED)).unwrap();
     let dirs = open(root.path(), &["a"]);
     assert!(is_lost(&dirs, &log(&dirs, 0, 0)));
+}
+
+#[test]
+fn a_stray_directory_stands_for_its_deletion_until_the_list_has_had_it() {
+    let root = tempfile::tempdir().unwrap();
+    let dirs = open(root.path(), &["a"]);
+    dirs.set_aside(&log(&dirs, 0, 2));
+    dirs.shut_down(BrokerEpoch(7));
+    drop(dirs);
+    fs::remove_file(root.path().join("a").join(DELETED)).unwrap();
+    let dirs = open(root.path(), &["a"]);
+    assert!(is_lost(&dirs, &log(&dirs, 0, 0)));
+    dirs.deleted().forget(id(0));
+    dirs.shut_down(BrokerEpoch(8));
+    drop(dirs);
+    let dirs = open(root.path(), &["a"]);
+    assert!(!is_lost(&dirs, &log(&dirs, 0, 0)));
+}
+
+#[test]
+fn a_log_tells_evicted_from_deleted_records_without_the_metadata() {
+    let root = tempfile::tempdir().unwrap();
+    let dirs = open(root.path(), &["a"]);
+    let before = log(&dirs, 0, 6);
+    before.learn_tier(KnownTier { generation: 3, start: 1, end: 5 });
+    before.raise_start_offset(4).unwrap();
+    wait_until("the start is stored", || before.durable_start_offset() == 4);
+    drop(dirs);
+    let dirs = open(root.path(), &["a"]);
+    let log = log(&dirs, 0, 0);
+    assert_eq!((log.first_offset(), log.unlisted()), (1, Some(1..4)));
+    for (generation, first) in [(2, 1), (4, 4)] {
+        log.set_tier(Some(TierState {
+            is_enabled: false,
+            row: Tier { generation, ..Tier::default() },
+        }));
+        assert_eq!(log.first_offset(), first, "tiering was turned off in generation {generation}");
+    }
 }
 
 fn in_epoch(epoch: i32, state: PartitionImage) -> PartitionImage {

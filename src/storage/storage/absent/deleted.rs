@@ -76,11 +76,12 @@ pub struct DeletedReplicas {
 
 impl DeletedReplicas {
     /// Reads the newest copy. `leftovers` are replicas of which only `-delete` directories are left, each with the
-    /// highest generation that their names carry.
+    /// highest generation that their names carry. `strays` stay for good, so they count only if they are newer than the list.
     pub(in crate::storage) fn load(
         &self,
         dirs: &[&Arc<LogDir>],
         leftovers: impl Iterator<Item = (TopicIdPartition, Option<u64>)>,
+        strays: &[(TopicIdPartition, u64)],
     ) {
         let copies = dirs.iter().filter_map(|dir| {
             let copy: DeletedList = super::read(&dir.path.join(DELETED), &ENVELOPE)?;
@@ -89,7 +90,8 @@ impl DeletedReplicas {
         });
         let mut list = copies.max_by_key(|copy| copy.generation).unwrap_or_default();
         let written = list.generation;
-        for (id, generation) in leftovers {
+        let strays = strays.iter().filter(|it| it.1 > written).map(|it| (it.0, Some(it.1)));
+        for (id, generation) in leftovers.chain(strays) {
             // An entry from before the deletion may say that the replica has moved back.
             let later = generation.filter(|generation| *generation > written);
             if later.is_some() || !list.replicas.contains_key(&id) {

@@ -47,7 +47,7 @@ impl EmptyAtStop {
         for OpenedDir { dir, .. } in dirs.iter().filter(|it| it.dir.offline().is_none()) {
             let path = dir.path.join(EMPTY);
             let Some(list) = super::read::<Self>(&path, &ENVELOPE) else { continue };
-            let removed = fs::remove_if_exists(&path).and_then(|()| fs::sync_dir(&dir.path));
+            let removed = fs::Change::of(&dir.path).remove([path]);
             if removed.is_ok()
                 && list.broker_epoch == last_epoch
                 && [BrokerEpoch::NONE, last_epoch].contains(&clean_epoch)

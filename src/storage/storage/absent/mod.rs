@@ -2,11 +2,13 @@
 //!
 //! `deleted` lists those that it has deleted, and `empty` those that had no record at its last clean stop. Each list is
 //! kept in every log directory, so it outlives any one of them. Releases that do not know the files ignore them.
+//! `evicted` does the same for the records that a log has left to the bucket.
 
 #[cfg(test)]
 mod absent_test;
 mod deleted;
 mod empty;
+mod evicted;
 
 use std::path::Path;
 
@@ -16,6 +18,7 @@ pub(super) use self::deleted::DELETED;
 pub(crate) use self::deleted::DeletedReplicas;
 pub(super) use self::empty::EMPTY;
 pub use self::empty::EmptyAtStop;
+pub(super) use self::evicted::{EVICTED, Evicted};
 use super::fs;
 use crate::codec::Envelope;
 use crate::types::log::warn;

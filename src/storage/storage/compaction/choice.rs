@@ -88,7 +88,11 @@ pub(super) fn judge(
     let is_overdue = overdue_ms.is_some_and(|overdue_ms| overdue_ms <= now_ms);
     let only_active_is_dirty = start >= active.base_offset;
     if is_overdue && only_active_is_dirty && active.size() > 0 {
-        return Ok(Verdict::Roll);
+        let due_ms = log.earliest_roll_ms(active, config.max_compaction_lag_ms);
+        if !(active.created_ms()..due_ms).contains(&now_ms) {
+            return Ok(Verdict::Roll);
+        }
+        deadlines.add(due_ms);
     }
     overdue_ms.filter(|_| !is_overdue).into_iter().for_each(|due_ms| deadlines.add(due_ms));
     let tombstones_may_go = horizon_ms.is_some_and(|horizon_ms| horizon_ms <= now_ms);

@@ -11,7 +11,7 @@ use super::transactions::Outcomes;
 use crate::record::{Batch, Refusal, batches};
 use crate::storage::PartitionLog;
 use crate::storage::remote::{AbortedRanges, Object, ObjectBuilder};
-use crate::types::{Offset, TimestampMs};
+use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
 #[derive(Debug)]
 pub struct RemotePass {
@@ -69,6 +69,10 @@ impl RemotePass {
         output: &mut ObjectBuilder,
     ) -> Result<bool, Refusal> {
         let (mut is_changed, mut trace) = (false, None::<Vec<u8>>);
+        if output.size() == 0 {
+            // The first batch then stays as a header, like the last. So an object shows which ones it has replaced.
+            self.rules.leader_epoch = LeaderEpoch::NONE;
+        }
         let mut push = |bytes: &[u8], aborted: &AbortedRanges| {
             Batch::split_first(bytes).map(|(batch, _)| output.push(&batch, aborted))
         };

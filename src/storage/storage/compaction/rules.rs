@@ -37,7 +37,7 @@ pub(super) struct Rules {
     /// False for the local part of a tiered log: the time of a tombstone runs once the bucket is clean.
     pub(super) sets_horizons: bool,
     /// Of the batch before.
-    leader_epoch: LeaderEpoch,
+    pub(super) leader_epoch: LeaderEpoch,
     /// Producers whose transaction, the one under way in the order of the log, has batches.
     with_batches: BTreeSet<ProducerId>,
     /// Abort markers of transactions that had batches.

@@ -41,8 +41,7 @@ pub(super) fn clear(dir: &Path, lock: Option<&File>) -> Result<()> {
 pub(super) fn clear_making_room(dir: &Path, clear: impl Fn() -> Result<()>) -> Result<()> {
     match clear() {
         Err(error) if error.is_full() => {
-            fs::remove_if_exists(&dir.join(JOURNAL))?;
-            fs::sync_dir(dir)?;
+            fs::Change::of(dir).remove([dir.join(JOURNAL)])?;
             clear()
         }
         cleared => cleared,

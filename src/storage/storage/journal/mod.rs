@@ -36,7 +36,7 @@ pub use read::{StoredJournal, is_journal};
 pub(super) use replay::recover;
 pub use replay::{Lack, Replayed, find_lacks};
 
-use super::flusher::Unsynced;
+use super::fs::Unsynced;
 use super::log::{Flushed, Journaled};
 use super::log_dir::LogDir;
 use super::room::Space;
@@ -260,8 +260,7 @@ impl Journal {
         drop(file);
         sync_journaled_files(dir)?;
         let cleared = mark::clear_making_room(&dir.path, || mark::set(dir, None));
-        fs::remove_if_exists(&dir.path.join(JOURNAL))
-            .and_then(|()| syncer::sync_patiently(dir, || fs::sync_dir(&dir.path)))
+        syncer::sync_patiently(dir, || fs::Change::of(&dir.path).remove([dir.path.join(JOURNAL)]))
             .map_err(|error| fail(dir, &error))?;
         self.tail.store(first_sequence, Ordering::Release);
         self.figures.used_bytes.store(0, Ordering::Relaxed);
@@ -321,7 +320,7 @@ impl Journal {
         self.empty(state, dir)?;
         let Some(file) = &mut state.file else { return Ok(()) };
         *file = file.successor(state.size_max.min(FIRST_SIZE))?;
-        syncer::sync_patiently(dir, || fs::sync_dir(&dir.path))
+        syncer::sync_patiently(dir, || fs::Change::of(&dir.path).sync())
     }
 
     /// All logs of `checkpoint` are synced.
@@ -414,7 +413,7 @@ impl State {
                 let file = JournalFile::create(path.clone(), id, size, self.first_sequence)?;
                 self.unmarked = Some(file);
             }
-            fs::sync_dir(&dir.path)?;
+            fs::Change::of(&dir.path).sync()?;
             mark::set(dir, Some(id))
         };
         match create() {

@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 
 use super::super::checkpoint::{format_topic_id, parse_topic_id};
 use super::super::expectation::Expectation;
-use super::super::flusher::Unsynced;
+use super::super::fs::Unsynced;
 use super::super::log::PARTITION_METADATA;
 use super::super::log_dir::partition_dir;
 use super::super::ownership::{Contents, keep_as_stray};
 use super::super::scan::Scanner;
 use super::super::segment::file_name;
-use super::super::{Error, LIFE_FILE, Result, fs};
+use super::super::{Error, Result, fs, life_file};
 use super::{Entry, JOURNAL, StoredJournal, mark};
 use crate::record::{Batch, batches};
 use crate::types::log::{error, info, warn};
@@ -99,8 +99,7 @@ pub(in super::super) fn recover(expected: &Expectation, lock: Option<&File>) -> 
         info!(dir = %dir.display(), partitions, records, took = ?started.elapsed(), "journal replayed");
     }
     if let Some(reason) = &replay.result.loss {
-        fs::remove_if_exists(&dir.join(LIFE_FILE))?;
-        fs::sync_dir(dir)?;
+        life_file::remove(dir)?;
         error!(
             path = %path.display(), reason,
             "damaged journal: the latest records of partitions in this log directory may be lost; those with other replicas fetch them from there"
@@ -109,24 +108,23 @@ pub(in super::super) fn recover(expected: &Expectation, lock: Option<&File>) -> 
             keep_as_stray(&path)?;
         }
     }
-    mark::clear_making_room(dir, || mark::clear(dir, lock))?;
-    fs::remove_if_exists(&path)?;
-    fs::sync_dir(dir)?;
+    let clear = || mark::clear_making_room(dir, || mark::clear(dir, lock));
+    fs::Change::of(dir).obsoletes(path).commit(clear)?;
     Ok(replay.result)
 }
 
 /// Syncs every partition in `dir`: a damaged journal cannot say which of them have unsynced records.
 fn sync_all_logs(dir: &Path, opened: &File) -> Result<()> {
-    let synced_device = fs::sync_file_system(opened, dir)?.then(|| fs::device(dir)).flatten();
     let mut unsynced = Unsynced { dirs: vec![dir.to_owned()], ..Unsynced::default() };
     for path in Contents::list(dir)?.foreign {
         let name = path.file_name().and_then(|name| TopicPartition::parse(name.to_str()?));
-        if name.is_some() && path.is_dir() && fs::device(&path) != synced_device {
+        if name.is_some() && path.is_dir() {
             unsynced.paths.extend(Contents::list(&path)?.own);
             unsynced.dirs.push(path);
         }
     }
-    unsynced.sync_in(dir, None)
+    let is_one_device = unsynced.dirs.iter().all(|it| fs::device(it) == fs::device(dir));
+    unsynced.sync_in(dir, Some(opened).filter(|_| is_one_device))
 }
 
 struct Replay<'a> {

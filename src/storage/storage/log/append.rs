@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::super::checkpoint::format_topic_id;
-use super::super::fs::{self, sync_if_exists};
+use super::super::fs;
 use super::super::room;
 use super::super::segment::Segment;
 use super::super::transactions::Admission;
@@ -404,10 +404,9 @@ impl PartitionLog {
         if must_be_synced {
             // Once another one follows, recovery does not look into this segment. That it was cut off here may be known
             // to the page cache only.
-            fs::sync(&*active.file()?, active.path())?;
-            self.sync_derived(active)?;
-            sync_if_exists(&self.path().join(EPOCHS))?;
-            fs::sync_dir(&self.path())?;
+            let derived = self.derived(active).chain([self.path().join(EPOCHS)]);
+            let file = active.file()?;
+            fs::Change::of(self.path()).needs_open(&file, active.path()).needs(derived).sync()?;
         } else if end <= self.start_offset() {
             self.sync_snapshot(end)?;
         }

@@ -167,8 +167,7 @@ impl PartitionLog {
     /// Recreates the directory and its `partition.metadata` if they were removed.
     pub(super) fn restore_directory(&self) -> Result<()> {
         if !self.path().exists() {
-            fs::create_dir(&self.path())?;
-            fs::sync_dir(&self.dir().path)?;
+            fs::Change::of(&self.dir().path).commit(|| fs::create_dir(&self.path()))?;
         }
         let metadata = self.path().join(PARTITION_METADATA);
         if metadata.exists() {
@@ -342,15 +341,17 @@ impl PartitionLog {
         damage.write(&self.path().join(REPAIR_MARK), Durable::Now)?;
         // With no segment to keep, earlier files would pass for the beginning of the log.
         let from = if kept == 0 { 0 } else { damage.segment };
-        for path in self.files_from(from)?.iter().rev() {
-            fs::rename(path, &path.with_added_extension("damaged"))?;
-        }
-        writer.snapshots.retain(|&snapshot| snapshot < from);
-        let mut left = segments[..kept].to_vec();
-        let config = self.config.load();
-        left.push(Arc::new(Segment::create(&self.path(), end, &config, wall_ms())?));
-        self.segments.store(left.into());
-        fs::sync_dir(&self.path())?;
+        fs::Change::of(self.path()).commit(|| {
+            for path in self.files_from(from)?.iter().rev() {
+                fs::rename(path, &path.with_added_extension("damaged"))?;
+            }
+            writer.snapshots.retain(|&snapshot| snapshot < from);
+            let mut left = segments[..kept].to_vec();
+            let config = self.config.load();
+            left.push(Arc::new(Segment::create(&self.path(), end, &config, wall_ms())?));
+            self.segments.store(left.into());
+            Ok(())
+        })?;
         writer.changed = true;
         {
             let mut epochs = self.epochs.lock();
@@ -376,8 +377,7 @@ impl PartitionLog {
         let finish = || -> Result<Vec<PathBuf>> {
             let files = self.files_from(0)?;
             let is_damaged = |path: &PathBuf| path.extension().is_some_and(|it| it == "damaged");
-            fs::remove_if_exists(&self.path().join(REPAIR_MARK))?;
-            fs::sync_dir(&self.path())?;
+            fs::Change::of(self.path()).remove([self.path().join(REPAIR_MARK)])?;
             self.thaw_entry(false);
             self.dir().write_checkpoints(&[])?;
             self.dir().deleted.forget(self.id());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::super::fs::{self, sync_if_exists};
+use super::super::fs;
 use super::super::log_dir::LogDir;
 use super::super::segment::Segment;
 use super::super::{Error, Result, together};
@@ -14,6 +14,7 @@ use super::journaling::{Cover, JournalState};
 use super::{EPOCHS, PARTITION_METADATA, PartitionLog};
 use crate::metadata::config::TopicSettings;
 use crate::types::Offset;
+use crate::types::probes::regressed;
 use crate::types::time::now;
 
 #[derive(Debug, Default)]
@@ -265,6 +266,7 @@ impl PartitionLog {
         if is_new || (flush.names_changed && !segments.is_empty()) {
             dirs.push(self.path().clone());
         }
+        flush.is_new &= !regressed!(TrustBegunFlush);
         flush.unsynced.clear();
         flush.names_changed = false;
         flush.journal.on_sync_begun();
@@ -321,7 +323,7 @@ impl PartitionLog {
             let flush = self.flush.lock();
             (flush.sealed.clone(), flush.generation, flush.is_new)
         };
-        let mut recovery_point = 0;
+        let (mut recovery_point, mut change) = (0, fs::Change::of(self.path()));
         for segment in &sealed {
             if self.is_gone() {
                 return Ok(false);
@@ -333,19 +335,17 @@ impl PartitionLog {
                 Err(error) if error.is_not_found() && !self.holds(segment) => continue,
                 Err(error) => return Err(error),
             }
-            self.sync_derived(segment)?;
+            change = change.needs(self.derived(segment));
             recovery_point = segment.next_offset();
         }
         if sealed.is_empty() {
             return Ok(false);
         }
-        sync_if_exists(&self.path().join(EPOCHS))?;
         if is_new {
             // No flush has ended since the directory was made, or since a crash. Without it all of this is nobody's.
-            sync_if_exists(&self.path().join(PARTITION_METADATA))?;
-            fs::sync_dir(&self.dir().path)?;
+            change = change.needs([self.path().join(PARTITION_METADATA)]).needs_dir(&self.dir().path);
         }
-        fs::sync_dir(&self.path())?;
+        change.needs([self.path().join(EPOCHS)]).sync()?;
         let mut flush = self.flush.lock();
         if flush.generation != generation {
             return Ok(false);
@@ -357,11 +357,10 @@ impl PartitionLog {
     }
 
     /// What belongs to a complete segment beside its `.log`.
-    pub(super) fn sync_derived(&self, segment: &Segment) -> Result<()> {
+    pub(super) fn derived(&self, segment: &Segment) -> impl Iterator<Item = PathBuf> + use<> {
         let snapshot = self.snapshot_path(segment.next_offset());
         let [_log, indexes @ ..] = segment.paths();
-        let mut paths = indexes.into_iter().chain([snapshot]);
-        paths.try_for_each(|path| sync_if_exists(&path))
+        indexes.into_iter().chain([snapshot])
     }
 
     /// For the checkpoint file: what is on disk with all that belongs to it. Only what was committed counts, so that a

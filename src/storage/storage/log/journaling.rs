@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use super::super::flusher::Unsynced;
+use super::super::fs::Unsynced;
 use super::super::journal::{FrameBuilder, Journal, Place, Void};
 use super::super::log_dir::LogDir;
 use super::super::segment::Segment;

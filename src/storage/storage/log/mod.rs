@@ -9,6 +9,7 @@
 
 mod append;
 mod audit;
+mod base;
 mod close;
 mod copied;
 mod damage;
@@ -41,6 +42,7 @@ use parking_lot::Mutex;
 pub use append::check_batch;
 pub use append::{Appended, ValidBatch};
 pub(super) use audit::audit;
+pub use base::KnownTier;
 pub use copied::ProducerAges;
 pub(super) use damage::{DAMAGE_MARK, REPAIR_MARK};
 pub(super) use flush::{Dirty, Flushed};
@@ -96,8 +98,8 @@ pub struct PartitionLog {
     /// See [`PartitionLog::set_mirrored_end`].
     mirrored_end: AtomicI64,
     is_mirror: AtomicBool,
-    /// See `tiered`.
-    tier: ArcSwapOption<TierState>,
+    /// `None` unless it is tiered, or was.
+    base: ArcSwapOption<base::Base>,
     is_leader_tiered: AtomicBool,
     /// In order; the last one is active. Empty, without a directory, as long as nothing was written and the log
     /// ends at 0.
@@ -187,7 +189,7 @@ impl PartitionLog {
             copied_end: AtomicI64::new(Offset::MAX),
             mirrored_end: AtomicI64::new(0),
             is_mirror: AtomicBool::new(false),
-            tier: ArcSwapOption::empty(),
+            base: ArcSwapOption::empty(),
             is_leader_tiered: AtomicBool::new(false),
             segments: ArcSwap::default(),
             epochs: Mutex::default(),

@@ -431,7 +431,7 @@ impl<'a> Opening<'a> {
         let bad = recovered?;
         if !is_suspect {
             // No flush comes back to it. Without a manifest, a lost `.txnindex` would mean that nothing was aborted.
-            let synced = self.log.sync_derived(&segment).and_then(|()| fs::sync_dir(&self.log.path()));
+            let synced = fs::Change::of(self.log.path()).needs(self.log.derived(&segment)).sync();
             synced.or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })?;
         }
         let (position, from) = (segment.size(), segment.next_offset());

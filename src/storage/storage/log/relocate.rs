@@ -232,8 +232,7 @@ impl Copies {
             let [log, indexes @ ..] = segment.paths();
             indexes.iter().try_for_each(|path| copy_file(path, dir))?;
             let copy = beside(dir, &log);
-            fs::sync_if_exists(&copy)?;
-            fs::sync_dir(dir)?;
+            fs::Change::of(dir).needs([copy.clone()]).sync()?;
             if let Ok(original) = segment.file() {
                 fs::copy_time(&original, &copy)?;
             }
@@ -310,10 +309,8 @@ impl PartitionLog {
             snapshots.chain(others).try_for_each(|path| copy_file(&path, &of.path))?;
             let mark = of.path.join(MOVE_MARK);
             fs::create(&mark)?;
-            fs::sync_dir(&of.path)?;
             moved = open_copies(&of.path, &new, &segments, self.end_offset())?;
-            fs::rename(&of.path, &new)?;
-            fs::sync_dir(&of.to.path)?;
+            fs::Change::of(&of.to.path).needs_dir(&of.path).commit(|| fs::rename(&of.path, &new))?;
         }
         // Readers that have them finish.
         Segment::retire(&segments)?;
@@ -346,11 +343,11 @@ impl PartitionLog {
             (chores.log_starts, chores.clean_ends) = (true, true);
         });
         if !segments.is_empty() {
-            let synced = fs::sync_dir(&source.path).map_err(|error| source.fail(error));
+            let synced = fs::Change::of(&source.path).sync().map_err(|error| source.fail(error));
             source.chores.add(|chores| chores.doom(now(), [doomed]));
             remove_if_exists(&new.join(MOVE_MARK))
                 // The old name may come back after a power loss: it must not win against the copy, which goes on.
-                .and_then(|()| synced.or_else(|_| fs::sync_dir(&new)))
+                .and_then(|()| synced.or_else(|_| fs::Change::of(&new).sync()))
                 .map_err(|error| of.to.fail(error))?;
         }
         drop(writer);

@@ -175,7 +175,7 @@ impl PartitionLog {
         self.segments.store(Arc::new(swapped));
         drop(writer);
         self.keep_warm();
-        fs::sync_dir(&self.path())?;
+        fs::Change::of(self.path()).sync()?;
         Ok(true)
     }
 }
@@ -223,7 +223,7 @@ impl Leftovers {
                 _ => fs::remove_if_exists(&swap)?,
             }
         }
-        fs::sync_dir(dir)
+        fs::Change::of(dir).sync()
     }
 }
 

@@ -49,8 +49,7 @@ impl PartitionLog {
     /// Needed before a complete segment that ends at `end` lies below the log start. Any checkpoint may record that start,
     /// and recovery then removes the segment unread: only the snapshot has its producers.
     pub(super) fn sync_snapshot(&self, end: Offset) -> Result<()> {
-        fs::sync_if_exists(&self.snapshot_path(end))?;
-        fs::sync_dir(&self.path())
+        fs::Change::of(self.path()).needs([self.snapshot_path(end)]).sync()
     }
 
     /// Has the log start written, and then what is below deleted.

@@ -19,7 +19,7 @@ use super::super::scan::Scanner;
 use super::super::segment::{base_offset, file_name, first_batch};
 use super::super::{AppendError, Error, Result, fs};
 use super::audit::{Audit, audit, is_gap};
-use super::damage::{Damage, REPAIR_MARK};
+use super::damage::{DAMAGE_MARK, REPAIR_MARK};
 use super::{EPOCHS, PartitionLog, Writer, open};
 use crate::record::{BatchHeader, EndMarker, assign_offset, without_records};
 use crate::types::Offset;
@@ -77,13 +77,11 @@ impl PartitionLog {
         }
         let mut files = PartitionFiles::list(&dir)?;
         let orphans = files.leftovers.iter().filter(|it| it.to_string_lossy().ends_with("index"));
-        orphans.chain([&dir.join(EPOCHS)]).try_for_each(|path| fs::remove_if_exists(path))?;
         // Only a snapshot at the first base offset tells of the log as it is now.
         let first = files.segments.first().copied();
-        for offset in files.snapshots.extract_if(.., |offset| Some(*offset) != first) {
-            fs::remove_if_exists(&self.snapshot_path(offset))?;
-        }
-        fs::sync_dir(&dir)?;
+        let snapshots = files.snapshots.extract_if(.., |offset| Some(*offset) != first);
+        let snapshots = snapshots.map(|offset| self.snapshot_path(offset));
+        fs::Change::of(&dir).remove(orphans.cloned().chain([dir.join(EPOCHS)]).chain(snapshots))?;
 
         self.flush.lock().on_truncated(0, None);
         let offsets = Offsets { recovery_point: 0, clean_end: 0, ..entry.offsets };
@@ -91,9 +89,7 @@ impl PartitionLog {
         if let Some(damage) = open::load(self, writer, &found, (files, Audit::default()), None)? {
             return Err(Error::Damaged { path: dir, reason: damage.reason });
         }
-        fs::remove_if_exists(&dir.join(REPAIR_MARK))?;
-        Damage::forget(&dir)?;
-        fs::sync_dir(&dir)?;
+        fs::Change::of(&dir).remove([REPAIR_MARK, DAMAGE_MARK].map(|name| dir.join(name)))?;
         self.thaw_entry(false);
         self.dir().write_checkpoints(&Checkpoint::ALL)
     }

@@ -38,7 +38,9 @@ impl PartitionLog {
         let parent = self.dir().path.clone();
         let target = parent.join(put_away_name(&self.name, "stray"));
         fs::create_dir(&target)?;
-        let copied = self.copy_records(offset, &target).and_then(|()| fs::sync_dir(&parent));
+        let copied = self
+            .copy_records(offset, &target)
+            .and_then(|()| fs::Change::of(parent).needs_dir(&target).sync());
         if copied.is_err() {
             ownership::remove(&target)?;
         }
@@ -62,6 +64,6 @@ impl PartitionLog {
             fs::sync(&file, &path)?;
             next = slice.next_offset;
         }
-        fs::sync_dir(target)
+        Ok(())
     }
 }

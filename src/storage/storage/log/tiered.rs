@@ -5,18 +5,18 @@
 //! |  only in the bucket  |       in both        |  only here  |
 //! ```
 //! The log's own start offset stays the start of its files, so recovery knows nothing of tiering. Each replica evicts by
-//! raising it. The offset that clients see is in the partition's row of the metadata.
+//! raising it. `base` has the offset that clients see.
 //!
 //! Invariant: the local cleaner of a tiered log removes no tombstone or marker, because older records may be in the bucket.
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::PartitionLog;
 use crate::metadata::tier::Tier;
 use crate::record::batches;
 use crate::storage::remote::{AbortedRanges, BLOCK_SIZE, OBJECT_SIZE, ObjectBuilder};
+use crate::storage::segment::Segment;
 use crate::storage::{AppendError, ReadError};
 use crate::types::probes::regressed;
 use crate::types::time::now;
@@ -69,7 +69,7 @@ impl PartitionLog {
     #[doc(hidden)]
     pub fn set_tier(&self, state: Option<TierState>) {
         let was_tiered = self.is_tiered();
-        self.tier.store(state.map(Arc::new));
+        self.change_base(|base| base.state = state);
         if was_tiered && !self.is_tiered() {
             self.retain_by(now());
         }
@@ -77,36 +77,12 @@ impl PartitionLog {
 
     #[doc(hidden)]
     pub fn tier(&self) -> Option<TierState> {
-        self.tier.load().as_deref().copied()
+        self.base.load().as_ref()?.state
     }
 
     #[doc(hidden)]
     pub fn is_tiered(&self) -> bool {
-        self.tier.load().as_ref().is_some_and(|it| it.is_enabled)
-    }
-
-    /// The log start offset for clients and followers.
-    #[inline]
-    #[doc(hidden)]
-    pub fn first_offset(&self) -> Offset {
-        let local = self.start_offset();
-        match self.tier.load().as_ref() {
-            None => local,
-            Some(state) if state.row.live_root().is_some() => state.row.start,
-            Some(state) => local.max(state.row.start),
-        }
-    }
-
-    /// Offsets below are read from the bucket.
-    #[doc(hidden)]
-    pub fn local_offset(&self) -> Offset {
-        let local = self.start_offset();
-        match self.tier.load().as_ref().map(|it| &it.row) {
-            None => local,
-            // A complete copy needs no bucket.
-            Some(row) if local <= row.start => row.start,
-            Some(row) => local.max(row.cleaned),
-        }
+        self.tier().is_some_and(|it| it.is_enabled)
     }
 
     /// On a follower, whose metadata may not know yet that the topic is tiered.
@@ -116,8 +92,18 @@ impl PartitionLog {
         self.is_leader_tiered.store(is_tiered, Ordering::Release);
     }
 
+    /// For a limit of `age_ms`. As in [`Span::roll_age_ms`], old timestamps must not make tiny objects.
+    pub(in super::super) fn earliest_roll_ms(
+        &self,
+        active: &Segment,
+        age_ms: TimestampMs,
+    ) -> TimestampMs {
+        active.created_ms() + if self.is_tiered() { age_ms.min(OPEN_MIN_MS) } else { 0 }
+    }
+
     pub(in super::super) fn keeps_tombstones(&self) -> bool {
-        (self.is_tiered() || self.is_leader_tiered.load(Ordering::Acquire))
+        let has_uploads = self.known_tier().is_some_and(|it| it.start < it.end);
+        (self.is_tiered() || has_uploads || self.is_leader_tiered.load(Ordering::Acquire))
             && !regressed!(CleanTieredTombstones)
     }
 

@@ -13,6 +13,7 @@ use super::super::{AppendError, Error, ReadError, Result};
 use super::replay::Replay;
 use super::{PartitionLog, Writer};
 use crate::types::Offset;
+use crate::types::probes::regressed;
 use crate::types::time::{steady_ms, wall_ms};
 
 impl PartitionLog {
@@ -68,10 +69,12 @@ impl PartitionLog {
             self.drop_snapshots(&mut writer, end_offset)?;
             // No file that was removed must come back behind what is written from now on.
             // Recovery would take the producers that an old snapshot lacks for expired.
-            fs::sync_dir(&self.path())?;
+            fs::Change::of(self.path()).sync()?;
             // Nor must what was cut: the high watermark may pass it, and be checkpointed, before the next flush.
             let active = &segments[kept - 1];
-            fs::sync(&*active.file()?, active.path())?;
+            if self.is_page_cache() || !regressed!(SkipTruncationSync) {
+                fs::sync(&*active.file()?, active.path())?;
+            }
             writer.changed = true;
             self.reload_producers(&mut writer, end_offset)?;
             Ok(end_offset)
@@ -114,7 +117,7 @@ impl PartitionLog {
         self.cut_durable_end(0).map_err(|error| self.on_cut_failed(error))?;
         writer.producers.clear();
         *self.unstable.lock() = Unstable::default();
-        let mut restart = || -> Result<()> {
+        let restart = || -> Result<()> {
             writer.changed = true;
             for segment in segments.iter().rev() {
                 remove_segment(segment)?;
@@ -122,9 +125,9 @@ impl PartitionLog {
             self.drop_snapshots(writer, -1)?;
             let segment = Segment::create(&self.path(), end, &self.config.load(), wall_ms())?;
             self.segments.store(Arc::new(vec![Arc::new(segment)]));
-            fs::sync_dir(&self.path())
+            Ok(())
         };
-        restart().map_err(|error| self.on_cut_failed(error))?;
+        fs::Change::of(self.path()).commit(restart).map_err(|error| self.on_cut_failed(error))?;
         self.epochs.lock().clear();
         self.publish_cut(end, start)
     }
@@ -134,6 +137,7 @@ impl PartitionLog {
         self.end_offset.store(end, Ordering::Release);
         let start_before = self.start_offset.swap(start, Ordering::AcqRel);
         if start < start_before {
+            self.lower_base(start);
             // A start that is ahead of the log would drop what is written there from now on.
             self.dir().write_log_starts().map_err(|error| self.on_cut_failed(error))?;
         } else if start > start_before {

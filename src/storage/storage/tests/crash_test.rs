@@ -88,6 +88,7 @@ struct Moment {
     version: Version,
     /// Everything below counts as on disk.
     durable: Offset,
+    is_interrupted: bool,
 }
 
 fn header(bytes: &[u8]) -> crate::record::BatchHeader {
@@ -120,7 +121,7 @@ impl Run {
         let config = TopicConfig { retention_ms: -1, ..small_config() };
         let log = disk.create("t", &config);
         let version = Version::default();
-        let moments = vec![Moment { len: 0, version: version.clone(), durable: 0 }];
+        let moments = vec![Moment { len: 0, version: version.clone(), durable: 0, is_interrupted: false }];
         Self { disk, tape, log, config, version, epoch: 0, sequences: BTreeMap::new(), moments }
     }
 
@@ -212,7 +213,8 @@ impl Run {
             wait_until("all is durable", || self.log.durable_end_offset() == self.version.end);
         }
         let durable = self.log.durable_end_offset();
-        self.moments.push(Moment { len: self.tape.len(), version: self.version.clone(), durable });
+        let (len, version) = (self.tape.len(), self.version.clone());
+        self.moments.push(Moment { len, version, durable, is_interrupted: false });
     }
 
     fn restart(&mut self, is_clean: bool) {
@@ -248,6 +250,7 @@ impl Run {
         let last = self.moments.len() - 1;
         let durable = self.moments[last.saturating_sub(1)].durable.min(self.moments[last].durable);
         (self.moments[last].len, self.moments[last].durable) = (len, durable);
+        self.moments[last].is_interrupted = true;
 
         self.log = self.disk.open().pop().unwrap_or_else(|| self.disk.create("t", &self.config));
         self.log.update_config(Arc::new(self.config.clone()));
@@ -295,8 +298,10 @@ impl Run {
         );
 
         // It is one history: that of now as far as it is durable, and not a mixture.
-        let versions = self.moments[..=(index + 1).min(self.moments.len() - 1)].iter().rev();
-        let mut versions = versions.map(|moment| &moment.version);
+        // An interrupted step has not returned, so the state before it counts until the next start has.
+        let undecided = self.moments[..=index].iter().rev().take_while(|it| it.is_interrupted).count();
+        let moments = &self.moments[index.saturating_sub(undecided)..self.moments.len().min(index + 2)];
+        let mut versions = moments.iter().map(|moment| &moment.version);
         let is_one = files.is_empty()
             || versions.any(|version| {
                 let first = version.batches.iter().position(|bytes| *bytes == files[0]);

@@ -63,10 +63,14 @@ impl Reports {
         let (led, mut checks) = (self.led(), Vec::new());
         for topic in topics {
             for (id, view) in partition_ids(topic).zip(&topic.partitions) {
+                let report = led.get(&(id, view.leader));
+                // No list has these offsets, so the check cannot miss them.
+                let with_gap = report.filter(|it| it.tiered_end_offset < it.local_start_offset);
                 let check = TierCheck {
+                    problem: with_gap.and_then(|it| it.problem.clone()),
                     topic: topic.name.clone(),
                     partition: id.partition,
-                    local_start_offset: led.get(&(id, view.leader)).map(|it| it.local_start_offset),
+                    local_start_offset: report.map(|it| it.local_start_offset),
                     ..TierCheck::default()
                 };
                 checks.push((id, check));
@@ -79,7 +83,8 @@ impl Reports {
             for (ran, (_, check)) in join_all(runs).await.into_iter().zip(group) {
                 match ran {
                     Err(error) if error.is_access_denied() => return Err(error),
-                    ran => check.problem = ran.err().map(|it| it.to_string()),
+                    Err(error) => check.problem = Some(error.to_string()),
+                    Ok(()) => {}
                 }
             }
         }

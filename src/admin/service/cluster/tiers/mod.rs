@@ -119,11 +119,14 @@ impl Reports {
         all.flat_map(|(node, report)| report.led.iter().map(|it| ((it.id, *node), it))).collect()
     }
 
-    /// The metadata lacks the configs that the caller may not describe.
+    /// The metadata lacks the configs that the caller may not describe, and older metadata may lack the tiering.
     fn covers(&self, topic: &TopicView) -> bool {
         let mut led = self.by_broker.values().flat_map(|it| &it.led);
         is_tiered(topic)
-            || (topic.configs.is_empty() && led.any(|it| it.id.topic_id == topic.topic_id))
+            || led.any(|it| {
+                it.id.topic_id == topic.topic_id
+                    && (topic.configs.is_empty() || it.problem.is_some())
+            })
     }
 
     fn partitions(&self, topics: &[Arc<TopicView>]) -> Vec<TieredPartition> {

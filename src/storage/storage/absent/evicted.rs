@@ -1,0 +1,57 @@
+//! `kontiki-evicted`: what each log of a directory knows of its records in the bucket (`log::base`).
+//!
+//! Invariant: unless the disk is full, it is written before the log start offsets that it explains.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::super::fs::{self, Durable};
+use super::super::log_dir::LogDir;
+use super::super::{KnownTier, PartitionLog, Result};
+use crate::codec::Envelope;
+use crate::types::TopicIdPartition;
+use crate::types::gather::Gather;
+
+pub(in crate::storage) const EVICTED: &str = "kontiki-evicted";
+const ENVELOPE: Envelope =
+    Envelope { what: "list of evicted records", magic: *b"KTlv", version: 1, size_max: 1 << 30 };
+
+pub(super) type KnownTiers = BTreeMap<TopicIdPartition, KnownTier>;
+
+/// The content of the file.
+#[derive(Default)]
+pub(in crate::storage) struct Evicted(Mutex<KnownTiers>);
+
+impl Evicted {
+    /// `logs` are those of all directories, because an operator may have moved one.
+    pub(in crate::storage) fn load(dir: &LogDir, logs: &[Arc<PartitionLog>]) {
+        let Some(stored) = super::read::<KnownTiers>(&dir.path.join(EVICTED), &ENVELOPE) else {
+            return;
+        };
+        for log in logs {
+            if let Some(known) = stored.get(&log.id()) {
+                log.learn_tier(*known);
+            }
+        }
+        *dir.evicted.0.lock() = stored;
+    }
+
+    pub(in crate::storage) fn write<'a>(
+        dir: &LogDir,
+        logs: impl Iterator<Item = &'a PartitionLog>,
+    ) -> Result<()> {
+        let known: KnownTiers = logs.filter_map(|log| Some((log.id(), log.known_tier()?))).gather();
+        let mut stored = dir.evicted.0.lock();
+        if known != *stored {
+            match fs::replace(&dir.path.join(EVICTED), &ENVELOPE.seal(&known), Durable::Now) {
+                Ok(()) => *stored = known,
+                // Evictions make the room for the next attempt.
+                Err(error) if error.is_full() => dir.on_high_watermark(),
+                Err(error) => return Err(dir.fail(error)),
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,131 @@
+//! Where a log begins: which offsets were deleted, and which were only evicted.
+//!
+//! ```text
+//! |  deleted  |  in the bucket  |  unlisted  |  local
+//!         first_offset                  start_offset
+//! ```
+//! The row in the metadata says what the bucket has. Metadata can go back, so each log also keeps the newest row that it has
+//! seen. Offsets that only this lists are *unlisted*: they cannot be read, and do not count as deleted.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{PartitionLog, TierState};
+use crate::metadata::tier::Tier;
+use crate::types::Offset;
+use crate::types::probes::regressed;
+
+/// The part of a row that outlives the metadata. Frozen: it is stored, and sent to followers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KnownTier {
+    /// Of the root, or of the row if that has none.
+    pub generation: u64,
+    /// Records below are deleted.
+    pub start: Offset,
+    /// Records from `start` to here are in the bucket.
+    pub end: Offset,
+}
+
+impl KnownTier {
+    fn of(row: &Tier) -> Self {
+        let written_in = row.live_root().map_or(u64::MAX, |root| root.id.generation);
+        Self { generation: written_in.min(row.generation), start: row.start, end: row.end() }
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Base {
+    pub(super) state: Option<TierState>,
+    known: KnownTier,
+}
+
+impl Base {
+    fn row(&self) -> Tier {
+        self.state.map(|it| it.row).unwrap_or_default()
+    }
+
+    /// A deletion holds for good. Of the rest, the row counts unless it is older.
+    fn follow_row(&mut self) {
+        let row = self.row();
+        let start = row.start.max(self.known.start);
+        if row.generation >= self.known.generation || regressed!(ForgetEvictions) {
+            self.known = KnownTier::of(&row);
+        }
+        self.known.start = start;
+    }
+
+    fn unlisted(&self, local: Offset) -> Option<Range<Offset>> {
+        let from = self.row().end().max(self.known.start);
+        (from < local.min(self.known.end)).then_some(from..local)
+    }
+
+    fn first(&self, local: Offset) -> Offset {
+        let row = self.row();
+        let has_earlier = row.live_root().is_some() || self.unlisted(local).is_some();
+        row.start.max(if has_earlier { self.known.start.min(local) } else { local })
+    }
+}
+
+impl PartitionLog {
+    pub(super) fn change_base(&self, change: impl Fn(&mut Base)) {
+        self.base.rcu(|before| {
+            let mut base = before.as_deref().copied().unwrap_or_default();
+            change(&mut base);
+            base.follow_row();
+            (base.state.is_some() || base.known != KnownTier::default()).then(|| Arc::new(base))
+        });
+    }
+
+    /// `None` until the partition has had a row.
+    #[doc(hidden)]
+    pub fn known_tier(&self) -> Option<KnownTier> {
+        self.base.load().as_ref().map(|it| it.known).filter(|it| *it != KnownTier::default())
+    }
+
+    /// Adds what the leader or an earlier process knew. It is stored soon.
+    #[doc(hidden)]
+    pub fn learn_tier(&self, other: KnownTier) {
+        let before = self.known_tier();
+        self.change_base(|Base { known, .. }| {
+            let newer = if other.generation > known.generation { other } else { *known };
+            *known = KnownTier { start: other.start.max(known.start), ..newer };
+        });
+        if self.known_tier() != before {
+            self.on_start_moved();
+        }
+    }
+
+    /// The log was cut below its start, so other records may take the offsets from `start` on.
+    pub(super) fn lower_base(&self, start: Offset) {
+        self.change_base(|it| it.known.start = it.known.start.min(start));
+    }
+
+    /// The evicted offsets that the metadata does not list, because it is older than this log.
+    #[doc(hidden)]
+    pub fn unlisted(&self) -> Option<Range<Offset>> {
+        let local = self.start_offset();
+        self.base.load().as_ref()?.unlisted(local)
+    }
+
+    /// The log start offset for clients and followers.
+    #[inline]
+    #[doc(hidden)]
+    pub fn first_offset(&self) -> Offset {
+        let local = self.start_offset();
+        self.base.load().as_ref().map_or(local, |it| it.first(local))
+    }
+
+    /// Offsets below are read from the bucket.
+    #[doc(hidden)]
+    pub fn local_offset(&self) -> Offset {
+        let local = self.start_offset();
+        match self.tier().map(|it| it.row) {
+            None => local,
+            // A complete copy needs no bucket.
+            Some(row) if local <= row.start => row.start,
+            Some(row) => local.max(row.cleaned),
+        }
+    }
+}

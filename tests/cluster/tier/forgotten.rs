@@ -1,0 +1,112 @@
+//! Older metadata that knows nothing of a partition's objects.
+
+use serde_json::Value;
+
+use super::Site;
+use super::copies::roll_back_metadata;
+use crate::harness::eventually;
+
+const ENABLE: &str = "topic config t --set remote.storage.enable=true --set local.retention.ms=0";
+
+/// Writes 30 records, of which no replica keeps any.
+async fn write_and_evict(site: &Site) {
+    for from in [0, 10, 20] {
+        site.write(from..from + 10).await;
+    }
+}
+
+fn find_condition(status: &Value, code: &str) -> Option<String> {
+    status["conditions"].as_array()?.iter().find(|it| it["code"] == code).map(Value::to_string)
+}
+
+async fn until_condition(site: &Site, code: &str) -> String {
+    let status =
+        site.until_printed("cluster status", |it| find_condition(it, code).is_some()).await;
+    find_condition(&status, code).expect("it was just found")
+}
+
+async fn until_no_condition(site: &Site, code: &str) {
+    let is_gone = |it: &Value| it["conditions"].is_array() && find_condition(it, code).is_none();
+    site.until_printed("cluster status", is_gone).await;
+}
+
+async fn forget_tiering() -> Site {
+    let mut site = Site::without_topic(&[]).await;
+    site.run("topic create t --partitions 1 --replication-factor 1");
+    roll_back_metadata(&mut site, async |site| {
+        site.run(ENABLE);
+        write_and_evict(site).await;
+    })
+    .await;
+    site.start_all().await;
+    assert!(until_condition(&site, "tier-records-unlisted").await.contains("offsets 0 to 29"));
+    site
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn evicted_records_do_not_count_as_deleted_and_trimmed_ones_do() {
+    let mut site = Site::start("--replication-factor 1").await;
+    roll_back_metadata(&mut site, async |site| {
+        write_and_evict(site).await;
+        site.run("topic trim t --to 10");
+    })
+    .await;
+    site.start_all().await;
+    let row = site.until_evicted(30).await;
+    assert_eq!(row["start_offset"], 10, "{row}");
+    assert_eq!(site.attempt("tier check t", "").0, 10);
+    site.run("tier repair t");
+    site.assert_has(10..30);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forgotten_tiering_is_named_and_repaired_also_on_a_new_replica() {
+    let site = forget_tiering().await;
+    let other = site.until_evicted(30).await["leader"].as_i64().unwrap() % 3 + 1;
+    site.lead_by(&other.to_string());
+    let row =
+        site.until("it has moved", |it| it["leader"] == other && it["end_offset"] == 30).await;
+    assert_eq!(row["start_offset"], 0, "{row}");
+    for command in ["tier describe", "tier check", "tier repair t"] {
+        let (code, text) = site.attempt(command, "");
+        assert!(
+            code == 10 && text.contains("remote.storage.enable=true"),
+            "{command}: {code}: {text}"
+        );
+    }
+    site.run(ENABLE);
+    eventually("it is repaired", || async {
+        let (code, text) = site.attempt("tier repair t", "");
+        if code == 0 { Ok(()) } else { Err(text) }
+    })
+    .await;
+    site.assert_has(0..30);
+    until_no_condition(&site, "tier-objects-unknown").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trim_gives_up_the_records_of_forgotten_tiering() {
+    let site = forget_tiering().await;
+    site.produce(30..35);
+    site.run("topic trim t --to 30");
+    site.assert_has(30..35);
+    until_no_condition(&site, "tier-records-unlisted").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_objects_of_a_forgotten_topic_are_named_until_they_are_purged() {
+    let mut site = Site::without_topic(&[]).await;
+    roll_back_metadata(&mut site, async |site| {
+        site.create("");
+        site.write(0..10).await;
+    })
+    .await;
+    site.start_all().await;
+    let object = site.objects("data").remove(0);
+    let id = object.iter().nth_back(3).unwrap().to_str().unwrap();
+    assert!(until_condition(&site, "tier-objects-unknown").await.contains(id));
+    assert!(site.attempt("doctor", "").1.contains(id));
+    site.run(&format!("tier purge --topic-id={id}"));
+    site.until_no_objects().await;
+    until_no_condition(&site, "tier-objects-unknown").await;
+}
