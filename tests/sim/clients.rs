@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kontiki_broker::broker::{FetchLimits, ProduceOutcome};
+use kontiki_broker::broker::{Broker, FetchLimits, ProduceOutcome};
 use kontiki_control::controller::{
     ControllerCall, ControllerReply, ControllerRequest, CreatableTopic, Reassignment, TopicSelector,
 };
@@ -20,7 +20,6 @@ use kontiki_protocol::types::tasks::{sleep, timeout};
 use kontiki_protocol::types::{LeaderEpoch, NodeId, TopicIdPartition, time};
 use tokio::sync::oneshot;
 
-use crate::broker::Broker;
 use crate::cluster::{Cluster, Moment, pause_up_to};
 use crate::truth::{Written, read};
 
@@ -49,6 +48,10 @@ pub(crate) fn start(cluster: &Cluster) {
         if cluster.plan.spoils_disks() {
             // So that there are first and middle segments to lose.
             topic.configs.push(("segment.ms".to_owned(), Some("700".to_owned())));
+        } else if random(|random| random.below(2)) == 0 {
+            // So that the housekeeper overtakes flushes.
+            let segment_ms = crate::nemesis::pick(&["1", "150", "1200"]);
+            topic.configs.push(("segment.ms".to_owned(), Some(segment_ms.to_owned())));
         }
         let topic_id = topic.topic_id;
         let request = ControllerRequest::CreateTopics { topics: vec![topic], validate_only: false };
@@ -111,11 +114,11 @@ impl Cluster {
         self.travel(CLIENT, node).await.then_some(())?;
         let broker = self.broker(node)?;
         let (sender, answer) = oneshot::channel();
-        let group = broker.life.group;
+        let group = self.group(node)?;
         let working = work(broker);
         let working = async move { _ = sender.send(working.await) };
         with_world(|world| world.spawn_in(group, working));
-        let answer = answer.await.ok()?;
+        let answer = answer.await.ok().filter(|_| !self.was_interrupted(group))?;
         self.travel(node, CLIENT).await.then_some(answer)
     }
 }
@@ -144,7 +147,6 @@ async fn produce(cluster: Cluster, id: TopicIdPartition, producer: u32) {
                 let partition = broker.partition(id)?;
                 let deadline = time::now() + patience;
                 let outcome = partition.produce(bytes, -1, deadline, Admission::default());
-                broker.touch(id);
                 match outcome {
                     ProduceOutcome::Done(result) => result.ok(),
                     ProduceOutcome::Wait(waiter) => waiter.await.ok(),
@@ -178,7 +180,6 @@ pub(crate) async fn write_alone(cluster: &Cluster, leader: NodeId, producer: u32
     let patience = Duration::from_secs(1);
     let sent = cluster.at(leader, move |broker| async move {
         drop(broker.partition(id)?.produce(bytes, 1, time::now() + patience, Admission::default()));
-        broker.touch(id);
         Some(())
     });
     timeout(patience, sent).await.ok()??
@@ -227,7 +228,6 @@ async fn trim(cluster: Cluster, id: TopicIdPartition) {
             let up_to = (random(|random| random.below(2)) == 0).then_some(half);
             observer.truth.lock().allow_trim(id, up_to.unwrap_or(partition.high_watermark()));
             let trimmed = partition.trim(up_to, time::now() + Duration::from_secs(1)).ok()?;
-            broker.touch(id);
             trimmed.await.ok()?.ok()
         });
         // Whether it was done does not matter: what is committed may be gone, and nothing else.
@@ -303,7 +303,7 @@ async fn ask_at(
 ) -> Option<Result<ControllerReply, ErrorCode>> {
     cluster.travel(CLIENT, node).await.then_some(())?;
     // Nothing else of that life: it must not outlive its process here.
-    let (group, quorum) = cluster.life(node).map(|life| (life.group, life.quorum))?;
+    let (group, quorum) = cluster.life(node).map(|(group, life)| (group, life.quorum().clone()))?;
     let (sender, answer) = oneshot::channel();
     let is_change = !matches!(request, ControllerRequest::CreateTopics { validate_only: true, .. });
     let call = ControllerCall::new("admin", request);
@@ -402,7 +402,7 @@ async fn allocate(cluster: Cluster) {
     while !cluster.clients_stop() {
         pause_up_to(300).await;
         let node_id = any_node(&cluster);
-        let Some((identity, _)) = cluster.identity(node_id) else { continue };
+        let Some(identity) = cluster.life(node_id).map(|it| it.1.identity().clone()) else { continue };
         let broker_epoch = identity.broker_epoch();
         let request = ControllerRequest::AllocateProducerIds { node_id, broker_epoch };
         let asked = cluster.witness.asked();

@@ -191,7 +191,7 @@ fn take_over_unaware(cluster: Cluster, controller: NodeId) {
                 return;
             }
             let next = cluster.lives().into_iter().find(|(node, life)| {
-                *node != controller && life.quorum.status().leader_id == Some(*node)
+                *node != controller && life.quorum().status().leader_id == Some(*node)
             });
             if let Some((next, _)) = next {
                 cluster.note(|| format!("{next} takes over from {controller}"));
@@ -232,7 +232,15 @@ fn strike(cluster: &Cluster) {
     let kind = random(|random| random.below(100));
     cluster.note(|| format!("fault {kind} at {node}, for {duration} ms"));
     match kind {
-        0..14 => {
+        0..7 | 16..22 => {
+            let loses_power = kind >= 16 && cluster.plan.durability == Durability::Fsync;
+            cluster.interrupt(node, loses_power.then(crash));
+            later(cluster, duration + 200, move |cluster| {
+                cluster.kill(node, None);
+                cluster.start(node);
+            });
+        }
+        7..14 => {
             cluster.kill(node, None);
             later(cluster, duration, move |cluster| cluster.start(node));
         }
@@ -245,7 +253,7 @@ fn strike(cluster: &Cluster) {
         {
             clients::unregister(cluster, node);
         }
-        16..29 => {
+        22..29 => {
             cluster.kill(node, may_lose_power(cluster, node).then(crash));
             later(cluster, duration, move |cluster| cluster.start(node));
         }
@@ -293,7 +301,7 @@ fn strike(cluster: &Cluster) {
             // Segments are synced rarely, so that fault gets more time.
             let is_of_segment = pick(&[true, false, false]);
             let duration = if is_of_segment { pick(&[900, 2500]) } else { duration };
-            cluster.with_tape(node, |tape| match is_of_segment {
+            cluster.fail_tape(node, |tape| match is_of_segment {
                 true => tape.fail_segment_sync(errno),
                 false => tape.fail(Fault { kind, after, errno, is_partial }),
             });

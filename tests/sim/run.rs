@@ -92,9 +92,8 @@ fn simulate(cluster: &Cluster) -> u64 {
         let deadline = with_world(|world| world.elapsed()) + within;
         // Not after every step: it may have to look at everything.
         while steps % 16 != 0 || !until() {
-            assert!(World::step(), "nothing can happen any more: {what}");
+            assert!(cluster.step(), "nothing can happen any more: {what}");
             steps += 1;
-            cluster.check();
             let now = with_world(|world| world.elapsed());
             if now > last_move.0 {
                 last_move = (now, steps);

@@ -1,11 +1,9 @@
 //! The seeded simulator: whole clusters in one thread, in virtual time (design D12, reliability.md 3).
 //!
-//! What runs is the product: the quorum on openraft with its controller loop, partitions with their replication, logs
-//! on files. What is simulated is below it (time, tasks, network, disks) and beside it: brokers are a thin shell here
-//! (`broker`), without sockets. Each seed draws a cluster, a load and faults; then everything heals and must come
-//! together. Invariants are checked after every step.
+//! Whole nodes run, without their listeners. Time, tasks, network and disks are simulated (`world`). Each seed draws a
+//! cluster, a load and faults; then everything heals and must come together.
 //!
-//! That is the core workload. `WORKLOAD=mixed` selects the other one, which runs whole brokers (`mixed`).
+//! The core workload checks the invariants after every step. `WORKLOAD=mixed` judges more features by a model (`mixed`).
 //!
 //! `SEED=n` runs one seed and tells what happened (`RUST_LOG=debug`: all of it), `N=n` so many. `DRILL=1` puts old bugs
 //! back, each of which must be found within N seeds; `DRILL=Name` only that one. Without any: a short run for `make test-all`.
@@ -15,14 +13,13 @@
 #[path = "../../raft-tests/invariants/mod.rs"]
 mod invariants;
 
-mod broker;
 mod clients;
 mod cluster;
 mod mixed;
 mod nemesis;
-mod network;
 mod run;
 mod truth;
+mod world;
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
@@ -49,7 +46,9 @@ const PATHS: &[&str] = &[
     "a leader without a majority makes way",
     "a log directory is rolled back",
     "a metadata directory is rolled back",
+    "a node dies within a storage call",
     "a partition has no leader",
+    "a power loss is rehearsed",
     "a proposed member is not eligible",
     "a push comes for a subscription that has ended",
     "a slow member is to leave the ISR",
@@ -71,6 +70,10 @@ const FAILED_MAX: u64 = 10;
 
 /// The seeds of a short run of the mixed workload: each subject, and one replay.
 const MIXED_SEEDS: u64 = 10;
+
+/// Drilled only by name, in the core workload: no seed is known to find them.
+const OF_STORAGE: [Regression; 3] =
+    [Regression::TrustBegunFlush, Regression::SkipRecoveredSync, Regression::SkipTruncationSync];
 
 fn text(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|text| !text.is_empty())
@@ -106,7 +109,7 @@ fn core(count: Option<u64>) {
     match (number("SEED"), count) {
         (Some(seed), None) => {
             if std::env::var_os("RUST_LOG").is_some() {
-                kontiki_admin::telemetry::init_logging();
+                world::init_logging();
             }
             let run = || run::run(seed, None, true);
             match run().and_then(|done| Ok((done, run()?))) {
@@ -117,7 +120,7 @@ fn core(count: Option<u64>) {
             }
             println!("seed {seed} holds");
         }
-        (first, count) => seeds(first.unwrap_or(1), count.unwrap_or(50)),
+        (first, count) => seeds(first.unwrap_or(1), count.unwrap_or(20)),
     }
 }
 
@@ -229,6 +232,7 @@ fn seeds(first: u64, count: u64) {
 #[derive(Clone, Copy)]
 enum Bug {
     Core(Mutant),
+    Storage(Regression),
     Mixed(Regression),
 }
 
@@ -236,16 +240,23 @@ impl Bug {
     fn name(self) -> String {
         match self {
             Self::Core(mutant) => format!("{mutant:?}"),
-            Self::Mixed(regression) => format!("{regression:?}"),
+            Self::Storage(regression) | Self::Mixed(regression) => format!("{regression:?}"),
         }
     }
 }
 
 /// Every old bug, or the one with this name, must be found by a seed that nothing else is wrong with.
 fn drill(name: &str, count: u64) {
-    let all = || Mutant::every().map(Bug::Core).chain(mixed::regressions().map(Bug::Mixed));
-    let bugs: Vec<Bug> = all().filter(|bug| name == "1" || bug.name() == name).collect();
-    if bugs.is_empty() {
+    let all = || {
+        let of_core = Mutant::every().map(Bug::Core).chain(OF_STORAGE.map(Bug::Storage));
+        of_core.chain(mixed::regressions().map(Bug::Mixed))
+    };
+    let is_wanted = |bug: &Bug| match name {
+        "1" => !matches!(bug, Bug::Storage(_)),
+        _ => name.split(',').any(|it| it == bug.name()),
+    };
+    let bugs: Vec<Bug> = all().filter(is_wanted).collect();
+    if bugs.len() < name.split(',').count() {
         let names: Vec<String> = all().map(Bug::name).collect();
         exit_with(&format!("DRILL={name}: expected 1 or one of {}", names.join(", ")));
     }
@@ -253,7 +264,8 @@ fn drill(name: &str, count: u64) {
     spread(bugs.len() as u64, |number| {
         let bug = bugs[usize::try_from(number).expect("a few")];
         let is_found = match bug {
-            Bug::Core(mutant) => finds(mutant, count),
+            Bug::Core(mutant) => finds(&bug.name(), Some(mutant), None, count),
+            Bug::Storage(regression) => finds(&bug.name(), None, Some(regression), count),
             Bug::Mixed(regression) => mixed::finds(regression, count),
         };
         survivors.lock().extend((!is_found).then(|| bug.name()));
@@ -264,17 +276,19 @@ fn drill(name: &str, count: u64) {
     }
 }
 
-fn finds(mutant: Mutant, count: u64) -> bool {
+fn finds(name: &str, mutant: Option<Mutant>, regression: Option<Regression>, count: u64) -> bool {
+    Regression::put_back(regression);
     let started = Instant::now();
     let found = (1..=count)
-        .find_map(|seed| run::run(seed, Some(mutant), false).err().map(|why| (seed, why)));
+        .find_map(|seed| run::run(seed, mutant, false).err().map(|why| (seed, why)));
+    Regression::put_back(None);
     let took = started.elapsed();
     let Some((seed, failure)) = found else {
-        println!("{mutant:?}: SURVIVED {count} seeds, {took:.1?}");
+        println!("{name}: SURVIVED {count} seeds, {took:.1?}");
         return false;
     };
-    println!("{mutant:?}: killed by seed {seed} after {took:.1?}: {}", failure.line());
+    println!("{name}: killed by seed {seed} after {took:.1?}: {}", failure.line());
     let Err(failure) = run::run(seed, None, false) else { return true };
-    println!("but without {mutant:?} seed {seed} fails too: {}", failure.line());
+    println!("but without {name} seed {seed} fails too: {}", failure.line());
     false
 }

@@ -1,16 +1,16 @@
 //! What must hold, looked at after every step (replication.md 7, by number), and what clients were told.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use kontiki_broker::broker::Partition;
+use kontiki_broker::broker::{Broker, Partition};
 use kontiki_control::metadata::{MetadataDelta, MetadataImage, PartitionImage};
 use kontiki_protocol::record::{DECOMPRESSED_SIZE_MAX, batches, records};
 use kontiki_storage::storage::PartitionLog;
 use kontiki_protocol::types::simulation::random;
 use kontiki_protocol::types::{LeaderEpoch, MetadataIndex, NodeId, Offset, TopicIdPartition};
 
-use crate::broker::Broker;
+use crate::clients::TOPIC;
 use crate::cluster::Cluster;
 use crate::invariants;
 
@@ -27,6 +27,7 @@ pub(crate) struct Truth {
     committed: BTreeMap<TopicIdPartition, Vec<(LeaderEpoch, Written)>>,
     /// How far each living replica has been compared with it.
     exposed: BTreeMap<(NodeId, TopicIdPartition), Offset>,
+    seen: BTreeMap<(NodeId, TopicIdPartition), (Weak<Partition>, [i64; 5])>,
     touched: BTreeSet<(NodeId, TopicIdPartition)>,
     acknowledged: Vec<(TopicIdPartition, Offset, Written)>,
     latest: Arc<MetadataImage>,
@@ -80,23 +81,29 @@ pub(crate) fn read(log: &PartitionLog, from: Offset, to: Offset) -> Vec<(LeaderE
 }
 
 impl Truth {
-    /// Something happened to a replica.
-    pub(crate) fn touch(&mut self, node: NodeId, id: TopicIdPartition) {
-        self.touched.insert((node, id));
-    }
-
-    /// The node holds no replica of it any more. One that it gets later is another.
-    pub(crate) fn forget_replica(&mut self, node: NodeId, id: TopicIdPartition) {
-        self.exposed.remove(&(node, id));
+    /// Notes whether the replica has changed since the last look, or is another one.
+    fn look_at(&mut self, node: NodeId, partition: &Arc<Partition>) {
+        let (key, log) = ((node, partition.id()), partition.log());
+        let offsets = [
+            log.start_offset(),
+            log.durable_end_offset(),
+            log.end_offset(),
+            partition.high_watermark(),
+            partition.leader_epoch().0.into(),
+        ];
+        let before = self.seen.insert(key, (Arc::downgrade(partition), offsets));
+        let before = before.filter(|it| it.0.as_ptr() == Arc::as_ptr(partition));
+        if before.is_none() {
+            self.exposed.remove(&key);
+        }
+        if before.is_none_or(|it| it.1 != offsets) {
+            self.touched.insert(key);
+        }
     }
 
     pub(crate) fn allow_trim(&mut self, id: TopicIdPartition, up_to: Offset) {
         let trimmed = self.trimmed.entry(id).or_default();
         *trimmed = up_to.max(*trimmed);
-    }
-
-    pub(crate) fn forget_life(&mut self, node: NodeId) {
-        self.exposed.retain(|(of, _), _| *of != node);
     }
 
     /// A producer was told that its record counts (10).
@@ -183,8 +190,8 @@ impl Truth {
 
 /// Whether the image knows this life of the broker.
 fn is_registered(image: &MetadataImage, broker: &Broker) -> bool {
-    image.broker(broker.node).is_some_and(|registered| {
-        registered.registration.incarnation == broker.life.identity.incarnation
+    image.broker(broker.node_id()).is_some_and(|registered| {
+        registered.registration.incarnation == broker.identity().incarnation
     })
 }
 
@@ -193,22 +200,28 @@ impl Cluster {
         self.truth.lock().acknowledged.len()
     }
 
-    /// After every step.
-    pub(crate) fn check(&self) {
+    /// After every step, with the node that has made it.
+    pub(crate) fn check(&self, node: Option<NodeId>) {
+        let Some((_, life)) = node.and_then(|node| self.life(node)) else { return };
         let mut truth = self.truth.lock();
         let truth = &mut *truth;
         truth.checks += 1;
-        let newest = self.latest_image();
+        let newest = life.quorum().image();
         if newest.index > truth.latest.index {
             let before = std::mem::replace(&mut truth.latest, newest);
             self.check_changes(truth, &before);
+        }
+        if let Some((broker, topic)) = life.broker().zip(truth.latest.topic(TOPIC).cloned()) {
+            for partition in topic.partition_ids().filter_map(|id| broker.partition(id)) {
+                truth.look_at(broker.node_id(), &partition);
+            }
         }
         let touched: BTreeSet<_> = std::mem::take(&mut truth.touched);
         for (node, id) in &touched {
             let Some(broker) = self.broker(*node) else { continue };
             let Some(partition) = broker.partition(*id) else { continue };
             // A failing disk may leave a cut half done.
-            let is_broken = broker.is_offline() || partition.log().is_damaged();
+            let is_broken = !partition.log().is_online() || partition.log().is_damaged();
             Self::check_beginning(truth, *node, &partition);
             let status = partition.status();
             let (start, end) = (status.ends.start, status.ends.end);
@@ -250,7 +263,7 @@ impl Cluster {
     /// 3, of the quorum.
     fn check_terms(&self, truth: &mut Truth) {
         for (node, life) in self.lives() {
-            let status = life.quorum.status();
+            let status = life.quorum().status();
             if let Some(leader) = status.leader_id {
                 let known = *truth.leaders_by_term.entry(status.term).or_insert(leader);
                 assert_eq!(known, leader, "two leaders of term {}, {node} says", status.term);
@@ -296,8 +309,7 @@ impl Cluster {
     ) {
         if let Some(broker) = self.broker(node)
             && is_registered(image, &broker)
-            && !broker.is_offline()
-            && let Some(partition) = broker.partition(id)
+            && let Some(partition) = broker.partition(id).filter(|it| it.log().is_online())
         {
             truth.check_complete(node, &partition, partition.log().durable_end_offset(), why);
         }
@@ -366,7 +378,7 @@ impl Cluster {
         let brokers = self.brokers();
         brokers.len() == nodes
             && brokers.iter().all(|broker| {
-                let registered = image.broker(broker.node);
+                let registered = image.broker(broker.node_id());
                 is_registered(&image, broker) && registered.is_some_and(|it| !it.fenced)
             })
             && Self::topic_partitions(&image).iter().all(|(_, state)| {
@@ -382,7 +394,7 @@ impl Cluster {
         let image = &truth.latest;
         let brokers = self.brokers();
         let lives = |member: NodeId| {
-            brokers.iter().any(|broker| broker.node == member && is_registered(image, broker))
+            brokers.iter().any(|broker| broker.node_id() == member && is_registered(image, broker))
         };
         Self::topic_partitions(image).iter().filter(|(id, _)| truth.committed.contains_key(id)).all(
             |(_, state)| {
@@ -418,7 +430,7 @@ impl Cluster {
     pub(crate) fn is_quiet(&self) -> bool {
         let image = self.truth.lock().latest.clone();
         let lives = self.lives();
-        lives.iter().all(|(_, life)| life.quorum.image().index == image.index)
+        lives.iter().all(|(_, life)| life.quorum().image().index == image.index)
             && Self::topic_partitions(&image).iter().all(|(id, state)| {
                 let ends: BTreeSet<_> = state
                     .replicas
@@ -467,8 +479,8 @@ impl Cluster {
         let indexes: Vec<_> = lives
             .iter()
             .map(|(node, life)| {
-                let status = life.quorum.status();
-                (node.0, life.quorum.image().index, status.term, status.leader_id)
+                let status = life.quorum().status();
+                (node.0, life.quorum().image().index, status.term, status.leader_id)
             })
             .collect();
         let states: Vec<_> = Self::topic_partitions(&image)
@@ -479,7 +491,8 @@ impl Cluster {
         let replicas: Vec<_> = self
             .brokers()
             .iter()
-            .flat_map(|broker| broker.all().into_iter().map(|it| (broker.node, it.status())))
+            .flat_map(|broker| broker.logs().all().into_iter().map(move |log| (broker, log.id())))
+            .filter_map(|(broker, id)| Some((broker.node_id(), broker.partition(id)?.status())))
             .filter(|(_, status)| status.ends.end > 0)
             .collect();
         format!(

@@ -122,7 +122,9 @@ async fn on_thread(attempt: Attempt) -> Outcome {
             }
         });
         runtime.shutdown_background();
-        let _ = done.map(|outcome| sender.send(outcome));
+        if let Some(outcome) = done {
+            let _ = sender.send(outcome);
+        }
     };
     let _ =
         std::thread::Builder::new().name("backup".to_owned()).stack_size(STACK_SIZE).spawn(work);

@@ -192,7 +192,6 @@ pub(super) fn sync_recovered(dir: &LogDir) {
     logs.retain(|log| log.awaits_first_flush());
     if regressed!(SkipRecoveredSync) {
         logs.retain(|log| log.durable_end_offset() < log.end_offset());
-        return logs.iter().for_each(|log| log.flush_soon());
     }
     let (on_durable, started): (OnDurable, _) = (Arc::new(|_| {}), now());
     if !logs.is_empty() && syncer::sync_logs(dir, &logs, &on_durable, Unsynced::sync_many) {

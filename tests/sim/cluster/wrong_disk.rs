@@ -4,7 +4,9 @@
 //! have fallen behind first.
 
 use std::fs;
+use std::path::Path;
 
+use kontiki_broker::quorum::raft::Vote;
 use kontiki_protocol::types::simulation::mark;
 
 use super::*;
@@ -15,7 +17,6 @@ pub(super) struct Backup {
     node: NodeId,
     directory: PathBuf,
     metadata_log: database::Db,
-    broker_epoch: BrokerEpoch,
     granted: Option<Vote>,
 }
 
@@ -25,7 +26,7 @@ impl Cluster {
     }
 
     fn meta(&self, node: NodeId) -> PathBuf {
-        self.root.join(format!("{node}/meta"))
+        self.host(node, |host| host.home.join("meta"))
     }
 
     /// Takes the backup that the next spoiled disk is restored from.
@@ -37,20 +38,13 @@ impl Cluster {
     /// Of a random node; `None` unless that node is running.
     fn back_up(&self) -> Option<Backup> {
         let node = self.any_node();
-        let broker = self.broker(node).filter(|broker| !broker.is_offline())?;
+        self.broker(node).filter(|broker| broker.logs().offline().is_empty())?;
         let directory = self.root.join(format!("backup-{}", random(Seeded::number)));
         copy_tree(&self.meta(node), &directory.join("meta"));
         self.note(|| format!("{node} is backed up"));
-        let state = self.state.lock();
-        let disk = &state.disks[&node];
-        copy_tree(&disk.path, &directory.join("logs"));
-        Some(Backup {
-            node,
-            directory,
-            metadata_log: database::back_up(&self.meta(node)),
-            broker_epoch: broker.life.identity.broker_epoch().max(disk.previous_broker_epoch),
-            granted: disk.granted,
-        })
+        let (logs, granted) = self.host(node, |host| (host.logs.clone(), host.granted));
+        copy_tree(&logs, &directory.join("logs"));
+        Some(Backup { node, directory, metadata_log: database::back_up(&self.meta(node)), granted })
     }
 
     /// Takes one node down, or all, spoils the disk of one, and starts them in any order.
@@ -67,6 +61,7 @@ impl Cluster {
             self.plan.node_ids().for_each(|node| self.kill(node, None));
         }
         self.kill(node, None);
+        self.host(node, |host| host.tape = None);
         match random(|random| random.below(4)) {
             0 => self.restore_logs(&backup),
             1 => {
@@ -86,10 +81,10 @@ impl Cluster {
     fn restore_logs(&self, backup: &Backup) {
         mark("a log directory is rolled back");
         self.note(|| format!("the logs of {} are rolled back", backup.node));
-        let mut state = self.state.lock();
-        let disk = state.disks.get_mut(&backup.node).expect("it ran");
-        disk.path = backup.directory.join("logs");
-        disk.previous_broker_epoch = backup.broker_epoch;
+        self.host(backup.node, |host| {
+            host.logs = backup.directory.join("logs");
+            host.machine.boots += 1;
+        });
     }
 
     fn restore_metadata(&self, backup: Backup) {
@@ -99,11 +94,11 @@ impl Cluster {
         fs::remove_dir_all(&meta).expect("removed");
         fs::rename(backup.directory.join("meta"), &meta).expect("restored");
         database::restore(&meta, backup.metadata_log);
-        self.state.lock().disks.get_mut(&backup.node).expect("it ran").granted = backup.granted;
+        self.host(backup.node, |host| host.granted = backup.granted);
     }
 
     fn lose_file(&self, node: NodeId) {
-        let root = self.state.lock().disks[&node].path.clone();
+        let root = self.any_log_dir(node);
         if let Some(path) = lose_file(&root) {
             mark("a file is lost");
             self.note(|| format!("{node} loses {path:?}"));

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_admin::model::{
-    Anomaly, Facts, Finding, Generator, Model, Op, Outcome, Partition, PartitionFacts, Producer,
-    Step, Write,
+    Anomaly, Facts, FaultKind, Finding, Generator, Model, Op, Outcome, Partition, PartitionFacts,
+    Producer, Setup, Step, Write,
 };
 use kontiki_broker::broker::Broker;
 use kontiki_control::metadata::{InternalTopic, MetadataDelta, MetadataImage};
@@ -14,13 +14,13 @@ use kontiki_protocol::types::tasks::sleep;
 use kontiki_protocol::types::{ConfigResource, TopicId};
 
 use super::link::Link;
-use super::nodes::Cluster;
 use super::operator::alter_configs;
 use super::producers::Producers;
 use super::requests::{Failed, retry};
 use super::tier::{Tiering, find_step_back};
 use super::{elapsed, note};
 use crate::nemesis::pick;
+use crate::world::Cluster;
 
 const ROUNDS: usize = 2;
 /// Steps of a round. Short-lived producers come in bursts, and count as one.
@@ -33,6 +33,7 @@ pub(super) const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) struct Driver<'a> {
     pub(super) cluster: &'a Cluster,
+    pub(super) setup: &'a Setup,
     pub(super) model: &'a mut Model,
     /// Of the topics that were created last under each name.
     pub(super) topic_ids: BTreeMap<String, TopicId>,
@@ -47,11 +48,13 @@ pub(super) struct Driver<'a> {
 impl<'a> Driver<'a> {
     pub(super) fn new(
         cluster: &'a Cluster,
+        setup: &'a Setup,
         model: &'a mut Model,
         tiering: Option<Tiering>,
     ) -> Self {
         Self {
             cluster,
+            setup,
             model,
             topic_ids: BTreeMap::new(),
             producers: Producers::default(),
@@ -64,10 +67,10 @@ impl<'a> Driver<'a> {
 
     /// Ends with the first round that has findings.
     pub(super) async fn run(mut self, has_link: bool) -> Vec<Finding> {
-        let mut generator = Generator::new(&self.cluster.setup);
+        let mut generator = Generator::new(self.setup);
         self.form().await;
         let is_only_partial = crate::text("PARTIAL").as_deref() == Some("only");
-        if (is_only_partial || self.cluster.setup.seed.is_multiple_of(3))
+        if (is_only_partial || self.setup.seed.is_multiple_of(3))
             && let Err(text) = self.cluster.judge_partial_fault().await
         {
             self.report(Anomaly::Unavailable, None, text);
@@ -149,7 +152,7 @@ impl<'a> Driver<'a> {
                 link.meet(self, fault);
             }
             // In the other seeds, a transaction that hangs must show.
-            if self.cluster.setup.seed % 7 == 4 {
+            if self.setup.seed % 7 == 4 {
                 self.cluster.abort_hanging_transactions();
             }
             self.take(&step).await;
@@ -161,7 +164,7 @@ impl<'a> Driver<'a> {
             }
         }
         self.tiering.iter().for_each(|it| it.bucket.heal());
-        self.cluster.links.lock().is_calm = true;
+        self.cluster.calm_down();
     }
 
     async fn wind_down(&mut self, generator: &mut Generator) {
@@ -212,7 +215,15 @@ impl<'a> Driver<'a> {
                     outcome = failed.outcome;
                 }
             }
-            Step::Break(fault) => outcome = self.cluster.begin_fault(fault).await,
+            Step::Break(fault) => {
+                if self.setup.faults.contains(&FaultKind::Wipe) && pick(&[true, false, false]) {
+                    self.cluster
+                        .running_brokers()
+                        .into_iter()
+                        .for_each(|node| self.cluster.copy_logs(node));
+                }
+                outcome = self.cluster.begin_fault(fault).await;
+            }
             Step::Heal(fault) => self.cluster.end_fault(fault).await,
             Step::WaitMs(ms) => sleep(Duration::from_millis(*ms)).await,
             Step::Settle => {
@@ -298,7 +309,9 @@ impl<'a> Driver<'a> {
             health: None,
             is_stale: false,
         };
-        if let Some(text) = find_step_back(&self.image, &image) {
+        if !self.model.is_rolled_back()
+            && let Some(text) = find_step_back(&self.image, &image)
+        {
             self.report(Anomaly::Lost, None, text);
         }
         note_changes(&std::mem::replace(&mut self.image, image.clone()), &image);

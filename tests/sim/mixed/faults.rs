@@ -12,11 +12,11 @@ use kontiki_storage::storage::tape;
 use rustix::io::Errno;
 use tokio::sync::oneshot;
 
-use super::nodes::{Cluster, FREE_BYTES, HOUSEKEEPING_MS};
 use super::note;
 use crate::cluster::pause_up_to;
 use crate::cluster::wrong_disk::{copy_tree, lose_file};
 use crate::nemesis::{crash, pick};
+use crate::world::{Cluster, FREE_BYTES, HOUSEKEEPING_MS};
 
 /// Less than the hour by which a record's timestamp may be ahead of a broker's clock.
 const CLOCK_SHIFT_MS: i64 = 600_000;
@@ -25,11 +25,14 @@ const STOP_MAX: Duration = Duration::from_secs(10);
 
 impl Cluster {
     pub(super) async fn begin_fault(&self, fault: &Fault) -> Outcome {
-        if self.setup.faults.contains(&FaultKind::Wipe) && pick(&[true, false, false]) {
-            self.running_brokers().into_iter().for_each(|node| self.copy_logs(node));
-        }
         if matches!(fault.kind, FaultKind::Stop | FaultKind::StopAll) {
             return self.stop(&fault.nodes).await;
+        }
+        if let (FaultKind::PowerLoss, [node]) = (fault.kind, &fault.nodes[..])
+            && pick(&[true, false])
+        {
+            self.interrupt(*node, Some(crash()));
+            pause_up_to(HOUSEKEEPING_MS).await;
         }
         let cuts = self.cuts(fault);
         self.links.lock().cuts.extend(cuts);
@@ -93,6 +96,9 @@ impl Cluster {
                     host.is_failing = true;
                     database::fail(&host.home.join("meta"));
                 });
+            }
+            FaultKind::Kill if pick(&[true, false]) && self.broker(node).is_some() => {
+                self.interrupt(node, None)
             }
             FaultKind::Kill | FaultKind::KillAll => self.kill(node, None),
             FaultKind::PowerLoss | FaultKind::PowerLossAll => self.kill(node, Some(crash())),
@@ -182,7 +188,7 @@ impl Cluster {
         });
     }
 
-    fn copy_logs(&self, node: NodeId) {
+    pub(super) fn copy_logs(&self, node: NodeId) {
         let copy = self.new_directory();
         self.host(node, |host| {
             copy_tree(&host.logs, &copy);
@@ -193,6 +199,7 @@ impl Cluster {
     /// Kills the node, and leaves it with empty disks, an old copy of its logs, or one file fewer.
     fn spoil_disks(&self, node: NodeId) {
         self.kill(node, None);
+        self.host(node, |host| host.tape = None);
         match (pick(&[0, 1, 2]), self.host(node, |host| host.old_logs.take())) {
             (0, Some(copy)) => {
                 note(format!("the logs of {node} are rolled back"));
@@ -202,7 +209,7 @@ impl Cluster {
                 });
             }
             (1, _) => {
-                let lost = lose_file(&self.host(node, |host| host.logs.clone()));
+                let lost = lose_file(&self.any_log_dir(node));
                 note(format!("{node} loses {lost:?}"));
             }
             _ => self.replace_disks(node),

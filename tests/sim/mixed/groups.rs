@@ -16,10 +16,10 @@ use kontiki_protocol::protocol::kafka::{
 use kontiki_protocol::types::{Offset, TopicIdPartition, TopicPartition, random};
 
 use super::driver::Driver;
-use super::nodes::Cluster;
 use super::producers::Within;
 use super::reads::read;
 use super::requests::{Failed, retry};
+use crate::world::Cluster;
 
 const OFFSETS: InternalTopic = InternalTopic::ConsumerOffsets;
 

@@ -1,20 +1,18 @@
 //! The mixed workload: real nodes in virtual time, driven by the generator and judged by the model of `kontiki_admin::model`.
 //!
-//! Unlike the core workload, it runs the whole broker: reconciler, replica streams, throttles, coordinators, markers, the
-//! cleaner and retention. Only the listeners and the request layer are missing; clients call the broker directly.
+//! Clients call the broker directly, past the listeners and the request layer.
 
 mod driver;
 mod faults;
 mod groups;
 mod link;
-mod network;
-mod nodes;
+mod old_metadata;
 mod operator;
-mod partial;
 mod producers;
 mod progress;
 mod reads;
 mod requests;
+mod store;
 mod tier;
 mod verdict;
 
@@ -32,17 +30,15 @@ use kontiki_admin::model::{
 use kontiki_broker::broker::simulated_tier::check_evictions;
 use kontiki_broker::quorum::database;
 use kontiki_client::net::bucket;
-use kontiki_client::net::simulated::install;
 use kontiki_protocol::types::mutants::Regression;
-use kontiki_protocol::types::simulation::{World, take_marks, with_world};
+use kontiki_protocol::types::simulation::{World, take_marks};
 use parking_lot::Mutex;
-use tracing_subscriber::EnvFilter;
-use tracing_subscriber::fmt::format::Writer;
 
 use self::driver::Driver;
-use self::nodes::Cluster;
-use self::tier::{Bucket, Tiering};
+use self::store::Bucket;
+use self::tier::Tiering;
 use crate::run::{STEPS_AT_ONCE_MAX, new_root, panic_text, quiet_panics};
+use crate::world::{Cluster, Layout, elapsed, init_logging, note};
 use crate::{exit_with, spread, text};
 
 /// The regressions that only `kontiki chaos --workload mixed` reaches: they need backups, a disk that fills as it is written,
@@ -62,7 +58,7 @@ const OF_LINKS: [Regression; 4] = [
 ];
 
 /// The regressions that need tiered storage.
-const OF_TIERS: [Regression; 8] = [
+const OF_TIERS: [Regression; 10] = [
     Regression::EvictBeforeUpload,
     Regression::CommitWithoutFencing,
     Regression::SweepUnsettledObjects,
@@ -71,6 +67,8 @@ const OF_TIERS: [Regression; 8] = [
     Regression::UploadWithoutAborts,
     Regression::CleanTieredTombstones,
     Regression::EvictWithoutProof,
+    Regression::ForgetEvictions,
+    Regression::CommitUnmarkedObjects,
 ];
 /// So many seeds with a link must reach all of [`link::PATHS`], and so many tiered ones all of [`tier::PATHS`].
 const FULL_RUN: u64 = 200;
@@ -79,7 +77,6 @@ const FULL_RUN: u64 = 200;
 #[derive(Clone, Copy)]
 enum Share {
     None,
-    /// A part of those without older metadata.
     Some,
     All,
 }
@@ -94,15 +91,12 @@ impl Share {
         }
     }
 
-    /// Whether the seed has it. If so, it gets no older metadata, which would forget source epochs, cut-overs and objects.
-    fn apply(self, setup: &mut Setup, is_its_turn: bool) -> bool {
-        let has_it = match self {
+    fn includes(self, is_its_turn: bool) -> bool {
+        match self {
             Self::None => false,
-            Self::Some => is_its_turn && !setup.faults.contains(&FaultKind::OldMetadata),
+            Self::Some => is_its_turn,
             Self::All => true,
-        };
-        setup.faults.retain(|it| !has_it || *it != FaultKind::OldMetadata);
-        has_it
+        }
     }
 }
 
@@ -169,27 +163,31 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     Regression::put_back(regression);
     World::begin(seed, tell);
     let (mut setup, root) = (Setup::draw(seed, &capabilities()), new_root());
-    let has_link = extras.links.apply(&mut setup, seed % 4 == 2);
-    let is_tiered = extras.tiers.apply(&mut setup, seed % 5 == 1);
+    // Older metadata would forget source epochs and cut-overs.
+    let has_link =
+        extras.links.includes(seed % 4 == 2 && !setup.faults.contains(&FaultKind::OldMetadata));
+    setup.faults.retain(|it| !has_link || *it != FaultKind::OldMetadata);
+    let is_tiered = extras.tiers.includes(seed % 5 == 1);
     let mut tiers = is_tiered.then(|| Tiers::new(seed));
     let settings = tiers.as_mut().map(|it| it.settings("file:///simulated")).unwrap_or_default();
-    let idle = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-    let cluster = Cluster::new(setup.clone(), settings, root.clone(), idle.handle().clone());
+    let layout = Layout { shape: setup.shape, voters: 3, flush_pause_ms: 30 };
+    let cluster = Cluster::new(layout, [setup.settings(), settings].concat(), root.clone());
     let tiering =
         tiers.map(|tiers| Tiering { bucket: Bucket::new(&cluster), tiers, pins: Vec::new() });
     check_evictions(tiering.as_ref().map(|it| it.bucket.eviction_check()));
     bucket::simulated::install(tiering.as_ref().map(|it| Arc::new(it.bucket.clone()) as _));
-    install(Some(Arc::new(cluster.clone())));
     let (mut model, mut steps) = (Model::new(&setup), 0);
     let outcome = catch_unwind(AssertUnwindSafe(|| {
-        let findings =
-            block_on(Driver::new(&cluster, &mut model, tiering).run(has_link), &mut steps);
-        let stray = idle.metrics().num_alive_tasks();
+        let findings = block_on(
+            &cluster,
+            Driver::new(&cluster, &setup, &mut model, tiering).run(has_link),
+            &mut steps,
+        );
+        let stray = cluster.idle.metrics().num_alive_tasks();
         assert_eq!(stray, 0, "a broker spawned a task past the simulator; use tasks::spawn_on");
         findings
     }));
     cluster.end();
-    install(None);
     bucket::simulated::install(None);
     check_evictions(None);
     kontiki_client::link::simulated::install(None);
@@ -212,7 +210,7 @@ impl Wake for Woken {
 }
 
 /// Runs the world until `driver` ends. The driver is no task of the world, so it may borrow.
-fn block_on<T>(driver: impl Future<Output = T>, steps: &mut u64) -> T {
+fn block_on<T>(cluster: &Cluster, driver: impl Future<Output = T>, steps: &mut u64) -> T {
     let woken = Arc::new(Woken(AtomicBool::new(true)));
     let (waker, mut driver) = (Waker::from(woken.clone()), pin!(driver));
     let mut last_time = Duration::ZERO;
@@ -222,33 +220,12 @@ fn block_on<T>(driver: impl Future<Output = T>, steps: &mut u64) -> T {
         {
             return output;
         }
-        assert!(World::step(), "nothing can happen any more");
+        assert!(cluster.step(), "nothing can happen any more");
         *steps += 1;
         if steps.is_multiple_of(STEPS_AT_ONCE_MAX) {
             assert!(std::mem::replace(&mut last_time, elapsed()) < last_time, "time stands still");
         }
     }
-}
-
-/// Virtual time since the start of the run.
-fn elapsed() -> Duration {
-    with_world(|world| world.elapsed())
-}
-
-/// Adds a line to the history and to the log.
-fn note(text: String) {
-    tracing::info!(target: "sim", "{text}");
-    with_world(|world| world.note(|| text));
-}
-
-/// Logs with the virtual time and the life that is running.
-fn init_logging() {
-    let timer: fn(&mut Writer<'_>) -> std::fmt::Result = |out| {
-        let life = with_world(|world| world.current_group());
-        write!(out, "{:>9.3} s life {life:<2}", elapsed().as_secs_f64())
-    };
-    let logs = tracing_subscriber::fmt().with_env_filter(EnvFilter::from_default_env());
-    logs.with_timer(timer).with_ansi(false).init();
 }
 
 /// Runs one seed, and tells all that happened if it fails.
@@ -334,7 +311,7 @@ pub(crate) fn seeds(first: u64, count: u64) {
 
 /// The regressions that a mixed seed must find.
 pub(crate) fn regressions() -> impl Iterator<Item = Regression> {
-    Regression::every().filter(|it| !OUT_OF_REACH.contains(it))
+    Regression::every().filter(|it| !OUT_OF_REACH.contains(it) && !crate::OF_STORAGE.contains(it))
 }
 
 /// Whether one of `count` seeds fails with the regression and holds without it.

@@ -18,8 +18,8 @@ use kontiki_protocol::types::{
 };
 
 use super::driver::Driver;
-use super::nodes::Cluster;
 use super::requests::{Failed, NO_ANSWER, REQUEST_TIMEOUT, retry};
+use crate::world::Cluster;
 
 const RATES: [&str; 2] =
     ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];

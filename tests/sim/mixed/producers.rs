@@ -18,10 +18,10 @@ use kontiki_protocol::types::tasks::timeout;
 use kontiki_protocol::types::{NodeId, Offset, TopicIdPartition, TopicPartition, time};
 
 use super::driver::{Driver, HEALED_WITHIN};
-use super::nodes::Cluster;
 use super::requests::{Failed, NO_ANSWER, REQUEST_TIMEOUT, retry};
 use super::{elapsed, note};
 use crate::nemesis::pick;
+use crate::world::Cluster;
 
 /// How long a write that is to stay in flight is waited for.
 const IN_FLIGHT_MICROS: [u64; 4] = [1000, 3000, 10_000, 30_000];
@@ -214,7 +214,7 @@ impl Driver<'_> {
     }
 
     fn producer_expiry(&self) -> Duration {
-        Duration::from_millis(self.cluster.setup.producer_expiry_ms)
+        Duration::from_millis(self.setup.producer_expiry_ms)
     }
 
     /// Whether every replica of the partition must know the last batches of all its producers.
@@ -244,7 +244,7 @@ impl Driver<'_> {
 
     /// InitProducerId, which aborts the open transaction of the id.
     pub(super) async fn init(&self, id: &Arc<str>) -> Result<Session, Failed> {
-        let timeout_ms = self.cluster.setup.transaction_timeout_ms;
+        let timeout_ms = self.setup.transaction_timeout_ms;
         let init = move |broker: Arc<Broker>, id| async move {
             broker.init_transactional_producer(id, timeout_ms, None).await
         };

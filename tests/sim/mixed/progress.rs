@@ -14,8 +14,8 @@ use kontiki_protocol::types::{NodeId, TopicIdPartition, random, time};
 
 use super::driver::LOOK_EVERY;
 use super::elapsed;
-use super::nodes::Cluster;
 use crate::nemesis::pick;
+use crate::world::Cluster;
 
 const WRITABLE_WITHIN: Duration = Duration::from_secs(5);
 /// For a node that is slow, and for the findings.
@@ -36,7 +36,7 @@ impl Cluster {
         let mut victims = self.broker_ids();
         if kind == FaultKind::NoMetadata {
             victims.retain(|it| Some(*it) != controller);
-        } else if kind == FaultKind::ClosePort && self.setup.shape.dedicated_controllers != 1 {
+        } else if kind == FaultKind::ClosePort && self.layout.shape.dedicated_controllers != 1 {
             victims.extend(controller.iter().flat_map(|it| [*it; 2]));
         }
         let victim = pick(&victims);

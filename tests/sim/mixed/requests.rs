@@ -13,9 +13,9 @@ use kontiki_protocol::types::{NodeId, TopicIdPartition};
 use tokio::sync::oneshot;
 
 use super::elapsed;
-use super::nodes::Cluster;
 use crate::clients::CLIENT;
 use crate::nemesis::pick;
+use crate::world::Cluster;
 
 /// The time-out in a request.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
@@ -86,7 +86,7 @@ impl Cluster {
             let (sender, answer) = oneshot::channel();
             let working = async move { _ = sender.send(work(broker).await) };
             with_world(|world| world.spawn_in(group, working));
-            let answer = answer.await.ok()?;
+            let answer = answer.await.ok().filter(|_| !self.was_interrupted(group))?;
             self.travel(node, CLIENT).await.then_some(answer)
         };
         timeout(PATIENCE, call).await.ok().flatten().unwrap_or(Err(NO_ANSWER))

@@ -1,27 +1,20 @@
-//! Tiered storage beside the mixed workload: a bucket that fails, changes of tiering, and the verdict on the bucket.
+//! Tiered storage beside the mixed workload: changes of tiering, pins, and the verdict on the bucket.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_admin::model::{Anomaly, Outcome, Tiers};
-use kontiki_broker::broker::simulated_link::MirrorFacts;
+use kontiki_admin::model::{Anomaly, FaultKind, Outcome, Tiers};
 use kontiki_broker::broker::simulated_tier::{
-    EvictionCheck, is_purging, note_rows, pin_names, pinned, position, referenced,
+    is_purging, note_rows, pin_names, pinned, position, referenced,
 };
-use kontiki_client::net::bucket::{Answer, Entry, Error, Store};
 use kontiki_control::metadata::MetadataImage;
-use kontiki_protocol::types::simulation::{random, with_world};
+use kontiki_protocol::types::simulation::random;
 use kontiki_protocol::types::tasks::sleep;
-use kontiki_protocol::types::{ConfigResource, TopicId, TopicIdPartition};
-use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use kontiki_protocol::types::{ConfigResource, TopicIdPartition};
 
 use super::driver::{Driver, HEALED_WITHIN, LOOK_EVERY};
-use super::nodes::Cluster;
 use super::operator::alter_configs;
+use super::store::Bucket;
 use super::{elapsed, note};
 use crate::cluster::pause_up_to;
 use crate::nemesis::pick;
@@ -44,188 +37,6 @@ pub(super) const PATHS: &[&str] = &[
     "a replica uploads an object again",
     "retention deletes tiered records",
 ];
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Condition {
-    #[default]
-    Well,
-    Away,
-    Slow,
-    /// A third of the requests fail, and may take effect later.
-    Flaky,
-    /// A third of the objects are stored or delivered with a flipped bit.
-    Corrupting,
-    /// Half of the new objects are lost once they are read back.
-    Forgetting,
-}
-
-#[derive(Default)]
-struct Objects {
-    condition: Condition,
-    stored: BTreeMap<String, Bytes>,
-    /// What was first sent under each name.
-    sent: BTreeMap<String, Bytes>,
-    rewritten: Option<String>,
-    /// These are lost at their next read.
-    doomed: BTreeSet<String>,
-    /// Until they are uploaded again, or an operator puts them back at the end of the round.
-    lost: BTreeMap<String, Bytes>,
-    /// These may have come back after their deletion, which only the daily sweep finds.
-    stored_twice: BTreeSet<String>,
-    /// Their repair is not corrupted too, because an eviction reads only the index.
-    once_lost: BTreeSet<String>,
-    evicted_while_lost: Option<String>,
-    /// The ids that mirror topics have had. A resync keeps the objects of the old one.
-    mirrors: BTreeSet<TopicId>,
-}
-
-/// Cheap to clone.
-#[derive(Clone)]
-pub(super) struct Bucket(Arc<Mutex<Objects>>, Cluster);
-
-impl Objects {
-    /// Writes and reads flip different bits, so that two faults never cancel.
-    fn transfer(&self, name: &str, bytes: Bytes, bit: u8) -> Bytes {
-        let is_hit = self.condition == Condition::Corrupting && pick(&[true, false, false]);
-        if !is_hit || bytes.is_empty() || name.contains("/identity/") {
-            return bytes;
-        }
-        let mut flipped = bytes.to_vec();
-        flipped[random(|random| random.below(bytes.len()))] ^= bit;
-        flipped.into()
-    }
-}
-
-impl Bucket {
-    pub(super) fn new(cluster: &Cluster) -> Self {
-        Self(Arc::default(), cluster.clone())
-    }
-
-    /// At each upload, because a topic id can come and go within one step of the driver.
-    fn note_mirror(&self, name: &str) {
-        let Some(topic_id) = name.split('/').nth(1).and_then(|it| it.parse().ok()) else { return };
-        let id = TopicIdPartition { topic_id, partition: 0 };
-        let mut brokers = self.1.broker_ids().into_iter().filter_map(|it| self.1.broker(it));
-        if brokers.any(|it| MirrorFacts::find(&it.image(), id).is_some()) {
-            self.0.lock().mirrors.insert(topic_id);
-        }
-    }
-
-    fn set_aside(&self, image: &MetadataImage) -> Vec<String> {
-        let objects = self.0.lock();
-        let replaced = objects.mirrors.iter().filter(|id| image.topic_by_id(**id).is_none());
-        replaced.map(|id| format!("/{id}/")).collect()
-    }
-
-    /// The request outlives its sender.
-    fn request<T: Send + 'static>(
-        &self,
-        effect: impl FnOnce(&mut Objects) -> Result<T, Error> + Send + 'static,
-    ) -> Answer<'static, T> {
-        let (objects, (sender, answer)) = (self.0.clone(), oneshot::channel());
-        let condition = objects.lock().condition;
-        let fails = condition == Condition::Flaky && pick(&[true, false, false]);
-        let serving = async move {
-            let delay_ms = if condition == Condition::Slow { 400 } else { 2 };
-            pause_up_to(delay_ms).await;
-            if condition == Condition::Away || (fails && pick(&[true, false])) {
-                return;
-            }
-            if fails {
-                drop(sender);
-                pause_up_to(pick(&[1, 400])).await;
-                return drop(effect(&mut objects.lock()));
-            }
-            let result = effect(&mut objects.lock());
-            pause_up_to(delay_ms).await;
-            let _ = sender.send(result);
-        };
-        with_world(|world| world.spawn_in(0, serving));
-        Box::pin(async {
-            answer.await.unwrap_or_else(|_| Err(Error::Failed("no answer".to_owned())))
-        })
-    }
-
-    pub(super) fn heal(&self) {
-        let objects = &mut *self.0.lock();
-        objects.condition = Condition::Well;
-        objects.doomed.clear();
-        objects.stored_twice.extend(objects.lost.keys().cloned());
-        objects.stored.append(&mut objects.lost);
-    }
-
-    /// INV-32. An object is lost before its commit, so no replica can have seen it.
-    pub(super) fn eviction_check(&self) -> EvictionCheck {
-        let objects = self.0.clone();
-        Box::new(move |eviction| {
-            let mut objects = objects.lock();
-            let mut needed = eviction.objects(&|name| objects.sent[name].clone()).into_iter();
-            if let Some(name) = needed.find(|it| objects.lost.contains_key(it)) {
-                objects.evicted_while_lost = Some(name);
-            }
-        })
-    }
-}
-
-impl Store for Bucket {
-    fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
-        self.note_mirror(name);
-        let name = name.to_owned();
-        self.request(move |objects| {
-            objects.lost.remove(&name);
-            objects.doomed.remove(&name);
-            if objects.sent.contains_key(&name) {
-                objects.stored_twice.insert(name.clone());
-            } else if objects.condition == Condition::Forgetting
-                && !name.contains("/identity/")
-                && pick(&[true, false])
-            {
-                objects.doomed.insert(name.clone());
-            }
-            if *objects.sent.entry(name.clone()).or_insert_with(|| bytes.clone()) != bytes {
-                objects.rewritten = Some(name.clone());
-            }
-            let is_spared = objects.once_lost.contains(&name);
-            let bytes = if is_spared { bytes } else { objects.transfer(&name, bytes, 4) };
-            objects.stored.insert(name, bytes);
-            Ok(())
-        })
-    }
-
-    fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Answer<'a, Bytes> {
-        let name = name.to_owned();
-        self.request(move |objects| {
-            let bytes = objects.stored.get(&name).ok_or(Error::Missing)?;
-            let at = |position: u64| usize::try_from(position).expect("small").min(bytes.len());
-            let bytes =
-                range.map_or_else(|| bytes.clone(), |it| bytes.slice(at(it.start)..at(it.end)));
-            if objects.doomed.remove(&name) {
-                objects.lost.extend(objects.stored.remove_entry(&name));
-                objects.once_lost.insert(name.clone());
-            }
-            Ok(objects.transfer(&name, bytes, 8))
-        })
-    }
-
-    fn list<'a>(&'a self, folder: &'a str) -> Answer<'a, Vec<Entry>> {
-        let prefix = format!("{folder}/");
-        self.request(move |objects| {
-            let entries = objects.stored.iter().filter_map(|(name, bytes)| {
-                let name = name.strip_prefix(&prefix)?.to_owned();
-                Some(Entry { name, size: bytes.len() as u64, modified_ms: 0 })
-            });
-            Ok(entries.collect())
-        })
-    }
-
-    fn delete<'a>(&'a self, names: &'a [String]) -> Answer<'a, ()> {
-        let names = names.to_vec();
-        self.request(move |objects| {
-            objects.stored.retain(|name, _| !names.contains(name));
-            Ok(())
-        })
-    }
-}
 
 /// The tiered side of one run.
 pub(super) struct Tiering {
@@ -256,21 +67,22 @@ pub(super) fn find_step_back(earlier: &MetadataImage, later: &MetadataImage) -> 
 impl Driver<'_> {
     /// Between two steps of the generator.
     pub(super) async fn change_tiers(&mut self, mirrors: &[String]) {
-        use Condition::{Away, Corrupting, Flaky, Forgetting, Slow, Well};
-        if self.tiering.is_some() && random(|random| random.below(12)) == 0 {
+        if self.tiering.is_some()
+            && !self.setup.faults.contains(&FaultKind::OldMetadata)
+            && random(|random| random.below(12)) == 0
+        {
             self.release_pins(1);
             self.pin().await;
         }
         let Some(Tiering { bucket, tiers, .. }) = &mut self.tiering else { return };
         if random(|random| random.below(10)) == 0 {
-            let condition = pick(&[
-                Well, Well, Well, Well, Away, Slow, Slow, Flaky, Flaky, Corrupting, Forgetting,
-                Forgetting,
-            ]);
-            bucket.0.lock().condition = condition;
-            note(format!("the bucket is {condition:?}"));
+            bucket.change();
         }
         let Some(change) = tiers.draw(self.model, mirrors) else { return };
+        // Older metadata would list objects that were deleted on purpose.
+        if change.turns_off && self.setup.faults.contains(&FaultKind::OldMetadata) {
+            return;
+        }
         let configs = change.configs.iter().map(|(key, value)| (*key, Some(value.clone())));
         let request = alter_configs(ConfigResource::Topic(change.topic.as_str().into()), configs);
         note(format!("> {change:?}"));
@@ -312,7 +124,7 @@ impl Driver<'_> {
             objects.stored.remove(&begun);
             let pin = objects.stored.remove(&rows).unwrap_or_default();
             problems.extend(
-                pinned(&pin, &|name| objects.stored.get(name).or(objects.lost.get(name)).cloned())
+                pinned(&pin, &|name| objects.lost.get(name).or(objects.stored.get(name)).cloned())
                     .err(),
             );
         }
@@ -336,7 +148,8 @@ impl Driver<'_> {
         }
         let (began, mut orphan_seen, mut broken_since) = (elapsed(), elapsed(), None);
         let mut put_back = 0;
-        while !self.has_failed() {
+        // The objects of topics that older metadata has forgotten stay.
+        while !self.has_failed() && !self.model.is_rolled_back() {
             self.look();
             let mut deadline = began + HEALED_WITHIN;
             let mut kept = bucket.set_aside(&self.image);

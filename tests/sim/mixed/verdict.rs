@@ -31,6 +31,7 @@ impl Driver<'_> {
         is_last: bool,
     ) {
         self.await_recovery().await;
+        self.repair_tiers().await;
         if let Some(link) = link.as_mut().filter(|_| !self.has_failed()) {
             link.wind_down(self).await;
             // A resync that was pending has made new partitions.
@@ -161,7 +162,7 @@ impl Driver<'_> {
     }
 
     /// The present leader of a partition that the model knows.
-    fn find_leader(&self, partition: &Partition) -> Option<(TopicIdPartition, NodeId)> {
+    pub(super) fn find_leader(&self, partition: &Partition) -> Option<(TopicIdPartition, NodeId)> {
         let id = self.id(partition).ok()?;
         Some((id, self.image.partition(id)?.leader.known()?))
     }

@@ -27,7 +27,7 @@ fn is_known(image: &MetadataImage, id: TopicIdPartition) -> bool {
 
 pub(super) async fn watch(tiering: Arc<Tiering>) {
     let mut has_listed = false;
-    while !tiering.is_stopped() && !(has_listed && tiering.unknown.lock().is_empty()) {
+    while !(tiering.is_stopped() || has_listed && tiering.unknown.lock().is_empty()) {
         let interval = tiering.settings().interval;
         sleep(interval).await;
         let image = tiering.publication.image();

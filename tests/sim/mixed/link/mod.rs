@@ -25,9 +25,9 @@ use self::clients::Clients;
 use self::source::{BROKERS, CLUSTER_ID, Source, State, Topic, address};
 use self::source_log::SourceLog;
 use super::driver::Driver;
-use super::nodes::Cluster;
 use super::requests::Failed;
 use crate::nemesis::pick;
+use crate::world::Cluster;
 
 /// Situations that a long run must have reached.
 pub(super) const PATHS: &[&str] = &[
@@ -121,7 +121,7 @@ impl Link {
             acts: Act::draw_subset(),
             queue: VecDeque::new(),
             transactional: [clients::transactional_id(driver).await, 900_010],
-            has_true_clocks: !driver.cluster.setup.faults.iter().any(is_clock),
+            has_true_clocks: !driver.setup.faults.iter().any(is_clock),
             steps: 0,
             stopping: BTreeSet::new(),
             reached: BTreeMap::new(),

@@ -20,12 +20,12 @@ use kontiki_protocol::types::{NodeId, Offset, TopicIdPartition};
 
 use super::super::driver::{Driver, HEALED_WITHIN, LOOK_EVERY};
 use super::super::elapsed;
-use super::super::nodes::Cluster;
 use super::super::reads::served;
 use super::clients::{LOCAL_COMMIT, TRANSACTION};
 use super::truth::Objection;
 use super::{DAY_MS, GROUPS, Link, command, find_mirror, tell};
 use crate::nemesis::pick;
+use crate::world::Cluster;
 
 /// A mirror that has come to rest, as its leader serves it.
 struct Rested {
@@ -66,7 +66,8 @@ fn unavailable<T>(text: String) -> Result<T, Objection> {
 
 /// The logs of a partition that a broker has set aside.
 fn stray_count(cluster: &Cluster, node: NodeId, partition: &Partition) -> usize {
-    let entries = fs::read_dir(cluster.host(node, |host| host.logs.clone())).expect("a directory");
+    let dirs = cluster.dirs_in(&cluster.host(node, |host| host.logs.clone()));
+    let entries = dirs.iter().flat_map(|dir| fs::read_dir(dir).expect("a directory"));
     let names = entries.map(|it| it.expect("an entry").file_name().to_string_lossy().into_owned());
     names.filter(|it| it.starts_with(&format!("{partition}.")) && it.ends_with("-stray")).count()
 }

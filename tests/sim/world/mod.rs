@@ -1,45 +1,60 @@
-//! The nodes of a mixed run: their settings, their machines, and the start and end of each life.
+//! The nodes of a run: their settings, their machines, and the start and end of each life.
+
+mod crashes;
+pub(crate) mod network;
+mod partial;
+mod storage;
+mod votes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::Deref;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_admin::config::Config;
-use kontiki_admin::model::{Anomaly, Finding, Setup};
+use kontiki_admin::model::{Anomaly, Finding, Shape};
 use kontiki_admin::node::simulated::SimulatedNode;
 use kontiki_broker::broker::Broker;
 use kontiki_broker::quorum::database;
+use kontiki_broker::quorum::raft::Vote;
 use kontiki_broker::quorum::state_machine::Fault;
 use kontiki_broker::quorum::transport::Transport;
+use kontiki_client::net::simulated::install;
 use kontiki_control::metadata::MetadataImage;
 use kontiki_protocol::types::NodeId;
 use kontiki_protocol::types::simulation::{Group, Machine, random, with_world};
-use kontiki_protocol::types::tasks::{sleep, spawn};
-use kontiki_storage::storage::OnDurable;
+use kontiki_protocol::types::tasks::sleep;
 use kontiki_storage::storage::tape::{Crash, Tape};
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
+use tokio::runtime::{Builder, Runtime};
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format::Writer;
 
-use super::network::{Links, Wire, peer_address};
-use super::{elapsed, note};
-use crate::cluster::pause_up_to;
+use self::crashes::{Interruption, Watch};
+use self::network::{Links, Wire, peer_address};
 use crate::nemesis::pick;
 
 /// Dedicated controllers have the ids from here on.
 const FIRST_CONTROLLER: i32 = 11;
 /// Of a disk that is not full.
-pub(super) const FREE_BYTES: u64 = 1 << 30;
+pub(crate) const FREE_BYTES: u64 = 1 << 30;
 /// The longest pause between two rounds of a housekeeper.
-pub(super) const HOUSEKEEPING_MS: usize = 200;
-/// A broker writes and syncs this file past the tape.
-const LIFE_FILE: &str = "kontiki-life";
+pub(crate) const HOUSEKEEPING_MS: usize = 200;
+
+/// What a workload decides of its cluster.
+pub(crate) struct Layout {
+    pub(crate) shape: Shape,
+    /// Without dedicated controllers.
+    pub(crate) voters: usize,
+    /// The longest pause between two rounds of a flusher.
+    pub(crate) flush_pause_ms: usize,
+}
 
 /// Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Cluster(Arc<Inner>);
+pub(crate) struct Cluster(Arc<Inner>);
 
 impl Deref for Cluster {
     type Target = Inner;
@@ -49,63 +64,76 @@ impl Deref for Cluster {
     }
 }
 
-pub(super) struct Inner {
-    pub(super) setup: Setup,
-    pub(super) root: PathBuf,
-    pub(super) links: Mutex<Links>,
-    pub(super) state: Mutex<State>,
-    idle: Handle,
+pub(crate) struct Inner {
+    pub(crate) layout: Layout,
+    pub(crate) root: PathBuf,
+    pub(crate) links: Mutex<Links>,
+    pub(crate) state: Mutex<State>,
+    /// It never runs.
+    pub(crate) idle: Runtime,
+    /// Of each broker.
+    log_dirs: usize,
     snapshot_entries: u64,
     /// The settings of every node.
     settings: Vec<(&'static str, String)>,
 }
 
 #[derive(Default)]
-pub(super) struct State {
+pub(crate) struct State {
     hosts: BTreeMap<NodeId, Host>,
     last_group: Group,
+    interruptions: BTreeMap<NodeId, Interruption>,
+    /// Lives that ended within a step. Nothing that they sent in it arrives.
+    interrupted: BTreeSet<Group>,
+    /// The node whose quorum was opened last.
+    pub(crate) opened: Option<NodeId>,
+    /// The last vote that a node has granted.
+    pub(crate) vote: Option<(NodeId, Vote)>,
     /// The nodes that a decommission has named. They may exit.
-    pub(super) leaving: BTreeSet<NodeId>,
+    pub(crate) leaving: BTreeSet<NodeId>,
     /// Older metadata was put back: any node may exit, and is then restarted.
-    pub(super) is_rolled_back: bool,
-    pub(super) findings: Vec<Finding>,
+    pub(crate) is_rolled_back: bool,
+    pub(crate) findings: Vec<Finding>,
 }
 
 /// The machine of a node.
 #[derive(Default)]
-pub(super) struct Host {
+pub(crate) struct Host {
     /// Of the present life.
-    pub(super) group: Option<Group>,
+    pub(crate) group: Option<Group>,
     /// `None` until the quorum of the present life is open.
     node: Option<Arc<SimulatedNode>>,
     /// The parent of the metadata directory.
-    pub(super) home: PathBuf,
-    pub(super) logs: PathBuf,
-    pub(super) tape: Option<Tape>,
-    pub(super) machine: Machine,
-    pub(super) clock_ahead_ms: i64,
+    pub(crate) home: PathBuf,
+    /// The parent of the log directories.
+    pub(crate) logs: PathBuf,
+    /// It outlives a killed process, as the page cache does. Drop it before changing the files.
+    pub(crate) tape: Option<Tape>,
+    /// The last vote that the node must remember.
+    pub(crate) granted: Option<Vote>,
+    watch: Watch,
+    pub(crate) machine: Machine,
+    pub(crate) clock_ahead_ms: i64,
     /// It has no power, so it neither refuses nor closes a connection.
-    pub(super) is_off: bool,
+    pub(crate) is_off: bool,
     /// A disk was made to fail, so the node may exit.
-    pub(super) is_failing: bool,
+    pub(crate) is_failing: bool,
     /// Syncs of the log directory do not complete.
-    pub(super) is_frozen: bool,
+    pub(crate) is_frozen: bool,
     /// Lost or decommissioned.
-    pub(super) is_gone: bool,
+    pub(crate) is_gone: bool,
     /// An earlier copy of the log directory.
-    pub(super) old_logs: Option<PathBuf>,
+    pub(crate) old_logs: Option<PathBuf>,
     /// An earlier copy of the metadata directory and its database.
-    pub(super) old_metadata: Option<(PathBuf, database::Db)>,
+    pub(crate) old_metadata: Option<(PathBuf, database::Db)>,
 }
 
 impl Cluster {
-    pub(super) fn new(
-        setup: Setup,
-        extra: Vec<(&'static str, String)>,
+    pub(crate) fn new(
+        layout: Layout,
+        mut settings: Vec<(&'static str, String)>,
         root: PathBuf,
-        idle: Handle,
     ) -> Self {
-        let mut settings = [setup.settings(), extra].concat();
         let own = [
             ("node.memory.bytes", "1073741824"),
             ("num.io.threads", "2"),
@@ -126,59 +154,71 @@ impl Cluster {
         ];
         settings.extend(own.map(|(key, value)| (key, value.to_owned())));
         let cluster = Self(Arc::new(Inner {
-            setup,
+            layout,
             root,
             links: Mutex::new(Links::draw()),
             state: Mutex::default(),
-            idle,
-            snapshot_entries: pick(&[30, 1000]),
+            idle: Builder::new_current_thread().build().expect("a runtime"),
+            log_dirs: pick(&[1, 1, 1, 2]),
+            snapshot_entries: pick(&[12, 30, 1000]),
             settings,
         }));
         for node in cluster.node_ids() {
             cluster.state.lock().hosts.insert(node, Host::default());
             cluster.replace_disks(node);
         }
+        install(Some(Arc::new(cluster.clone())));
         cluster
     }
 
-    pub(super) fn broker_ids(&self) -> Vec<NodeId> {
-        (1..).take(self.setup.shape.brokers).map(NodeId).collect()
+    pub(crate) fn broker_ids(&self) -> Vec<NodeId> {
+        (1..).take(self.layout.shape.brokers).map(NodeId).collect()
     }
 
     fn controller_ids(&self) -> Vec<NodeId> {
-        (FIRST_CONTROLLER..).take(self.setup.shape.dedicated_controllers).map(NodeId).collect()
+        (FIRST_CONTROLLER..).take(self.layout.shape.dedicated_controllers).map(NodeId).collect()
     }
 
-    pub(super) fn node_ids(&self) -> Vec<NodeId> {
+    pub(crate) fn node_ids(&self) -> Vec<NodeId> {
         [self.broker_ids(), self.controller_ids()].concat()
     }
 
     /// `change` must not use the cluster.
-    pub(super) fn host<R>(&self, node: NodeId, change: impl FnOnce(&mut Host) -> R) -> R {
+    pub(crate) fn host<R>(&self, node: NodeId, change: impl FnOnce(&mut Host) -> R) -> R {
         change(self.state.lock().hosts.get_mut(&node).expect("a node of this cluster"))
     }
 
     /// A directory that is new in this run. Its name has a fixed length, because paths can reach the metadata.
-    pub(super) fn new_directory(&self) -> PathBuf {
+    pub(crate) fn new_directory(&self) -> PathBuf {
         let path = self.root.join(format!("{:016x}", random(|random| random.number())));
         fs::create_dir_all(&path).expect("a directory");
         path
     }
 
     /// Gives a stopped node empty disks.
-    pub(super) fn replace_disks(&self, node: NodeId) {
+    pub(crate) fn replace_disks(&self, node: NodeId) {
         let (home, logs) = (self.new_directory(), self.new_directory());
+        self.dirs_in(&logs).iter().for_each(|dir| fs::create_dir(dir).expect("a directory"));
         self.host(node, |host| {
             let machine = Machine { boots: host.machine.boots + 1, free_bytes: FREE_BYTES };
             *host = Host { home, logs, machine, ..Host::default() };
         });
     }
 
+    pub(crate) fn dirs_in(&self, disk: &Path) -> Vec<PathBuf> {
+        (0..self.log_dirs).map(|it| disk.join(it.to_string())).collect()
+    }
+
+    pub(crate) fn any_log_dir(&self, node: NodeId) -> PathBuf {
+        let mut dirs = self.dirs_in(&self.host(node, |host| host.logs.clone()));
+        dirs.swap_remove(random(|random| random.below(self.log_dirs)))
+    }
+
     fn config(&self, node: NodeId) -> Config {
         let controllers = self.controller_ids();
         let mut voters = controllers.clone();
         if voters.is_empty() {
-            voters.extend(self.broker_ids().into_iter().take(3));
+            voters.extend(self.broker_ids().into_iter().take(self.layout.voters));
         }
         let voters: Vec<_> =
             voters.iter().map(|it| format!("{it}@{}", peer_address(*it))).collect();
@@ -188,7 +228,11 @@ impl Cluster {
             ("node.id", node.to_string()),
             ("controller.quorum.voters", voters.join(",")),
             ("data.dir", home.display().to_string()),
-            ("log.dirs", logs.display().to_string()),
+            (
+                "log.dirs",
+                Vec::from_iter(self.dirs_in(&logs).iter().map(|it| it.display().to_string()))
+                    .join(","),
+            ),
         ]);
         if controllers.contains(&node) {
             settings.extend([
@@ -206,7 +250,7 @@ impl Cluster {
     }
 
     /// Begins another life of a node, unless it has one or is gone.
-    pub(super) fn start(&self, node: NodeId) {
+    pub(crate) fn start(&self, node: NodeId) {
         if self.host(node, |host| host.group.is_some() || host.is_gone) {
             return;
         }
@@ -217,8 +261,9 @@ impl Cluster {
         };
         self.host(node, |host| {
             (host.group, host.is_off, host.is_failing) = (Some(group), false, false);
-            host.tape = Some(Tape::record(&host.logs));
+            host.tape.get_or_insert_with(|| Tape::record(&host.logs));
         });
+        self.endanger_start(node);
         self.update_machine(node, |_| {});
         note(format!("{node} starts, life {group}"));
         let cluster = self.clone();
@@ -231,7 +276,7 @@ impl Cluster {
     }
 
     /// Changes the clock or the disk space of a node, for this life and the next ones.
-    pub(super) fn update_machine(&self, node: NodeId, change: impl FnOnce(&mut Host)) {
+    pub(crate) fn update_machine(&self, node: NodeId, change: impl FnOnce(&mut Host)) {
         self.host(node, |host| {
             change(host);
             let Some(group) = host.group else { return };
@@ -243,6 +288,7 @@ impl Cluster {
     }
 
     async fn live(&self, id: NodeId, group: Group) -> Result<(), kontiki_admin::node::Error> {
+        self.check_vote(id).await;
         let (cluster, snapshot_entries) = (self.clone(), self.snapshot_entries);
         let node = SimulatedNode::open(self.config(id), move |config, from| {
             let exiting = cluster.clone();
@@ -252,10 +298,11 @@ impl Cluster {
         });
         let node = Arc::new(node.await?);
         self.host(id, |host| host.node = Some(node.clone()));
+        self.state.lock().opened = Some(id);
         tokio::select! {
             biased;
             () = node.decommissioned() => {}
-            served = node.serve(self.idle.clone()) => {
+            served = node.serve(self.idle.handle().clone()) => {
                 served?;
                 if let Some(broker) = node.broker() {
                     self.run_storage(id, broker);
@@ -267,41 +314,6 @@ impl Cluster {
         node.shut_down().await;
         self.on_exit(id, group, "it is decommissioned");
         Ok(())
-    }
-
-    /// The flusher, the housekeeper and the cleaner, which are threads in a process.
-    fn run_storage(&self, node: NodeId, broker: &Arc<Broker>) {
-        let held = broker.clone();
-        let on_durable: OnDurable = Arc::new(move |log| {
-            if let Some(partition) = held.partition(log.id()) {
-                partition.on_durable();
-            }
-        });
-        let (flushed, kept) = (broker.logs().clone(), broker.logs().clone());
-        let on_flushed = on_durable.clone();
-        let (cluster, mut last_sync) = (self.clone(), elapsed());
-        self.repeat(node, 30, move || {
-            let wait = cluster.sync_wait(node);
-            if elapsed() >= last_sync + wait {
-                last_sync = elapsed();
-                flushed.set_sync_wait(wait);
-                flushed.flush(&on_flushed);
-            }
-        });
-        self.repeat(node, HOUSEKEEPING_MS, move || kept.keep_house(&on_durable));
-        self.repeat(node, pick(&[40, 200]), broker.logs().cleaner());
-    }
-
-    fn repeat(&self, node: NodeId, pause_ms_max: usize, mut work: impl FnMut() + Send + 'static) {
-        let cluster = self.clone();
-        spawn(async move {
-            loop {
-                pause_up_to(pause_ms_max).await;
-                if !cluster.host(node, |host| host.is_frozen) {
-                    work();
-                }
-            }
-        });
     }
 
     /// The process ends by itself. A supervisor starts it again, unless its disk has failed.
@@ -331,7 +343,13 @@ impl Cluster {
     }
 
     /// Ends the process, or with a `crash` cuts the power of its machine.
-    pub(super) fn kill(&self, node: NodeId, crash: Option<Crash>) {
+    pub(crate) fn kill(&self, node: NodeId, crash: Option<Crash>) {
+        self.kill_at(node, crash, None);
+    }
+
+    /// The disk keeps only the first `len` operations.
+    fn kill_at(&self, node: NodeId, crash: Option<Crash>, len: Option<usize>) {
+        self.state.lock().interruptions.remove(&node);
         let Some((group, life)) =
             self.host(node, |host| Some((host.group.take()?, host.node.take())))
         else {
@@ -342,9 +360,11 @@ impl Cluster {
         let target = self.new_directory();
         self.host(node, |host| {
             let tape = host.tape.take().expect("each life has a tape");
-            tape.restore(tape.len(), crash.unwrap_or(Crash::Killed), &target);
-            if fs::copy(host.logs.join(LIFE_FILE), target.join(LIFE_FILE)).is_err() {
-                let _ = fs::remove_file(target.join(LIFE_FILE));
+            let len = len.unwrap_or_else(|| tape.len());
+            if crash.is_none() && !host.is_failing {
+                host.tape = Some(tape.resume(len, &target));
+            } else {
+                tape.restore(len, crash.unwrap_or(Crash::Killed), &target);
             }
             fs::remove_dir_all(std::mem::replace(&mut host.logs, target)).expect("removed");
             host.is_off = crash.is_some();
@@ -356,7 +376,8 @@ impl Cluster {
     }
 
     /// Drops every life, so that nothing of the run holds the cluster.
-    pub(super) fn end(&self) {
+    pub(crate) fn end(&self) {
+        install(None);
         let hosts = std::mem::take(&mut self.state.lock().hosts);
         for group in hosts.values().filter_map(|host| host.group) {
             drop(with_world(|world| world.kill(group)));
@@ -364,27 +385,52 @@ impl Cluster {
     }
 
     /// The present life of a node. Only tasks of its group may hold it over a wait.
-    pub(super) fn life(&self, node: NodeId) -> Option<(Group, Arc<SimulatedNode>)> {
-        self.host(node, |host| host.group.zip(host.node.clone()))
+    pub(crate) fn life(&self, node: NodeId) -> Option<(Group, Arc<SimulatedNode>)> {
+        self.state.lock().hosts.get(&node).and_then(|host| host.group.zip(host.node.clone()))
     }
 
-    pub(super) fn broker(&self, node: NodeId) -> Option<Arc<Broker>> {
+    pub(crate) fn node_of(&self, life: Group) -> Option<NodeId> {
+        self.state.lock().hosts.iter().find(|(_, host)| host.group == Some(life)).map(|it| *it.0)
+    }
+
+    pub(crate) fn broker(&self, node: NodeId) -> Option<Arc<Broker>> {
         self.life(node)?.1.broker().cloned()
     }
 
-    pub(super) fn running_brokers(&self) -> Vec<NodeId> {
+    pub(crate) fn running_brokers(&self) -> Vec<NodeId> {
         self.broker_ids().into_iter().filter(|node| self.broker(*node).is_some()).collect()
     }
 
     /// The running node that leads the quorum in the highest term.
-    pub(super) fn controller(&self) -> Option<Arc<SimulatedNode>> {
+    pub(crate) fn controller(&self) -> Option<Arc<SimulatedNode>> {
         let lives = self.node_ids().into_iter().filter_map(|node| Some(self.life(node)?.1));
         let statuses = lives.map(|life| (life.quorum().status(), life));
         let leaders = statuses.filter(|(status, _)| status.leader_id == Some(status.node_id));
         leaders.max_by_key(|(status, _)| status.term).map(|(_, life)| life)
     }
 
-    pub(super) fn image(&self) -> Option<Arc<MetadataImage>> {
+    pub(crate) fn image(&self) -> Option<Arc<MetadataImage>> {
         Some(self.controller()?.quorum().image())
     }
+}
+
+/// Virtual time since the start of the run.
+pub(crate) fn elapsed() -> Duration {
+    with_world(|world| world.elapsed())
+}
+
+/// Adds a line to the history and to the log.
+pub(crate) fn note(text: String) {
+    tracing::info!(target: "sim", "{text}");
+    with_world(|world| world.note(|| text));
+}
+
+/// Logs with the virtual time and the life that is running.
+pub(crate) fn init_logging() {
+    let timer: fn(&mut Writer<'_>) -> std::fmt::Result = |out| {
+        let life = with_world(|world| world.current_group());
+        write!(out, "{:>9.3} s life {life:<2}", elapsed().as_secs_f64())
+    };
+    let logs = tracing_subscriber::fmt().with_env_filter(EnvFilter::from_default_env());
+    logs.with_timer(timer).with_ansi(false).init();
 }

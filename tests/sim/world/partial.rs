@@ -7,7 +7,7 @@ use kontiki_protocol::types::NodeId;
 use kontiki_protocol::types::simulation::with_world;
 use kontiki_protocol::types::tasks::sleep;
 
-use super::nodes::Cluster;
+use super::Cluster;
 use super::note;
 use crate::nemesis::pick;
 
@@ -16,10 +16,10 @@ const PACKET_SIZE: usize = 1400;
 
 /// One fault of one node, in the form that the seed has picked.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Partial {
-    pub(super) kind: FaultKind,
+pub(crate) struct Partial {
+    pub(crate) kind: FaultKind,
     /// A cut connection is refused, instead of getting no answer.
-    pub(super) refuses: bool,
+    pub(crate) refuses: bool,
     /// The active controller when the fault began.
     controller: Option<NodeId>,
     /// Whether large packets are dropped on their way out, and on their way in.
@@ -28,7 +28,7 @@ pub(super) struct Partial {
 }
 
 impl Cluster {
-    pub(super) fn begin_partial(&self, kind: FaultKind, node: NodeId) {
+    pub(crate) fn begin_partial(&self, kind: FaultKind, node: NodeId) {
         let partial = Partial {
             kind,
             refuses: pick(&[true, false]),
@@ -56,7 +56,7 @@ impl Cluster {
         with_world(|world| world.spawn_in(0, stalling));
     }
 
-    pub(super) fn end_partial(&self, node: NodeId) {
+    pub(crate) fn end_partial(&self, node: NodeId) {
         self.links.lock().partial.remove(&node);
         if let Some(group) = self.host(node, |host| host.group) {
             with_world(|world| world.resume(group));
@@ -64,7 +64,7 @@ impl Cluster {
     }
 
     /// The fault that cuts the connections which `dialler` opens to `target`.
-    pub(super) fn dial_cut(
+    pub(crate) fn dial_cut(
         &self,
         dialler: NodeId,
         target: NodeId,
@@ -81,7 +81,7 @@ impl Cluster {
         outbound.or(inbound).filter(|_| dialler != target).copied()
     }
 
-    pub(super) fn is_too_large(&self, from: NodeId, to: NodeId, size: usize) -> bool {
+    pub(crate) fn is_too_large(&self, from: NodeId, to: NodeId, size: usize) -> bool {
         let links = self.links.lock();
         let drops = |node| {
             links
@@ -93,7 +93,7 @@ impl Cluster {
         size > PACKET_SIZE && from != to && (drops(from).0 || drops(to).1)
     }
 
-    pub(super) fn sync_wait(&self, node: NodeId) -> Duration {
+    pub(crate) fn sync_wait(&self, node: NodeId) -> Duration {
         let slow = self
             .links
             .lock()

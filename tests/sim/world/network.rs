@@ -1,4 +1,4 @@
-//! The network of a mixed run: calls that are late, lost or repeated, and replica streams that behave like TCP.
+//! The network of a run: calls that are late, lost or repeated, and replica streams that behave like TCP.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,12 +19,11 @@ use kontiki_protocol::types::{HostPort, NodeId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::sync::oneshot;
 
+use super::Cluster;
 use super::elapsed;
-use super::nodes::Cluster;
 use super::partial::Partial;
 use crate::cluster::pause_up_to;
 use crate::nemesis::pick;
-use crate::network::{hello, node_at};
 
 /// The socket buffer of a replica stream.
 const BUFFER_SIZE: usize = 64 << 10;
@@ -35,21 +34,37 @@ const BACKOFF_MAX: Duration = Duration::from_secs(120);
 const RETRANSMISSION: Duration = Duration::from_millis(100);
 
 /// No socket is opened there.
-pub(super) fn peer_address(node: NodeId) -> HostPort {
-    HostPort { host: "127.0.0.1".to_owned(), ..crate::network::address(node) }
+pub(crate) fn peer_address(node: NodeId) -> HostPort {
+    HostPort {
+        host: "127.0.0.1".to_owned(),
+        port: 9000 + u16::try_from(node.0).expect("a small number"),
+    }
+}
+
+fn node_at(address: &HostPort) -> NodeId {
+    NodeId(i32::from(address.port) - 9000)
+}
+
+fn hello(identity: &Identity) -> NodeHello {
+    NodeHello {
+        node_id: identity.node_id,
+        directory_id: identity.directory_id,
+        incarnation: identity.incarnation,
+        broker_epoch: identity.broker_epoch(),
+    }
 }
 
 #[derive(Default)]
-pub(super) struct Links {
+pub(crate) struct Links {
     delay_us_max: usize,
     loss_permille: usize,
     repeated_permille: usize,
     /// The faults have ended, and no message is lost or much delayed.
-    pub(super) is_calm: bool,
+    pub(crate) is_calm: bool,
     /// Messages from the first to the second are lost. A pair is listed once for each fault that cuts it.
-    pub(super) cuts: Vec<(NodeId, NodeId)>,
-    pub(super) slow: BTreeSet<NodeId>,
-    pub(super) partial: BTreeMap<NodeId, Partial>,
+    pub(crate) cuts: Vec<(NodeId, NodeId)>,
+    pub(crate) slow: BTreeSet<NodeId>,
+    pub(crate) partial: BTreeMap<NodeId, Partial>,
     /// Until when a lost large packet holds up the calls of the first node to the second.
     clogged: BTreeMap<(NodeId, NodeId), Duration>,
     /// The lives that have called a node: by the caller's life and the life that was called.
@@ -59,7 +74,7 @@ pub(super) struct Links {
 }
 
 impl Links {
-    pub(super) fn draw() -> Self {
+    pub(crate) fn draw() -> Self {
         Self {
             delay_us_max: pick(&[300, 2000, 10_000]),
             loss_permille: pick(&[0, 0, 2, 10]),
@@ -79,7 +94,7 @@ fn refused(address: HostPort) -> Error {
 
 impl Cluster {
     /// A message is under way. False: it is lost.
-    pub(super) async fn travel(&self, from: NodeId, to: NodeId) -> bool {
+    pub(crate) async fn travel(&self, from: NodeId, to: NodeId) -> bool {
         let (delay_us_max, is_lost) = {
             let links = self.links.lock();
             let is_slow = links.slow.contains(&from) || links.slow.contains(&to);
@@ -138,25 +153,31 @@ impl Cluster {
         (caller, from): (Group, NodeHello),
         to: NodeId,
         frame: Frame,
-    ) -> Option<oneshot::Receiver<Result<Reply, WireError>>> {
+    ) -> Option<impl Future<Output = Option<Result<Reply, WireError>>> + use<>> {
         let (group, node) = self.life(to)?;
         let is_alive = self.host(from.node_id, |host| host.group == Some(caller));
         let is_new =
             is_alive && self.links.lock().connections.insert((caller, group), (from, to)).is_none();
         let (sender, reply) = oneshot::channel();
+        let (cluster, receiver) = (self.clone(), self.clone());
         let serving = async move {
             let service = node.peer_service();
             if is_new {
                 service.on_connected(from);
             }
-            let _ = sender.send(service.on_call(Some(from), frame).await);
+            let ballot = (frame.kind == Kind::RaftVote).then(|| frame.clone());
+            let reply = service.on_call(Some(from), frame).await;
+            if let (Some(ballot), Ok(reply)) = (ballot, &reply) {
+                cluster.on_ballot(to, &ballot, reply);
+            }
+            let _ = sender.send(reply);
         };
         with_world(|world| world.spawn_in(group, serving));
-        Some(reply)
+        Some(async move { reply.await.ok().filter(|_| !receiver.was_interrupted(group)) })
     }
 
     /// Tells the nodes that a life has called that its connections have ended; late, if it lost its power.
-    pub(super) fn close_connections(&self, caller: Group, has_lost_power: bool) {
+    pub(crate) fn close_connections(&self, caller: Group, has_lost_power: bool) {
         let mut links = self.links.lock();
         links.powerless.extend(has_lost_power.then_some(caller));
         let closed = links.connections.extract_if(.., |(from, _), _| *from == caller);
@@ -191,6 +212,9 @@ impl Cluster {
                 let is_closed = !matches!(sent.read_buf(&mut bytes).await, Ok(1..));
                 if cluster.links.lock().powerless.contains(&sender) {
                     return pause_up_to(3000).await;
+                }
+                if cluster.was_interrupted(sender) {
+                    return;
                 }
                 let cut = cluster.dial_cut(dialler, target, true);
                 if cut.is_some() || cluster.is_too_large(from, to, bytes.len()) {
@@ -240,7 +264,7 @@ impl Network for Cluster {
             let Some(served) = cluster.serve(caller, to, frame) else {
                 return Err(cluster.find_nobody(address).await);
             };
-            let reply = served.await.map_err(|_| Error::Lost("the node died".to_owned()))?;
+            let reply = served.await.ok_or_else(|| Error::Lost("the node died".to_owned()))?;
             cluster.arrive(to, from.node_id).await;
             let size = reply.as_ref().map_or(0, |it| it.body.len() + it.payload.len());
             cluster.queue(connection, cluster.is_too_large(to, from.node_id, size)).await;
@@ -286,9 +310,9 @@ impl Network for Cluster {
 }
 
 /// The way of one node's quorum into the network.
-pub(super) struct Wire {
-    pub(super) from: Arc<Identity>,
-    pub(super) cluster: Cluster,
+pub(crate) struct Wire {
+    pub(crate) from: Arc<Identity>,
+    pub(crate) cluster: Cluster,
 }
 
 impl fmt::Debug for Wire {

@@ -1,0 +1,278 @@
+//! A bucket in memory, which fails, vanishes for one broker, and loses or damages objects.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kontiki_broker::broker::simulated_link::MirrorFacts;
+use kontiki_broker::broker::simulated_tier::EvictionCheck;
+use kontiki_client::net::bucket::{Answer, Entry, Error, Store};
+use kontiki_control::metadata::MetadataImage;
+use kontiki_protocol::types::simulation::{Group, random, with_world};
+use kontiki_protocol::types::{NodeId, TopicId, TopicIdPartition};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use crate::cluster::pause_up_to;
+use crate::nemesis::pick;
+use crate::world::{Cluster, note};
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Condition {
+    #[default]
+    Well,
+    Away,
+    Slow,
+    /// A third of the requests fail, and may take effect later.
+    Flaky,
+    /// A third of the objects are stored or delivered with a flipped bit.
+    Corrupting,
+    /// Half of the new objects are lost once they are read back.
+    Forgetting,
+    /// This broker sees a bare mount point.
+    Unmounted(NodeId),
+}
+
+#[derive(Default)]
+pub(super) struct Objects {
+    condition: Condition,
+    pub(super) stored: BTreeMap<String, Bytes>,
+    /// What was written to a bare mount point.
+    hidden: BTreeMap<String, Bytes>,
+    /// The names at the last change of the condition.
+    earlier: BTreeSet<String>,
+    /// The objects that each life has found in the bucket.
+    found: BTreeSet<(Group, String)>,
+    /// What was first sent under each name.
+    sent: BTreeMap<String, Bytes>,
+    pub(super) rewritten: Option<String>,
+    /// These are lost at their next read.
+    doomed: BTreeSet<String>,
+    /// Until they are uploaded again, or an operator puts them back at the end of the round.
+    pub(super) lost: BTreeMap<String, Bytes>,
+    /// These may have come back after their deletion, which only the daily sweep finds.
+    pub(super) stored_twice: BTreeSet<String>,
+    /// Their repair is not corrupted too, because an eviction reads only the index.
+    once_lost: BTreeSet<String>,
+    pub(super) evicted_while_lost: Option<String>,
+    /// The ids that mirror topics have had. A resync keeps the objects of the old one.
+    mirrors: BTreeSet<TopicId>,
+}
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Bucket(pub(super) Arc<Mutex<Objects>>, Cluster);
+
+fn running() -> Group {
+    with_world(|world| world.current_group())
+}
+
+impl Objects {
+    /// Pins stay, because a sweep would rightly delete the objects of a lost one.
+    fn lose(&mut self, is_hit: impl Fn(&String) -> bool, leaves_half: bool) {
+        let hit = self.stored.extract_if(.., |name, _| !name.contains("/backups/") && is_hit(name));
+        for (name, bytes) in Vec::from_iter(hit) {
+            self.stored.extend(leaves_half.then(|| (name.clone(), bytes.slice(..bytes.len() / 2))));
+            self.once_lost.insert(name.clone());
+            self.lost.entry(name).or_insert(bytes);
+        }
+    }
+
+    /// Writes and reads flip different bits, so that two faults never cancel.
+    fn transfer(&self, name: &str, bytes: Bytes, bit: u8) -> Bytes {
+        let is_hit = self.condition == Condition::Corrupting && pick(&[true, false, false]);
+        if !is_hit || bytes.is_empty() || name.contains("/identity/") {
+            return bytes;
+        }
+        let mut flipped = bytes.to_vec();
+        flipped[random(|random| random.below(bytes.len()))] ^= bit;
+        flipped.into()
+    }
+}
+
+impl Bucket {
+    pub(super) fn new(cluster: &Cluster) -> Self {
+        Self(Arc::default(), cluster.clone())
+    }
+
+    /// Draws the next condition. Sometimes objects are lost too.
+    pub(super) fn change(&self) {
+        use Condition::{Away, Corrupting, Flaky, Forgetting, Slow, Unmounted, Well};
+        let (objects, unmounted) = (&mut *self.0.lock(), Unmounted(pick(&self.1.broker_ids())));
+        objects.condition = pick(&[
+            Well, Well, Well, Well, Away, Slow, Slow, Flaky, Flaky, Corrupting, Forgetting,
+            Forgetting, unmounted, unmounted,
+        ]);
+        // An empty directory is a valid bucket until the cluster has marked one.
+        if objects.condition == unmounted && !objects.sent.keys().any(|it| it.contains("/roots/")) {
+            objects.condition = Well;
+        }
+        let earlier =
+            std::mem::replace(&mut objects.earlier, objects.stored.keys().cloned().collect());
+        let any =
+            objects.stored.keys().nth(random(|random| random.below(objects.stored.len()))).cloned();
+        match random(|random| random.below(30)) {
+            0 => objects.lose(|_| true, false),
+            1 => objects.lose(|name| !earlier.contains(name), false),
+            2..8 => objects.lose(|name| Some(name) == any.as_ref(), pick(&[true, false])),
+            _ => {}
+        }
+        note(format!(
+            "the bucket is {:?}, and has lost {:?}",
+            objects.condition,
+            objects.lost.keys()
+        ));
+    }
+
+    /// For the broker that is running.
+    fn is_unmounted(&self) -> bool {
+        self.1.node_of(running()).map(Condition::Unmounted) == Some(self.0.lock().condition)
+    }
+
+    /// At each upload, because a topic id can come and go within one step of the driver.
+    fn note_mirror(&self, name: &str) {
+        let Some(topic_id) = name.split('/').nth(1).and_then(|it| it.parse().ok()) else { return };
+        let id = TopicIdPartition { topic_id, partition: 0 };
+        let mut brokers = self.1.broker_ids().into_iter().filter_map(|it| self.1.broker(it));
+        if brokers.any(|it| MirrorFacts::find(&it.image(), id).is_some()) {
+            self.0.lock().mirrors.insert(topic_id);
+        }
+    }
+
+    pub(super) fn set_aside(&self, image: &MetadataImage) -> Vec<String> {
+        let objects = self.0.lock();
+        let replaced = objects.mirrors.iter().filter(|id| image.topic_by_id(**id).is_none());
+        replaced.map(|id| format!("/{id}/")).collect()
+    }
+
+    /// The request outlives its sender.
+    fn request<T: Send + 'static>(
+        &self,
+        effect: impl FnOnce(&mut Objects) -> Result<T, Error> + Send + 'static,
+    ) -> Answer<'static, T> {
+        let (objects, (sender, answer)) = (self.0.clone(), oneshot::channel());
+        let condition = objects.lock().condition;
+        let fails = condition == Condition::Flaky && pick(&[true, false, false]);
+        let serving = async move {
+            let delay_ms = if condition == Condition::Slow { 400 } else { 2 };
+            pause_up_to(delay_ms).await;
+            if condition == Condition::Away || (fails && pick(&[true, false])) {
+                return;
+            }
+            if fails {
+                drop(sender);
+                pause_up_to(pick(&[1, 400])).await;
+                return drop(effect(&mut objects.lock()));
+            }
+            let result = effect(&mut objects.lock());
+            pause_up_to(delay_ms).await;
+            let _ = sender.send(result);
+        };
+        with_world(|world| world.spawn_in(0, serving));
+        Box::pin(async {
+            answer.await.unwrap_or_else(|_| Err(Error::Failed("no answer".to_owned())))
+        })
+    }
+
+    pub(super) fn heal(&self) {
+        let objects = &mut *self.0.lock();
+        objects.condition = Condition::Well;
+        objects.doomed.clear();
+        objects.stored_twice.extend(objects.lost.keys().cloned());
+        objects.stored.append(&mut objects.lost);
+    }
+
+    /// INV-32. A replica cannot know of a loss after its last look, so it must have found each object at least once.
+    pub(super) fn eviction_check(&self) -> EvictionCheck {
+        let objects = self.0.clone();
+        Box::new(move |eviction| {
+            let mut objects = objects.lock();
+            let mut needed = eviction.objects(&|name| objects.sent[name].clone()).into_iter();
+            if let Some(name) = needed.find(|it| {
+                let is_gone = objects.lost.contains_key(it) || !objects.stored.contains_key(it);
+                is_gone && !objects.found.contains(&(running(), it.clone()))
+            }) {
+                objects.evicted_while_lost = Some(name);
+            }
+        })
+    }
+}
+
+impl Store for Bucket {
+    fn put_beside<'a>(&'a self, _: &'a str, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
+        if self.is_unmounted() {
+            return self.request(|_| Err(Error::Failed("the directory lacks the mark".to_owned())));
+        }
+        self.put(name, bytes)
+    }
+
+    fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
+        self.note_mirror(name);
+        let (name, is_unmounted) = (name.to_owned(), self.is_unmounted());
+        self.request(move |objects| {
+            if is_unmounted {
+                objects.sent.entry(name.clone()).or_insert_with(|| bytes.clone());
+                objects.hidden.insert(name, bytes);
+                return Ok(());
+            }
+            objects.lost.remove(&name);
+            objects.doomed.remove(&name);
+            if objects.sent.contains_key(&name) {
+                objects.stored_twice.insert(name.clone());
+            } else if objects.condition == Condition::Forgetting
+                && !name.contains("/identity/")
+                && pick(&[true, false])
+            {
+                objects.doomed.insert(name.clone());
+            }
+            if *objects.sent.entry(name.clone()).or_insert_with(|| bytes.clone()) != bytes {
+                objects.rewritten = Some(name.clone());
+            }
+            let is_spared = objects.once_lost.contains(&name);
+            let bytes = if is_spared { bytes } else { objects.transfer(&name, bytes, 4) };
+            objects.stored.insert(name, bytes);
+            Ok(())
+        })
+    }
+
+    fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Answer<'a, Bytes> {
+        let (name, is_unmounted, life) = (name.to_owned(), self.is_unmounted(), running());
+        self.request(move |objects| {
+            let bytes = if is_unmounted { &objects.hidden } else { &objects.stored }
+                .get(&name)
+                .ok_or(Error::Missing)?;
+            let at = |position: u64| usize::try_from(position).expect("small").min(bytes.len());
+            let bytes =
+                range.map_or_else(|| bytes.clone(), |it| bytes.slice(at(it.start)..at(it.end)));
+            if objects.doomed.remove(&name) {
+                objects.lost.extend(objects.stored.remove_entry(&name));
+                objects.once_lost.insert(name.clone());
+            } else if !is_unmounted && !objects.lost.contains_key(&name) {
+                objects.found.insert((life, name.clone()));
+            }
+            Ok(objects.transfer(&name, bytes, 8))
+        })
+    }
+
+    fn list<'a>(&'a self, folder: &'a str) -> Answer<'a, Vec<Entry>> {
+        let (prefix, is_unmounted) = (format!("{folder}/"), self.is_unmounted());
+        self.request(move |objects| {
+            let visible = if is_unmounted { &objects.hidden } else { &objects.stored };
+            let entries = visible.iter().filter_map(|(name, bytes)| {
+                let name = name.strip_prefix(&prefix)?.to_owned();
+                Some(Entry { name, size: bytes.len() as u64, modified_ms: 0 })
+            });
+            Ok(entries.collect())
+        })
+    }
+
+    fn delete<'a>(&'a self, names: &'a [String]) -> Answer<'a, ()> {
+        let (names, is_unmounted) = (names.to_vec(), self.is_unmounted());
+        self.request(move |objects| {
+            let visible = if is_unmounted { &mut objects.hidden } else { &mut objects.stored };
+            visible.retain(|name, _| !names.contains(name));
+            Ok(())
+        })
+    }
+}
