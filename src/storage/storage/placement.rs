@@ -21,7 +21,7 @@ pub(super) struct Load {
 impl Load {
     fn of(dir: &LogDir) -> Self {
         let mut load = dir.load.lock();
-        if let Some(load) = load.filter(|load| load.at.elapsed() < COUNT_EVERY) {
+        if let Some(load) = load.filter(|load| now() < load.at + COUNT_EVERY) {
             return load;
         }
         let logs = dir.logs.lock();
