@@ -8,8 +8,9 @@ use regex::Regex;
 use crate::{files_under, repository};
 
 /// These modules write JSON, which names its fields.
-const JSON_MODULES: [&str; 10] = [
+const JSON_MODULES: [&str; 11] = [
     "src/admin/admin",
+    "src/admin/backup",
     "src/admin/service/cluster",
     "src/cli",
     "src/client/security/audit",
