@@ -274,7 +274,7 @@ impl Cluster {
     /// 14 and 16, of what the controller has just decided.
     fn check_changes(&self, truth: &mut Truth, before: &Arc<MetadataImage>) {
         let latest = truth.latest.clone();
-        self.note(|| format!("image {} {:032x}", latest.index, latest.digest));
+        self.note(|| format!("image {}", latest.index));
         for change in MetadataDelta::between(before, &latest).partitions {
             let id = change.partition;
             let Some(new) = change.new else {
