@@ -63,3 +63,20 @@ async fn a_user_learns_only_the_names_and_causes_that_it_may_describe() {
     cluster.expect_errors("cannot use the bucket");
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_warning_of_a_reader_that_gave_up_ends_with_the_outage() {
+    let mut site = Site::start("--replication-factor 1").await;
+    site.write(0..10).await;
+    let away = site.bucket.with_extension("away");
+    fs::rename(&site.bucket, &away).unwrap();
+    assert_ne!(site.attempt("consume t --until-end --timeout 2", "").0, 0);
+    site.until_printed("tier describe", |it| {
+        (0..3).all(|index| it["brokers"][index]["problem"].is_string())
+    })
+    .await;
+    fs::rename(&away, &site.bucket).unwrap();
+    site.until_printed("cluster status", |it| it["conditions"] == json!([])).await;
+    site.cluster.expect_errors("cannot use the bucket");
+    site.cluster.finish();
+}

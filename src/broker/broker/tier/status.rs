@@ -43,8 +43,11 @@ pub struct LedTier {
 
 impl Replica {
     pub(super) fn problem(&self) -> Option<String> {
+        // A read that failed in an outage says nothing once the bucket is back.
+        let passing = self.tiering.bucket_checks().filter(|it| it.passed);
+        let age_max = passing.map_or(READ_PROBLEM_FOR, |it| it.first_age.min(READ_PROBLEM_FOR));
         let mut problems = self.problems.lock();
-        problems.read.take_if(|(_, at)| time::now() > *at + READ_PROBLEM_FOR);
+        problems.read.take_if(|(_, at)| time::now() > *at + age_max);
         let read = problems.read.as_ref().map(|it| &it.0);
         let Problems { lead, local, eviction, damaged, .. } = &*problems;
         let of_steps = [lead, local, eviction].into_iter().flatten().next().cloned();
