@@ -22,6 +22,8 @@ use crate::types::settings::keys::TIER_URL;
 const SYNC_SIZE: usize = 1 << 20;
 /// Reserved for a range before the size of its file is known.
 const BUFFER_MAX: u64 = 8 << 20;
+/// Of a write. Each deletion, on any broker, may remove a folder that the write has just created.
+const ATTEMPTS_MAX: usize = 1000;
 
 pub(super) struct Directory(Arc<PathBuf>);
 
@@ -34,9 +36,11 @@ impl Directory {
 
     fn write(&self, mark: Option<String>, name: String, bytes: Bytes) -> Answer<'static, ()> {
         self.run(Box::new(move |root| {
-            let put = || put(root, mark.as_deref(), &name, &bytes);
-            // A deletion may have removed an empty folder on the way.
-            put().or_else(|it| if is_missing(&it) { put() } else { Err(it) })
+            let mut attempts = (0..ATTEMPTS_MAX).map(|_| put(root, mark.as_deref(), &name, &bytes));
+            let ended = attempts.find(|it| !it.as_ref().is_err_and(is_missing));
+            ended.unwrap_or_else(|| {
+                Err(io::Error::other(format!("cannot create the folder of {name}")))
+            })
         }))
     }
 
@@ -160,5 +164,28 @@ impl Store for Directory {
     fn delete<'a>(&'a self, names: &'a [String]) -> Answer<'a, ()> {
         let names = names.to_vec();
         self.run(Box::new(move |root| names.iter().try_for_each(|name| delete(root, name))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn deletions_that_empty_a_folder_fail_no_write_to_it() {
+        let root = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+        let store = &Directory::new(root.path());
+        let probing = (0..3).map(|broker| async move {
+            let names = [format!("a/b/c/d/{broker}")];
+            for _ in 0..300 {
+                let deleting = vec![format!("a/b/c/d/other-{broker}"); 10];
+                let (put, deleted) =
+                    tokio::join!(store.put(&names[0], Bytes::new()), store.delete(&deleting));
+                put.and(deleted).unwrap();
+                store.list("a").await.unwrap();
+                store.delete(&names).await.unwrap();
+            }
+        });
+        futures_util::future::join_all(probing).await;
     }
 }
