@@ -11,6 +11,8 @@ fn secret_names() -> impl Iterator<Item = &'static str> {
         .chain(["sasl.scram.initial.users", "delegation.token.master.key"])
         .chain([REGISTRY_USER, REGISTRY_TOKEN])
         .chain(["remote.storage.proxy.password", "schema.registry.proxy.password"])
+        .chain(["aws.access.key.id", "aws.secret.access.key", "aws.session.token"])
+        .chain(["gcs.credentials.json", "azure.account.key", "azure.sas.token"])
 }
 
 /// Why the value of a setting that is no secret must be refused without being shown.

@@ -267,6 +267,7 @@ fn secrets_are_never_shown() {
     for text in [
         "ssl.keystore.password=hunter2",
         "ssl.keystore.pasword=hunter2",
+        "remote.storage.region=eu\\\nrsm.config.storage.aws.session.token=hunter2",
         "listener.name.a.plain.sasl.jaas.config=Module password=hunter2;",
         "zookeeper.ssl.keystore.password=hunter2",
         "ssl.keystore.key=-----BEGIN\nhunter2\nhunter2==",

@@ -88,8 +88,9 @@ impl Http {
             true => (format!("the token service {address}"), self.credentials.as_str()),
             false => (address.to_string(), ENDPOINT),
         };
-        let request = Request::from_parts(head, body.collect().await?.to_bytes());
+        let mut request = Request::from_parts(head, body.collect().await?.to_bytes());
         let client = if self.is_for_metadata { &self.metadata_client } else { &self.client };
+        client.add_proxy_login(&mut request);
         let response = client.send(request.clone()).await;
         if !is_token_service && !matches!(response, Err(Error::Connect(_))) {
             self.has_connected.store(true, Ordering::Relaxed);

@@ -9,8 +9,13 @@ use serde_json::Value;
 use super::settings::{ADDRESSING, CHECKSUM, DELETE_MODE, ENCRYPTION, ENDPOINT, KMS_KEY, REGION};
 
 const SHOWN_MAX: usize = 400;
-const SECRET_HEADERS: [&str; 4] =
-    ["authorization", "x-amz-security-token", "x-aws-ec2-metadata-token", "x-identity-header"];
+const SECRET_HEADERS: [&str; 5] = [
+    "authorization",
+    "proxy-authorization",
+    "x-amz-security-token",
+    "x-aws-ec2-metadata-token",
+    "x-identity-header",
+];
 const SECRET_FIELDS: [&str; 5] =
     ["sig", "WebIdentityToken", "client_secret", "client_assertion", "refresh_token"];
 

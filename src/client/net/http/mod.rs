@@ -68,13 +68,20 @@ impl Client {
         Self { pool, proxy, deadline, body_size_max }
     }
 
-    /// The URL must be absolute.
-    pub async fn send(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, Error> {
+    /// [`Client::send`] does it too. A caller needs it to know all secrets that a response may repeat.
+    /// Returns the proxy that gets the request itself.
+    pub(crate) fn add_proxy_login(&self, request: &mut Request<Bytes>) -> Option<&Proxy> {
         // In a tunnel, the server would get the proxy's login.
         let proxy = self.proxy.as_ref().filter(|_| !is_https(request.uri()));
         if let Some(login) = proxy.and_then(|it| it.login.clone()) {
             request.headers_mut().insert(PROXY_AUTHORIZATION, login);
         }
+        proxy
+    }
+
+    /// The URL must be absolute.
+    pub async fn send(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, Error> {
+        let proxy = self.add_proxy_login(&mut request);
         let expiry = self.expiry(capture_connection(&mut request), request.body().len());
         let response = tokio::select! {
             // A response that has arrived counts, however late this task runs.
