@@ -28,7 +28,8 @@ pub(super) struct Check<'a> {
 pub(super) type Ages = BTreeMap<String, TimestampMs>;
 
 impl Check<'_> {
-    /// Finds every object, and reads all that is imported. Adds what is lost to the manifest's gaps.
+    /// Finds every object, and reads all that is imported; a partial restore reads everything.
+    /// Adds what is lost to the manifest's gaps.
     pub(super) async fn run(
         &self,
         admin: &Admin,
@@ -39,7 +40,11 @@ impl Check<'_> {
             if roots.is_empty() { Vec::new() } else { self.store.objects()?.find(roots)? };
         let sound = manifest.roots().zip(&found).find(|it| it.1.is_ok()).map(|it| it.0);
         let mut borrowing = Box::pin(Borrowing::decide(admin, manifest, sound)).await?;
-        let size = manifest.topics.iter().map(|it| borrowing.size_of(it)).sum();
+        let size = manifest
+            .topics
+            .iter()
+            .map(|it| if self.is_partial { it.size() } else { borrowing.size_of(it) })
+            .sum();
         self.observer.begin("verified", Some(size));
 
         let (mut found, mut ages, mut damage) = (found.into_iter(), Ages::new(), Vec::new());
@@ -55,8 +60,9 @@ impl Check<'_> {
                     && !borrows
                     && manifest.left_out.iter().any(|it| it.is_of(name, number));
                 let checked = objects.and_then(|all| {
-                    let imported = if borrows || lacks_markers { &[][..] } else { &all };
-                    Ok((self.read(number, imported, partition)?, all))
+                    let is_unread = lacks_markers || (borrows && !self.is_partial);
+                    let read = if is_unread { &[][..] } else { &all };
+                    Ok((self.read(number, read, partition)?, all))
                 });
                 let (largest, objects) = match checked {
                     Ok(checked) if !lacks_markers => checked,

@@ -256,7 +256,9 @@ fn narrow(manifest: &mut Manifest, request: &RestoreRequest) -> Result<Vec<Strin
     manifest.topics.retain(|topic| selection.has_topic(&topic.name));
     // Damage is looked for afresh.
     manifest.left_out.retain(|gap| !gap.damaged && gap.is_selected(selection));
-    manifest.forgotten.retain(|it| it.topics.iter().any(|name| selection.has_topic(name)));
+    manifest.forgotten.retain(|it| {
+        it.topics.is_empty() || it.topics.iter().any(|name| selection.has_topic(name))
+    });
     warnings.extend(manifest.forgotten.iter().map(ToString::to_string));
     for topic in &mut manifest.topics {
         topic.configs.extend(request.configs.iter().cloned());

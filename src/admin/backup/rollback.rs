@@ -20,6 +20,13 @@ pub struct Forgotten {
 
 impl fmt::Display for Forgotten {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.topics.is_empty() {
+            return write!(
+                f,
+                "generation {} is kept, because it is newer than the cluster's metadata and may have records that the cluster lost",
+                self.generation
+            );
+        }
         write!(
             f,
             "generation {} is kept, because the cluster lost records of these topics with its newer metadata: {}",
@@ -30,7 +37,8 @@ impl fmt::Display for Forgotten {
 }
 
 /// Compares the last generation before a rollback with the first one after it.
-pub(super) fn forgotten(before: &Manifest, after: &Manifest) -> Option<Forgotten> {
+/// It stays even if nothing has shrunk: new records may have taken the offsets of lost ones.
+pub(super) fn forgotten(before: &Manifest, after: &Manifest) -> Forgotten {
     let by_id: BTreeMap<_, _> = after.topics.iter().map(|it| (&it.id, it)).collect();
     let has_lost = |old: &&Topic| {
         let Some(new) = by_id.get(&old.id) else { return true };
@@ -43,7 +51,7 @@ pub(super) fn forgotten(before: &Manifest, after: &Manifest) -> Option<Forgotten
             || pairs.any(|(number, (old, new))| has_shrunk(old, new) && !is_kept(number))
     };
     let topics: Vec<_> = before.topics.iter().filter(has_lost).map(|it| it.name.clone()).collect();
-    (!topics.is_empty()).then_some(Forgotten { generation: before.generation, topics })
+    Forgotten { generation: before.generation, topics }
 }
 
 /// Retention raises the start too, but brings no older root back.

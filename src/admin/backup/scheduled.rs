@@ -195,7 +195,7 @@ impl Scheduler {
         let ahead = previous
             .filter(|it| it.is_noted && noted.is_none_or(|row| row.generation < it.generation));
         manifest.forgotten = previous.map(|it| it.forgotten.clone()).unwrap_or_default();
-        manifest.forgotten.extend(ahead.and_then(|it| rollback::forgotten(it, &manifest)));
+        manifest.forgotten.extend(ahead.map(|it| rollback::forgotten(it, &manifest)));
         // Normally the note comes first, so that a crash does not look like a rollback. After one, it would erase the proof.
         if ahead.is_none() {
             self.note(&manifest).await?;
@@ -249,7 +249,7 @@ fn check_mark(store: &Store, mark: Uuid) -> Result<()> {
         {
             return Err(Error::Refused(format!(
                 "{} has backups from before this cluster's metadata, so none is added or removed; restore them into a \
-                 cluster with another cluster.id, or delete that folder",
+                 cluster with another cluster.id, or restore the topics that this one lacks and then delete that folder",
                 store.root().display()
             )));
         }

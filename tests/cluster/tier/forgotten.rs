@@ -1,10 +1,11 @@
 //! Older metadata that knows nothing of a partition's objects.
 
+use std::fs;
+
 use serde_json::Value;
 
-use super::Site;
 use super::copies::roll_back_metadata;
-use crate::harness::eventually;
+use super::{Site, files, lines};
 
 const ENABLE: &str = "topic config t --set remote.storage.enable=true --set local.retention.ms=0";
 
@@ -75,11 +76,7 @@ async fn forgotten_tiering_is_named_and_repaired_also_on_a_new_replica() {
         );
     }
     site.run(ENABLE);
-    eventually("it is repaired", || async {
-        let (code, text) = site.attempt("tier repair t", "");
-        if code == 0 { Ok(()) } else { Err(text) }
-    })
-    .await;
+    site.until_repaired().await;
     site.assert_has(0..30);
     until_no_condition(&site, "tier-objects-unknown").await;
 }
@@ -109,4 +106,102 @@ async fn the_objects_of_a_forgotten_topic_are_named_until_they_are_purged() {
     site.run(&format!("tier purge --topic-id={id}"));
     site.until_no_objects().await;
     until_no_condition(&site, "tier-objects-unknown").await;
+}
+
+/// As if an earlier release had written the logs.
+fn remove_lists_of_evictions(site: &Site) {
+    let all = site.cluster.ids().into_iter().flat_map(|id| files(&site.data(id)));
+    let lists = all.filter(|it| it.ends_with("kontiki-evicted"));
+    assert_ne!(lists.map(|it| fs::remove_file(it).expect("removed")).collect::<Vec<_>>(), []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn evictions_that_no_log_has_recorded_are_found_in_the_bucket() {
+    let mut site = Site::start("--replication-factor 1").await;
+    roll_back_metadata(&mut site, write_and_evict).await;
+    remove_lists_of_evictions(&site);
+    site.start_all().await;
+    let row =
+        site.until("it is held", |it| it["problem"].to_string().contains("tier repair")).await;
+    assert_eq!(row["start_offset"], 0, "{row}");
+    site.run("tier repair t");
+    site.assert_has(0..30);
+}
+
+/// The metadata lists the first of four objects, each with one record. The roots are lost.
+async fn forget_objects_and_roots() -> Site {
+    let mut site = Site::start("--replication-factor 1").await;
+    site.write(0..1).await;
+    roll_back_metadata(&mut site, async |site| {
+        for number in 1..4 {
+            site.write(number..number + 1).await;
+        }
+    })
+    .await;
+    site.objects("root").iter().for_each(|it| fs::remove_file(it).expect("removed"));
+    site.start_all().await;
+    site.until("it is held", |it| it["problem"].is_string()).await;
+    site
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_needs_only_the_data_objects() {
+    let site = forget_objects_and_roots().await;
+    site.run("tier repair t");
+    site.write(4..5).await;
+    site.assert_has(0..5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_discard_gives_up_only_the_offsets_that_the_refusal_has_named() {
+    let site = forget_objects_and_roots().await;
+    let objects = site.objects("data");
+    [1, 3].into_iter().for_each(|it| fs::remove_file(&objects[it]).unwrap());
+    let (code, text) = site.attempt("tier repair t", "");
+    assert!(code == 10 && text.contains("offsets 1 to 1, 3 to 3 "), "{text}");
+    site.run("tier repair t --discard");
+    site.write(4..5).await;
+    assert_eq!(site.run("consume t --until-end"), [0..1, 2..3, 4..5].map(lines).concat());
+    site.run("tier check t --read");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metadata_from_before_tiering_was_turned_off_is_named() {
+    let off =
+        "topic config t --set remote.storage.enable=false --set remote.log.delete.on.disable=true";
+    let mut site = Site::start("--replication-factor 1").await;
+    site.write(0..10).await;
+    roll_back_metadata(&mut site, async |site| {
+        site.run(off);
+        site.produce(10..20);
+        site.until_no_objects().await;
+    })
+    .await;
+    site.start_all().await;
+    site.until("it is named", |it| it["problem"].to_string().contains("turn it off again")).await;
+    site.run(off);
+    site.assert_has(10..20);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_retention_deletes_nothing_before_the_repair() {
+    let keep = "topic config t --set remote.storage.enable=true --set retention.ms=-1";
+    for was_tiered in [true, false] {
+        let mut site = Site::without_topic(&[("log.retention.check.interval.ms", "10")]).await;
+        site.run(&format!("topic create t --assign 0=1 -c retention.ms=1 -c segment.ms=1 -c remote.storage.enable={was_tiered}"));
+        roll_back_metadata(&mut site, async |site| {
+            site.run(keep);
+            for number in 0..4 {
+                site.produce(number..number + 1);
+                site.until("it uploads", |it| it["tiered_end_offset"] == number).await;
+            }
+        })
+        .await;
+        site.start_all().await;
+        until_condition(&site, if was_tiered { "tier-failing" } else { "tier-objects-unknown" })
+            .await;
+        site.run(keep);
+        site.until_repaired().await;
+        site.assert_has(0..4);
+    }
 }

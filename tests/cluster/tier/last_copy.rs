@@ -35,7 +35,7 @@ async fn restart_with(site: &mut Site, bucket: &Path) {
     site.start_all().await;
 }
 
-fn flip_a_bit(object: &Path) {
+pub(super) fn flip_a_bit(object: &Path) {
     let mut bytes = fs::read(object).expect("read");
     bytes[30] ^= 1;
     fs::write(object, bytes).expect("written");
@@ -220,4 +220,26 @@ async fn a_returning_follower_saves_the_records_of_a_lost_object() {
     let is_saved = |it: &std::path::PathBuf| fs::read(it).is_ok_and(|it| it.starts_with(&header));
     // Its own eviction may come first, and upload the object again.
     assert!(files(&site.data(3)).iter().chain(&site.objects("data")).any(is_saved));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_copies_the_records_of_an_object_that_is_lost_unnoticed() {
+    let site = uploading("1").await;
+    upload_up_to(&site, 2).await;
+    fs::remove_file(site.objects("data").remove(0)).unwrap();
+    site.lead_by("2");
+    let row = site.until("it has moved", |it| it["leader"] == 2).await;
+    assert_eq!(row["local_start_offset"], 0, "{row}");
+    evict_and_read(&site, 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_has_a_follower_upload_what_the_leader_has_skipped() {
+    let site = uploading("1").await;
+    upload_up_to(&site, 2).await;
+    site.lead_by("2,1");
+    site.until("it has skipped records", |it| it["local_start_offset"] == 1).await;
+    fs::remove_file(site.objects("data").remove(0)).unwrap();
+    site.until_repaired().await;
+    site.assert_has(0..3);
 }

@@ -153,6 +153,14 @@ impl Site {
         .await
     }
 
+    async fn until_repaired(&self) {
+        eventually("it is repaired", || async {
+            let (code, text) = self.attempt("tier repair t", "");
+            if code == 0 { Ok(()) } else { Err(text) }
+        })
+        .await;
+    }
+
     async fn until_evicted(&self, end: u32) -> Value {
         self.until("the leader has no records", |it| it["local_start_offset"] == end).await
     }

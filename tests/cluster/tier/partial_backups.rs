@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::backups::{COMMITTED, SCHEDULE};
 use super::copies::{copy_tree, roll_back_metadata};
+use super::last_copy::flip_a_bit;
 use super::{Site, files, lines};
 use crate::observability::conditions::condition;
 
@@ -223,6 +224,13 @@ async fn a_partition_that_waits_for_a_repair_is_left_out_and_pushes_out_no_backu
     assert!(kept["problem"].is_null() && kept["tiered_size"].as_u64() > Some(0), "{kept}");
 
     site.run("tier repair t");
+    assert_eq!(
+        site.until_more_generations().await[0],
+        kept,
+        "other records may have taken its offsets"
+    );
+    site.until_condition("backup-ahead").await;
+    site.run(&format!("backup remove {} --generation {}", site.url(), kept["generation"]));
     site.until_backed_up().await;
     let renewed = site.json(&list)["generations"][0].take();
     assert!(renewed != kept && renewed["size"] == kept["size"], "{renewed}");
@@ -236,4 +244,19 @@ async fn the_golden_incomplete_backup_restores_only_on_request() {
     site.assert_refused(&restore, &["scratch-0", "--partial"]);
     site.run(&format!("{restore} --partial"));
     assert_eq!(site.run("consume t --until-end"), lines(0..20));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partial_restore_borrows_no_corrupt_object() {
+    let site = Site::without_topic(&SCHEDULE).await;
+    site.create("");
+    site.write(0..1).await;
+    site.write(1..2).await;
+    site.until_backed_up().await;
+    let _held = site.hold_backups().await;
+    flip_a_bit(&site.objects("data")[0]);
+    site.run("topic delete t");
+    let report = site.run(&format!("restore {} --topic t --partial --output json", site.url()));
+    assert!(report.contains("offsets 0 to 0 are unreadable"), "{report}");
+    site.assert_has(1..2);
 }

@@ -75,3 +75,21 @@ async fn a_clone_reads_its_records_although_the_original_has_deleted_that_root()
     site.start_all().await;
     site.assert_has(0..10);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_resort_for_a_lost_root_gives_up_only_the_lost_data_objects() {
+    let site = Site::start("").await;
+    for number in 0..3 {
+        site.write(number..number + 1).await;
+    }
+    site.until_swept().await;
+    for object in site.objects("data").into_iter().take(1).chain(site.objects("root")) {
+        fs::remove_file(object).unwrap();
+    }
+    assert_eq!(site.attempt("tier repair t", "").0, 10);
+    let (trim, advice) = ("topic trim t --partition 0 --to 1", site.attempt("tier check t", "").1);
+    assert!(advice.contains(trim), "{advice}");
+    site.run(trim);
+    site.run("tier repair t");
+    site.assert_has(1..3);
+}

@@ -9,7 +9,9 @@
 //!
 //! Invariant: an unreadable envelope is answered with an error frame, and the stream goes on.
 
-use crate::broker::partition::{LeaderBase, LiveProducers, LogStart, NextStep, Partition, Tiered};
+use crate::broker::partition::{
+    LeaderBase, LiveProducers, LogStart, NextStep, Partition, Tiered, UploadAgain,
+};
 use crate::broker::streams::outbox::Outbox;
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
@@ -27,6 +29,7 @@ const PUSHES: Registry<PushHandler> = Registry::new(&[
     push::<LiveProducers>(),
     push::<Tiered>(),
     push::<LeaderBase>(),
+    push::<UploadAgain>(),
     #[cfg(test)]
     push::<super::envelope_test::AskLogEnd>(),
 ]);

@@ -1,6 +1,7 @@
 //! The leader's side of a replica stream: who is pushed what.
 
 use std::sync::Arc;
+use std::task::Poll;
 
 use super::Partition;
 use super::state::{FollowerStream, Marked};
@@ -59,9 +60,12 @@ impl Partition {
             let Some(leader) = state.replica.leader_mut() else {
                 return Err(refused(ErrorCode::NotLeaderOrFollower));
             };
-            if subscription.leader_epoch == leader.epoch()
-                && let Some(log_start_offset) = self.restart_point(follower, subscription)
-            {
+            let is_current = subscription.leader_epoch == leader.epoch();
+            let restart = is_current.then(|| self.restart_point(follower, subscription));
+            if restart == Some(Poll::Pending) {
+                return Err(refused(ErrorCode::UnknownLeaderEpoch));
+            }
+            if let Some(Poll::Ready(Some(log_start_offset))) = restart {
                 mark!("a follower skips the records in the bucket");
                 let code = ErrorCode::OffsetOutOfRange;
                 return Err(PushEvent::Refused { code, log_start_offset, end_offset: ends.end });

@@ -45,7 +45,7 @@ pub(super) use mirror::MirrorRole;
 pub use produce::ProduceOutcome;
 pub(super) use producer_state::{LiveProducers, LogStart};
 pub use tiered::TierQuery;
-pub(super) use tiered::{LeaderBase, Tiered};
+pub(super) use tiered::{LeaderBase, Tiered, UploadAgain};
 pub use trim::TrimResult;
 
 use self::blocked::StateLock;

@@ -4,6 +4,7 @@
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
+use std::task::{Poll, ready};
 
 use serde::{Deserialize, Serialize};
 
@@ -65,7 +66,39 @@ impl Push for LeaderBase {
     }
 }
 
+/// Asks a follower to upload a damaged object again, whose records the leader has evicted or skipped.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::broker) struct UploadAgain(Part);
+
+impl Message for UploadAgain {
+    const SCHEMA: Schema = Schema { name: "UploadAgain", number: 5, version: 1, level: 7 };
+}
+
+impl Push for UploadAgain {
+    fn apply(self, partition: &Partition, _: u32) -> Result<Option<Sealed>, NextStep> {
+        if let Some(replica) = partition.tier.get() {
+            replica.clone().upload_for_leader(self.0);
+        }
+        Ok(None)
+    }
+}
+
 impl Partition {
+    /// As leader. Returns whether a follower has the records of `part`.
+    pub(in crate::broker) fn ask_for_upload(&self, part: Part) -> bool {
+        self.update(|state, _, _| {
+            let Some(leader) = state.replica.leader_mut() else { return false };
+            let having = leader
+                .remotes()
+                .iter()
+                .filter(|it| it.start_offset().is_some_and(|start| start <= part.base));
+            let having = Vec::from_iter(having.map(|it| it.node));
+            let asked = Vec::from_iter(state.streams.iter().filter(|it| having.contains(&it.node)));
+            asked.iter().for_each(|stream| self.tell(stream, &UploadAgain(part)));
+            !asked.is_empty()
+        })
+    }
+
     /// The cause and the remedy, if this log has evicted records that the metadata does not list.
     pub(in crate::broker) fn unlisted_problem(&self) -> Option<String> {
         let (Range { start, end }, topic) = (self.log.unlisted()?, &self.name().topic);
@@ -170,16 +203,20 @@ impl Partition {
         &self,
         follower: NodeId,
         subscription: &Subscription,
-    ) -> Option<Offset> {
-        let local = self.log.start_offset();
-        let (state, end) = (self.log.tier()?, subscription.fetch_offset);
-        let root = state
-            .row
-            .live_root()
-            .filter(|_| self.tier.get().is_some_and(|it| it.lets_skip(follower)));
-        let point = root.map_or(local, |root| local.max(root.end - 1).min(self.log.end_offset()));
-        let is_empty = subscription.last_fetched_epoch == LeaderEpoch::NONE;
-        (end < local || (is_empty && end < point)).then_some(point)
+    ) -> Poll<Option<Offset>> {
+        let (local, end) = (self.log.start_offset(), subscription.fetch_offset);
+        let starts_over = end < local || subscription.last_fetched_epoch == LeaderEpoch::NONE;
+        let Some(state) = self.log.tier().filter(|_| starts_over) else { return Poll::Ready(None) };
+        let mut point = local;
+        if let Some((replica, root)) = self.tier.get().zip(state.row.live_root())
+            && root.end - 1 > local.max(end)
+            && let Some(found) = ready!(replica.skippable(follower, *root))
+        {
+            point = local.max(found.end.min(root.end) - 1).min(self.log.end_offset());
+            #[cfg(feature = "simulation")]
+            crate::broker::tier::simulated::note_skip(found, self.id().partition, local..point);
+        }
+        Poll::Ready((end < point).then_some(point))
     }
 
     /// Before the log restarts at `at`. While an object is damaged, the records below may exist nowhere else.
@@ -350,7 +387,8 @@ mod tests {
     use crate::codec::testing::Golden;
 
     #[test]
-    fn the_base_matches_its_golden_bytes() {
+    fn the_pushes_match_their_golden_bytes() {
+        Golden::new("upload-again").with::<super::UploadAgain>("UploadAgain").check();
         Golden::new("leader-base").with::<super::LeaderBase>("LeaderBase").check();
     }
 }

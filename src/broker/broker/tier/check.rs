@@ -116,7 +116,7 @@ async fn check(
         replica.problems.lock().read = None;
     }
     let (deadline, suspects) = (time::now() + READ_FOR, replica.suspects());
-    let (mut open, mut parts) = (Vec::from_iter(row.root), Vec::new());
+    let (mut open, mut parts) = (Vec::from_iter(row.live_root().copied()), Vec::new());
     while let Some(part) = open.pop() {
         let is_wanted = reads_from.is_none_or(|from| part.end > from.max(row.start));
         let read = match part.id.kind {
@@ -139,6 +139,15 @@ async fn check(
                 .map(|it| open.extend(it.parts.iter().rev())),
         };
         read.map(|()| parts.push(part)).or_else(|error| checked.note(replica, &part, error))?;
+    }
+    // The lists can be rebuilt behind the gap, so a trim need not reach further.
+    if let Some(end) = replica.problems.lock().gap_end.filter(|end| *end > row.start) {
+        let lists = checked.missing.iter_mut().chain(&mut checked.corrupt);
+        for list in
+            lists.filter(|it| it.name.rsplit('.').next() != Some("data") && it.start_offset < end)
+        {
+            list.end_offset = list.end_offset.min(end);
+        }
     }
     checked.objects = row.root.map_or(0, |root| root.count);
     if reads_from.is_none() {
@@ -236,6 +245,13 @@ impl Broker {
             && let Some(problem) = partition.as_ref().and_then(|it| it.unlisted_problem())
         {
             return Err(Refusal::new(ErrorCode::KafkaStorageError, problem));
+        }
+        let topic = partition.as_ref().filter(|_| replica.is_none()).map(|it| &it.name().topic);
+        if let Some(topic) = topic.filter(|it| !self.image().is_tiered(it)) {
+            let message = format!(
+                "{topic} is not tiered; if older metadata has forgotten that, set remote.storage.enable=true and its former retention"
+            );
+            return Err(Refusal::new(ErrorCode::KafkaStorageError, message));
         }
         partition.zip(replica).ok_or_else(|| {
             let message =

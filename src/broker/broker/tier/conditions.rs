@@ -1,6 +1,7 @@
 //! What is wrong with this broker's bucket, its scheduled backups and its tiered replicas.
 
 use super::backups::BackupStatus;
+use super::status::unkept_lag;
 use crate::broker::Broker;
 use crate::broker::conditions::{Observation, Observations, kinds};
 
@@ -52,7 +53,9 @@ impl Broker {
                         &cause,
                     );
                 }
-            } else if let Some(cause) = replica.problem().or_else(|| of_all.clone()) {
+            } else if let Some(cause) =
+                replica.problem().or_else(|| of_all.clone()).or_else(|| unkept_lag(partition))
+            {
                 found.add_partition(&kinds::TIER_FAILING, &name.topic, name.partition, &cause);
             } else if let Some(cause) = replica.upload_obstacle() {
                 found.add_partition(&kinds::TIER_UPLOAD_HELD, &name.topic, name.partition, &cause);
@@ -72,7 +75,7 @@ fn observe_backups(status: &BackupStatus, found: &mut Observations) {
     }
     for generation in &shortfall.kept_generations {
         let cause = format!(
-            "generation {generation} of the scheduled backups has records that the cluster lost with its newer metadata"
+            "generation {generation} of the scheduled backups may have records that the cluster lost with its newer metadata"
         );
         found.add(Observation::new(&kinds::BACKUP_AHEAD, cause));
     }

@@ -4,10 +4,13 @@
 //! the backups that refer to the object.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
 use super::bucket::Listed;
 use super::check::lacking;
 use super::lead::Lead;
+use super::recovery::unless_damaged;
 use super::{Error, Problems, Replica, Result, off_worker};
 use crate::broker::partition::Partition;
 use crate::controller::tier::ReportDamage;
@@ -16,6 +19,10 @@ use crate::protocol::envelope::Message;
 use crate::storage::remote::{Object, object_name};
 use crate::types::log::warn;
 use crate::types::probes::mark;
+use crate::types::tasks::{boxed, sleep};
+
+/// Between the reads of an object that followers were asked to upload.
+const FOLLOWER_PAUSES_MS: [u64; 4] = [50, 250, 1000, 2000];
 
 impl Replica {
     pub(super) fn note_damage(&self, part: &Part, damage: &Error) {
@@ -99,6 +106,29 @@ impl Replica {
             return Ok(());
         }
         Box::pin(self.tiering.ask(ReportDamage { partition: id, leader_epoch, objects })).await
+    }
+
+    /// On a follower, in the background. It looks first, because another one may have been faster.
+    pub(in crate::broker) fn upload_for_leader(self: Arc<Self>, part: Part) {
+        let Some(partition) = self.partition.upgrade().filter(|it| it.is_usable()) else { return };
+        self.tiering.clone().spawn(boxed(async move {
+            if let Err(error) = self.upload_if_damaged(&partition, part).await {
+                warn!(partition = %partition.name(), %error, "cannot upload an object for the leader");
+            }
+        }));
+    }
+
+    async fn upload_if_damaged(&self, partition: &Partition, part: Part) -> Result<()> {
+        self.tiering.confirm_bucket().await?;
+        let memory = self.tiering.uploads.acquire().await;
+        let read = self.tiering.bucket()?.read_object(&part, self.folder.partition).await.map(drop);
+        drop(memory);
+        match read {
+            Err(damage) if damage.is_damage() => {
+                self.upload_again(partition, part, &damage).await.map(drop)
+            }
+            read => read,
+        }
     }
 
     /// False if the log no longer has those batches: they were evicted or compacted.
@@ -215,10 +245,30 @@ impl Lead {
             }
             if !self.replica.upload_again(&self.partition, part, &damage).await?
                 && !Box::pin(self.replace(&part)).await?
+                && !self.have_uploaded(&part, first.is_none()).await?
             {
                 first.get_or_insert(damage);
             }
         }
         Ok(first)
+    }
+
+    /// Asks the followers that still have its records. True if it `waits`, and the object comes back in time.
+    async fn have_uploaded(&self, part: &Part, waits: bool) -> Result<bool> {
+        let (partition, wanted) = (self.partition.clone(), *part);
+        let is_in_logs = part.id.kind == Kind::Data && part.base >= self.row()?.cleaned;
+        if !is_in_logs || !off_worker(move || Ok(partition.ask_for_upload(wanted))).await? || !waits
+        {
+            return Ok(false);
+        }
+        for pause in FOLLOWER_PAUSES_MS {
+            sleep(Duration::from_millis(pause)).await;
+            let read = self.tiering.bucket()?.read_object(part, self.folder.partition).await;
+            if unless_damaged(read)?.is_some() {
+                self.replica.forget_damage(|id| *id == part.id);
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }

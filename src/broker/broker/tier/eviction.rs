@@ -77,7 +77,7 @@ async fn find(
     offsets: &Range<Offset>,
     reads_all: bool,
 ) -> Result<(Offset, Option<(Part, Error)>)> {
-    if [regressed!(EvictWithoutProof), regressed!(CommitUnmarkedObjects)].contains(&true) {
+    if regressed!(EvictWithoutProof) {
         return Ok((offsets.end, None));
     }
     let (bucket, number) = (replica.tiering.bucket()?, replica.folder.partition);

@@ -7,7 +7,7 @@
 //! fetch, ListOffsets:   read, search --> cache --> bucket
 //! the broker:           identity, purge, backups --> bucket
 //! ```
-//! Invariants: produce, replication, start and elections never wait for anything here. A local record is evicted only
+//! Invariants: produce, in-sync replicas, start and elections never wait for anything here. A local record is evicted only
 //! after its replica has found it in the bucket (INV-32). Without `remote.storage.url` and a tiered topic there is no thread or task.
 
 pub mod backups;
@@ -28,12 +28,14 @@ mod purge;
 mod read;
 mod rebuild;
 mod recovery;
+mod relist;
 mod replace;
 mod restore;
 mod retention;
 mod search;
 #[cfg(feature = "simulation")]
 pub mod simulated;
+mod skip;
 pub mod status;
 mod survey;
 mod sweep;
@@ -141,13 +143,17 @@ impl fmt::Debug for Tiering {
 pub(super) struct Replica {
     tiering: Arc<Tiering>,
     folder: Folder,
+    partition: Weak<Partition>,
     /// Its keeper owns it, because it refers to the partition.
     lead: Weak<tokio::sync::Mutex<Option<Lead>>>,
     /// The bucket has roots that the metadata does not know, so nothing is deleted.
     is_held: AtomicBool,
+    /// This process has found no such roots.
+    is_compared: AtomicBool,
     /// Of a mirror, by its source.
     wanted_start: AtomicI64,
     wake: Notify,
+    skip_proof: Mutex<skip::Proof>,
     problems: Mutex<Problems>,
 }
 
@@ -164,6 +170,8 @@ struct Problems {
     read_logged_at: Option<Instant>,
     /// Of a leader: the objects that were missing or corrupt, until they are read whole, uploaded again or deleted.
     damaged: BTreeMap<ObjectId, Error>,
+    /// Where the last lost data object ends, if that keeps the lists from being rebuilt.
+    gap_end: Option<Offset>,
     /// The last leadership that has taken over the damage in the metadata.
     shared_in: Option<LeaderEpoch>,
 }
@@ -178,18 +186,6 @@ impl Replica {
         if self.wanted_start.fetch_max(start, Ordering::Relaxed) < start {
             self.wake.notify_one();
         }
-    }
-
-    /// Whether a new replica on this broker need not copy what the bucket has.
-    pub(super) fn lets_skip(&self, follower: NodeId) -> bool {
-        let has_bucket = |image: &MetadataImage| {
-            image.broker(follower).is_some_and(|it| it.registration.has_bucket())
-        };
-        self.tiering.settings.load().skips_tiered
-            && self.tiering.publication.with_image(has_bucket)
-            && self.tiering.bucket_health() == Some(Ok(()))
-            && !self.is_held.load(Ordering::Relaxed)
-            && !self.has_damage()
     }
 }
 
@@ -313,10 +309,13 @@ impl Tiering {
         let replica = Arc::new(Replica {
             tiering: self.clone(),
             folder: Folder { cluster_id: self.cluster_id, topic_id, partition: number },
+            partition: Arc::downgrade(partition),
             lead: Arc::downgrade(&lead),
             is_held: AtomicBool::new(false),
+            is_compared: AtomicBool::new(false),
             wanted_start: AtomicI64::new(0),
             wake: Notify::new(),
+            skip_proof: Mutex::default(),
             problems: Mutex::default(),
         });
         if partition.tier.set(replica.clone()).is_ok() {

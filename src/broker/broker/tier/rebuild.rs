@@ -27,6 +27,7 @@ impl Lead {
         if time::now() < self.rebuild_at {
             return Ok(());
         }
+        self.replica.problems.lock().gap_end = None;
         let Some(mut parts) = self.find_parts(root).await? else {
             self.rebuild_at = time::now() + tiering.settings().interval * RETRY_AFTER;
             warn!(partition = %self.partition.name(), %damage, "cannot rebuild the list of objects from the bucket and the log");
@@ -52,7 +53,7 @@ impl Lead {
         let (bucket, folder) = (tiering.bucket()?, Folder::of(&root.id, self.folder.partition));
         let mut listed = bucket.list_objects(self.folder, None).await?;
         // The metadata is older than the bucket. A commit would let the sweep delete the newer objects.
-        if root.end < self.log().start_offset()
+        if (root.end < self.log().start_offset() && root.id.generation == self.generation)
             || listed.iter().any(|it| it.id.generation > self.generation + 1)
         {
             return Ok(None);
@@ -77,7 +78,12 @@ impl Lead {
         }
         let mut parts = if is_compacted { Vec::new() } else { survey.contiguous(start) };
         let next = parts.last().map_or(start, |it| it.end);
-        if next < self.log().start_offset() {
+        if next < self.log().start_offset().min(root.end) {
+            let local = self.log().start_offset().min(root.end);
+            let later = survey.covering(start).into_iter().rev().filter(|_| !is_compacted);
+            let gap_end =
+                later.fold(local, |from, it| if it.end >= from { it.base.min(from) } else { from });
+            self.replica.problems.lock().gap_end = Some(gap_end);
             return Ok(None);
         }
         if next < root.end {

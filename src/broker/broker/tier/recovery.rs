@@ -11,6 +11,7 @@ use super::check::lacking;
 use super::lead::Lead;
 use super::{Error, Result, off_worker};
 use crate::metadata::tier::{Kind, Part, Tier};
+use crate::storage::KnownTier;
 use crate::storage::remote::{List, Progress, ROOTS, object_name};
 use crate::types::log::warn;
 use crate::types::probes::mark;
@@ -44,6 +45,11 @@ impl Lead {
         let is_gone =
             |root: &Part| self.folder.owns(&root.id) && listed.iter().all(|it| it.id != root.id);
         let is_gone = row.live_root().is_some_and(is_gone);
+        if is_gone && self.was_emptied_after(&row) {
+            return Err(Error::failed(
+                "tiering was turned off before older metadata was restored, and the objects are deleted; turn it off again",
+            ));
+        }
         // Then a newer root was committed, even if it cannot be read now.
         let is_outdated = self.known_generation() > row.generation
             || is_gone
@@ -78,6 +84,7 @@ impl Lead {
         if self.log().unlisted().is_some() {
             return self.hold(self.known_generation()).await;
         }
+        self.replica.is_compared.store(true, Ordering::Relaxed);
         Box::pin(self.rebuild_damaged_lists()).await?;
         self.progress = Progress::default();
         if let Some(root) = self.row()?.live_root() {
@@ -91,6 +98,12 @@ impl Lead {
         Ok(())
     }
 
+    /// Whether this log has seen a later row drop the objects without a trim.
+    fn was_emptied_after(&self, row: &Tier) -> bool {
+        let later = self.log().known_tier().filter(|it| it.generation > row.generation);
+        later.is_some_and(|it| it.end <= it.start && it.start < row.end())
+    }
+
     /// The newest that this log has seen committed.
     fn known_generation(&self) -> u64 {
         self.log().known_tier().map_or(0, |it| it.generation)
@@ -98,9 +111,26 @@ impl Lead {
 
     pub(super) async fn check_not_behind(&mut self, listed: &[Listed]) -> Result<()> {
         match newer_roots(listed, self.generation + 1).first() {
-            Some(newest) => self.hold(newest.id.generation).await,
+            Some(newest) => {
+                self.recall_evictions(newest).await?;
+                self.hold(newest.id.generation).await
+            }
             None => Ok(()),
         }
+    }
+
+    /// A log of an earlier release has not recorded its evictions. They would count as deleted.
+    async fn recall_evictions(&mut self, newest: &Listed) -> Result<()> {
+        let local = self.log().start_offset();
+        if local > self.row()?.end()
+            && self.known_generation() <= self.generation
+            && let Some((root, list)) = unless_damaged(self.read_root(newest).await)?
+        {
+            self.confirm().await?;
+            let (generation, start) = (root.id.generation, list.start.min(local));
+            self.log().learn_tier(KnownTier { generation, start, end: root.end });
+        }
+        Ok(())
     }
 
     /// Always fails.
@@ -206,12 +236,23 @@ impl Lead {
                 return Err(Error::failed(reason));
             }
         }
-        self.adopt(&roots, &listed, generation).await.map_err(|error| match error {
-            Error::Missing(_) | Error::Corrupt { .. } => Error::Failed(format!(
-                "{error}; put it back, or --discard deletes the newer records that the leader's log lacks"
-            )),
-            error => error,
-        })
+        let damage = match self.adopt(&roots, &listed, generation).await {
+            Err(damage) if damage.is_damage() => damage,
+            adopted => return adopted,
+        };
+        if Box::pin(self.relist(&listed, generation, false)).await? {
+            return Ok(true);
+        }
+        Err(Error::Failed(format!(
+            "{damage}; put it back, or --discard deletes the records from offset {} on that the leader's log lacks",
+            row.end()
+        )))
+    }
+
+    /// Whether this log has evicted records that only a later root lists.
+    fn has_passed(&self, root: &Part) -> bool {
+        let known_end = self.log().known_tier().map_or(0, |it| it.end);
+        self.log().unlisted().is_some_and(|it| root.end < it.end.min(known_end))
     }
 
     /// With everything that it refers to.
@@ -234,7 +275,8 @@ impl Lead {
         }
         let newest = newest
             .into_iter()
-            .max_by_key(|(root, _, it)| (root.end, lacking(self.folder, it, listed).is_empty()));
+            .max_by_key(|(root, _, it)| (root.end, lacking(self.folder, it, listed).is_empty()))
+            .filter(|it| !self.has_passed(&it.0));
         let (root, list, parts) =
             newest.ok_or_else(|| Error::Missing(format!("{}/{ROOTS}/*", self.folder)))?;
         let (row, end) = (self.row()?, self.log().end_offset());
@@ -259,16 +301,21 @@ impl Lead {
         )))
     }
 
-    /// Keeps what this log agrees with of the newest root whose objects all exist.
+    /// Keeps what this log agrees with: of the data objects, or else of the newest root whose new objects all exist.
     async fn discard(
         &mut self,
         roots: &[&Listed],
         listed: &[Listed],
         generation: u64,
     ) -> Result<bool> {
+        if Box::pin(self.relist(listed, generation, true)).await? {
+            return Ok(true);
+        }
         for root in roots {
             if let Some((root, mut list, parts)) = unless_damaged(self.inspect(root).await)?
-                && lacking(self.folder, &parts, listed).is_empty()
+                && lacking(self.folder, &parts, listed)
+                    .iter()
+                    .all(|it| it.0.id.generation <= self.generation)
             {
                 // The log replaces a corrupt object, unless it has evicted newer records.
                 let prefers_log = self.repair_overlap(parts, listed).await?.is_some()

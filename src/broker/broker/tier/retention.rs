@@ -55,6 +55,15 @@ impl Walk {
     }
 }
 
+/// Older metadata may have an older retention too, so a leader first compares it with the bucket.
+/// In an outage it can only compare it with its log.
+fn may_be_outdated(replica: &Replica, log: &PartitionLog, row: &Tier) -> bool {
+    let is_away =
+        || !replica.tiering.has_bucket() || matches!(replica.tiering.bucket_health(), Some(Err(_)));
+    !replica.is_compared.load(Ordering::Relaxed)
+        && (!is_away() || log.known_tier().is_some_and(|it| it.generation > row.generation))
+}
+
 impl Retention {
     pub(super) async fn apply(
         &mut self,
@@ -72,6 +81,7 @@ impl Retention {
         let mut next = (wanted, LeaderEpoch::NONE);
         // After a gap, the bucket may have more than the row says.
         let is_doubtful = replica.is_held.load(Ordering::Relaxed)
+            || may_be_outdated(replica, log, row)
             || log.unlisted().is_some()
             || row.live_root().is_some_and(|root| root.end < log.start_offset());
         if state.is_enabled && log.settings().cleanup_policy.delete && !is_doubtful {

@@ -12,12 +12,14 @@ use crate::metadata::tier::{Kind, Part, Purge, Tier};
 use crate::storage::remote::{BACKUPS, List, Object, PINS, PinName, Pins, object_name};
 use crate::types::{ClusterId, Offset, TopicIdPartition};
 
-/// Local records that a replica is about to delete.
+/// Local records that a replica is about to delete or skip.
 #[derive(Debug)]
 pub struct Eviction {
     root: Part,
     partition: i32,
     offsets: Range<Offset>,
+    /// The leader lets a new replica skip them.
+    pub is_skip: bool,
 }
 
 /// Sees each eviction of the nodes on this thread.
@@ -33,8 +35,15 @@ pub fn check_evictions(check: Option<EvictionCheck>) {
 }
 
 pub(super) fn note_eviction(root: Part, partition: i32, offsets: Range<Offset>) {
-    let eviction = Eviction { root, partition, offsets };
-    EVICTION_CHECK.with_borrow(|check| check.iter().for_each(|check| check(&eviction)));
+    note(&Eviction { root, partition, offsets, is_skip: false });
+}
+
+pub(in crate::broker) fn note_skip(root: Part, partition: i32, offsets: Range<Offset>) {
+    note(&Eviction { root, partition, offsets, is_skip: true });
+}
+
+fn note(eviction: &Eviction) {
+    EVICTION_CHECK.with_borrow(|check| check.iter().for_each(|check| check(eviction)));
 }
 
 impl Eviction {

@@ -71,6 +71,14 @@ impl Replica {
     }
 }
 
+/// The controller refuses these configs on a topic, but a broker's default can still bring them together.
+pub(super) fn unkept_lag(partition: &Partition) -> Option<String> {
+    let settings = partition.log().settings();
+    let has_deadline = settings.cleanup_policy.compact && settings.max_compaction_lag_ms < i64::MAX;
+    let cause = "with remote.log.copy.disable=true, tombstones do not reach the bucket, so max.compaction.lag.ms is not kept";
+    (has_deadline && settings.tier.is_copy_disabled).then(|| cause.to_owned())
+}
+
 impl LedTier {
     /// Counts a segment that is partly uploaded as a whole. Takes no partition's lock.
     pub(super) fn of(partition: &Partition) -> Option<Self> {
@@ -106,7 +114,8 @@ impl LedTier {
                 .and_then(|it| it.problem())
                 .or(unlisted)
                 .or_else(|| outage().map(|it| it.to_string()))
-                .or_else(|| replica?.upload_obstacle()),
+                .or_else(|| replica?.upload_obstacle())
+                .or_else(|| unkept_lag(partition)),
         })
     }
 }

@@ -150,6 +150,20 @@ impl Survey {
         Some(parts)
     }
 
+    /// As [`Survey::contiguous`], continued behind each gap.
+    pub(super) fn covering(&self, start: Offset) -> Vec<Part> {
+        let mut parts = self.contiguous(start);
+        loop {
+            let end = parts.last().map_or(start, |it| it.end);
+            let later = Self::new(
+                self.root,
+                self.objects.iter().copied().filter(|it| it.base > end).collect(),
+            );
+            let Some(next) = later.objects.iter().map(|it| it.base).min() else { return parts };
+            parts.extend(later.contiguous(next));
+        }
+    }
+
     /// The longest sequence without a gap from `start`. In a compacted topic, it could revive a key.
     pub(super) fn contiguous(&self, start: Offset) -> Vec<Part> {
         let (mut sorted, mut by_end) = (self.objects.clone(), BTreeMap::new());

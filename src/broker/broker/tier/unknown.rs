@@ -12,7 +12,7 @@ use crate::metadata::tier::{Kind, Purge};
 use crate::storage::remote::Folder;
 use crate::types::TopicIdPartition;
 use crate::types::gather::Gather;
-use crate::types::log::debug;
+use crate::types::log::warn;
 use crate::types::tasks::sleep;
 use crate::types::text::count;
 
@@ -41,7 +41,7 @@ pub(super) async fn watch(tiering: Arc<Tiering>) {
         match tiering.find_unknown(&image).await {
             Ok(found) => (*tiering.unknown.lock(), has_listed) = (found, true),
             Err(error) => {
-                debug!(%error, "cannot list the objects of the cluster");
+                warn!(%error, "cannot list the objects of the cluster");
                 sleep(interval * RETRY_AFTER).await;
             }
         }

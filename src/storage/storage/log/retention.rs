@@ -104,6 +104,10 @@ impl PartitionLog {
         if !config.cleanup_policy.delete || self.is_tiered() {
             return Ok(None);
         }
+        // Older metadata has forgotten the tiering. A deletion here would leave a gap above the bucket's records.
+        if self.has_uploads() {
+            return Ok(Some(Duration::from_secs(10)));
+        }
         let look = self.look(&config, now_ms)?;
         if look.expired > 0 {
             let segments = self.segments.load_full();

@@ -16,14 +16,11 @@ use super::PartitionLog;
 use crate::metadata::tier::Tier;
 use crate::record::batches;
 use crate::storage::remote::{AbortedRanges, BLOCK_SIZE, OBJECT_SIZE, ObjectBuilder};
-use crate::storage::segment::Segment;
+use crate::storage::segment::{OPEN_MIN_MS, Segment, tiered_age_ms};
 use crate::storage::{AppendError, ReadError};
 use crate::types::probes::regressed;
 use crate::types::time::now;
 use crate::types::{Offset, TimestampMs};
-
-/// Unless the local retention is shorter.
-const OPEN_MIN_MS: TimestampMs = 60_000;
 
 /// What the metadata says of a partition that is tiered, or was.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,8 +50,7 @@ impl Span {
 
     /// For closing the active segment. Old timestamps, as in a replay, must not make a tiny object each time.
     pub fn roll_age_ms(&self, now_ms: TimestampMs) -> TimestampMs {
-        let (age_ms, open_ms) = (self.local_age_ms(now_ms), now_ms.saturating_sub(self.opened_ms));
-        if (0..OPEN_MIN_MS).contains(&open_ms) { age_ms.min(open_ms) } else { age_ms }
+        tiered_age_ms(self.local_age_ms(now_ms), now_ms.saturating_sub(self.opened_ms))
     }
 
     /// For retention.
@@ -68,8 +64,12 @@ impl PartitionLog {
     /// Takes no lock of the log. A recovered log needs it before its configs, which start retention and compaction.
     #[doc(hidden)]
     pub fn set_tier(&self, state: Option<TierState>) {
-        let was_tiered = self.is_tiered();
+        let (was_tiered, known) = (self.is_tiered(), self.known_tier());
         self.change_base(|base| base.state = state);
+        // An earlier release has evicted without recording it, and an idle log writes no checkpoint.
+        if known.is_none() && self.first_offset() < self.start_offset() {
+            self.on_start_moved();
+        }
         if was_tiered && !self.is_tiered() {
             self.retain_by(now());
         }
@@ -101,9 +101,13 @@ impl PartitionLog {
         active.created_ms() + if self.is_tiered() { age_ms.min(OPEN_MIN_MS) } else { 0 }
     }
 
+    /// Also if older metadata has forgotten them.
+    pub(super) fn has_uploads(&self) -> bool {
+        self.known_tier().is_some_and(|it| it.start < it.end)
+    }
+
     pub(in super::super) fn keeps_tombstones(&self) -> bool {
-        let has_uploads = self.known_tier().is_some_and(|it| it.start < it.end);
-        (self.is_tiered() || has_uploads || self.is_leader_tiered.load(Ordering::Acquire))
+        (self.is_tiered() || self.has_uploads() || self.is_leader_tiered.load(Ordering::Acquire))
             && !regressed!(CleanTieredTombstones)
     }
 
@@ -196,6 +200,24 @@ impl PartitionLog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::config::{Durability, TopicSettings};
+    use crate::record::Compression;
+    use crate::storage::tests::test_support::{Disk, append, batch, small_config};
+
+    #[test]
+    fn a_replay_rolls_by_its_timestamps_only_without_tiering() {
+        for (is_tiered, segments) in [(false, 2), (true, 1)] {
+            let disk = Disk::new(Durability::PageCache);
+            let log = disk.create("t", &small_config());
+            let mut settings = TopicSettings::default();
+            settings.tier.is_enabled = is_tiered;
+            log.config.store(settings.into());
+            for timestamp_ms in [1, 1 << 40] {
+                append(&log, 0, batch(Compression::None, &[(timestamp_ms, 1)])).unwrap();
+            }
+            assert_eq!(log.spans(0).unwrap().len(), segments);
+        }
+    }
 
     #[test]
     fn old_timestamps_count_only_once_the_segment_was_open_for_a_minute() {

@@ -99,6 +99,14 @@ pub(super) fn base_offset(path: &Path) -> Option<Offset> {
     digits.parse().ok()
 }
 
+/// How long the active segment of a tiered log stays open whatever its timestamps, unless its limit is shorter.
+pub(super) const OPEN_MIN_MS: TimestampMs = 60_000;
+
+/// The age that counts for closing such a segment.
+pub(super) fn tiered_age_ms(age_ms: TimestampMs, open_ms: TimestampMs) -> TimestampMs {
+    if (0..OPEN_MIN_MS).contains(&open_ms) { age_ms.min(open_ms) } else { age_ms }
+}
+
 impl Segment {
     /// Makes the file of a new, empty segment.
     pub(super) fn create(
@@ -307,6 +315,8 @@ impl Segment {
             }
             _ => now_ms.saturating_sub(state.created_ms),
         };
+        let open_ms = now_ms.saturating_sub(state.created_ms);
+        let age_ms = if config.tier.is_enabled { tiered_age_ms(age_ms, open_ms) } else { age_ms };
         size + header.size as u64 > u64::from(config.segment_bytes)
             || age_ms > age_max_ms
             || state.offsets.size() + OFFSET_ENTRY_SIZE > index_size_max

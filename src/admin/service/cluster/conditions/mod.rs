@@ -149,6 +149,7 @@ fn state_of_partitions(kind: &ConditionKind) -> &'static str {
         (&kinds::MIRROR_PAUSED, "with a paused mirror"),
         (&kinds::TRANSACTION_HANGING, "with a hanging transaction"),
         (&kinds::TIER_FAILING, "with failing tiered storage"),
+        (&kinds::TIER_UNLISTED, "with tiered records that the metadata does not list"),
         (&kinds::EVICTION_BLOCKED, "with a follower that cannot evict"),
         (&kinds::BACKUP_INCOMPLETE, "with an incomplete backup"),
         (&kinds::TIER_UPLOAD_HELD, "with uploads held back"),

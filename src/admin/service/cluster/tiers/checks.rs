@@ -153,10 +153,15 @@ impl TierCheck {
         let is_local = self.local_start_offset.is_some_and(|it| it <= damage.start_offset);
         let is_list = damage.name.rsplit('.').next() != Some("data");
         match is_local || is_list {
+            true if is_list => format!(
+                "run `kontiki tier repair {topic}`; if that fails, put it back, or check again, because the repair may have narrowed these offsets; as a last resort, {last_resort}, and repair again"
+            ),
             true => format!(
                 "run `kontiki tier repair {topic}`; if that fails, put it back, or {last_resort}"
             ),
-            false => format!("put it back, or {last_resort}"),
+            false => format!(
+                "if a follower still has its records, `tier repair` uploads them; otherwise put it back, or {last_resort}"
+            ),
         }
     }
 

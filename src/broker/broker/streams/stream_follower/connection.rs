@@ -352,6 +352,7 @@ impl Stream {
                     debug!(partition = %partition.name(), %error, "replication failed; waiting for new metadata");
                 }
                 NextStep::AwaitImage => {
+                    crate::types::probes::mark!("a follower stops on an error");
                     error!(partition = %partition.name(), %error, "replication failed; waiting for new metadata");
                 }
                 _ => warn!(partition = %partition.name(), %error, "replication failed; resubscribing"),
