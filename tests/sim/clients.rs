@@ -48,9 +48,9 @@ pub(crate) fn start(cluster: &Cluster) {
         if cluster.plan.spoils_disks() {
             // So that there are first and middle segments to lose.
             topic.configs.push(("segment.ms".to_owned(), Some("700".to_owned())));
-        } else if random(|random| random.below(2)) == 0 {
+        } else if random(|random| random.below(4)) > 0 {
             // So that the housekeeper overtakes flushes.
-            let segment_ms = crate::nemesis::pick(&["1", "150", "1200"]);
+            let segment_ms = crate::nemesis::pick(&["1", "150", "300", "1200"]);
             topic.configs.push(("segment.ms".to_owned(), Some(segment_ms.to_owned())));
         }
         let topic_id = topic.topic_id;

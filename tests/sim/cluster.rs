@@ -127,8 +127,9 @@ impl Cluster {
         let shape = Shape { brokers, dedicated_controllers: 0 };
         let durability = if plan.durability == Durability::Fsync { "fsync" } else { "page-cache" };
         let settings = vec![("log.durability", durability.to_owned())];
-        let nodes =
-            world::Cluster::new(Layout { shape, voters: brokers, flush_pause_ms: 12 }, settings, root);
+        let layout =
+            Layout { shape, voters: brokers, flush_pause_ms: 12, interrupts_truncations: true };
+        let nodes = world::Cluster::new(layout, settings, root);
         let (witness, truth) = (Witness::default(), Mutex::default());
         Self(Arc::new(Inner { plan, witness, truth, nodes, state: Mutex::default() }))
     }

@@ -1,6 +1,7 @@
 //! One seed: a cluster that starts, works under faults, heals, and is looked at.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use kontiki_broker::quorum::database;
 use kontiki_protocol::types::mutants::{Mutant, mutate};
 use kontiki_protocol::types::random::Seeded;
-use kontiki_protocol::types::simulation::{World, with_world};
+use kontiki_protocol::types::simulation::{World, take_marks, with_world};
 
 use crate::cluster::{Cluster, Plan};
 use crate::{clients, nemesis};
@@ -21,6 +22,8 @@ pub(crate) struct Done {
     pub(crate) history: Vec<String>,
     pub(crate) steps: u64,
     pub(crate) acknowledged: usize,
+    /// How often each rare path was taken.
+    pub(crate) paths: BTreeMap<&'static str, u64>,
 }
 
 pub(crate) struct Failure {
@@ -43,12 +46,16 @@ impl Failure {
 /// Virtual time in which a healed cluster must be whole.
 const HEALED_WITHIN: Duration = Duration::from_secs(60);
 
+/// A path that no run may take. New metadata would hide it, by starting the follower again.
+const FORBIDDEN: &str = "a follower stops on an error";
+
 /// More steps than ever happen at one moment.
 pub(crate) const STEPS_AT_ONCE_MAX: u64 = 100_000;
 
 /// With `tell`, a failure comes with what happened before it.
 pub(crate) fn run(seed: u64, mutant: Option<Mutant>, tell: bool) -> Result<Done, Failure> {
-    let root = new_root();
+    let root = new_root(seed);
+    take_marks();
     mutate(mutant);
     if !tell {
         quiet_panics();
@@ -65,19 +72,23 @@ pub(crate) fn run(seed: u64, mutant: Option<Mutant>, tell: bool) -> Result<Done,
     database::forget_all();
     mutate(None);
     let _ = std::fs::remove_dir_all(&root);
+let paths = take_marks();
     match outcome {
-        Ok(steps) => Ok(Done { trace, history, steps, acknowledged }),
+        Ok(_) if paths.contains_key(FORBIDDEN) => Err(Failure { reason: FORBIDDEN.to_owned(), history }),
+        Ok(steps) => Ok(Done { trace, history, steps, acknowledged, paths }),
         Err(panic) => Err(Failure { reason: panic_text(&*panic), history }),
     }
 }
 
 /// Where the files of one run go. The length of the path is the same in every run.
-pub(crate) fn new_root() -> PathBuf {
-    static RUNS: AtomicU64 = AtomicU64::new(0);
+/// A replay gets the same path, because it can reach the metadata and so the trace.
+pub(crate) fn new_root(seed: u64) -> PathBuf {
+    static THREADS: AtomicU64 = AtomicU64::new(0);
+    thread_local!(static THREAD: u64 = THREADS.fetch_add(1, Ordering::Relaxed));
     let memory = Path::new("/dev/shm");
     let base = if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() };
-    let run = RUNS.fetch_add(1, Ordering::Relaxed);
-    base.join(format!("kontiki-sim-{:010}-{run:010}", std::process::id()))
+    let thread = THREAD.with(|it| *it);
+    base.join(format!("kontiki-sim-{:010}-{thread:04}-{seed:016x}", std::process::id()))
 }
 
 pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {

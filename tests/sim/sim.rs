@@ -7,6 +7,7 @@
 //!
 //! `SEED=n` runs one seed and tells what happened (`RUST_LOG=debug`: all of it), `N=n` so many. `DRILL=1` puts old bugs
 //! back, each of which must be found within N seeds; `DRILL=Name` only that one. Without any: a short run for `make test-all`.
+//! A drill of the core workload begins at SEED, and tells what happened if that equals N.
 
 #![expect(clippy::disallowed_methods, reason = "how long a run takes is told in real time")]
 
@@ -28,7 +29,6 @@ use std::thread;
 use std::time::Instant;
 
 use kontiki_protocol::types::mutants::{Mutant, Regression};
-use kontiki_protocol::types::simulation::take_marks;
 use parking_lot::Mutex;
 
 /// Rare paths that a long run must have taken. Not among them: "a batch of another basis is dropped", which only a controller
@@ -71,7 +71,7 @@ const FAILED_MAX: u64 = 10;
 /// The seeds of a short run of the mixed workload: each subject, and one replay.
 const MIXED_SEEDS: u64 = 10;
 
-/// Drilled only by name, in the core workload: no seed is known to find them.
+/// The regressions that the core workload must find.
 const OF_STORAGE: [Regression; 3] =
     [Regression::TrustBegunFlush, Regression::SkipRecoveredSync, Regression::SkipTruncationSync];
 
@@ -198,14 +198,14 @@ fn seeds(first: u64, count: u64) {
             Ok(done) => {
                 total.steps += done.steps;
                 total.acknowledged += done.acknowledged;
+                for (path, taken) in done.paths {
+                    *total.paths.entry(path).or_default() += taken;
+                }
             }
             Err(failure) => {
                 total.failed += 1;
                 println!("seed {seed} fails: {}", failure.line());
             }
-        }
-        for (path, taken) in take_marks() {
-            *total.paths.entry(path).or_default() += taken;
         }
         if seed.is_multiple_of(1000) {
             println!("about seed {seed}: {} violations, {:.0?}", total.failed, started.elapsed());
@@ -251,10 +251,7 @@ fn drill(name: &str, count: u64) {
         let of_core = Mutant::every().map(Bug::Core).chain(OF_STORAGE.map(Bug::Storage));
         of_core.chain(mixed::regressions().map(Bug::Mixed))
     };
-    let is_wanted = |bug: &Bug| match name {
-        "1" => !matches!(bug, Bug::Storage(_)),
-        _ => name.split(',').any(|it| it == bug.name()),
-    };
+    let is_wanted = |bug: &Bug| name == "1" || name.split(',').any(|it| it == bug.name());
     let bugs: Vec<Bug> = all().filter(is_wanted).collect();
     if bugs.len() < name.split(',').count() {
         let names: Vec<String> = all().map(Bug::name).collect();
@@ -279,14 +276,15 @@ fn drill(name: &str, count: u64) {
 fn finds(name: &str, mutant: Option<Mutant>, regression: Option<Regression>, count: u64) -> bool {
     Regression::put_back(regression);
     let started = Instant::now();
-    let found = (1..=count)
-        .find_map(|seed| run::run(seed, mutant, false).err().map(|why| (seed, why)));
+    let found = (number("SEED").unwrap_or(1)..=count)
+        .find_map(|seed| run::run(seed, mutant, number("SEED") == Some(count)).err().map(|why| (seed, why)));
     Regression::put_back(None);
     let took = started.elapsed();
     let Some((seed, failure)) = found else {
         println!("{name}: SURVIVED {count} seeds, {took:.1?}");
         return false;
     };
+    for line in &failure.history { println!("{line}"); }
     println!("{name}: killed by seed {seed} after {took:.1?}: {}", failure.line());
     let Err(failure) = run::run(seed, None, false) else { return true };
     println!("but without {name} seed {seed} fails too: {}", failure.line());

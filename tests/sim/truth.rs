@@ -225,6 +225,10 @@ impl Cluster {
             Self::check_beginning(truth, *node, &partition);
             let status = partition.status();
             let (start, end) = (status.ends.start, status.ends.end);
+            if truth.checks.is_multiple_of(16) {
+                let pushed = partition.append_from_leader(u32::MAX, end, &[], end, start);
+                assert!(pushed.is_err(), "{node} applies a push of another subscription");
+            }
             let trimmed = truth.trimmed.get(id).copied().unwrap_or(0);
             assert!(
                 is_broken || start <= trimmed,
@@ -274,7 +278,7 @@ impl Cluster {
     /// 14 and 16, of what the controller has just decided.
     fn check_changes(&self, truth: &mut Truth, before: &Arc<MetadataImage>) {
         let latest = truth.latest.clone();
-        self.note(|| format!("image {}", latest.index));
+        self.note(|| format!("image {} {:032x}", latest.index, latest.digest));
         for change in MetadataDelta::between(before, &latest).partitions {
             let id = change.partition;
             let Some(new) = change.new else {

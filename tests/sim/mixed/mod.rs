@@ -162,7 +162,7 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     }
     Regression::put_back(regression);
     World::begin(seed, tell);
-    let (mut setup, root) = (Setup::draw(seed, &capabilities()), new_root());
+    let (mut setup, root) = (Setup::draw(seed, &capabilities()), new_root(seed));
     // Older metadata would forget source epochs and cut-overs.
     let has_link =
         extras.links.includes(seed % 4 == 2 && !setup.faults.contains(&FaultKind::OldMetadata));
@@ -170,7 +170,8 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     let is_tiered = extras.tiers.includes(seed % 5 == 1);
     let mut tiers = is_tiered.then(|| Tiers::new(seed));
     let settings = tiers.as_mut().map(|it| it.settings("file:///simulated")).unwrap_or_default();
-    let layout = Layout { shape: setup.shape, voters: 3, flush_pause_ms: 30 };
+    let layout =
+        Layout { shape: setup.shape, voters: 3, flush_pause_ms: 30, interrupts_truncations: false };
     let cluster = Cluster::new(layout, [setup.settings(), settings].concat(), root.clone());
     let tiering =
         tiers.map(|tiers| Tiering { bucket: Bucket::new(&cluster), tiers, pins: Vec::new() });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_broker::broker::simulated_link::MirrorFacts;
-use kontiki_broker::broker::simulated_tier::EvictionCheck;
+use kontiki_broker::broker::simulated_tier::{EvictionCheck, referenced};
 use kontiki_client::net::bucket::{Answer, Entry, Error, Store};
 use kontiki_control::metadata::MetadataImage;
 use kontiki_protocol::types::simulation::{Group, random, with_world};
@@ -44,6 +44,10 @@ pub(super) struct Objects {
     earlier: BTreeSet<String>,
     /// The objects that each life has found in the bucket.
     found: BTreeSet<(Group, String)>,
+    /// Likewise in a listing, which is enough for a skip.
+    listed: BTreeSet<(Group, String)>,
+    /// The names that were ever stored in the bucket itself.
+    arrived: BTreeSet<String>,
     /// What was first sent under each name.
     sent: BTreeMap<String, Bytes>,
     pub(super) rewritten: Option<String>,
@@ -183,6 +187,14 @@ impl Bucket {
         objects.stored.append(&mut objects.lost);
     }
 
+    /// An object that `image` refers to, and that only a bare mount point has ever had.
+    pub(super) fn find_never_stored(&self, image: &MetadataImage) -> Option<String> {
+        let objects = self.0.lock();
+        objects.hidden.keys().find(|it| !objects.arrived.contains(*it))?;
+        let get = |name: &str| objects.arrived.get(name).map(|name| objects.sent[name].clone());
+        referenced(image, &get).err()
+    }
+
     /// INV-32. A replica cannot know of a loss after its last look, so it must have found each object at least once.
     pub(super) fn eviction_check(&self) -> EvictionCheck {
         let objects = self.0.clone();
@@ -191,7 +203,8 @@ impl Bucket {
             let mut needed = eviction.objects(&|name| objects.sent[name].clone()).into_iter();
             if let Some(name) = needed.find(|it| {
                 let is_gone = objects.lost.contains_key(it) || !objects.stored.contains_key(it);
-                is_gone && !objects.found.contains(&(running(), it.clone()))
+                let seen = if eviction.is_skip { &objects.listed } else { &objects.found };
+                is_gone && !seen.contains(&(running(), it.clone()))
             }) {
                 objects.evicted_while_lost = Some(name);
             }
@@ -216,6 +229,7 @@ impl Store for Bucket {
                 objects.hidden.insert(name, bytes);
                 return Ok(());
             }
+            objects.arrived.insert(name.clone());
             objects.lost.remove(&name);
             objects.doomed.remove(&name);
             if objects.sent.contains_key(&name) {
@@ -256,9 +270,13 @@ impl Store for Bucket {
     }
 
     fn list<'a>(&'a self, folder: &'a str) -> Answer<'a, Vec<Entry>> {
-        let (prefix, is_unmounted) = (format!("{folder}/"), self.is_unmounted());
+        let (prefix, is_unmounted, life) = (format!("{folder}/"), self.is_unmounted(), running());
         self.request(move |objects| {
             let visible = if is_unmounted { &objects.hidden } else { &objects.stored };
+            let sound = visible.keys().filter(|it| {
+                !is_unmounted && it.starts_with(&prefix) && !objects.lost.contains_key(*it)
+            });
+            objects.listed.extend(sound.map(|name| (life, name.clone())));
             let entries = visible.iter().filter_map(|(name, bytes)| {
                 let name = name.strip_prefix(&prefix)?.to_owned();
                 Some(Entry { name, size: bytes.len() as u64, modified_ms: 0 })

@@ -67,6 +67,14 @@ pub(super) fn find_step_back(earlier: &MetadataImage, later: &MetadataImage) -> 
 impl Driver<'_> {
     /// Between two steps of the generator.
     pub(super) async fn change_tiers(&mut self, mirrors: &[String]) {
+        let bucket = self.tiering.as_ref().map(|it| &it.bucket);
+        if let Some(problem) = bucket.and_then(|it| it.find_never_stored(&self.image)) {
+            self.report(
+                Anomaly::Lost,
+                None,
+                format!("a commit names an object that was never stored: {problem}"),
+            );
+        }
         if self.tiering.is_some()
             && !self.setup.faults.contains(&FaultKind::OldMetadata)
             && random(|random| random.below(12)) == 0
@@ -143,7 +151,7 @@ impl Driver<'_> {
             self.report(
                 Anomaly::Lost,
                 None,
-                format!("INV-32: records were evicted while {name} was lost"),
+                format!("INV-32: records were evicted or skipped while {name} was lost"),
             );
         }
         let (began, mut orphan_seen, mut broken_since) = (elapsed(), elapsed(), None);

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use kontiki_broker::broker::Broker;
 use kontiki_control::metadata::Durability;
-use kontiki_protocol::types::simulation::{Group, World, mark, random};
+use kontiki_protocol::types::simulation::{Group, World, mark, random, with_world};
 use kontiki_protocol::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use kontiki_storage::storage::tape::{Crash, Tape};
 use kontiki_storage::storage::{CompactionConfig, LogDirs, Owner, PartitionLog, StorageConfig};
 
-use super::{Cluster, note};
+use super::{Cluster, HOUSEKEEPING_MS, note};
 use crate::nemesis::{crash, pick};
 
 /// The mean time between two rehearsals in one storage thread, if it is busy.
@@ -27,30 +27,49 @@ pub(super) struct Interruption {
     /// The operations that reach the disk.
     len: usize,
     crash: Option<Crash>,
-    /// It applies only until the logs are open, and the node then starts again.
-    is_of_start: bool,
+    /// The node starts again at once. If it is not due yet, it lapses when the logs are open.
+    restarts: bool,
 }
 
-/// The epoch and the end of each log at the last look.
+/// A node's disk at the last look.
 #[derive(Default)]
-pub(super) struct Watch(BTreeMap<TopicIdPartition, (Weak<PartitionLog>, LeaderEpoch, Offset)>);
+pub(super) struct Watch {
+    /// The last epoch and the end of each log.
+    logs: BTreeMap<TopicIdPartition, (Weak<PartitionLog>, LeaderEpoch, Offset)>,
+    operations: usize,
+    /// The syncer has stopped within the first flush of a life, which also syncs new directories.
+    pub(super) is_in_first_flush: bool,
+}
+
+/// After these, a missing sync shows only until the next flush.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    Truncated,
+    Recovered,
+}
 
 impl Watch {
-    /// Whether a log was recovered or truncated since. A missing sync shows only until its next flush.
-    fn look(&mut self, logs: &[Arc<PartitionLog>]) -> bool {
-        let mut is_eventful = false;
-        for log in logs.iter().filter(|it| it.end_offset() > 0) {
+    fn look(&mut self, logs: &[Arc<PartitionLog>]) -> Option<Event> {
+        let events = logs.iter().filter(|it| it.end_offset() > 0).filter_map(|log| {
             let end = log.end_offset();
             let now =
                 (Arc::downgrade(log), log.epoch_of(end - 1).unwrap_or(LeaderEpoch::NONE), end);
-            if let Some((known, epoch, earlier)) = self.0.insert(log.id(), now) {
-                is_eventful |= known.as_ptr() != Arc::as_ptr(log)
-                    || end < earlier
-                    || log.epoch_of(earlier - 1).is_some_and(|it| it != epoch);
+            let (known, epoch, earlier) = self.logs.insert(log.id(), now)?;
+            if known.as_ptr() != Arc::as_ptr(log) {
+                return Some(Event::Recovered);
             }
-        }
-        is_eventful
+            (end < earlier || log.epoch_of(earlier - 1).is_some_and(|it| it != epoch))
+                .then_some(Event::Truncated)
+        });
+        events.max()
     }
+}
+
+/// Each log with the offset up to which it is flushed.
+type Flushed = Vec<(Offset, Arc<PartitionLog>)>;
+
+fn flushed(broker: &Broker) -> Flushed {
+    broker.logs().all().into_iter().map(|it| (it.flushed_offset(), it)).collect()
 }
 
 impl Cluster {
@@ -69,11 +88,11 @@ impl Cluster {
         }
     }
 
-    fn plan_interruption(&self, node: NodeId, crash: Option<Crash>, is_of_start: bool) {
+    fn plan_interruption(&self, node: NodeId, crash: Option<Crash>, restarts: bool) {
         let within = pick(&[10, 60]);
         let len = self.tape_len(node) + random(|random| random.below(within));
         if self.host(node, |host| host.group.is_some()) {
-            self.state.lock().interruptions.insert(node, Interruption { len, crash, is_of_start });
+            self.state.lock().interruptions.insert(node, Interruption { len, crash, restarts });
         }
     }
 
@@ -90,11 +109,12 @@ impl Cluster {
     /// One step of the world. False when nothing can happen any more.
     pub(crate) fn step(&self) -> bool {
         let goes_on = World::step();
+        self.watch_last_step();
         if self.state.lock().interruptions.is_empty() {
             return goes_on;
         }
         let planned = self.state.lock().interruptions.clone();
-        for (node, Interruption { len, crash, is_of_start }) in planned {
+        for (node, Interruption { len, crash, restarts }) in planned {
             if self.tape_len(node) > len {
                 mark("a node dies within a storage call");
                 note(format!(
@@ -104,10 +124,10 @@ impl Cluster {
                 let life = self.host(node, |host| host.group);
                 self.state.lock().interrupted.extend(life);
                 self.kill_at(node, crash, Some(len));
-                if is_of_start {
+                if restarts {
                     self.start(node);
                 }
-            } else if is_of_start && self.broker(node).is_some() {
+            } else if restarts && self.broker(node).is_some() {
                 self.state.lock().interruptions.remove(&node);
             }
         }
@@ -123,33 +143,53 @@ impl Cluster {
     ) {
         let is_calm = self.links.lock().is_calm;
         let Some(broker) = self.broker(node).filter(|_| !is_calm) else { return work() };
-        let logs = broker.logs().all();
-        let is_eventful = self.host(node, |host| host.watch.look(&logs));
-        if !is_eventful && random(|random| random.below(2 * REHEARSAL_EVERY_MS)) >= pause_ms_max {
+        let is_overtaking = self.host(node, |host| host.watch.is_in_first_flush);
+        let every_ms = if is_overtaking { HOUSEKEEPING_MS } else { REHEARSAL_EVERY_MS };
+        if random(|random| random.below(2 * every_ms)) >= pause_ms_max {
             return work();
         }
-        let flushed = Vec::from_iter(logs.into_iter().map(|it| (it.flushed_offset(), it)));
-        let before = self.tape_len(node);
+        let (flushed, before) = (flushed(&broker), self.tape_len(node));
         work();
         let after = self.tape_len(node);
-        if (after == before && !is_eventful) || !broker.logs().offline().is_empty() {
+        if after > before {
+            let len =
+                pick(&[before, after, before + random(|random| random.below(after - before))]);
+            self.rehearse(&broker, &flushed, len, crash());
+        }
+    }
+
+    /// Truncations and recoveries are too rare to be met by chance.
+    fn watch_last_step(&self) -> Option<()> {
+        let node = self.node_of(with_world(|world| world.last_group()))?;
+        let (broker, after) = (self.broker(node)?, self.tape_len(node));
+        let before = self.host(node, |host| std::mem::replace(&mut host.watch.operations, after));
+        let logs = (before != after).then(|| broker.logs().all())?;
+        let event = self.host(node, |host| host.watch.look(&logs))?;
+        if self.links.lock().is_calm {
+            return None;
+        }
+        self.rehearse(&broker, &flushed(&broker), after, pick(&[Crash::PowerLost, crash()]));
+        if event == Event::Truncated && self.layout.interrupts_truncations && pick(&[true, false]) {
+            let len = before + random(|random| random.below(after - before));
+            let interruption = Interruption { len, crash: None, restarts: true };
+            self.state.lock().interruptions.entry(node).or_insert(interruption);
+        }
+        Some(())
+    }
+
+    fn rehearse(&self, broker: &Broker, flushed: &Flushed, len: usize, crash: Crash) {
+        if !broker.logs().offline().is_empty() {
             return;
         }
         mark("a power loss is rehearsed");
-        let len = pick(&[before, after, before + random(|random| random.below(after - before))]);
-        let (crash, copy) = (crash(), self.new_directory());
+        let (node, copy) = (broker.node_id(), self.new_directory());
         self.host(node, |host| host.tape.iter().for_each(|it| it.restore(len, crash, &copy)));
-        let problem = self.compare(&broker, &copy, &flushed).err();
-        assert_eq!(problem, None, "{node} after {crash:?} at operation {len} of {after}");
+        let problem = self.compare(broker, &copy, flushed).err();
+        assert_eq!(problem, None, "{node} after {crash:?} at operation {len}");
         fs::remove_dir_all(copy).expect("removed");
     }
 
-    fn compare(
-        &self,
-        broker: &Broker,
-        copy: &Path,
-        flushed: &[(Offset, Arc<PartitionLog>)],
-    ) -> Result<(), String> {
+    fn compare(&self, broker: &Broker, copy: &Path, flushed: &Flushed) -> Result<(), String> {
         let cluster_id = broker.identity().cluster_id().expect("it is a member");
         let is_page_cache = self.settings.contains(&("log.durability", "page-cache".to_owned()));
         let config = StorageConfig {

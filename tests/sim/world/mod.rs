@@ -50,6 +50,8 @@ pub(crate) struct Layout {
     pub(crate) voters: usize,
     /// The longest pause between two rounds of a flusher.
     pub(crate) flush_pause_ms: usize,
+    /// Whether a node may be killed whenever it truncates a log.
+    pub(crate) interrupts_truncations: bool,
 }
 
 /// Cheap to clone.

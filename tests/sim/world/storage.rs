@@ -33,7 +33,9 @@ impl Cluster {
             logs.commit_journals(&on_flushed);
             stalled_for = stalled_for.saturating_sub(1);
             while stalled_for == 0 && syncer(&on_flushed) {
-                stalled_for = cluster.draw_stall(std::mem::take(&mut is_first));
+                stalled_for = cluster.draw_stall(is_first);
+                cluster.host(node, |host| host.watch.is_in_first_flush = is_first);
+                is_first = false;
             }
         });
         let logs = broker.logs().clone();
@@ -45,6 +47,7 @@ impl Cluster {
     fn draw_stall(&self, is_first: bool) -> usize {
         match random(|random| random.below(if is_first { 2 } else { 40 })) {
             _ if self.links.lock().is_calm => 0,
+            0 if is_first => pick(&[3, 10]) * HOUSEKEEPING_MS / self.layout.flush_pause_ms,
             0 => 3 * HOUSEKEEPING_MS / self.layout.flush_pause_ms,
             1..8 => 1,
             _ => 0,
