@@ -138,6 +138,11 @@ impl Trial {
 
     /// Runs a command of this program against the cluster.
     pub(super) async fn command(&mut self, arguments: &[&str]) -> Done {
+        self.output_of(arguments).await.map(drop)
+    }
+
+    /// Likewise, and returns what it prints.
+    pub(super) async fn output_of(&mut self, arguments: &[&str]) -> Done<Vec<u8>> {
         let brokers = self
             .site
             .sound_brokers()
@@ -148,7 +153,7 @@ impl Trial {
         command.env_remove("KONTIKI_COMMAND_CONFIG").stdin(Stdio::null());
         let output = spawn_blocking(move || command.output()).await.map_err(io::Error::other)??;
         if output.status.success() {
-            return Ok(());
+            return Ok(output.stdout);
         }
         let errors = String::from_utf8_lossy(&output.stderr);
         let error =

@@ -16,6 +16,8 @@ use crate::types::{FileLock, time};
 
 /// Beyond the time of a step.
 const BACKUP_WAIT: Duration = Duration::from_secs(2);
+/// Beyond the time to heal: backups must be pruned first, and a sweep waits longer for many objects.
+const DELETION_WAIT: Duration = Duration::from_mins(2);
 
 #[derive(Debug)]
 pub(super) struct Tiering {
@@ -85,9 +87,7 @@ impl Trial {
     /// Waits for a scheduled backup. No other step runs meanwhile, so it must hold what the model has now.
     pub(super) async fn restore_scheduled(&mut self, used: Option<Retention>) -> Done {
         let (began_ms, deadline) = (time::wall_ms(), self.deadline + BACKUP_WAIT);
-        let cluster = self.change("GET", "/v1/cluster", Value::Null).await?;
-        let bucket = self.tiering.as_ref().map(|it| it.bucket.clone()).unwrap_or_default();
-        let folder = bucket.join(cluster["cluster_id"].as_str().unwrap_or_default());
+        let folder = self.bucket_folder().await?;
         let mut backups = Value::Null;
         while time::now() < deadline {
             if let Ok(mut found) = self.change("GET", "/v1/tiered-storage", Value::Null).await {
@@ -128,17 +128,47 @@ impl Trial {
         }
     }
 
-    /// Every object that the metadata refers to must be whole.
+    /// Every object that the metadata refers to must be whole, and all others must go.
     pub(super) async fn judge_bucket(&mut self) {
-        let deadline = time::now() + self.options.heal_timeout;
+        let began = time::now();
         while self.tiering.is_some() && self.findings.is_empty() {
-            match self.command(&["tier", "check", "--read"]).await {
-                Ok(()) => return,
-                Err(miss) if time::now() > deadline => {
-                    self.findings.push(Finding::new(Anomaly::Lost, None, miss.text))
-                }
-                Err(_) => sleep(5 * RETRY).await,
+            let (anomaly, text, more) = match self.find_orphans().await {
+                Ok(None) => return,
+                Ok(Some(text)) => (Anomaly::Blocked, text, DELETION_WAIT),
+                Err(miss) => (Anomaly::Lost, miss.text, Duration::ZERO),
+            };
+            if time::now() > began + self.options.heal_timeout + more {
+                self.findings.push(Finding::new(anomaly, None, text));
             }
+            sleep(5 * RETRY).await;
         }
+    }
+
+    /// Objects that no root lists, and those of topics that are deleted or no longer tiered.
+    async fn find_orphans(&mut self) -> Done<Option<String>> {
+        let printed = self.output_of(&["tier", "check", "--read", "--output", "json"]).await?;
+        let report: Value = serde_json::from_slice(&printed).map_err(io::Error::from)?;
+        let checks = || report["partitions"].as_array().into_iter().flatten();
+        if let Some(check) = checks().find(|it| it["unreferenced"] != 0) {
+            return Ok(Some(format!("unreferenced objects are never deleted: {check}")));
+        }
+        let listed: u64 = checks().filter_map(|it| it["objects"].as_u64()).sum();
+        let stored = count_data_objects(&self.bucket_folder().await?);
+        Ok((stored > listed).then(|| {
+            format!("the bucket keeps {stored} data objects, and the roots list {listed}")
+        }))
+    }
+
+    async fn bucket_folder(&mut self) -> Done<PathBuf> {
+        let cluster = self.change("GET", "/v1/cluster", Value::Null).await?;
+        let bucket = self.tiering.as_ref().map(|it| it.bucket.clone()).unwrap_or_default();
+        Ok(bucket.join(cluster["cluster_id"].as_str().unwrap_or_default()))
+    }
+}
+
+fn count_data_objects(path: &Path) -> u64 {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|it| count_data_objects(&it.path())).sum(),
+        Err(_) => path.extension().is_some_and(|it| it == "data").into(),
     }
 }
