@@ -56,6 +56,7 @@ COLUMNS.update(
     restore_seconds="Restore s",
     readable_seconds="All partitions read s",
     objects="Objects",
+    upload_rate="Objects per partition and minute",
     failover_seconds="Failover s",
     untiered_seconds="Untiered failover s",
     check_seconds="Check s",
@@ -74,7 +75,7 @@ def arguments() -> argparse.Namespace:
     add("--outage-seconds", type=between(2, 3600), help="of `produce`, instead of --windows")
     add("--partitions", type=between(1, 10_000), default=100, help="of `cold` and `objects`")
     add("--objects", type=between(1, 10_000_000), default=100_000, help="of `objects`")
-    add("--get-ms", type=between(0, 10_000), default=50, help="delay of a GET in `slow-store`")
+    add("--get-ms", type=between(0, 10_000), default=50, help="delay of a GET of the S3 mock")
     add("--cache-mib", type=between(1, 4096), default=256, help="remote.log.cache.bytes")
     add("--restore-partitions", type=between(1, 10_000), default=1000, help="of `restore`")
     add("--restore-tail-mib", type=between(1, 1 << 16), default=512, help="all tails of `restore`")
@@ -266,6 +267,36 @@ def slow_store(args: argparse.Namespace, name: str) -> Figures:
         return figures | {"gets": len(store.gets), "downloaded_mb": sum(store.gets) / 1e6}
 
 
+def small_objects(args: argparse.Namespace, name: str) -> Figures:
+    with slow_s3(0) as store, started(args, name, 1, store.settings()) as bench:
+        bench.client.create("small", [[1]], {**TIERED, "segment.ms": 1})
+        records = sum(bench.write("small", RECORD_SIZE) for _ in range(300))
+        bench.evict("small", 1)
+        store.delay = args.get_ms / 1000
+        store.gets.clear()
+        start = time.monotonic()
+        bench.read("small", records)
+        seconds = time.monotonic() - start
+        stored = sum(it.endswith(".data") for it in store.objects.copy())
+        return {"seconds": seconds, "gets": len(store.gets), "objects": stored}
+
+
+def replay(args: argparse.Namespace, name: str) -> Figures:
+    """The records are older than the local retention when they arrive."""
+    partitions, minutes = 20, 2.5
+    with started(args, name, 1) as bench:
+        configs = {**TIERED, "local.retention.ms": 3_600_000}
+        bench.client.create("replay", [[1]] * partitions, configs)
+        end = time.monotonic() + 60 * minutes
+        while time.monotonic() < end:
+            old = [int(time.time() - 7200) * 1000]
+            bench.client("write", topic="replay", rounds=1, records=5, size=100, timestamps=old)
+            time.sleep(1)
+        stored = len(list(bench.store.glob("**/*.data")))
+        assert stored, "nothing was uploaded"
+        return {"objects": stored, "upload_rate": stored / partitions / minutes}
+
+
 def memory(args: argparse.Namespace, name: str) -> Figures:
     with started(args, name, 1) as bench:
         pid = bench.system.processes[1].pid
@@ -423,6 +454,8 @@ WORKLOADS: dict[str, tuple[Callable[[argparse.Namespace, str], Figures], tuple[s
     "produce": (produce, SYSTEMS),
     "cold": (cold, SYSTEMS),
     "slow-store": (slow_store, (KONTIKI,)),
+    "small-objects": (small_objects, (KONTIKI,)),
+    "replay": (replay, (KONTIKI,)),
     "memory": (memory, (KONTIKI,)),
     "restore": (restore, (KONTIKI,)),
     "objects": (objects, (KONTIKI,)),
