@@ -296,11 +296,22 @@ impl Cluster {
             }
             for member in new.isr.iter().filter(|member| !is_member(member)) {
                 self.check_if_alive(truth, &latest, *member, id, "was put into the ISR (INV-16)");
+self.check_admitted_life(&latest, *member, id);
             }
             for node in self.plan.node_ids() {
                 truth.touched.insert((node, id));
             }
         }
+    }
+
+    /// 16: the leader has proposed the life that is registered, and no earlier one, which may have had more records.
+    fn check_admitted_life(&self, image: &MetadataImage, node: NodeId, id: TopicIdPartition) -> Option<()> {
+        let state = image.partition(id)?;
+        let pending = self.broker(state.leader)?.partition(id)?.pending_alter();
+        let pending = pending.filter(|it| it.leader_epoch == state.leader_epoch && it.partition_epoch < state.partition_epoch)?;
+        let proposed = pending.isr.iter().find(|it| it.0 == node)?.1;
+        assert_eq!(proposed, image.broker(node)?.broker_epoch, "{node} joins the ISR with another broker epoch (INV-16)");
+        Some(())
     }
 
     fn check_if_alive(
