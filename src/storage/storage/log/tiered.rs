@@ -200,19 +200,19 @@ impl PartitionLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::config::{Durability, TopicSettings};
+    use crate::metadata::config::{Durability, TopicConfig, TopicSettings};
     use crate::record::Compression;
-    use crate::storage::tests::test_support::{Disk, append, batch, small_config};
+    use crate::storage::tests::test_support::{Disk, append, batch};
 
     #[test]
     fn a_replay_rolls_by_its_timestamps_only_without_tiering() {
         for (is_tiered, segments) in [(false, 2), (true, 1)] {
             let disk = Disk::new(Durability::PageCache);
-            let log = disk.create("t", &small_config());
-            let mut settings = TopicSettings::default();
+            let log = disk.create("t", &TopicConfig { segment_ms: 1000, ..TopicConfig::default() });
+            let mut settings = TopicSettings::clone(&log.settings());
             settings.tier.is_enabled = is_tiered;
             log.config.store(settings.into());
-            for timestamp_ms in [1, 1 << 40] {
+            for timestamp_ms in [1, 5000] {
                 append(&log, 0, batch(Compression::None, &[(timestamp_ms, 1)])).unwrap();
             }
             assert_eq!(log.spans(0).unwrap().len(), segments);
