@@ -229,6 +229,13 @@ impl LogDirs {
         let preferred = self.inner.mover.moves.work.lock().preferred.remove(name);
         let preferred = online.iter().find(|dir| Some(&dir.path) == preferred.as_ref()).copied();
         let dir = preferred.or_else(|| placement::choose(&online)).ok_or(offline)?;
+        // A power loss must not bring back a deleted copy elsewhere: a start could prefer it to the new one.
+        for other in online.iter().filter(|it| !Arc::ptr_eq(it, dir)) {
+            let _under_way = other.writes.begin();
+            if let Err(error) = other.forget_outdated(name) {
+                warn!(log = %name, %error, "cannot sync the deletion of an earlier copy");
+            }
+        }
         let log = PartitionLog::new(dir, name.clone(), topic_id, config);
         dir.logs.lock().insert(name.clone(), Arc::clone(&log));
         Ok(log)

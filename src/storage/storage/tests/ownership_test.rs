@@ -9,6 +9,7 @@ use super::single_fault_test::{Files, read_files, try_open, write_files};
 use super::test_support::{TOPIC_ID, append, batch, name, wait_until};
 use crate::metadata::config::TopicConfig;
 use crate::record::Compression;
+use crate::storage::tape::{Crash, Tape};
 use crate::storage::{LogDirs, PartitionLog};
 use crate::types::{BrokerEpoch, Uuid};
 
@@ -181,4 +182,21 @@ fn syncfs_is_trusted_from_linux_5_17_on() {
     let releases = ["4.18.0-553.el8", "5.8.0", "unknown", "5.16.20", "5.17-rc3", "6.1.0"];
     let trusted = releases.map(crate::storage::fs::syncfs_reports_errors);
     assert_eq!(trusted, [false, false, false, false, true, true]);
+}
+
+#[test]
+fn a_deleted_copy_does_not_come_back_beside_its_successor_in_another_directory() {
+    let (temp, crashed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let [a, b] = ["a", "b"].map(|dir| temp.path().join(dir));
+    let (dirs, _) = try_open(&[&a, &b]).unwrap();
+    dirs.prefer(name("t", 0), &a).unwrap();
+    let old = write_one(&dirs, "t", 0);
+    // Its housekeeper would soon sync the deletion.
+    old.dir().chores.add(|chores| chores.stopping = true);
+    let tape = Tape::record(temp.path());
+    dirs.delete(&old);
+    dirs.prefer(name("t", 0), &b).unwrap();
+    write_one(&dirs, "t", 0);
+    tape.restore(tape.len(), Crash::PowerLost, crashed.path());
+    assert!(!crashed.path().join("a/t-0").exists());
 }
