@@ -160,7 +160,7 @@ impl TierCheck {
                 "run `kontiki tier repair {topic}`; if that fails, put it back, or {last_resort}"
             ),
             false => format!(
-                "if a follower still has its records, `tier repair` uploads them; otherwise put it back, or {last_resort}"
+                "a follower that still has its records uploads it again after remote.log.delete.delay.ms; otherwise put it back, or {last_resort}"
             ),
         }
     }
