@@ -66,9 +66,9 @@ impl Push for LeaderBase {
     }
 }
 
-/// Asks a follower to upload a damaged object again, whose records the leader has evicted or skipped.
+/// Asks a follower to upload damaged objects again, whose records the leader has evicted or skipped.
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::broker) struct UploadAgain(Part);
+pub(in crate::broker) struct UploadAgain(Vec<Part>);
 
 impl Message for UploadAgain {
     const SCHEMA: Schema = Schema { name: "UploadAgain", number: 5, version: 1, level: 7 };
@@ -84,18 +84,26 @@ impl Push for UploadAgain {
 }
 
 impl Partition {
-    /// As leader. Returns whether a follower has the records of `part`.
-    pub(in crate::broker) fn ask_for_upload(&self, part: Part) -> bool {
+    /// As leader. Returns the `parts` whose records a follower has. Each follower gets one push, because a second one
+    /// would replace it in the outbox.
+    pub(in crate::broker) fn ask_for_upload(&self, mut parts: Vec<Part>) -> Vec<Part> {
         self.update(|state, _, _| {
-            let Some(leader) = state.replica.leader_mut() else { return false };
-            let having = leader
-                .remotes()
-                .iter()
-                .filter(|it| it.start_offset().is_some_and(|start| start <= part.base));
-            let having = Vec::from_iter(having.map(|it| it.node));
-            let asked = Vec::from_iter(state.streams.iter().filter(|it| having.contains(&it.node)));
-            asked.iter().for_each(|stream| self.tell(stream, &UploadAgain(part)));
-            !asked.is_empty()
+            let can_ask = self.events.format_level() >= UploadAgain::SCHEMA.level;
+            let Some(leader) = state.replica.leader_mut().filter(|_| can_ask) else {
+                return Vec::new();
+            };
+            let mut lowest = Offset::MAX;
+            for stream in &state.streams {
+                let remote = leader.remotes().iter().find(|it| it.node == stream.node);
+                let Some(start) = remote.and_then(|it| it.start_offset()) else { continue };
+                lowest = lowest.min(start);
+                self.tell(
+                    stream,
+                    &UploadAgain(parts.iter().filter(|it| start <= it.base).copied().collect()),
+                );
+            }
+            parts.retain(|it| lowest <= it.base);
+            parts
         })
     }
 

@@ -109,12 +109,12 @@ impl Replica {
     }
 
     /// On a follower, in the background. It looks first, because another one may have been faster.
-    pub(in crate::broker) fn upload_for_leader(self: Arc<Self>, part: Part) {
+    pub(in crate::broker) fn upload_for_leader(self: Arc<Self>, parts: Vec<Part>) {
         let Some(partition) = self.partition.upgrade().filter(|it| it.is_usable()) else { return };
         self.tiering.clone().spawn(boxed(async move {
-            if let Err(error) = self.upload_if_damaged(&partition, part).await {
+            for part in parts { if let Err(error) = self.upload_if_damaged(&partition, part).await {
                 warn!(partition = %partition.name(), %error, "cannot upload an object for the leader");
-            }
+            } }
         }));
     }
 
@@ -238,29 +238,38 @@ impl Lead {
         &mut self,
         damaged: Vec<(Part, Error)>,
     ) -> Result<Option<Error>> {
-        let mut first = None;
+        let mut left = Vec::new();
         for (part, damage) in damaged {
-            if part.end <= self.row()?.start {
-                continue;
-            }
-            if !self.replica.upload_again(&self.partition, part, &damage).await?
+            if part.end > self.row()?.start
+                && !self.replica.upload_again(&self.partition, part, &damage).await?
                 && !Box::pin(self.replace(&part)).await?
-                && !self.have_uploaded(&part, first.is_none()).await?
             {
+                left.push((part, damage));
+            }
+        }
+        if left.is_empty() {
+            return Ok(None);
+        }
+        let (partition, cleaned) = (self.partition.clone(), self.row()?.cleaned);
+        let in_logs = left
+            .iter()
+            .map(|it| it.0)
+            .filter(|it| it.id.kind == Kind::Data && it.base >= cleaned)
+            .collect();
+        let asked = off_worker(move || Ok(partition.ask_for_upload(in_logs))).await?;
+        let (mut first, mut waits) = (None, true);
+        for (part, damage) in left {
+            let is_asked = asked.contains(&part);
+            waits = waits && (!is_asked || self.comes_back(&part).await?);
+            if !(is_asked && waits) {
                 first.get_or_insert(damage);
             }
         }
         Ok(first)
     }
 
-    /// Asks the followers that still have its records. True if it `waits`, and the object comes back in time.
-    async fn have_uploaded(&self, part: &Part, waits: bool) -> Result<bool> {
-        let (partition, wanted) = (self.partition.clone(), *part);
-        let is_in_logs = part.id.kind == Kind::Data && part.base >= self.row()?.cleaned;
-        if !is_in_logs || !off_worker(move || Ok(partition.ask_for_upload(wanted))).await? || !waits
-        {
-            return Ok(false);
-        }
+    /// Whether a follower uploads the object in time.
+    async fn comes_back(&self, part: &Part) -> Result<bool> {
         for pause in FOLLOWER_PAUSES_MS {
             sleep(Duration::from_millis(pause)).await;
             let read = self.tiering.bucket()?.read_object(part, self.folder.partition).await;
