@@ -1,11 +1,10 @@
 //! The network of a run: calls that are late, lost or repeated, and replica streams that behave like TCP.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::future::pending;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use kontiki_broker::quorum::transport::Router;
 use kontiki_client::net::simulated::{Network, Opened, frames};
@@ -19,9 +18,8 @@ use kontiki_protocol::types::{HostPort, NodeId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::sync::oneshot;
 
-use super::Cluster;
-use super::elapsed;
 use super::partial::Partial;
+use super::{Cluster, elapsed};
 use crate::cluster::pause_up_to;
 use crate::nemesis::pick;
 
@@ -124,19 +122,21 @@ impl Cluster {
         }
     }
 
-    /// Calls share a connection, so none completes behind a message that is too large.
-    async fn queue(&self, connection: (NodeId, NodeId), is_too_large: bool) {
-        let is_clogged = {
+    /// Calls share a connection, so none completes behind a message that is too large. The kernel then ends it.
+    async fn queue(&self, connection: (NodeId, NodeId), is_too_large: bool) -> Result<(), Error> {
+        let left = {
             let mut links = self.links.lock();
             let until = links.clogged.entry(connection).or_default();
             if is_too_large && *until <= elapsed() {
                 *until = elapsed() + UNACKNOWLEDGED_MAX;
             }
-            elapsed() < *until
+            until.saturating_sub(elapsed())
         };
-        if is_clogged {
-            pending::<()>().await;
+        if left.is_zero() {
+            return Ok(());
         }
+        sleep(left).await;
+        Err(Error::Lost("closed before the reply".to_owned()))
     }
 
     /// What a caller gets where no process listens.
@@ -250,7 +250,7 @@ impl Network for Cluster {
             let caller = (with_world(|world| world.current_group()), hello(&from));
             cluster.dial(from.node_id, &address, false).await?;
             let (connection, size) = ((from.node_id, to), frame.body.len() + frame.payload.len());
-            cluster.queue(connection, cluster.is_too_large(from.node_id, to, size)).await;
+            cluster.queue(connection, cluster.is_too_large(from.node_id, to, size)).await?;
             let repeated_permille = cluster.links.lock().repeated_permille;
             if matches!(frame.kind, Kind::RaftAppend | Kind::RaftVote) && happens(repeated_permille)
             {
@@ -267,7 +267,7 @@ impl Network for Cluster {
             let reply = served.await.ok_or_else(|| Error::Lost("the node died".to_owned()))?;
             cluster.arrive(to, from.node_id).await;
             let size = reply.as_ref().map_or(0, |it| it.body.len() + it.payload.len());
-            cluster.queue(connection, cluster.is_too_large(to, from.node_id, size)).await;
+            cluster.queue(connection, cluster.is_too_large(to, from.node_id, size)).await?;
             reply.map_err(Error::Remote)
         })
     }
