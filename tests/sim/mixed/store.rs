@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_broker::broker::simulated_link::MirrorFacts;
@@ -16,7 +17,7 @@ use tokio::sync::oneshot;
 
 use crate::cluster::pause_up_to;
 use crate::nemesis::pick;
-use crate::world::{Cluster, note};
+use crate::world::{Cluster, elapsed, note};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Condition {
@@ -32,6 +33,8 @@ enum Condition {
     Forgetting,
     /// This broker sees a bare mount point.
     Unmounted(NodeId),
+    /// Each broker does so now and then, for less than a health check would notice.
+    Remounting,
 }
 
 #[derive(Default)]
@@ -40,6 +43,8 @@ pub(super) struct Objects {
     pub(super) stored: BTreeMap<String, Bytes>,
     /// What was written to a bare mount point.
     hidden: BTreeMap<String, Bytes>,
+    /// Until when each life sees one.
+    remounts: BTreeMap<Group, Duration>,
     /// The names at the last change of the condition.
     earlier: BTreeSet<String>,
     /// The objects that each life has found in the bucket.
@@ -51,6 +56,8 @@ pub(super) struct Objects {
     /// What was first sent under each name.
     sent: BTreeMap<String, Bytes>,
     pub(super) rewritten: Option<String>,
+    /// Noted before a repair can hide it.
+    never_stored: Option<String>,
     /// These are lost at their next read.
     doomed: BTreeSet<String>,
     /// Until they are uploaded again, or an operator puts them back at the end of the round.
@@ -102,14 +109,16 @@ impl Bucket {
 
     /// Draws the next condition. Sometimes objects are lost too.
     pub(super) fn change(&self) {
-        use Condition::{Away, Corrupting, Flaky, Forgetting, Slow, Unmounted, Well};
+        use Condition::{Away, Corrupting, Flaky, Forgetting, Remounting, Slow, Unmounted, Well};
         let (objects, unmounted) = (&mut *self.0.lock(), Unmounted(pick(&self.1.broker_ids())));
         objects.condition = pick(&[
             Well, Well, Well, Well, Away, Slow, Slow, Flaky, Flaky, Corrupting, Forgetting,
-            Forgetting, unmounted, unmounted,
+            Forgetting, unmounted, unmounted, Remounting, Remounting,
         ]);
         // An empty directory is a valid bucket until the cluster has marked one.
-        if objects.condition == unmounted && !objects.sent.keys().any(|it| it.contains("/roots/")) {
+        if [unmounted, Remounting].contains(&objects.condition)
+            && !objects.sent.keys().any(|it| it.contains("/roots/"))
+        {
             objects.condition = Well;
         }
         let earlier =
@@ -131,7 +140,15 @@ impl Bucket {
 
     /// For the broker that is running.
     fn is_unmounted(&self) -> bool {
-        self.1.node_of(running()).map(Condition::Unmounted) == Some(self.0.lock().condition)
+        let (node, mut objects) = (self.1.node_of(running()), self.0.lock());
+        if objects.condition != Condition::Remounting {
+            return node.map(Condition::Unmounted) == Some(objects.condition);
+        }
+        let until = objects.remounts.entry(running()).or_default();
+        if *until <= elapsed() && random(|random| random.below(12)) == 0 {
+            *until = elapsed() + Duration::from_millis(pick(&[2, 4, 10]));
+        }
+        elapsed() < *until
     }
 
     /// At each upload, because a topic id can come and go within one step of the driver.
@@ -179,6 +196,40 @@ impl Bucket {
         })
     }
 
+    fn write(&self, name: &str, bytes: Bytes, is_unmounted: bool) -> Answer<'static, ()> {
+        self.note_mirror(name);
+        let found = self.1.image().and_then(|image| self.find_never_stored(&image));
+        if found.is_some() {
+            self.0.lock().never_stored = found;
+        }
+        let name = name.to_owned();
+        self.request(move |objects| {
+            if is_unmounted {
+                objects.sent.entry(name.clone()).or_insert_with(|| bytes.clone());
+                objects.hidden.insert(name, bytes);
+                return Ok(());
+            }
+            objects.arrived.insert(name.clone());
+            objects.lost.remove(&name);
+            objects.doomed.remove(&name);
+            if objects.sent.contains_key(&name) {
+                objects.stored_twice.insert(name.clone());
+            } else if objects.condition == Condition::Forgetting
+                && !name.contains("/identity/")
+                && pick(&[true, false])
+            {
+                objects.doomed.insert(name.clone());
+            }
+            if *objects.sent.entry(name.clone()).or_insert_with(|| bytes.clone()) != bytes {
+                objects.rewritten = Some(name.clone());
+            }
+            let is_spared = objects.once_lost.contains(&name);
+            let bytes = if is_spared { bytes } else { objects.transfer(&name, bytes, 4) };
+            objects.stored.insert(name, bytes);
+            Ok(())
+        })
+    }
+
     pub(super) fn heal(&self) {
         let objects = &mut *self.0.lock();
         objects.condition = Condition::Well;
@@ -190,6 +241,9 @@ impl Bucket {
     /// An object that `image` refers to, and that only a bare mount point has ever had.
     pub(super) fn find_never_stored(&self, image: &MetadataImage) -> Option<String> {
         let objects = self.0.lock();
+        if objects.never_stored.is_some() {
+            return objects.never_stored.clone();
+        }
         objects.hidden.keys().find(|it| !objects.arrived.contains(*it))?;
         let get = |name: &str| objects.arrived.get(name).map(|name| objects.sent[name].clone());
         referenced(image, &get).err()
@@ -217,37 +271,11 @@ impl Store for Bucket {
         if self.is_unmounted() {
             return self.request(|_| Err(Error::Failed("the directory lacks the mark".to_owned())));
         }
-        self.put(name, bytes)
+        self.write(name, bytes, false)
     }
 
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
-        self.note_mirror(name);
-        let (name, is_unmounted) = (name.to_owned(), self.is_unmounted());
-        self.request(move |objects| {
-            if is_unmounted {
-                objects.sent.entry(name.clone()).or_insert_with(|| bytes.clone());
-                objects.hidden.insert(name, bytes);
-                return Ok(());
-            }
-            objects.arrived.insert(name.clone());
-            objects.lost.remove(&name);
-            objects.doomed.remove(&name);
-            if objects.sent.contains_key(&name) {
-                objects.stored_twice.insert(name.clone());
-            } else if objects.condition == Condition::Forgetting
-                && !name.contains("/identity/")
-                && pick(&[true, false])
-            {
-                objects.doomed.insert(name.clone());
-            }
-            if *objects.sent.entry(name.clone()).or_insert_with(|| bytes.clone()) != bytes {
-                objects.rewritten = Some(name.clone());
-            }
-            let is_spared = objects.once_lost.contains(&name);
-            let bytes = if is_spared { bytes } else { objects.transfer(&name, bytes, 4) };
-            objects.stored.insert(name, bytes);
-            Ok(())
-        })
+        self.write(name, bytes, self.is_unmounted())
     }
 
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Answer<'a, Bytes> {
