@@ -40,6 +40,7 @@ pub(super) struct Driver<'a> {
     pub(super) producers: Producers,
     pub(super) findings: Vec<Finding>,
     pub(super) facts: Facts,
+    pub(super) tails: Vec<super::tails::Tail>,
     pub(super) tiering: Option<Tiering>,
     /// The image that `facts` are from.
     pub(super) image: Arc<MetadataImage>,
@@ -60,6 +61,7 @@ impl<'a> Driver<'a> {
             producers: Producers::default(),
             findings: Vec::new(),
             facts: Facts::default(),
+            tails: Vec::new(),
             tiering,
             image: Arc::default(),
         }
@@ -84,6 +86,7 @@ impl<'a> Driver<'a> {
             self.wind_down(&mut generator).await;
             self.judge(&mut generator, &mut link, round == ROUNDS).await;
             self.judge_bucket().await;
+            self.judge_tails();
             if self.has_failed() || self.model.is_rolled_back() {
                 break;
             }
@@ -155,6 +158,10 @@ impl<'a> Driver<'a> {
             if self.setup.seed % 7 == 4 {
                 self.cluster.abort_hanging_transactions();
             }
+            if matches!(step, Step::Heal(_)) {
+                self.trim_to_tails(generator).await;
+            }
+            self.judge_tails();
             self.take(&step).await;
             if let Some(link) = link.as_mut().filter(|_| !is_burst && !generator.is_urgent()) {
                 link.act(self).await;

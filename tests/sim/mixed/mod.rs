@@ -13,6 +13,7 @@ mod progress;
 mod reads;
 mod requests;
 mod store;
+mod tails;
 mod tier;
 mod verdict;
 

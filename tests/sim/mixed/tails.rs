@@ -1,0 +1,93 @@
+//! Trims a leader's log to where the diverged tail of an absent replica ends, so that epochs cannot tell them apart.
+
+use kontiki_admin::model::{Anomaly, Generator, Op, Outcome, Partition, Step};
+use kontiki_protocol::types::{NodeId, Offset, ProducerId, TopicIdPartition};
+
+use super::driver::Driver;
+use crate::nemesis::pick;
+use crate::world::Cluster;
+
+/// The last batch of such a tail.
+pub(super) struct Tail {
+    partition: Partition,
+    id: TopicIdPartition,
+    node: NodeId,
+    producer: ProducerId,
+    end: Offset,
+}
+
+impl Tail {
+    /// `None` if the node has no replica now.
+    fn is_known_to(&self, cluster: &Cluster, node: NodeId) -> Option<bool> {
+        let producers = cluster.broker(node)?.partition(self.id)?.log().producers();
+        Some(
+            producers
+                .iter()
+                .any(|it| it.producer_id == self.producer && it.last_offset + 1 == self.end),
+        )
+    }
+}
+
+impl Driver<'_> {
+    /// With the number of committed offsets beyond it.
+    fn find_tail(&self, partition: Partition) -> Option<(Tail, Offset)> {
+        let (cluster, id) = (self.cluster, self.id(&partition).ok()?);
+        let leader =
+            cluster.broker(cluster.image()?.partition(id)?.leader.known()?)?.partition(id)?;
+        let (node, producer, end) = cluster.broker_ids().into_iter().find_map(|node| {
+            let log = cluster.broker(node)?.partition(id)?.log().clone();
+            let (end, (_, shared)) =
+                (log.end_offset(), leader.log().end_offset_for_epoch(log.latest_epoch())?);
+            let last =
+                log.producers().into_iter().find(|it| it.last_offset + 1 == end && end > shared)?;
+            // A retry may have put the same batch at the same offset.
+            let is_retried = leader
+                .log()
+                .producers()
+                .iter()
+                .any(|it| it.producer_id == last.producer_id && it.last_offset >= shared);
+            (!is_retried).then_some((node, last.producer_id, end))
+        })?;
+        Some((Tail { partition, id, node, producer, end }, leader.high_watermark() - end))
+    }
+
+    /// Before a fault is healed.
+    pub(super) async fn trim_to_tails(&mut self, generator: &mut Generator) {
+        for partition in self.model.partitions() {
+            let found = self.find_tail(partition.clone());
+            let Some((tail, keep)) = found.filter(|it| it.1 > -20 && pick(&[true, true, false]))
+            else {
+                continue;
+            };
+            for _ in keep..0 {
+                self.take(&Step::Do(Op::Write(generator.last_write(&partition)))).await;
+            }
+            let trimmed = self.take(&Step::Do(Op::Trim { partition, keep: keep.max(0) })).await;
+            self.tails.extend((trimmed == Outcome::Ok).then_some(tail));
+        }
+    }
+
+    /// As leader, a replica that still knows the batch would take its retry for a duplicate.
+    pub(super) fn judge_tails(&mut self) {
+        for tail in std::mem::take(&mut self.tails) {
+            let Some(state) = self.cluster.image().and_then(|it| it.partition(tail.id).cloned())
+            else {
+                self.tails.push(tail);
+                continue;
+            };
+            let knows = |node| tail.is_known_to(self.cluster, node);
+            if state.isr.contains(&tail.node)
+                && knows(tail.node) == Some(true)
+                && state.isr.iter().any(|it| knows(*it) == Some(false))
+            {
+                let text = format!(
+                    "{} is in sync, and has the state of a batch that was never committed",
+                    tail.node
+                );
+                self.report(Anomaly::Phantom, Some(&tail.partition), text);
+            } else {
+                self.tails.push(tail);
+            }
+        }
+    }
+}
