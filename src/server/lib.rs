@@ -10,7 +10,7 @@ pub mod service;
 pub mod server;
 
 use kontiki_broker::{broker, quorum};
-use kontiki_client::{client, net, security};
+use kontiki_client::{client, link, net, security};
 use kontiki_control::{controller, coordinator, metadata};
 #[cfg(test)]
 use kontiki_protocol::codec;

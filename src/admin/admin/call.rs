@@ -21,6 +21,7 @@ pub(super) struct Call {
     pub(super) cluster: ClusterService,
     pub(super) registry: Arc<Registry>,
     pub(super) context: RequestContext,
+    pub(super) link_tasks: Arc<super::links::tasks::Tasks>,
     /// Whether the connection may carry passwords.
     pub(super) takes_passwords: bool,
     /// Whether the `Accept` header names OpenMetrics.

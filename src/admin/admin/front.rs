@@ -24,6 +24,7 @@ pub(crate) struct Front {
     /// Runs the `/v1` handlers. `None` runs them on the listener's runtime.
     pub(crate) api_runtime: Option<Handle>,
     pub(crate) memory: Memory,
+    pub(crate) link_tasks: Arc<super::links::tasks::Tasks>,
 }
 
 impl Front {
@@ -53,6 +54,7 @@ impl From<&AdminApi> for Front {
             brokers: None,
             host: None,
             api_runtime: None,
+            link_tasks: Arc::default(),
             memory: Memory::default(),
         }
     }

@@ -85,6 +85,7 @@ where
         ),
         node: front.service,
         registry: front.registry,
+        link_tasks: front.link_tasks,
         context,
         name: found.argument,
         partition: found.partition,

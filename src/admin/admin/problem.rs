@@ -40,6 +40,10 @@ impl Problem {
         Self { status, detail: detail.into(), code: None, header: None }
     }
 
+    pub(super) fn detail(&self) -> &str {
+        &self.detail
+    }
+
     pub(super) fn bad_request(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, detail)
     }

@@ -160,6 +160,10 @@ routes! {
     POST "/v1/links/{name}/failover" FailOverLink links::fail_over, "Makes mirror topics writable at once; what is not copied stays at the source";
     POST "/v1/links/{name}/rollback" RollBackLink links::roll_back, "Writes the records since the cut-over to the source, and moves the groups back";
     GET "/v1/links/{name}/verify" VerifyLink links::verify, "Compares the mirrors with the source; the verdict is in `equal`";
+    POST "/v1/links/{name}/unfence" UnfenceSource links::unfence, "Lifts the fences that the link has set at the source";
+    POST "/v1/links/{name}/resync-group" ResyncGroup links::resync_group, "Replaces a group's own offsets in mirrors with the source's";
+    POST "/v1/links/{name}/tasks" StartLinkTask links::tasks::create, "Starts a promotion, rollback or verification that may outlast a request";
+    GET "/v1/links/{name}/tasks/{task}" LinkTask links::tasks::describe, "The progress and the result of a task that this node runs";
 
     GET "/v1/acls" Acls acls::list, "Lists ACLs";
     POST "/v1/acls" AddAcls acls::add, "Adds ACLs";

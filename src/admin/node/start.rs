@@ -353,6 +353,7 @@ impl Start<'_> {
             brokers: Some(brokers),
             host: Some(self.endpoints.admin.host.as_str().into()),
             api_runtime: Some(self.control.admin_api().clone()),
+            link_tasks: Arc::default(),
             memory: admin::Memory::new(server::http_memory(self.settings.sizing.requests_memory)),
         };
         let _entered = self.control.admin().enter();

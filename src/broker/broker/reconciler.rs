@@ -97,7 +97,7 @@ impl Reconciler {
             troubles.mark_unchanged();
             let image = images.borrow_and_update().clone();
             self.reconcile(image);
-            let retries = self.lives.try_again() || self.puts_off_repair;
+            let retries = self.lives.try_again() || self.puts_off_repair || self.salvages.has_ended();
             tokio::select! {
                 changed = images.changed() => if changed.is_err() { return },
                 _ = troubles.changed() => {}
@@ -182,7 +182,13 @@ impl Reconciler {
         for id in self.mirrors.follow(&self.followed, image) {
             // A deleted mirror stays read-only until it is closed.
             if let Some(partition) = self.registry.get(id).filter(|_| image.partition(id).is_some()) {
+                let before = partition.truncation();
                 partition.set_mirror(role_of(&self.mirrors, id));
+                if let Some(to) = partition.truncation().filter(|it| Some(it) != before.as_ref()) {
+                    self.registry.update(|partitions| _ = partitions.remove(&id));
+                    self.streams.unfollow(id);
+                    self.salvages.begin_truncation(partition, to, self.offline.news.clone());
+                }
             }
         }
     }
@@ -292,7 +298,10 @@ impl Reconciler {
                         self.tiering.attach(&partition);
                     }
                     partition.set_mirror(role_of(&self.mirrors, *id));
-                    created.push((*id, partition));
+                    match partition.truncation().filter(|_| partition.awaits_truncation()) {
+                        Some(to) => self.salvages.begin_truncation(partition, to, self.offline.news.clone()),
+                        None => created.push((*id, partition)),
+                    }
                 }
                 Err(error) => {
                     self.metrics.reconcile_failures.inc();
@@ -338,7 +347,9 @@ impl Reconciler {
         for log in self.salvages.take_ended() {
             let Some(state) = image.partition(log.id()).filter(|it| it.replicas.contains(&me))
             else {
-                self.deletions.run(vec![Removal::Delete(log)]);
+                let is_kept = self.mirrors.replaced().contains(&log.id().topic_id);
+                let removal = if is_kept { Removal::SetAside(log) } else { Removal::Delete(log) };
+                self.deletions.run(vec![removal]);
                 continue;
             };
             if !log.is_damaged() {

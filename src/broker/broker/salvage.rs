@@ -1,19 +1,24 @@
-//! Accepts the loss in damaged replicas that an operator has made leaders (`kontiki partition recover`).
+//! Accepts the loss in damaged replicas that an operator has made leaders (`kontiki partition recover`), and truncates
+//! replicas that become mirrors.
 //!
-//! That reads the whole log, so it runs off the partitions thread. The replica is out of the registry meanwhile.
+//! Both can read much of a log, so they run off the partitions thread. The replica is out of the registry meanwhile.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::Partition;
+use crate::metadata::link::Truncation;
 use crate::metadata::{LeaderRecovery, MetadataImage, PartitionDelta};
 use crate::storage::PartitionLog;
-use crate::types::log::error;
+use crate::types::log::{error, warn};
+use crate::types::probes::mark;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
-use crate::types::{NodeId, TopicIdPartition};
+use crate::types::{NodeId, TopicIdPartition, time};
 
 /// Whether `change` elects the replica of `me` although the controller knows that it is offline. Only an operator does that.
 pub(super) fn is_ordered(change: &PartitionDelta, image: &MetadataImage, me: NodeId) -> bool {
@@ -25,10 +30,16 @@ pub(super) fn is_ordered(change: &PartitionDelta, image: &MetadataImage, me: Nod
     })
 }
 
+/// After a failed truncation.
+const RETRY: Duration = Duration::from_secs(5);
+
+/// With the time from which it is handed back.
+type Ended = (Arc<PartitionLog>, Instant);
+
 #[derive(Debug, Default)]
 pub(super) struct Salvages {
     running: BTreeSet<TopicIdPartition>,
-    ended: Arc<Mutex<Vec<Arc<PartitionLog>>>>,
+    ended: Arc<Mutex<Vec<Ended>>>,
 }
 
 impl Salvages {
@@ -43,9 +54,42 @@ impl Salvages {
                     "cannot recover a damaged replica; fix the cause, restart this node and run `kontiki partition recover` again"
                 );
             }
-            ended.lock().push(log);
+            ended.lock().push((log, time::now()));
             news.send_replace(());
         });
+    }
+
+    /// Closes the replica, and then sets its void records aside.
+    pub(super) fn begin_truncation(
+        &mut self,
+        partition: Arc<Partition>,
+        to: Arc<Truncation>,
+        news: Arc<watch::Sender<()>>,
+    ) {
+        self.running.insert(partition.id());
+        let ended = Arc::clone(&self.ended);
+        tokio::task::spawn_blocking(move || {
+            partition.close();
+            let (log, mut due) = (partition.log(), time::now());
+            let (name, from, end) = (log.name(), to.offset, log.end_offset());
+            match partition.awaits_truncation().then(|| log.set_tail_aside(from)) {
+                None => {}
+                Some(Ok(saved)) => {
+                    mark!("a replica is truncated to become a mirror");
+                    warn!(partition = %name, from, to = end, saved = %saved.display(), "truncated to follow the link's source; `kontiki log replay` reads the saved records");
+                }
+                Some(Err(error)) => {
+                    error!(partition = %name, %error, "cannot save and truncate the end of a replica; retrying");
+                    due += RETRY;
+                }
+            }
+            ended.lock().push((log.clone(), due));
+            news.send_replace(());
+        });
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        !self.ended.lock().is_empty()
     }
 
     pub(super) fn is_running(&self, id: TopicIdPartition) -> bool {
@@ -53,7 +97,9 @@ impl Salvages {
     }
 
     pub(super) fn take_ended(&mut self) -> Vec<Arc<PartitionLog>> {
-        let ended = std::mem::take(&mut *self.ended.lock());
+        let ended = Vec::from_iter(
+            self.ended.lock().extract_if(.., |it| it.1 <= time::now()).map(|it| it.0),
+        );
         for log in &ended {
             self.running.remove(&log.id());
         }

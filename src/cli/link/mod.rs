@@ -14,11 +14,11 @@ use tokio::time::{Instant, sleep};
 use self::settings::{SettingsArgs, read_source_config};
 use super::connect::{Connect, read_command_config};
 use super::error::Failure;
-use super::output::{Progress, escape, say, warn};
+use super::output::{Progress, count, escape, say, warn};
 use super::session::Session;
 use crate::client::{Client, ClientConfig};
 use crate::metadata::link::MirrorState;
-use crate::service::cluster::links::create::{LinkPlan, LinkSettings, NewLink};
+use crate::service::cluster::links::create::{LinkPlan, LinkSettings, NewLink, OnDivergence};
 use crate::service::cluster::links::cut_over::CutOverRequest;
 use crate::service::cluster::links::views::LinkView;
 
@@ -39,7 +39,7 @@ pub(super) struct LinkArgs {
 struct Topics {
     /// Link name
     name: String,
-    /// Only this mirror topic; may be repeated [default: all]
+    /// Only this mirror topic, or those with a prefix that is followed by *; may be repeated [default: all]
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
 }
@@ -58,7 +58,8 @@ enum LinkCommand {
     /// Start mirroring the topics, configs, ACLs and group offsets of another cluster
     #[command(
         after_help = "Examples:\n  kontiki link create old --source kafka:9092 --dry-run\n  \
-        kontiki link create old --source kafka:9093 --source-config client.properties --topic 'orders*' --throttle 50MB"
+                      kontiki link create old --source kafka:9093 --source-config \
+                      client.properties --topic 'orders*' --throttle 50MB"
     )]
     Create {
         /// Link name
@@ -87,14 +88,16 @@ enum LinkCommand {
         wait: bool,
     },
     /// Change a link's source address, credentials, selection or settings
-    #[command(
-        after_help = "Examples:\n  kontiki link alter old --throttle none\n  kontiki link alter old --source-config new.properties"
-    )]
+    #[command(after_help = "Examples:\n  kontiki link alter old --throttle none\n  kontiki link \
+                            alter old --source-config new.properties")]
     Alter {
         /// Link name
         name: String,
         #[command(flatten)]
         settings: SettingsArgs,
+        /// Allow a change to mirror.retention=source that deletes records here
+        #[arg(long)]
+        accept_loss: bool,
         /// Check without changing anything
         #[arg(long)]
         dry_run: bool,
@@ -106,15 +109,28 @@ enum LinkCommand {
     #[command(after_help = "Example:\n  kontiki link resume old")]
     Resume(Change),
     /// Wait until the source is no longer written and all is copied, then make the topics writable
-    #[command(
-        after_help = "Examples:\n  kontiki link promote old --dry-run\n  kontiki link promote old --fence-source"
-    )]
+    #[command(after_help = "Examples:\n  kontiki link promote old --dry-run\n  kontiki link \
+                            promote old --fence-source")]
     Promote {
         #[command(flatten)]
         change: Change,
         /// First add an ACL at the source that denies all users to write to the topics
         #[arg(long)]
         fence_source: bool,
+        /// Promote mirrors that have deleted records which the source still has
+        #[arg(long)]
+        accept_loss: bool,
+    },
+    /// Lift the fences that `promote --fence-source` has set; without --topic, only those of topics that are still mirrors
+    #[command(after_help = "Example:\n  kontiki link unfence old --topic orders")]
+    Unfence(Change),
+    /// Replace the offsets that a group has committed on mirrors with the source's
+    #[command(after_help = "Example:\n  kontiki link resync-group old billing")]
+    ResyncGroup {
+        #[command(flatten)]
+        change: Change,
+        /// Group name
+        group: String,
     },
     /// Make the topics writable at once; what is not copied yet stays at the source
     #[command(after_help = "Example:\n  kontiki link failover primary")]
@@ -123,9 +139,8 @@ enum LinkCommand {
     #[command(after_help = "Example:\n  kontiki link rollback old --dry-run")]
     Rollback(Change),
     /// After a cut-over, make the Kontiki cluster that was the source a mirror of this one
-    #[command(
-        after_help = "Example:\n  kontiki link reverse primary --source-config admin.properties --reverse-config link.properties"
-    )]
+    #[command(after_help = "Example:\n  kontiki link reverse primary --source-config \
+                            admin.properties --reverse-config link.properties")]
     Reverse {
         /// Link name
         name: String,
@@ -141,6 +156,9 @@ enum LinkCommand {
         /// Set aside the old source's topics that have records beyond the cut-over, and copy them again
         #[arg(long)]
         set_aside: bool,
+        /// Save and cut off only the records beyond the cut-over; compacted and tiered topics are set aside instead
+        #[arg(long, conflicts_with = "set_aside")]
+        truncate: bool,
         /// Check and report without changing anything
         #[arg(long)]
         dry_run: bool,
@@ -167,6 +185,7 @@ pub(super) async fn run(LinkArgs { connect, command }: LinkArgs) -> Result<(), F
         link: of.name,
         topics: of.topics,
         fences_source: false,
+        accepts_loss: false,
         wait: connect.timeout(),
         dry_run,
     };
@@ -179,10 +198,16 @@ pub(super) async fn run(LinkArgs { connect, command }: LinkArgs) -> Result<(), F
                 .is_some_and(|it| it.contains_key("bootstrap.servers"));
             if settings.source.is_none() && !in_file {
                 return Err(Failure::usage(
-                    "give the source with --source HOST:PORT, or as bootstrap.servers in --source-config",
+                    "give the source with --source HOST:PORT, or as bootstrap.servers in \
+                     --source-config",
                 ));
             }
-            let new = NewLink { name, settings, reverses: Default::default(), sets_aside: false };
+            let new = NewLink {
+                name,
+                settings,
+                reverses: Default::default(),
+                on_divergence: OnDivergence::Refuse,
+            };
             print_plan(&session, &Box::pin(service.create_link(context, new, dry_run)).await?, "")
         }
         LinkCommand::List => {
@@ -200,20 +225,25 @@ pub(super) async fn run(LinkArgs { connect, command }: LinkArgs) -> Result<(), F
             };
             output.print(&link, || show::link(&link, partitions))
         }
-        LinkCommand::Alter { name, settings, dry_run } => {
+        LinkCommand::Alter { name, settings, accept_loss, dry_run } => {
             if settings.is_empty() {
                 return Err(Failure::usage(
                     "give a setting to change; see `kontiki link alter --help`",
                 ));
             }
-            let link =
-                Box::pin(service.alter_link(context, &name, settings.read()?, dry_run)).await?;
+            let link = Box::pin(service.alter_link(
+                context,
+                &name,
+                LinkSettings { accept_loss, ..settings.read()? },
+                dry_run,
+            ))
+            .await?;
             output.print(&link, || {
-                show::done(dry_run, ("alter", "Altered"), &link, 0) + &show::link(&link, false)
+                show::done(dry_run, ("alter", "Altered"), &link, &[]) + &show::link(&link, false)
             })
         }
         LinkCommand::Pause(Change { of, dry_run }) => {
-            let named = of.topics.len();
+            let named = &of.topics.clone();
             let link = service.pause_link(context, &of.name, (of.topics, true), dry_run).await?;
             output.print(&link, || {
                 show::done(dry_run, ("pause", "Paused"), &link, named)
@@ -221,15 +251,19 @@ pub(super) async fn run(LinkArgs { connect, command }: LinkArgs) -> Result<(), F
             })
         }
         LinkCommand::Resume(Change { of, dry_run }) => {
-            let named = of.topics.len();
+            let named = &of.topics.clone();
             let link = service.pause_link(context, &of.name, (of.topics, false), dry_run).await?;
             output.print(&link, || {
                 show::done(dry_run, ("resume", "Resumed"), &link, named)
                     + &show::topics(&link.mirrors)
             })
         }
-        LinkCommand::Promote { change, fence_source } => {
-            let request = CutOverRequest { fences_source: fence_source, ..cut_over(change) };
+        LinkCommand::Promote { change, fence_source, accept_loss } => {
+            let request = CutOverRequest {
+                fences_source: fence_source,
+                accepts_loss: accept_loss,
+                ..cut_over(change)
+            };
             let next_reminder = Mutex::new(Instant::now() + REMINDER / 2);
             let on_wait = |reason: &str| {
                 let mut due = next_reminder.lock();
@@ -247,13 +281,41 @@ pub(super) async fn run(LinkArgs { connect, command }: LinkArgs) -> Result<(), F
                 Err(Failure::refused("the topics cannot be promoted yet"))
             }
         }
+        LinkCommand::Unfence(Change { of, dry_run }) => {
+            let topics =
+                Box::pin(service.unfence_source(context, &of.name, &of.topics, dry_run)).await?;
+            output.print(&serde_json::json!({ "topics": topics, "dry_run": dry_run }), || {
+                match (topics.is_empty(), dry_run) {
+                    (true, _) => format!("Link {} has set no fence on these topics.", of.name),
+                    (_, true) => format!("Would lift the fence of {}.", topics.join(", ")),
+                    (_, false) => format!("Lifted the fence of {}.", topics.join(", ")),
+                }
+            })
+        }
+        LinkCommand::ResyncGroup { change: Change { of, dry_run }, group } => {
+            let topics =
+                Box::pin(service.resync_group(context, &of.name, (&group, &of.topics), dry_run))
+                    .await?;
+            let verb = if dry_run { "would get" } else { "has" };
+            output.print(&serde_json::json!({ "topics": topics, "dry_run": dry_run }), || {
+                format!(
+                    "Group {group:?} {verb} the source's offsets in {}.",
+                    count(topics.len(), "topic")
+                )
+            })
+        }
         LinkCommand::Failover(change) => {
             let report = Box::pin(service.fail_over_link(context, &cut_over(change))).await?;
             warn(&report.warnings);
             output.print(&report, || show::cut_over(&report, "fail over", "Failed over"))
         }
         LinkCommand::Rollback(change) => {
-            let report = Box::pin(service.roll_back_link(context, &cut_over(change))).await?;
+            let progress = Progress::start(None, "records");
+            let report = Box::pin(
+                service.roll_back_link(context, &cut_over(change), &|it| progress.advance(it)),
+            )
+            .await?;
+            drop(progress);
             warn(&report.warnings);
             output.print(&report, || show::rollback(&report))
         }
@@ -263,6 +325,7 @@ pub(super) async fn run(LinkArgs { connect, command }: LinkArgs) -> Result<(), F
             reverse_source,
             reverse_config,
             set_aside,
+            truncate,
             dry_run,
         } => {
             let link = service.describe_link(context, &name).await?;
@@ -283,8 +346,12 @@ pub(super) async fn run(LinkArgs { connect, command }: LinkArgs) -> Result<(), F
                 source_config.as_ref().is_some_and(|it| it.contains_key("bootstrap.servers"));
             let source = reverse_source.or((!in_file).then_some(own));
             let settings = LinkSettings { source, source_config, ..LinkSettings::default() };
-            let new =
-                NewLink { name, settings, reverses: Default::default(), sets_aside: set_aside };
+            let new = NewLink {
+                name,
+                settings,
+                reverses: Default::default(),
+                on_divergence: OnDivergence::of(set_aside, truncate),
+            };
             let plan = Box::pin(service.reverse_link(
                 context,
                 (&other.service, &other.context),
@@ -301,6 +368,7 @@ pub(super) async fn run(LinkArgs { connect, command }: LinkArgs) -> Result<(), F
             )
             .await?;
             drop(progress);
+            warn(&found.warnings);
             output.print(&found, || show::verification(&found))?;
             if found.equal { Ok(()) } else { Err(Failure::unhealthy()) }
         }

@@ -28,6 +28,9 @@ pub(super) struct SettingsArgs {
     /// Copy the offsets of these groups; may be repeated [default: all]
     #[arg(long = "group", value_name = "PATTERN")]
     groups: Vec<String>,
+    /// Leave out these groups; may be repeated; '' clears the list
+    #[arg(long = "exclude-group", value_name = "PATTERN")]
+    excluded_groups: Vec<String>,
     /// Bytes per second for the whole link, such as 50MB, or none
     #[arg(long, value_name = "BYTES")]
     throttle: Option<String>,
@@ -54,6 +57,9 @@ impl SettingsArgs {
             .try_for_each(|(key, value)| LinkOptions::default().set(key, value))
             .map_err(Failure::usage)?;
         let given = |patterns: Vec<String>| (!patterns.is_empty()).then_some(patterns);
+        let excluded = |patterns| {
+            given(patterns).map(|it| it.into_iter().filter(|it| !it.is_empty()).collect())
+        };
         Ok(LinkSettings {
             source: self.source,
             source_config: self
@@ -61,8 +67,9 @@ impl SettingsArgs {
                 .map(|path| read_source_config(&path, "--source-config"))
                 .transpose()?,
             topics: given(self.topics),
-            exclude_topics: given(self.excluded_topics)
-                .map(|it| it.into_iter().filter(|it| !it.is_empty()).collect()),
+            exclude_topics: excluded(self.excluded_topics),
+            exclude_groups: excluded(self.excluded_groups),
+            accept_loss: false,
             groups: given(self.groups),
             configs,
         })

@@ -38,14 +38,20 @@ fn listed(heading: &str, lines: &[String]) -> String {
     if lines.is_empty() { lines } else { format!("\n\n{heading}:{lines}") }
 }
 
-/// No `topics` stand for the whole link.
+/// No `patterns` stand for the whole link.
 pub(super) fn done(
     dry_run: bool,
     (verb, past): (&str, &str),
     link: &LinkView,
-    topics: usize,
+    patterns: &[String],
 ) -> String {
-    let part = if topics == 0 { String::new() } else { format!("{} of ", count(topics, "topic")) };
+    let topics = link
+        .mirrors
+        .iter()
+        .filter(|it| it.partition == 0 && LinkOptions::selects(patterns, &it.topic))
+        .count();
+    let part =
+        if patterns.is_empty() { String::new() } else { format!("{} of ", count(topics, "topic")) };
     let verb = if dry_run { format!("Would {verb}") } else { past.to_owned() };
     format!("{verb} {part}link {}.\n\n", link.name)
 }
@@ -72,8 +78,9 @@ pub(super) fn links(links: &[LinkView]) -> String {
 pub(super) fn link(link: &LinkView, by_partition: bool) -> String {
     let patterns =
         |list: &[String]| if list.is_empty() { "all".to_owned() } else { list.join(", ") };
-    let except = (!link.exclude_topics.is_empty())
-        .then(|| format!(" except {}", link.exclude_topics.join(", ")));
+    let except = |list: &[String]| {
+        if list.is_empty() { String::new() } else { format!(" except {}", list.join(", ")) }
+    };
     let age = link
         .group_offsets_age_ms
         .map(|ms| format!("{} copied {} ago", count(link.group_count, "group"), seconds(ms)));
@@ -96,12 +103,12 @@ pub(super) fn link(link: &LinkView, by_partition: bool) -> String {
         ("State", link.state.name().to_owned()),
         ("Progress", bar(link.copied, link.lag)),
         ("Lag", format!("{} offsets{}", or_unknown(link.lag), behind.unwrap_or_default())),
-        ("Topics", patterns(&link.topics) + &except.unwrap_or_default()),
+        ("Topics", patterns(&link.topics) + &except(&link.exclude_topics)),
         (
             "Groups",
             format!(
                 "{}; {}{}",
-                patterns(&link.groups),
+                patterns(&link.groups) + &except(&link.exclude_groups),
                 age.as_deref().unwrap_or("not copied yet"),
                 held.unwrap_or_default()
             ),
@@ -209,7 +216,7 @@ pub(super) fn rollback(report: &Rollback) -> String {
     if report.partitions.is_empty() {
         let verb = if report.dry_run { "would be" } else { "is" };
         return format!(
-            "No topic of link {} is cut over. Any fence at the source {verb} lifted.",
+            "No topic of link {} is cut over. Any fence that it set at the source {verb} lifted.",
             report.link
         );
     }
@@ -220,9 +227,14 @@ pub(super) fn rollback(report: &Rollback) -> String {
         count(report.groups.len(), "group")
     );
     let head = match report.dry_run {
-        true => format!("Would take {what} back to the source."),
+        true => format!(
+            "Would take {what} back to the source: {}, in about {} s.",
+            Size(report.partitions.iter().map(|it| it.bytes).sum()),
+            report.estimated_seconds
+        ),
         false => format!(
-            "Took {what} back to the source. Clients can write there now; the topics here are read-only."
+            "Took {what} back to the source. Clients can write there now; the topics here are \
+             read-only."
         ),
     };
     let rows = report.partitions.iter().map(|it| {

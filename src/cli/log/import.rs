@@ -41,17 +41,23 @@ pub(super) struct ImportArgs {
     dry_run: bool,
 }
 
-pub(super) async fn run(connect: Connect, args: ImportArgs) -> Result<(), Failure> {
-    super::require_existing(&args.dir)?;
-    let dir = args.dir.canonicalize().map_err(|error| {
-        Failure::refused(format!("cannot open {}: {error}", args.dir.display()))
+/// Verifies a directory. Returns its full path, the topic and partition to write to, and what it holds.
+pub(super) fn open(
+    given: &Path,
+    topic: Option<String>,
+    partition: Option<i32>,
+    with_unfinished: bool,
+) -> Result<(PathBuf, String, i32, Verified), Failure> {
+    super::require_existing(given)?;
+    let dir = given.canonicalize().map_err(|error| {
+        Failure::refused(format!("cannot open {}: {error}", given.display()))
     })?;
     let named = partition_of(&dir);
     let unnamed =
         |say| Failure::usage(format!("the directory is not named TOPIC-PARTITION; pass {say}"));
-    let topic = args.topic.or(named.as_ref().map(|it| it.topic.to_string()));
+    let topic = topic.or(named.as_ref().map(|it| it.topic.to_string()));
     let topic = topic.ok_or_else(|| unnamed("--topic"))?;
-    let partition = args.partition.or(named.map(|it| it.partition));
+    let partition = partition.or(named.map(|it| it.partition));
     let partition = partition.ok_or_else(|| unnamed("--partition"))?;
 
     if let Some(problem) = Journals::default().find_problem(&dir)? {
@@ -61,7 +67,13 @@ pub(super) async fn run(connect: Connect, args: ImportArgs) -> Result<(), Failur
         )));
     }
     let seen = verify(&dir)?;
-    check(&dir, &seen, args.with_unfinished)?;
+    check(&dir, &seen, with_unfinished)?;
+    Ok((dir, topic, partition, seen))
+}
+
+pub(super) async fn run(connect: Connect, args: ImportArgs) -> Result<(), Failure> {
+    let (dir, topic, partition, seen) =
+        open(&args.dir, args.topic, args.partition, args.with_unfinished)?;
     let client = connect.client().await?;
     let end = client.offsets(&topic, OffsetQuery::Latest).await?;
     let start = client.offsets(&topic, OffsetQuery::Earliest).await?;

@@ -1,11 +1,12 @@
 //! `kontiki log`: what lies in the files of partitions.
 //!
-//! All but `import` read offline and change nothing. They work on Kafka's directories as well as on ours.
+//! All but `import` and `replay` read offline and change nothing. They work on Kafka's directories as well as on ours.
 
 mod dump;
 mod import;
 mod journal;
 mod object;
+mod replay;
 mod stats;
 mod verify;
 
@@ -48,6 +49,11 @@ enum LogCommand {
         after_help = "Examples:\n  kontiki topic create orders --partitions 1\n  kontiki log import /var/kafka/orders-0\n  kontiki log import /var/kafka/orders-0 --topic archive --partition 3 --dry-run\n\nOffsets, keys, values, headers, timestamps and compression are preserved. Stop the broker that owns the directory first."
     )]
     Import(import::ImportArgs),
+    /// Append the committed records of a -stray directory to a partition, at new offsets
+    #[command(
+        after_help = "Example:\n  kontiki log replay kontiki-data/node-1/logs/orders-0.5f3a-stray --dry-run\n\nKeys, values, headers and timestamps are preserved. Each run appends the records again, so replay only one replica's copy."
+    )]
+    Replay(replay::ReplayArgs),
 }
 
 pub(super) fn run(args: LogArgs) -> Result<(), Failure> {
@@ -56,6 +62,7 @@ pub(super) fn run(args: LogArgs) -> Result<(), Failure> {
         LogCommand::Verify(verify) => verify::run(args.connect.output, &verify),
         LogCommand::Stats(stats) => stats::run(args.connect.output, &stats),
         LogCommand::Import(import) => block_on(import::run(args.connect, import)),
+        LogCommand::Replay(replay) => block_on(replay::run(args.connect, replay)),
     }
 }
 

@@ -464,7 +464,18 @@ impl Admin {
         address: &HostPort,
         call: &Sealed,
     ) -> Result<Result<R, Refusal>, Error> {
-        match self.cluster.peers.call(address, FRAME_KIND, call, Bytes::new(), ANSWER_MAX).await {
+        self.call_enveloped_within(address, call, ANSWER_MAX).await
+    }
+
+    /// The same, for a call that may take longer.
+    #[doc(hidden)]
+    pub async fn call_enveloped_within<R: serde::de::DeserializeOwned>(
+        &self,
+        address: &HostPort,
+        call: &Sealed,
+        within: Duration,
+    ) -> Result<Result<R, Refusal>, Error> {
+        match self.cluster.peers.call(address, FRAME_KIND, call, Bytes::new(), within).await {
             Ok((answer, _)) => Ok(answer),
             Err(net::Error::Remote(WireError::Unexpected)) => {
                 let message = "this needs a newer release on the broker";

@@ -7,17 +7,15 @@ use super::exchange::{Exchange, Whom, first_error, no_row};
 use super::{Admin, Error};
 use crate::metadata::InternalTopic;
 use crate::protocol::ErrorCode;
+pub(crate) use crate::net::requests::{Commit, commit_request};
+use crate::net::requests::offset_fetch_request;
 use crate::protocol::kafka::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerProtocolAssignment,
     DeleteGroupsRequest, DescribeGroupsRequest, DescribeGroupsResponse, DescribedConsumerGroup,
-    DescribedGroup, ListGroupsRequest, ListedGroup, OffsetCommitPartition, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetCommitTopic, OffsetFetchGroup, OffsetFetchRequest,
-    OffsetFetchResponse, Request, Text, decode_stored,
+    DescribedGroup, ListGroupsRequest, ListedGroup, OffsetCommitResponse, OffsetFetchResponse, Request, Text, decode_stored,
 };
 use crate::types::{Offset, TopicPartition};
 
-/// A partition, its offset and the metadata string.
-pub(crate) type Commit<'a> = (i32, Offset, Option<&'a str>);
 
 /// A group and its members.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -143,13 +141,23 @@ impl Admin {
         &self,
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
+        Ok(self.group_commits(group).await?.into_iter().map(|(id, it)| (id, it.0)).collect())
+    }
+
+    /// The same, each with its metadata.
+    #[doc(hidden)]
+    pub async fn group_commits(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, (Offset, String)>, Error> {
         let fetched = fetch_offsets(&mut Exchange::new(self.cluster.clone()), group, false).await?;
         let mut offsets = BTreeMap::new();
         for topic in fetched.groups.into_iter().flat_map(|group| group.topics) {
             let name: Arc<str> = topic.name.as_str().into();
             offsets.extend(topic.partitions.iter().map(|row| {
                 let partition = row.partition_index;
-                (TopicPartition { topic: name.clone(), partition }, row.committed_offset)
+                let metadata = row.metadata.as_deref().unwrap_or_default().to_owned();
+                (TopicPartition { topic: name.clone(), partition }, (row.committed_offset, metadata))
             }));
         }
         Ok(offsets)
@@ -197,31 +205,6 @@ impl Admin {
 }
 
 /// Names no member.
-pub(super) fn commit_request(
-    group: &str,
-    topics: &BTreeMap<&str, Vec<Commit<'_>>>,
-) -> OffsetCommitRequest {
-    let topics = topics.iter().map(|(&topic, offsets)| {
-        let partitions =
-            offsets.iter().map(|&(partition, offset, metadata)| OffsetCommitPartition {
-                partition_index: partition,
-                committed_offset: offset,
-                committed_metadata: metadata.map(|it| it.to_owned().into()),
-                ..Default::default()
-            });
-        OffsetCommitTopic {
-            name: topic.to_owned().into(),
-            partitions: partitions.collect(),
-            ..Default::default()
-        }
-    });
-    OffsetCommitRequest {
-        group_id: group.to_owned().into(),
-        topics: topics.collect(),
-        ..Default::default()
-    }
-}
-
 pub(super) fn commit_error(response: &OffsetCommitResponse) -> i16 {
     first_error(response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code))
 }
@@ -232,8 +215,7 @@ pub(super) async fn fetch_offsets(
     group: &str,
     require_stable: bool,
 ) -> Result<OffsetFetchResponse, Error> {
-    let asked = OffsetFetchGroup { group_id: group.to_owned().into(), ..Default::default() };
-    let request = OffsetFetchRequest { groups: vec![asked], require_stable, ..Default::default() };
+    let request = offset_fetch_request(&[group], require_stable);
     let refused = |it: &OffsetFetchResponse| {
         let rows = it.groups.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions);
         let codes = it.groups.iter().map(|it| it.error_code);

@@ -6,12 +6,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 
 use super::{Error, KafkaConnection, Security};
-use crate::link::source::{Connector, Transport};
+use crate::link::source::{Connector, Credentials, ExportCredentials, REQUEST_TIMEOUT, Transport};
 use crate::metadata::link::SourceAccess;
 use crate::net::{self, BoxFuture};
+use crate::protocol::Refusal;
+use crate::protocol::envelope::{FRAME_KIND, Sealed};
 use crate::protocol::kafka::{Api, Encoded};
 use crate::types::HostPort;
 
@@ -51,6 +53,9 @@ fn check(properties: &BTreeMap<String, String>) -> Result<(), String> {
             "{reason}; set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER"
         ));
     }
+    if mechanism == "AWS_MSK_IAM" {
+        return Err("a link cannot use AWS_MSK_IAM; use a listener of MSK with SCRAM or client certificates, or MirrorMaker 2 for MSK Serverless".to_owned());
+    }
     let is_oauth = mechanism == "OAUTHBEARER";
     // Without it, the login would come from the JAAS file of the broker's process.
     if get("sasl.jaas.config").is_none() && (is_oauth || get("sasl.username").is_none()) {
@@ -81,6 +86,20 @@ pub fn connector(access: &SourceAccess) -> Result<Arc<dyn Connector>, String> {
 struct Sockets(net::Connector);
 
 impl Connector for Sockets {
+    fn credentials<'a>(
+        &'a self,
+        address: &'a HostPort,
+        call: ExportCredentials,
+    ) -> BoxFuture<'a, io::Result<Result<Credentials, Refusal>>> {
+        Box::pin(async move {
+            let (peers, call) =
+                (net::Peers::over(self.0.clone(), None, net::Limits::DEFAULT), Sealed::new(&call));
+            let answer =
+                peers.call(address, FRAME_KIND, &call, Bytes::new(), REQUEST_TIMEOUT).await;
+            answer.map(|(answer, _)| answer).map_err(io::Error::other)
+        })
+    }
+
     fn connect<'a>(
         &'a self,
         address: &'a HostPort,

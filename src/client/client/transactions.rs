@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
@@ -18,8 +17,7 @@ use crate::metadata::InternalTopic;
 use crate::protocol::kafka::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, DescribedTransaction, EndTxnRequest,
     InitProducerIdRequest, InitProducerIdResponse, ListTransactionsRequest, ListedTransaction,
-    ProducePartition, ProduceRequest, ProduceResponse, ProduceTopic, Records,
-    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+    ProduceRequest, ProduceResponse, TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
     TxnOffsetCommitResponse,
 };
 use crate::record::{BatchBuilder, Compression};
@@ -280,20 +278,8 @@ async fn write_to_leader(
 }
 
 fn produce_request(id: &str, topic: &str, batches: &[(i32, Vec<u8>)]) -> ProduceRequest {
-    let partitions = batches.iter().map(|(index, batch)| ProducePartition {
-        index: *index,
-        records: Records::Bytes(BytesMut::from(batch.as_slice())),
-    });
-    ProduceRequest {
-        transactional_id: Some(id.to_owned().into()),
-        acks: -1,
-        timeout_ms: ACKNOWLEDGE_MAX_MS,
-        topic_data: vec![ProduceTopic {
-            name: topic.to_owned().into(),
-            partition_data: partitions.collect(),
-            ..Default::default()
-        }],
-    }
+    let batches = batches.iter().map(|(index, batch)| (*index, batch.as_slice()));
+    crate::net::requests::produce_request(Some(id), topic, batches, ACKNOWLEDGE_MAX_MS)
 }
 
 impl Admin {

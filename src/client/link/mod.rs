@@ -5,7 +5,7 @@
 //!
 //! Invariant: no answer of a source is trusted. None may panic, allocate without bound, or wait without a limit.
 
-pub mod copied_settings;
+pub mod plan;
 #[cfg(feature = "simulation")]
 pub mod simulated;
 pub mod source;

@@ -28,6 +28,7 @@ pub mod on_behalf;
 mod peers;
 mod places;
 pub mod pool;
+pub(crate) mod requests;
 mod resolver;
 #[cfg(feature = "simulation")]
 pub mod simulated;

@@ -14,17 +14,21 @@ use super::controller::for_nodes_only;
 use super::hanging_calls::{AbortHanging, ListHanging};
 use super::hidden_offsets::CountHiddenOffsets;
 use super::hidden_topics::CountHiddenTopics;
+use super::link_calls::added::{
+    AskSourceV2, CheckTruncation, DescribeLinksV2, ReadWriteRules, ReleaseGroup,
+};
 use super::link_calls::{AskSource, DescribeLinks, ListMirrorTopics};
 use super::share_lag::MeasureShareLag;
 use super::streams_readiness::ExplainStreamsGroup;
 use super::tier_calls::{CheckTier, FindRoot, RepairTier, ReportTiers, RestoreTier};
 use super::{BrokerService, RequestContext, Resource, Service};
-use crate::broker::link::inspect::InspectSource;
+use crate::broker::link::inspect::{InspectSource, InspectSourceV2};
 use crate::broker::link::sync::AwaitSync;
 use crate::client::coordinators::ListCoordinators;
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::controller::formats::require_level;
+use crate::link::source::ExportCredentials;
 use crate::net::{BoxFuture, Reply};
 use crate::protocol::envelope::{Message, Registry, Schema, Sealed};
 use crate::protocol::native::Frame;
@@ -49,6 +53,13 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<ListMirrorTopics>(),
     call::<InspectSource>(),
     call::<AskSource>(),
+    call::<DescribeLinksV2>(),
+    call::<InspectSourceV2>(),
+    call::<AskSourceV2>(),
+    call::<ReadWriteRules>(),
+    call::<CheckTruncation>(),
+    call::<ReleaseGroup>(),
+    call::<ExportCredentials>(),
     call::<ReportTiers>(),
     call::<CheckTier>(),
     call::<RepairTier>(),

@@ -177,7 +177,7 @@ async fn a_mirror_refuses_changes_and_says_where_to_make_them() {
         target.ok(&format!("link {state} l"));
         let (code, message) = target.produce("t", &plain("x")).unwrap_err();
         assert_eq!(code, ErrorCode::PolicyViolation);
-        assert_names(&message, &["t is a read-only mirror", "`kontiki link promote l`"]);
+        assert_names(&message, &["t is a read-only mirror", "`kontiki link promote l --topic t`"]);
         let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 1 }];
         let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
         let trimmed =
@@ -224,7 +224,10 @@ async fn a_pause_and_a_throttle_hold_the_copy_back_until_they_are_lifted() {
     target.mirrors("l", "other", log(0..2, "0:a 1:b")).await;
     target.mirror_has("l", "held", json!({ "state": "PAUSED", "end_offset": 1, "lag": 1 })).await;
     target.refused("link describe l --wait", &["held-0: it is paused"]);
-    target.refused("link promote l", &["nothing was promoted", "`kontiki link resume`"]);
+    target.refused(
+        "link promote l",
+        &["nothing was promoted", "`kontiki link resume l --topic held`"],
+    );
     target.ok("link pause l");
     target.refused("link resume l --topic held", &["resume it without topics"]);
     target.ok("link resume l");

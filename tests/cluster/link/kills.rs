@@ -68,9 +68,9 @@ async fn a_promotion_that_is_killed_at_any_step_can_be_repeated() {
     const STEPS: [(&str, &[Step]); 5] = [
         ("fencing", &[Step::Fence]),
         ("waiting", &[Step::ReadEnds]),
-        ("syncing", &[Step::ReadAcls]),
-        ("synced", &[Step::ReadAcls, Step::ReadEnds]),
-        ("stopped", &[Step::ReadAcls, Step::ReadEnds]),
+        ("syncing", &[Step::Fence, Step::ReadAcls]),
+        ("synced", &[Step::Fence, Step::ReadAcls, Step::ReadEnds]),
+        ("stopped", &[Step::Fence, Step::ReadAcls, Step::ReadEnds]),
     ];
     let mut target = Server::start().await;
     let running = STEPS.map(|(name, steps)| {
@@ -119,7 +119,7 @@ async fn a_cut_over_whose_leader_is_killed_waits_for_it_and_can_be_repeated() {
     target.ok("topic create t --assign 0=3");
     let source = linked(&target, "t").await;
     let mut promotion =
-        promote_until(&target, "t", &source, &[Step::ReadAcls, Step::ReadEnds]).await;
+        promote_until(&target, "t", &source, &[Step::Fence, Step::ReadAcls, Step::ReadEnds]).await;
     cluster.kill(3);
     source.hold(None);
     // The command has seen the leader in step with the source, unless this machine was too slow for its time limits.

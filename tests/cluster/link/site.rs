@@ -31,8 +31,8 @@ pub(super) const AUTHORIZER: [(&str, &str); 3] = [
     ("super.users", "User:ANONYMOUS"),
 ];
 /// Flags of `link create`.
-pub(super) const OFTEN: &str = "--config consumer.offset.sync.ms=100 \
-    --config acl.sync.ms=200 --config topic.config.sync.ms=200";
+pub(super) const OFTEN: &str = "--config consumer.offset.sync.ms=100 --config acl.sync.ms=200 \
+                                --config topic.config.sync.ms=200";
 
 /// Waits until `ask` returns `expected`.
 pub(super) async fn becomes<T, E>(what: &str, expected: E, mut ask: impl AsyncFnMut() -> T)
@@ -283,6 +283,31 @@ impl Broker {
         offsets.iter().find(|(it, _)| &*it.topic == topic && it.partition == 0).map(|it| *it.1)
     }
 
+    /// As `PERMISSION USER RESOURCE`, in order.
+    pub(super) fn acls(&self) -> Vec<String> {
+        let text = |it: &Value| {
+            ["permission", "principal", "resource_name"]
+                .map(|key| it[key].as_str().unwrap())
+                .join(" ")
+                .replace("User:", "")
+        };
+        let mut all = Vec::from_iter(self.ok("acl list").as_array().unwrap().iter().map(text));
+        all.sort();
+        all
+    }
+
+    /// The effective value.
+    pub(super) async fn config(&self, topic: &str, key: &str) -> String {
+        let resource = kontiki::types::ConfigResource::Topic(topic.into());
+        let all = self.client().await.admin().describe_configs(resource).await.unwrap();
+        all.into_iter().find(|it| it.name == key).unwrap().value.unwrap()
+    }
+
+    /// Returns after a full pass of link `l`, whatever its verdict.
+    pub(super) fn pass(&self) {
+        self.command("link verify l").output().unwrap();
+    }
+
     /// Without internal ones.
     pub(super) async fn topics(&self) -> Vec<String> {
         let view = self.client().await.admin().describe_cluster().await.unwrap();
@@ -357,8 +382,8 @@ impl Server {
         self.launch().await;
     }
 
-    /// Waits until a topic's partition 0 is set aside. Returns the values of its records.
-    pub(super) async fn set_aside(&self, topic: &str) -> String {
+    /// Waits until a topic's partition 0 is set aside. Returns the directory.
+    pub(super) async fn stray(&self, topic: &str) -> String {
         let stray = eventually("the log is set aside", || {
             let entries = fs::read_dir(self.directory.join("data/logs")).unwrap();
             let mut names = entries.map(|it| it.unwrap().file_name().into_string().unwrap());
@@ -367,7 +392,13 @@ impl Server {
             ready(found.ok_or_else(|| "no such directory".to_owned()))
         })
         .await;
-        let dump = self.text(&format!("log dump data/logs/{stray} --records --output json"));
+        format!("data/logs/{stray}")
+    }
+
+    /// The values of the records there.
+    pub(super) async fn set_aside(&self, topic: &str) -> String {
+        let stray = self.stray(topic).await;
+        let dump = self.text(&format!("log dump {stray} --records --output json"));
         let lines = dump.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
         Vec::from_iter(lines.filter_map(|it| Some(it["value"].as_str()?.to_owned()))).join(" ")
     }

@@ -49,7 +49,7 @@
 /**
  * @typedef {"FAILED" | "PENDING_STOPPED" | "PAUSED" | "ACTIVE" | "ROLLED_BACK" | "STOPPED"} MirrorState
  * @typedef {{topic: string, partition: number, state: MirrorState, start_offset: number | null, end_offset: number | null, cut_over_offset: number | null, lag: number | null, problem: string | null}} Mirror
- * @typedef {{name: string, source: string, source_cluster_id: string, security_protocol: string, state: MirrorState, topics: string[], exclude_topics: string[], groups: string[], configs: Record<string, string>, topic_count: number, lag: number | null, lag_ms: number, copied: number, group_count: number, group_offsets_age_ms: number | null, group_offsets_held_by: string | null, problems: string[], warnings: string[], mirrors: Mirror[]}} Link
+ * @typedef {{name: string, source: string, source_cluster_id: string, security_protocol: string, state: MirrorState, topics: string[], exclude_topics: string[], exclude_groups: string[], fenced_topics: string[], groups: string[], configs: Record<string, string>, topic_count: number, lag: number | null, lag_ms: number, copied: number, group_count: number, group_offsets_age_ms: number | null, group_offsets_held_by: string | null, problems: string[], warnings: string[], mirrors: Mirror[]}} Link
  * @typedef {{topics: string[], problems: string[], warnings: string[]}} CutOver
  */
 

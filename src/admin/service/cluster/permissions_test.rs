@@ -99,14 +99,17 @@ async fn links_need_their_permission() {
 
     let (service, dry_run) = (without(AclOperation::Alter), true);
     let (name, settings, reverses) = ("l".to_owned(), Default::default(), Default::default());
-    let new = NewLink { name, settings, reverses, sets_aside: false };
+    let new = NewLink { name, settings, reverses, on_divergence: Default::default() };
     denied("CLUSTER", service.create_link(context, new, dry_run)).await;
     denied("CLUSTER", service.alter_link(context, "l", Default::default(), dry_run)).await;
     denied("CLUSTER", service.pause_link(context, "l", (vec![], true), dry_run)).await;
-    denied("CLUSTER", service.resync_mirrors(context, "l", vec!["t".into()], dry_run)).await;
+    denied("CLUSTER", service.resync_mirrors(context, "l", (vec!["t".into()], true), dry_run))
+        .await;
+    denied("CLUSTER", service.resync_group(context, "l", ("g", &[]), dry_run)).await;
+    denied("CLUSTER", service.unfence_source(context, "l", &[], dry_run)).await;
     denied("CLUSTER", service.delete_link(context, "l", dry_run)).await;
     let request = CutOverRequest { link: "l".into(), dry_run, ..Default::default() };
     denied("CLUSTER", service.promote_link(context, &request, &|_| ())).await;
     denied("CLUSTER", service.fail_over_link(context, &request)).await;
-    denied("CLUSTER", service.roll_back_link(context, &request)).await;
+    denied("CLUSTER", service.roll_back_link(context, &request, &|_| ())).await;
 }

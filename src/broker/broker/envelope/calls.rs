@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use crate::broker::Broker;
 use crate::broker::link::status::ReportLink;
-use crate::broker::link::sync::{AwaitSync, CopyOffsets};
+use crate::broker::link::sync::{AwaitSync, CopyOffsets, EditOffsets, ListOffsetsIn};
 use crate::broker::metrics::space::ListFullDirectories;
 use crate::broker::metrics::traffic::ReadTraffic;
 use crate::broker::transactions::FindOwners;
@@ -25,6 +25,8 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<ListFullDirectories>(),
     call::<ReportLink>(),
     call::<CopyOffsets>(),
+    call::<ListOffsetsIn>(),
+    call::<EditOffsets>(),
     call::<AwaitSync>(),
     call::<FindOwners>(),
     #[cfg(test)]

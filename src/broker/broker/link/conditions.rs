@@ -22,6 +22,21 @@ impl Broker {
                     Some(MirrorState::Failed) if is_coordinator => {
                         (&kinds::MIRROR_FAILED, row.failure.clone())
                     }
+                    _ if view.mirrors.truncations.contains_key(&id)
+                        && self.partition(id).is_none()
+                        && view
+                            .image
+                            .partition(id)
+                            .is_some_and(|it| it.replicas.contains(&self.node_id())) =>
+                    {
+                        (
+                            &kinds::MIRROR_STALLED,
+                            Some(format!(
+                                "broker {} has not saved and truncated the end of its replica yet; see its log",
+                                self.node_id()
+                            )),
+                        )
+                    }
                     Some(MirrorState::Active) => {
                         let progress = running.progress.lock().get(&id).and_then(Weak::upgrade);
                         (&kinds::MIRROR_STALLED, progress.and_then(|it| it.lock().problem.clone()))

@@ -1,29 +1,27 @@
-//! Looks at a source before a link to it is created: what would be mirrored, what would not, and what stands in the way.
+//! Looks at a source before a link is created or altered: what would be mirrored, what would not, and what stands in the way.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::join4;
+use futures_util::future::join3;
 use serde::{Deserialize, Serialize};
 
-use super::sync::{Note, Subject, bounded, wanted_acls};
+use super::questions::ANSWER_MAX;
+use super::sync::{Note, Subject, bounded, planned_acls, planned_settings};
 use crate::broker::Broker;
 use crate::controller::Refusal;
-use crate::link::copied_settings;
-use crate::link::source::{Layout, Source};
+use crate::controller::link::unknown_link;
+use crate::link::plan::Plan;
+use crate::link::source::Source;
 use crate::metadata::TopicImage;
-use crate::metadata::link::{LinkOptions, SourceAccess, Start, schema};
+use crate::metadata::link::{
+    ADDITIONS_LEVEL, AddedOptions, Link, LinkOptions, SourceAccess, Start, schema,
+};
 use crate::metadata::security::AclOperation;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::tasks::timeout;
 use crate::types::text::count;
 use crate::types::{TopicIdPartition, time};
-
-/// Shorter than a client waits for one answer.
-const INSPECTION_MAX: Duration = Duration::from_secs(9);
-/// Users that a note names.
-const NAMED_MAX: usize = 20;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct InspectSource {
@@ -34,9 +32,35 @@ pub struct InspectSource {
     pub taken_over: Vec<String>,
 }
 
+/// What an inspection can have from format level 7 on.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct InspectSourceV2 {
+    pub asked: InspectSource,
+    pub options: AddedOptions,
+    /// The link that is altered. Its address and credentials apply unless others are given.
+    pub link: Option<String>,
+    /// Its topics are selected anew, as for a new link.
+    pub selects: bool,
+}
+
+impl Message for InspectSourceV2 {
+    const SCHEMA: Schema = Schema { version: 2, level: ADDITIONS_LEVEL, ..InspectSource::SCHEMA };
+}
+
+impl From<InspectSource> for InspectSourceV2 {
+    fn from(asked: InspectSource) -> Self {
+        let options = asked.options.as_ref().map(|it| it.added.clone()).unwrap_or_default();
+        Self { asked, options, link: None, selects: true }
+    }
+}
+
+/// The replication factor that each topic of an [`Inspection`] would have here.
+pub type Factors = Vec<usize>;
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Inspection {
     pub cluster_id: String,
+    /// Those that are to become mirrors.
     pub topics: Vec<InspectedTopic>,
     pub group_count: usize,
     pub acl_count: usize,
@@ -56,19 +80,24 @@ pub struct InspectedTopic {
 
 impl Broker {
     #[doc(hidden)]
-    pub async fn inspect_source(&self, asked: &InspectSource) -> Result<Inspection, Refusal> {
-        let servers = asked.access.servers();
-        let found =
-            timeout(INSPECTION_MAX, Box::pin(self.inspect(asked))).await.unwrap_or_else(|_| {
+    pub async fn inspect_source(
+        &self,
+        call: &InspectSourceV2,
+    ) -> Result<(Inspection, Factors), Refusal> {
+        let (link, before) = self.inspected_link(call)?;
+        let servers = link.access.servers();
+        let found = timeout(ANSWER_MAX, Box::pin(self.inspect(call, &link, &before)))
+            .await
+            .unwrap_or_else(|_| {
                 let message = format!(
                     "the source {servers} did not answer within {} s",
-                    INSPECTION_MAX.as_secs()
+                    ANSWER_MAX.as_secs()
                 );
                 Err(Refusal::new(ErrorCode::NetworkException, message))
             });
         found.map_err(|mut refusal| {
             if refusal.code == ErrorCode::NetworkException {
-                refusal.message += match asked.access.security.is_empty() {
+                refusal.message += match link.access.security.is_empty() {
                     true => "; check the address, and pass --source-config if it needs TLS or SASL",
                     false => "; check the address and the settings in --source-config",
                 };
@@ -77,8 +106,39 @@ impl Broker {
         })
     }
 
-    async fn inspect(&self, asked: &InspectSource) -> Result<Inspection, Refusal> {
-        let source = Source::new(self.links.make_connector, &asked.access, None)?;
+    /// The link as it would be, and its options so far.
+    fn inspected_link(&self, call: &InspectSourceV2) -> Result<(Link, LinkOptions), Refusal> {
+        let (asked, image) = (&call.asked, self.image());
+        let mut link = match &call.link {
+            Some(name) => image.link(name).ok_or_else(|| unknown_link(name))?,
+            None => Link::default(),
+        };
+        if !asked.access.bootstrap.is_empty() {
+            link.access = asked.access.clone();
+        }
+        let options = LinkOptions {
+            added: call.options.clone(),
+            ..asked.options.clone().unwrap_or_default()
+        };
+        let before = std::mem::replace(&mut link.options, options);
+        link.pending.retain(|name, _| link.options.has_topic(name));
+        if call.selects {
+            (link.is_cut_over, link.options.creates_topics) = (false, true);
+            link.released.retain(|name| {
+                !link.options.topics.contains(name) || image.mirror_topic(name).is_some()
+            });
+        }
+        Ok((link, before))
+    }
+
+    async fn inspect(
+        &self,
+        call: &InspectSourceV2,
+        link: &Link,
+        before: &LinkOptions,
+    ) -> Result<(Inspection, Factors), Refusal> {
+        let cluster_id = call.link.as_ref().map(|_| link.source_cluster_id.clone());
+        let source = Source::new(self.links.make_connector, &link.access, cluster_id)?;
         let layout = source.layout_with_rights(None).await?;
         if self.identity.cluster_id().is_some_and(|id| id.to_string() == layout.cluster_id) {
             let message =
@@ -87,130 +147,49 @@ impl Broker {
         }
         let mut found =
             Inspection { cluster_id: layout.cluster_id.clone(), ..Inspection::default() };
-        let Some(options) = &asked.options else { return Ok(found) };
-        self.inspect_topics(&source, &layout, options, &mut found).await?;
-        self.inspect_conflicts(&asked.taken_over, &mut found).await;
-        let (groups, sizes, users, quotas) = Box::pin(join4(
-            source.groups(&layout),
-            source.sizes(&layout),
-            source.scram_users(&layout),
-            source.quota_count(&layout),
-        ))
-        .await;
-        let (image, notes) = (self.image(), &mut found.notes);
-        let mut remark = |text: String| notes.push(Subject::Link.remark(text));
-        if options.syncs_offsets {
-            found.group_count = groups.0.iter().filter(|it| options.has_group(&it.name)).count();
+        if call.asked.options.is_none() {
+            return Ok((found, Factors::new()));
         }
-        // Every broker is asked for its groups, so this finds one that this cluster cannot reach.
-        groups.1.into_iter().for_each(|refusal| remark(refusal.message));
+        let image = self.image();
+        let plan =
+            self.link_plan((call.link.as_deref().unwrap_or_default(), link), &layout, &image);
+        inspect_topics(&source, &plan, &mut found).await?;
+        self.inspect_conflicts(&call.asked.taken_over, &mut found).await;
+        // A reversal takes over patterns that the operator gave long ago.
+        let before = if call.asked.taken_over.is_empty() { before } else { &link.options };
+        let inspected = inspect_groups(&source, &plan, before, &mut found);
+        let ((), sizes, brokers) =
+            Box::pin(join3(inspected, source.sizes(&layout), source.broker_configs(&layout))).await;
+        let notes = &mut found.notes;
         match sizes {
             Ok(sizes) => found
                 .topics
                 .iter_mut()
                 .for_each(|it| it.size = Some(sizes.get(&it.name).map_or(0, |it| *it))),
-            Err(refusal) => remark(format!("the space needed is unknown: {}", refusal.message)),
+            Err(refusal) => notes.push(
+                Subject::Link.remark(format!("the space needed is unknown: {}", refusal.message)),
+            ),
         }
-        if users.as_ref().is_err_and(|it| it.code == ErrorCode::ClusterAuthorizationFailed) {
-            remark("the link's user lacks Describe on the source cluster, so it sees only the groups that it may \
-                describe, and no SCRAM users".to_owned());
+        plan.brokers(&brokers.unwrap_or_default(), self.settings().creates_topics, notes);
+        planned_settings(&source, &plan, notes).await;
+        match planned_acls(&source, &plan, notes).await {
+            Ok(acls) => found.acl_count = acls.count,
+            Err(refusal) => notes.push(Subject::Link.problem(refusal.message)),
         }
-        let mut missing = users.unwrap_or_default();
-        missing.retain(|user| image.scram_users().get(user).is_none());
-        missing.sort();
-        if !missing.is_empty() {
-            let (number, named) =
-                (count(missing.len(), "SCRAM user"), &missing[..missing.len().min(NAMED_MAX)]);
-            remark(format!(
-                "not copied: {number}, because passwords cannot be read; create them with `kontiki user`: {}",
-                named.join(", ")
-            ));
-        }
-        if let Ok(quotas @ 1..) = quotas {
-            remark(format!(
-                "not copied: {}; set them with `kontiki quota`",
-                count(quotas, "client quota")
-            ));
-        }
-        if options.syncs_acls {
-            match wanted_acls((&source, &layout), options, &image, notes).await {
-                Ok(acls) => found.acl_count = acls.len(),
-                Err(refusal) => notes.push(Subject::Link.problem(refusal.message)),
-            }
+        if let Some(factor) = link
+            .options
+            .added
+            .replication_factor
+            .filter(|it| usize::from(it.unsigned_abs()) > image.brokers.len())
+        {
+            notes.push(Subject::Link.problem(format!(
+                "mirror.replication.factor={factor}, and this cluster has {}",
+                count(image.brokers.len(), "broker")
+            )));
         }
         found.notes = bounded(found.notes);
-        Ok(found)
-    }
-
-    async fn inspect_topics(
-        &self,
-        source: &Source,
-        layout: &Layout,
-        options: &LinkOptions,
-        found: &mut Inspection,
-    ) -> Result<(), Refusal> {
-        let matches_none =
-            |pattern: &&String| !layout.topics.keys().any(|it| LinkOptions::matches(pattern, it));
-        for pattern in options.topics.iter().filter(matches_none) {
-            let text = format!(
-                "--topic {pattern:?} matches no topic that the link's user may describe at the source"
-            );
-            found.notes.push(Subject::Link.problem(text));
-        }
-        for pattern in options.excluded_topics.iter().filter(matches_none) {
-            found.notes.push(
-                Subject::Link
-                    .remark(format!("--exclude-topic {pattern:?} matches no topic at the source")),
-            );
-        }
-        let names: Vec<_> =
-            layout.topics.keys().map(String::as_str).filter(|it| options.has_topic(it)).collect();
-        if names.is_empty() && options.topics.is_empty() {
-            found.notes.push(
-                Subject::Link.remark("the source has no topic that the link's user may describe"),
-            );
-        }
-        let mut configs = source.configs(layout, &names).await?;
-        for name in names {
-            let (subject, topic) = (Subject::Topic(name.to_owned()), layout.topic(name));
-            let lacks = |right| {
-                subject
-                    .clone()
-                    .problem(format!("the link's user lacks {right} on it at the source"))
-            };
-            found.notes.extend(
-                topic
-                    .as_ref()
-                    .is_ok_and(|it| it.is_denied(AclOperation::Read))
-                    .then(|| lacks("Read")),
-            );
-            match configs.remove(name).transpose() {
-                Err(refusal) if refusal.code == ErrorCode::TopicAuthorizationFailed => {
-                    found.notes.push(lacks("DescribeConfigs"));
-                }
-                Err(refusal) => found.notes.push(subject.clone().remark(refusal.message)),
-                Ok(configs) => {
-                    let left_out =
-                        copied_settings::configs(&configs.unwrap_or_default(), options).left_out;
-                    let mut text = format!("configs not copied: {}", left_out.join(", "));
-                    if left_out.iter().any(|it| it == "remote.storage.enable=true") {
-                        text += "; its size lacks the source's bucket, and the mirror keeps all on disks until it is tiered";
-                    }
-                    found
-                        .notes
-                        .extend((!left_out.is_empty()).then(|| subject.clone().remark(text)));
-                }
-            }
-            match topic {
-                Ok(it) => found.topics.push(InspectedTopic {
-                    name: name.to_owned(),
-                    partitions: it.leaders.len(),
-                    size: None,
-                }),
-                Err(refusal) => found.notes.push(subject.remark(refusal.message)),
-            }
-        }
-        Ok(())
+        let factors = found.topics.iter().map(|it| plan.factor(&it.name)).collect();
+        Ok((found, factors))
     }
 
     async fn inspect_conflicts(&self, taken_over: &[String], found: &mut Inspection) {
@@ -264,6 +243,67 @@ impl Broker {
             );
             found.notes.push(Subject::Link.problem(text));
         }
+    }
+}
+
+async fn inspect_topics(
+    source: &Source,
+    plan: &Plan<'_>,
+    found: &mut Inspection,
+) -> Result<(), Refusal> {
+    let notes = &mut found.notes;
+    let mut topics = plan.topics(notes);
+    // These hold up a promotion, and no change of the link.
+    notes.iter_mut().for_each(|it| it.is_problem = false);
+    if plan.source.topics.is_empty() && plan.link.options.topics.is_empty() {
+        notes.push(
+            Subject::Link.remark("the source has no topic that the link's user may describe"),
+        );
+    }
+    topics.retain(|it| it.present.is_none() && !plan.link.pending.contains_key(it.name));
+    let names = Vec::from_iter(topics.iter().map(|it| it.name));
+    let mut configs = source.configs(plan.source, &names).await?;
+    for it in topics {
+        let subject = Subject::Topic(it.name.to_owned());
+        let lacks = |right| {
+            subject.clone().problem(format!("the link's user lacks {right} on it at the source"))
+        };
+        notes.extend(it.topic.is_denied(AclOperation::Read).then(|| lacks("Read")));
+        match configs.remove(it.name).transpose() {
+            Err(refusal) if refusal.code == ErrorCode::TopicAuthorizationFailed => {
+                notes.push(lacks("DescribeConfigs"))
+            }
+            Err(refusal) => notes.push(subject.remark(refusal.message)),
+            Ok(configs) => _ = plan.configs(&it, &configs.unwrap_or_default(), notes),
+        }
+        found.topics.push(InspectedTopic {
+            name: it.name.to_owned(),
+            partitions: it.topic.leaders.len(),
+            size: None,
+        });
+    }
+    Ok(())
+}
+
+/// Every broker is asked for its groups, so this finds one that this cluster cannot reach.
+async fn inspect_groups(
+    source: &Source,
+    plan: &Plan<'_>,
+    before: &LinkOptions,
+    found: &mut Inspection,
+) {
+    let ((groups, failures), notes) = (source.groups(plan.source).await, &mut found.notes);
+    let names = Vec::from_iter(groups.iter().map(|it| it.name.as_str()));
+    plan.patterns(before, Some(&names[..]).filter(|_| failures.is_empty()), notes);
+    notes.extend(failures.into_iter().map(|it| Subject::Link.remark(it.message)));
+    if plan.link.options.syncs_offsets {
+        let mut offsets = source.group_offsets(plan.source, &groups).await;
+        // Other errors pass.
+        offsets.retain(|_, it| {
+            it.as_ref().err().is_none_or(|it| it.code == ErrorCode::GroupAuthorizationFailed)
+        });
+        let new = BTreeSet::from_iter(found.topics.iter().map(|it| it.name.as_str()));
+        found.group_count = plan.groups(offsets, |it| new.contains(it), notes).len();
     }
 }
 

@@ -9,6 +9,7 @@
 
 mod conditions;
 mod copy;
+mod fences;
 pub mod inspect;
 pub(super) mod metrics;
 pub mod questions;
@@ -33,8 +34,9 @@ use super::membership::visibility::reply_index;
 use super::partition::MirrorRole;
 use crate::controller::envelope::Request;
 use crate::controller::link::{MirrorUpdate, UpdateMirrors, unknown_link};
-use crate::controller::{ControllerCall, ControllerRequest, Refusal};
-use crate::link::source::{MakeConnector, Source};
+use crate::controller::{ControllerCall, ControllerRequest, DEFAULT_REPLICATION_FACTOR, Refusal};
+use crate::link::plan::Plan;
+use crate::link::source::{Layout, MakeConnector, Source};
 use crate::metadata::MetadataImage;
 use crate::metadata::link::{Link, Mirror, Mirrors};
 use crate::protocol::ErrorCode;
@@ -67,7 +69,11 @@ impl View {
 
 pub(super) fn role_of(mirrors: &Mirrors, id: TopicIdPartition) -> Option<MirrorRole> {
     let row = mirrors.partitions.get(&id)?.clone();
-    Some(MirrorRole { topic: mirrors.topics.get(&id.topic_id)?.clone(), row })
+    Some(MirrorRole {
+        topic: mirrors.topics.get(&id.topic_id)?.clone(),
+        row,
+        truncation: mirrors.truncations.get(&id).cloned(),
+    })
 }
 
 #[derive(Debug)]
@@ -187,6 +193,28 @@ pub(super) async fn supervise(broker: Weak<Broker>) {
 }
 
 impl Broker {
+    fn link_plan<'a>(
+        &self,
+        (name, link): (&'a str, &'a Link),
+        source: &'a Layout,
+        here: &'a MetadataImage,
+    ) -> Plan<'a> {
+        let configured = self.settings().replication_factor.and_then(|it| it.try_into().ok());
+        let default_factor =
+            configured.unwrap_or(here.brokers.len().clamp(1, DEFAULT_REPLICATION_FACTOR));
+        Plan { name, link, source, here, default_factor }
+    }
+
+    /// Returns once every live broker has the result.
+    async fn submit_for_link<R: Request>(
+        &self,
+        link: &str,
+        request: R,
+    ) -> Result<R::Reply, Refusal> {
+        let (principal, request) = (format!("link-{link}"), request.to_request());
+        R::read_reply(&self.admin(&principal, request, CONTROLLER_TIMEOUT).await?)
+    }
+
     /// A view with everything that the controller had decided when this was called.
     async fn current_link_view(&self) -> Result<View, Refusal> {
         let call = ControllerCall::new("", ControllerRequest::nothing());
@@ -218,7 +246,7 @@ impl Broker {
 #[cfg(test)]
 mod tests {
     use super::status::{BrokerReport, ReportLink};
-    use super::sync::CopyOffsets;
+    use super::sync::{CopyOffsets, EditOffsets, ListOffsetsIn};
     use crate::codec::testing::Golden;
     use crate::coordinator::group::linked::Linked;
 
@@ -229,6 +257,10 @@ mod tests {
             .with::<BrokerReport>("LinkReport")
             .with::<CopyOffsets>("CopyOffsets")
             .with::<Linked>("Linked")
+            .check();
+        Golden::new("link-added-peers")
+            .with::<ListOffsetsIn>("ListOffsetsIn")
+            .with::<EditOffsets>("EditOffsets")
             .check();
     }
 }

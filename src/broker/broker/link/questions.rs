@@ -12,14 +12,14 @@ use super::View;
 use crate::broker::Broker;
 use crate::controller::Refusal;
 use crate::link::source::{Bound, Source, SourceRead, WriteLimit};
-use crate::metadata::link::{Intent, MirrorTopic};
+use crate::metadata::link::{ADDITIONS_LEVEL, Intent, MirrorTopic};
 use crate::protocol::ErrorCode;
 use crate::record::batches;
 use crate::types::tasks::timeout;
 use crate::types::{Offset, ProducerId, TopicPartition, time};
 
-/// Shorter than a client waits for one answer.
-const ANSWER_MAX: Duration = Duration::from_secs(8);
+/// For all requests of one question or inspection.
+pub const ANSWER_MAX: Duration = Duration::from_mins(5);
 /// After this, a write returns how far it came.
 const WRITE_MAX: Duration = Duration::from_secs(2);
 
@@ -75,6 +75,14 @@ pub struct SourceEnds {
     pub high_watermark: Offset,
 }
 
+/// What a topic at the source demands of a writer.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct WriteRules {
+    pub configs: BTreeMap<String, String>,
+    /// It has a fence that the link did not set.
+    pub stays_fenced: bool,
+}
+
 impl Question {
     pub fn topics(&self) -> Vec<&str> {
         match self {
@@ -100,13 +108,45 @@ fn mirror<'a>(view: &'a View, link: &str, topic: &str) -> Result<&'a MirrorTopic
 
 impl Broker {
     #[doc(hidden)]
-    pub async fn ask_source(&self, link: &str, question: &Question) -> Result<Answer, Refusal> {
+    pub async fn source_write_rules(
+        &self,
+        link: &str,
+        topics: &[String],
+    ) -> Result<BTreeMap<String, WriteRules>, Refusal> {
+        let view = self.links.view();
+        let source = self.links.running(&view, link)?.source.clone()?;
+        topics.iter().try_for_each(|it| mirror(&view, link, it).map(drop))?;
+        let layout = source.layout(Some(&[])).await?;
+        let foreign = &source.fenced_topics(&layout).await? - &self.own_fences(link, topics);
+        let (names, mut rules) =
+            (Vec::from_iter(topics.iter().map(String::as_str)), BTreeMap::new());
+        for (name, configs) in source.configs(&layout, &names).await? {
+            let configs = configs.into_iter().flatten().map(|it| (it.key, it.value)).collect();
+            rules.insert(
+                name.clone(),
+                WriteRules { configs, stays_fenced: foreign.contains(&name) },
+            );
+        }
+        Ok(rules)
+    }
+
+    /// `metadata` belongs to the offsets of a commit.
+    #[doc(hidden)]
+    pub async fn ask_source(
+        &self,
+        link: &str,
+        question: &Question,
+        metadata: &[String],
+    ) -> Result<Answer, Refusal> {
         let view = self.links.view();
         let running = self.links.running(&view, link)?;
         let source = running.source.clone()?;
         let is_write =
             matches!(question, Question::Write { .. } | Question::Commit { dry_run: false, .. });
-        for topic in question.topics() {
+        // A fence can outlive its topic here.
+        let lifts = matches!(question, Question::SetFence { is_fenced: false, .. })
+            && view.image.format_level() >= ADDITIONS_LEVEL;
+        for topic in question.topics().into_iter().filter(|_| !lifts) {
             if mirror(&view, link, topic)?.intent != Intent::RollBack && is_write {
                 return Err(Refusal::new(
                     ErrorCode::PolicyViolation,
@@ -123,7 +163,7 @@ impl Broker {
                 }
                 _ => None,
             };
-            answer(&source, (&view, link), question).await
+            answer(self, &source, (&view, link), (question, metadata)).await
         };
         timeout(ANSWER_MAX, Box::pin(answer)).await.unwrap_or_else(|_| {
             let message = format!("the source did not answer within {} s", ANSWER_MAX.as_secs());
@@ -133,17 +173,21 @@ impl Broker {
 }
 
 async fn answer(
+    broker: &Broker,
     source: &Source,
     (view, link): (&View, &str),
-    question: &Question,
+    (question, metadata): (&Question, &[String]),
 ) -> Result<Answer, Refusal> {
     Ok(match question {
         Question::Ends { topics } => Answer::Ends(ends(source, (view, link), topics).await?),
         Question::Read { partition, offset } => {
             Answer::Read(source.read(partition, *offset).await?)
         }
-        Question::SetFence { topics, is_fenced } => {
-            source.set_fence(topics, *is_fenced).await.map(|()| Answer::Done)?
+        Question::SetFence { topics, is_fenced: true } => {
+            broker.fence(link, source, topics).await.map(|()| Answer::Done)?
+        }
+        Question::SetFence { topics, .. } => {
+            broker.unfence(link, source, topics).await.map(|()| Answer::Done)?
         }
         Question::CheckFence => source.check_fence("add").await.map(|()| Answer::Done)?,
         Question::NewProducer => {
@@ -153,9 +197,15 @@ async fn answer(
             Answer::Written(write(source, partition, *offset, batches).await?)
         }
         Question::Commit { group, offsets, dry_run } => {
-            source.commit(group, offsets, *dry_run).await.map(|()| Answer::Done)?
+            let metadata = metadata.iter().cloned().chain(std::iter::repeat(String::new()));
+            let offsets = Vec::from_iter(
+                offsets.iter().zip(metadata).map(|((id, offset), it)| (id.clone(), *offset, it)),
+            );
+            source.commit(group, &offsets, *dry_run).await.map(|()| Answer::Done)?
         }
-        Question::WriteLimits { topics } => Answer::WriteLimits(source.write_limits(topics).await?),
+        Question::WriteLimits { topics } => Answer::WriteLimits(
+            source.write_limits(topics, &broker.own_fences(link, topics)).await?,
+        ),
     })
 }
 

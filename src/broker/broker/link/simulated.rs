@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use crate::controller::ControllerRequest;
 use crate::controller::envelope::Request;
-use crate::controller::link::{ChangeLink, LinkChange};
+use crate::controller::link::{AddedChange, ChangeLink, ChangeLinkV2, LinkChange};
 use crate::metadata::MetadataImage;
-use crate::metadata::link::{Link, LinkOptions, Mirror, MirrorTopic, SourceAccess};
-use crate::types::{HostPort, Offset, TopicIdPartition};
+use crate::metadata::link::{Link, LinkOptions, Mirror, MirrorTopic, SourceAccess, Start};
+use crate::types::{HostPort, LeaderEpoch, Offset, TopicIdPartition};
 
 /// An empty list of topics stands for the whole link.
 #[derive(Debug, Clone)]
@@ -17,9 +17,31 @@ pub enum Command {
     Resume(Vec<String>),
     Failover(Vec<String>),
     Resync(Vec<String>),
+    Rejoin(String, Start),
 }
 
 impl Command {
+    /// As `kontiki mirror resync --truncate`. `None` unless the topic is cut over.
+    pub fn rejoin(image: &MetadataImage, name: &str) -> Option<Self> {
+        let topic = image.topic(name)?;
+        let ids = (0..)
+            .take(topic.partitions.len())
+            .map(|partition| TopicIdPartition { topic_id: topic.topic_id, partition });
+        let rows: Vec<_> = ids.map(|id| MirrorFacts::find(image, id)).collect::<Option<_>>()?;
+        let (topic_id, ends) =
+            (topic.topic_id, rows.iter().map(|it| Some(it.cut_over?.0)).collect::<Option<_>>()?);
+        let is_whole = image.truncation_obstacle(topic_id).is_some()
+            || rows.iter().any(|it| it.failure.is_some());
+        Some(Self::Rejoin(
+            name.to_owned(),
+            if is_whole {
+                Start::Replace { topic_id }
+            } else {
+                Start::Adopt { topic_id, ends, since_ms: 0 }
+            },
+        ))
+    }
+
     /// # Panics
     /// If a setting is invalid.
     pub fn request(self, link: &str) -> ControllerRequest {
@@ -35,6 +57,23 @@ impl Command {
                     options,
                     pending: BTreeMap::new(),
                 }
+            }
+            Self::Rejoin(topic, start) => {
+                let truncates = matches!(start, Start::Adopt { .. })
+                    .then(|| topic.clone())
+                    .into_iter()
+                    .collect();
+                let added = AddedChange {
+                    starts: [(topic.clone(), start)].into(),
+                    truncates,
+                    ..AddedChange::default()
+                };
+                let change = LinkChange::Resync { topics: vec![topic] };
+                return ChangeLinkV2(
+                    ChangeLink { name: link.to_owned(), change, dry_run: false },
+                    added,
+                )
+                .to_request();
             }
             Self::Pause(topics) => LinkChange::Pause { topics },
             Self::Resume(topics) => LinkChange::Resume { topics },
@@ -54,6 +93,8 @@ pub struct MirrorFacts {
     /// A resync is about to replace the topic.
     pub is_pending: bool,
     pub skipped: i64,
+    /// The local leader epoch in which it last became a mirror.
+    pub first_epoch: LeaderEpoch,
     /// Of a complete cut-over: the end of the mirrored records, and the first offset of clients.
     pub cut_over: Option<(Offset, Offset)>,
 }
@@ -67,6 +108,7 @@ impl MirrorFacts {
             state: row.state(topic.intent, link.is_paused).name(),
             is_pending: link.pending.contains_key(&*image.topic_by_id(id.topic_id)?.name),
             skipped: row.skipped,
+            first_epoch: row.first_epoch,
             cut_over: row.cut_over.as_ref().map(|it| it.offset).zip(row.own_from()),
             failure: row.failure,
         })

@@ -13,7 +13,9 @@ use crate::broker::envelope::calls::PeerCall;
 use crate::broker::membership::lifecycle::Phase;
 use crate::controller::Refusal;
 use crate::controller::link::unknown_link;
-use crate::metadata::link::{CutOver, LinkOptions, LinkedAcl, MirrorState, schema};
+use crate::metadata::link::{
+    CutOver, LinkOptions, LinkedAcl, LinkedSetting, MirrorState, Setting, schema,
+};
 use crate::metadata::security::AclBinding;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
@@ -82,6 +84,20 @@ pub struct LinkStatus {
     pub hidden_topics: usize,
     /// The ACLs that were copied, and have been removed here since the cut-over.
     pub revoked_acls: Vec<AclBinding>,
+    /// Sent beside this frozen layout.
+    #[serde(skip)]
+    pub added: AddedStatus,
+}
+
+/// What a status has from format level 7 on.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct AddedStatus {
+    /// The topics that this link has fenced at the source.
+    pub fenced: Vec<String>,
+    /// The topics that were cut over and then deleted here. They may have been created again.
+    pub deleted: Vec<String>,
+    /// The copies that were changed or removed here since the cut-over.
+    pub changed_settings: Vec<(Setting, LinkedSetting)>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -203,6 +219,15 @@ impl Broker {
         let marks = view.image.rows::<LinkedAcl>();
         let copied = marks.keys().take_while(|_| link.is_cut_over).filter(|(of, _)| of == name);
         let revoked = copied.map(|(_, acl)| acl).filter(|acl| view.image.acls().get(acl).is_none());
+        let settings = view.image.rows::<LinkedSetting>();
+        let changed =
+            settings.iter().take_while(|_| link.is_cut_over).filter_map(|((of, setting), mark)| {
+                (of == name
+                    && setting
+                        .value_in(&view.image)
+                        .is_none_or(|it| LinkedSetting::of(&it) != mark))
+                .then_some((setting, mark))
+            });
         Ok(LinkStatus {
             name: name.to_owned(),
             servers: link.access.servers(),
@@ -216,6 +241,16 @@ impl Broker {
             mirrors,
             hidden_topics: 0,
             revoked_acls: revoked.collect(),
+            added: AddedStatus {
+                fenced: Vec::from_iter(view.image.link_additions(name).fenced),
+                deleted: link
+                    .released
+                    .iter()
+                    .filter(|it| view.image.mirror_topic(it).is_none())
+                    .cloned()
+                    .collect(),
+                changed_settings: changed.collect(),
+            },
         })
     }
 }
@@ -227,15 +262,20 @@ impl MirrorStatus {
 }
 
 impl LinkStatus {
-    /// The named mirror topics, or all, in order.
+    /// The mirror topics that the patterns select, or all, in order.
     pub fn choose(&self, topics: &[String]) -> Result<Vec<String>, Refusal> {
         let all: BTreeSet<&str> = self.mirrors.iter().map(|it| &*it.name.topic).gather();
-        if let Some(unknown) = topics.iter().find(|it| !all.contains(it.as_str())) {
-            let message = format!("link {} has no mirror topic {unknown:.249?}", self.name);
+        if let Some(unknown) =
+            topics.iter().find(|it| !all.iter().any(|name| LinkOptions::matches(it, name)))
+        {
+            let message = format!(
+                "link {} has no mirror topic {unknown:.249?}{}",
+                self.name,
+                LinkOptions::hint(unknown)
+            );
             return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message));
         }
-        let chosen =
-            all.into_iter().filter(|it| topics.is_empty() || topics.iter().any(|name| name == it));
+        let chosen = all.into_iter().filter(|it| LinkOptions::selects(topics, it));
         Ok(chosen.map(str::to_owned).collect())
     }
 

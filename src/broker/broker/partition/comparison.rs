@@ -139,7 +139,7 @@ impl Partition {
         }
         let saved = self.log.save_tail(from)?;
         let saved = saved.display();
-        if reset.is_ok() {
+        if reset.is_ok() || self.predates_truncation() {
             warn!(
                 %partition, from, to, %saved,
                 "saved records that the leader lacks before truncating; `kontiki log dump` reads them"

@@ -202,7 +202,7 @@ impl Partition {
         let is_saved = self.save_uncompared(state, &reset)?;
         let reset = match reset {
             Err(FollowerRefusal::BelowHighWatermark { offset, high_watermark })
-                if is_saved || self.is_of_before_unclean_election() =>
+                if is_saved || self.is_of_before_unclean_election() || self.predates_truncation() =>
             {
                 warn!(
                     partition = %self.name(), high_watermark, %offset,

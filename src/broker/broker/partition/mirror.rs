@@ -9,7 +9,7 @@ use super::Partition;
 use super::produce::{ProduceOutcome, refused_batch};
 use super::state::State;
 use crate::broker::disk_watch;
-use crate::metadata::link::{CutOver, Intent, Mirror, MirrorTopic};
+use crate::metadata::link::{CutOver, Intent, Mirror, MirrorTopic, Truncation};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{PartitionError, Produced};
 use crate::record::{BatchHeader, EndMarker};
@@ -24,6 +24,7 @@ const FRESH_MS: i64 = 60_000;
 pub(in crate::broker) struct MirrorRole {
     pub(in crate::broker) topic: Arc<MirrorTopic>,
     pub(in crate::broker) row: Arc<Mirror>,
+    pub(in crate::broker) truncation: Option<Arc<Truncation>>,
 }
 
 impl MirrorRole {
@@ -50,6 +51,23 @@ impl Partition {
         self.mirror.load_full()
     }
 
+    pub(in crate::broker) fn truncation(&self) -> Option<Arc<Truncation>> {
+        self.mirror()?.truncation.clone()
+    }
+
+    /// A damaged replica takes no role, and is truncated by its repair.
+    pub(in crate::broker) fn awaits_truncation(&self) -> bool {
+        self.log.can_set_tail_aside()
+            && self
+                .truncation()
+                .is_some_and(|it| self.log.has_tail_before(it.offset, it.leader_epoch))
+    }
+
+    /// Whether a truncation since this log's last batch can have removed committed records.
+    pub(super) fn predates_truncation(&self) -> bool {
+        self.truncation().is_some_and(|it| self.log.latest_epoch() < it.leader_epoch)
+    }
+
     /// Refuses a client's write or trim. Call it under the lock, as leader.
     pub(super) fn check_not_mirror(&self) -> Result<(), PartitionError> {
         let role = self.mirror.load();
@@ -70,7 +88,8 @@ impl Partition {
             Intent::Follow | Intent::Pause => (
                 ErrorCode::PolicyViolation,
                 format!(
-                    "{topic} is a read-only mirror; write to the source, or run `kontiki link promote {link}`"
+                    "{topic} is a read-only mirror; write to the source, or run `kontiki link \
+                     promote {link} --topic {topic}`"
                 ),
             ),
         };
@@ -84,8 +103,14 @@ impl Partition {
 
     /// As the log's answer. An epoch of the source ends with the mirrored records, so consumers that know one go on.
     pub(super) fn client_epoch_end(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        let is_shortened = |role: &MirrorRole| {
+            role.truncation.iter().flat_map(|it| &it.shortened).any(|it| it.contains(&epoch))
+        };
         match &*self.mirror.load() {
-            Some(role) if (LeaderEpoch(0)..role.row.first_epoch).contains(&epoch) => {
+            Some(role)
+                if (LeaderEpoch(0)..role.row.first_epoch).contains(&epoch)
+                    && !is_shortened(role) =>
+            {
                 let end = self.log.end_offset();
                 Some((epoch, role.row.cut_over.as_ref().map_or(end, |it| it.offset.min(end))))
             }

@@ -115,7 +115,8 @@ impl Partition {
             false => "set remote.storage.enable=true and the former retention of the topic, then ",
         };
         Some(format!(
-            "offsets {start} to {} were uploaded, but older metadata does not list them; {first}run `kontiki tier repair {topic}`",
+            "offsets {start} to {} were uploaded, but older metadata does not list them; \
+             {first}run `kontiki tier repair {topic}`",
             end - 1
         ))
     }

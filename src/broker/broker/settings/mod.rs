@@ -75,6 +75,8 @@ pub struct BrokerSettings {
     pub partition_count: Option<i32>,
     /// Of an auto-created topic. `None`: the controller's default.
     pub replication_factor: Option<i16>,
+    /// For the comparison with the source of a link.
+    pub(crate) creates_topics: bool,
     pub(crate) tier: TierSettings,
 }
 
@@ -92,6 +94,7 @@ impl BrokerSettings {
             replication_factor: reader
                 .optional(REPLICATION_FACTOR, 0..=i64::from(i16::MAX))
                 .filter(|factor| *factor > 0),
+            creates_topics: reader.text(AUTO_CREATE).trim() == "true",
             tier: TierSettings::read(reader),
         };
         check_kafka_settings(reader);
@@ -154,6 +157,7 @@ mod tests {
             telemetry_bytes_max: 1 << 20,
             partition_count: Some(1),
             replication_factor: None,
+            creates_topics: false,
             tier: TierSettings::read(&mut Reader::new(&Default::default())),
         };
         assert_eq!(*nodes.broker(NodeId(1)).settings(), expected);

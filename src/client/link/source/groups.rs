@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt};
 
-use super::{Layout, Result, Source, check, is_denied, needing};
+use super::{AT_ONCE, Layout, Result, Source, check, is_denied, needing};
 use crate::metadata::security::AclOperation;
+use crate::net::requests::{commit_request, offset_fetch_request};
 use crate::protocol::kafka::{
     DescribeGroupsRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest,
-    ListGroupsRequest, OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic,
-    OffsetFetchGroup, OffsetFetchPartitionResponse, OffsetFetchRequest, ShareOffsetsQuery,
+    ListGroupsRequest, OffsetFetchPartitionResponse, ShareOffsetsQuery,
 };
 use crate::protocol::{ErrorCode, Refusal};
 use crate::types::{HostPort, Offset, TopicPartition};
@@ -76,14 +77,34 @@ impl Source {
         (groups, failures)
     }
 
-    pub async fn has_members(&self, layout: &Layout, group: &SourceGroup) -> Result<bool> {
-        if let Some(has_members) = group.has_members {
-            return Ok(has_members);
+    /// Those of `groups` that are known to have members.
+    pub async fn with_members(&self, layout: &Layout, groups: &[&SourceGroup]) -> Vec<String> {
+        let mut found = Vec::from_iter(
+            groups.iter().filter(|it| it.has_members == Some(true)).map(|it| it.name.clone()),
+        );
+        for (broker, address) in &layout.brokers {
+            let unknown = Vec::from_iter(
+                groups.iter().filter(|it| it.has_members.is_none() && it.coordinator == *broker),
+            );
+            for chunk in unknown.chunks(GROUPS_MAX) {
+                let request = DescribeGroupsRequest {
+                    groups: chunk.iter().map(|it| it.name.clone().into()).collect(),
+                    ..Default::default()
+                };
+                let described = self
+                    .ask(address, |_| request.clone())
+                    .await
+                    .map(|it| it.groups)
+                    .unwrap_or_default();
+                found.extend(
+                    described
+                        .iter()
+                        .filter(|it| !it.members.is_empty())
+                        .map(|it| it.group_id.to_string()),
+                );
+            }
         }
-        let groups = vec![group.name.clone().into()];
-        let request = DescribeGroupsRequest { groups, ..Default::default() };
-        let response = self.ask(&layout.brokers[&group.coordinator], |_| request.clone()).await?;
-        Ok(response.groups.iter().any(|it| !it.members.is_empty()))
+        found
     }
 
     /// By group name. A group that is missing was not answered.
@@ -94,13 +115,23 @@ impl Source {
     ) -> BTreeMap<String, Result<GroupOffsets>> {
         let of_brokers = layout.brokers.iter().map(|(broker, address)| async move {
             let own = groups.iter().filter(|it| it.coordinator == *broker);
-            let (shares, mut others): (Vec<_>, Vec<_>) = own.partition(|it| it.is_share);
+            let (shares, others): (Vec<_>, Vec<_>) = own.partition(|it| it.is_share);
             let mut found = Vec::new();
             for chunk in shares.chunks(GROUPS_MAX) {
                 found.extend(self.share_offsets(address, chunk).await?);
             }
-            while !others.is_empty() {
-                found.extend(self.committed_offsets(address, &mut others).await?);
+            let names = Vec::from_iter(others.iter().map(|it| it.name.as_str()));
+            // The first answer shows how many groups a request can have.
+            let first =
+                self.committed_offsets(address, &names[..names.len().min(GROUPS_MAX)]).await?;
+            let size = if first.len() == 1 { 1 } else { GROUPS_MAX };
+            found.extend(first);
+            let rest = Vec::from_iter(
+                names.chunks(size).skip(1).map(|it| self.committed_offsets(address, it)),
+            );
+            let mut answers = stream::iter(rest).buffer_unordered(AT_ONCE);
+            while let Some(answer) = answers.next().await {
+                found.extend(answer?);
             }
             Ok(found)
         });
@@ -114,30 +145,20 @@ impl Source {
         all
     }
 
-    /// Takes one or more groups from the end of `groups`. Before Kafka 3.0, a request has one.
+    /// Before Kafka 3.0, only the first group is answered.
     async fn committed_offsets(
         &self,
         address: &HostPort,
-        groups: &mut Vec<&SourceGroup>,
+        groups: &[&str],
     ) -> Result<Vec<(String, Result<GroupOffsets>)>> {
-        let chunk = &groups[groups.len().saturating_sub(GROUPS_MAX)..];
-        let Some(last) = chunk.last().map(|it| it.name.clone()) else { return Ok(Vec::new()) };
-        let request = |_| {
-            let group = |it: &&SourceGroup| OffsetFetchGroup {
-                group_id: it.name.clone().into(),
-                ..Default::default()
-            };
-            let (group_id, groups) = (last.clone().into(), chunk.iter().map(group).collect());
-            OffsetFetchRequest { group_id, topics: None, groups, require_stable: true }
-        };
-        let response = self.ask(address, request).await?;
+        let Some(&first) = groups.first() else { return Ok(Vec::new()) };
+        let response = self.ask(address, |_| offset_fetch_request(groups, true)).await?;
         if response.groups.is_empty() {
             let mut offsets = GroupOffsets::new();
             response.topics.iter().for_each(|it| add_rows(&mut offsets, &it.name, &it.partitions));
-            groups.pop();
-            return Ok(vec![(last, checked(response.error_code, offsets))]);
+            return Ok(vec![(first.to_owned(), checked(response.error_code, offsets))]);
         }
-        groups.truncate(groups.len().saturating_sub(GROUPS_MAX));
+
         let found = response.groups.iter().map(|group| {
             let mut offsets = GroupOffsets::new();
             group.topics.iter().for_each(|it| add_rows(&mut offsets, &it.name, &it.partitions));
@@ -174,14 +195,12 @@ impl Source {
         Ok(found.collect())
     }
 
-    /// For a group without members at the source. `offsets` must be in order. Later offsets there stay.
-    pub async fn commit(
+    /// A group's coordinator and its offsets. Unlike a listing, this fails for a group that is hidden or loading.
+    pub async fn find_group<'a>(
         &self,
+        layout: &'a Layout,
         group: &str,
-        offsets: &[(TopicPartition, Offset)],
-        dry_run: bool,
-    ) -> Result<()> {
-        let layout = self.layout(Some(&[])).await?;
+    ) -> Result<(&'a HostPort, GroupOffsets)> {
         let find =
             |_| FindCoordinatorRequest { key: group.to_owned().into(), ..Default::default() };
         let found = self.ask(&layout.asked, find).await?;
@@ -190,22 +209,37 @@ impl Source {
             let message = format!("the source does not list its broker {}", found.node_id);
             Refusal::new(ErrorCode::CoordinatorNotAvailable, message)
         })?;
-        let asked = SourceGroup {
-            name: group.to_owned(),
-            is_share: false,
-            coordinator: found.node_id,
-            has_members: None,
-        };
         let mut known = GroupOffsets::new();
-        for (_, read) in self.committed_offsets(address, &mut vec![&asked]).await? {
+        for (_, read) in self.committed_offsets(address, &[group]).await? {
             if !read.as_ref().is_err_and(|it| it.code == ErrorCode::GroupIdNotFound) {
                 known = read.map_err(|it| of_group(group, it))?;
             }
         }
-        let mut ahead = Vec::new();
-        for (id, offset) in offsets {
+        Ok((address, known))
+    }
+
+    /// For a group without members at the source. Later offsets there stay.
+    pub async fn commit(
+        &self,
+        group: &str,
+        offsets: &[(TopicPartition, Offset, String)],
+        dry_run: bool,
+    ) -> Result<()> {
+        let layout = self.layout(Some(&[])).await?;
+        let (address, mut known) = self.find_group(&layout, group).await?;
+        let mut ahead = BTreeMap::<&str, Vec<_>>::new();
+        for (id, offset, metadata) in offsets {
             let there = known.remove(id).transpose().map_err(|it| of_group(group, it))?;
-            ahead.extend(there.is_none_or(|it| it.offset < *offset).then_some((id, offset)));
+            let is_annotated = |it: &SourceOffset| {
+                it.offset == *offset && !metadata.is_empty() && it.metadata != *metadata
+            };
+            if there.is_none_or(|it| it.offset < *offset || is_annotated(&it)) {
+                ahead.entry(&id.topic).or_default().push((
+                    id.partition,
+                    *offset,
+                    Some(metadata.as_str()),
+                ));
+            }
         }
         if ahead.is_empty() {
             return Ok(());
@@ -213,18 +247,7 @@ impl Source {
         if dry_run {
             return self.check_commit(address, group).await;
         }
-        let topics = ahead.chunk_by(|a, b| a.0.topic == b.0.topic).map(|of_topic| {
-            let partitions = of_topic.iter().map(|(id, offset)| OffsetCommitPartition {
-                partition_index: id.partition,
-                committed_offset: **offset,
-                committed_metadata: Some("".into()),
-                ..Default::default()
-            });
-            let (name, partitions) = (of_topic[0].0.topic.clone().into(), partitions.collect());
-            OffsetCommitTopic { name, partitions, ..Default::default() }
-        });
-        let (group_id, topics) = (group.to_owned().into(), topics.collect());
-        let request = OffsetCommitRequest { group_id, topics, ..Default::default() };
+        let request = commit_request(group, &ahead);
         let response = self.ask(address, |_| request.clone()).await?;
         let mut rows = response.topics.iter().flat_map(|it| &it.partitions);
         rows.try_for_each(|it| commit_result(it.error_code, group))

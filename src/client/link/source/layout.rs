@@ -34,6 +34,8 @@ pub struct SourceTopic {
     /// Zero before Kafka 2.8.
     pub topic_id: TopicId,
     pub leaders: Vec<Leader>,
+    /// Of the partition with the fewest.
+    pub replicas: usize,
     rights: i32,
 }
 
@@ -58,7 +60,12 @@ impl SourceTopic {
             .iter()
             .map(|it| Leader { broker: it.leader_id, epoch: LeaderEpoch(it.leader_epoch) });
         let rights = topic.topic_authorized_operations;
-        Ok(Self { topic_id: topic.topic_id, leaders: leaders.collect(), rights })
+        Ok(Self {
+            topic_id: topic.topic_id,
+            leaders: leaders.collect(),
+            replicas: partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(0),
+            rights,
+        })
     }
 
     pub fn is_denied(&self, operation: AclOperation) -> bool {

@@ -1,26 +1,27 @@
 //! A client of a source cluster, from Kafka 2.1 on. It addresses topics by name, and retries nothing but a stale
 //! connection. Failures are refusals whose message names the source's broker.
 
+mod clients;
 mod groups;
 mod layout;
 mod records;
 mod settings;
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
 
+pub use self::clients::{Credentials, ExportCredentials};
 pub use self::groups::{GroupOffsets, SourceGroup};
 pub use self::layout::{Layout, Leader, SourceTopic};
 pub use self::records::{Bound, SourceRead};
-pub use self::settings::{SourceAcls, WriteLimit};
-pub(crate) use self::settings::{SourceConfig, is_fence};
+pub(crate) use self::settings::is_fence;
+pub use self::settings::{SourceAcls, SourceConfig, WriteLimit};
 use crate::metadata::link::SourceAccess;
 use crate::metadata::security::AclOperation;
 use crate::net::BoxFuture;
@@ -32,10 +33,10 @@ use crate::types::tasks::timeout;
 pub(crate) type Result<T> = std::result::Result<T, Refusal>;
 
 /// For the TCP and TLS handshakes and the login.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Unused connections that are kept to each broker.
-const IDLE_MAX: usize = 4;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Requests of one kind that go to a broker side by side, and unused connections that are kept to it.
+pub const AT_ONCE: usize = 16;
 const CLIENT_ID: &str = "kontiki-link";
 
 /// Makes the connector of a link. The error names the setting that is wrong.
@@ -47,6 +48,15 @@ pub trait Connector: Send + Sync {
         &'a self,
         address: &'a HostPort,
     ) -> BoxFuture<'a, io::Result<Box<dyn Transport>>>;
+
+    /// Asks in Kontiki's own protocol.
+    fn credentials<'a>(
+        &'a self,
+        _: &'a HostPort,
+        _: ExportCredentials,
+    ) -> BoxFuture<'a, io::Result<Result<Credentials>>> {
+        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
+    }
 }
 
 /// One connection, with one request at a time.
@@ -194,15 +204,19 @@ impl Source {
         let mut channel = Channel { transport, address: address.clone(), correlation_id: 0 };
         // The first versions with leader epochs.
         if channel.version(Api::Metadata)? < 7 || channel.version(Api::Fetch)? < 9 {
-            let message = format!("source broker {address} is older than Kafka 2.1; upgrade it");
+            let message = format!(
+                "source broker {address} speaks a protocol older than Kafka 2.1, without leader \
+                 epochs; upgrade it, or use MirrorMaker 2 if it is a service such as Azure Event \
+                 Hubs"
+            );
             return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
         }
         if let Some(expected) = &self.cluster_id {
             let found = channel.cluster_id().await?;
             if found != *expected {
                 let message = format!(
-                    "{address} belongs to cluster {found}, and the link's source is {expected}; correct the \
-                     address with `kontiki link alter`, or fail over"
+                    "{address} belongs to cluster {found}, and the link's source is {expected}; \
+                     correct the address with `kontiki link alter`, or fail over"
                 );
                 return Err(Refusal::new(ErrorCode::InconsistentClusterId, message));
             }
@@ -236,7 +250,7 @@ impl Source {
                 _ => {
                     let mut all = self.idle.lock();
                     let kept = all.entry(key).or_default();
-                    kept.extend((kept.len() < IDLE_MAX).then_some(channel));
+                    kept.extend((kept.len() < AT_ONCE).then_some(channel));
                 }
             }
             return response;

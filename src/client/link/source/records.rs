@@ -7,10 +7,10 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{Layout, Result, Source, check, needing};
+use crate::net::requests::produce_request;
 use crate::protocol::kafka::{
     FetchPartition, FetchRequest, FetchTopic, InitProducerIdRequest, ListOffsetsPartition,
-    ListOffsetsRequest, ListOffsetsTopic, ProducePartition, ProduceRequest, ProduceTopic, Records,
-    TIMESTAMP_EARLIEST, TIMESTAMP_LATEST,
+    ListOffsetsRequest, ListOffsetsTopic, Records, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST,
 };
 use crate::protocol::{ErrorCode, Refusal};
 use crate::record::ForeignBatches;
@@ -18,7 +18,7 @@ use crate::types::{LeaderEpoch, Offset, ProducerId, TopicPartition};
 
 const READ_SIZE: i32 = 2 << 20;
 /// Shorter than the time limit of a request.
-const PRODUCE_TIMEOUT_MS: i32 = 4000;
+const PRODUCE_TIMEOUT_MS: i32 = 25_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bound {
@@ -150,18 +150,8 @@ impl Source {
         id: &TopicPartition,
         batch: &[u8],
     ) -> Result<Offset> {
-        let request = |_| {
-            let partition =
-                ProducePartition { index: id.partition, records: Records::Bytes(batch.into()) };
-            let (name, partition_data) = (id.topic.clone().into(), vec![partition]);
-            let topic_data = vec![ProduceTopic { name, partition_data, ..Default::default() }];
-            ProduceRequest {
-                transactional_id: None,
-                acks: -1,
-                timeout_ms: PRODUCE_TIMEOUT_MS,
-                topic_data,
-            }
-        };
+        let request =
+            |_| produce_request(None, &id.topic, [(id.partition, batch)], PRODUCE_TIMEOUT_MS);
         let response = self.ask(layout.leader(id)?.1, request).await?;
         let row = response.responses.iter().flat_map(|it| &it.partition_responses).next();
         let row = row.ok_or_else(|| unanswered(id))?;

@@ -1,4 +1,4 @@
-//! The source's topic configs, ACLs, users, quotas and disk usage.
+//! The source's configs, ACLs and disk usage.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,24 +10,27 @@ use crate::metadata::security::{
     AclBinding, AclOperation, AclPermission, PatternType, ResourceType,
 };
 use crate::protocol::kafka::{
-    AclCreation, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
-    DescribeClientQuotasRequest, DescribeConfigsRequest, DescribeConfigsResource,
-    DescribeLogDirsRequest, DescribeUserScramCredentialsRequest, RESOURCE_TOPIC,
+    AclCreation, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeConfigsRequest,
+    DescribeConfigsResource, DescribeLogDirsRequest, RESOURCE_BROKER, RESOURCE_TOPIC,
 };
 use crate::protocol::{ErrorCode, Refusal};
+use crate::types::HostPort;
 
 /// Topics of one request.
 const TOPICS_MAX: usize = 200;
 /// In an ACL filter, matches every value.
 const ANY: i8 = 1;
+/// The sources of a config.
 const OF_TOPIC: i8 = 1;
+const OF_GROUP: i8 = 8;
+const DYNAMIC: [i8; 2] = [2, 3];
 const BUILT_IN: i8 = 5;
 
 #[derive(Debug, Clone)]
 pub struct SourceConfig {
     pub key: String,
     pub value: String,
-    /// Set on the topic itself.
+    /// Set on the topic or group itself. Of a broker: dynamic.
     pub(crate) is_own: bool,
     /// Set neither on the topic nor on the brokers.
     pub(crate) is_built_in: bool,
@@ -56,21 +59,38 @@ impl Source {
         layout: &Layout,
         topics: &[&str],
     ) -> Result<BTreeMap<String, Result<Vec<SourceConfig>>>> {
+        self.configs_of(&layout.asked, RESOURCE_TOPIC, topics).await
+    }
+
+    /// Of one broker.
+    pub async fn broker_configs(&self, layout: &Layout) -> Result<Vec<SourceConfig>> {
+        let Some((id, address)) = layout.brokers.first_key_value() else { return Ok(Vec::new()) };
+        let found = self.configs_of(address, RESOURCE_BROKER, &[&id.to_string()]).await?;
+        found.into_values().next().unwrap_or(Ok(Vec::new()))
+    }
+
+    pub(super) async fn configs_of(
+        &self,
+        address: &HostPort,
+        resource_type: i8,
+        names: &[&str],
+    ) -> Result<BTreeMap<String, Result<Vec<SourceConfig>>>> {
+        let own = if resource_type == RESOURCE_BROKER { DYNAMIC } else { [OF_TOPIC, OF_GROUP] };
         let mut found = BTreeMap::new();
-        for chunk in topics.chunks(TOPICS_MAX) {
+        for chunk in names.chunks(TOPICS_MAX) {
             let resource = |name: &&str| DescribeConfigsResource {
-                resource_type: RESOURCE_TOPIC,
+                resource_type,
                 resource_name: (*name).to_owned().into(),
                 configuration_keys: None,
             };
             let resources = chunk.iter().map(resource).collect();
             let request = DescribeConfigsRequest { resources, ..Default::default() };
-            for result in self.ask(&layout.asked, |_| request.clone()).await?.results {
+            for result in self.ask(address, |_| request.clone()).await?.results {
                 let configs = result.configs.iter().filter_map(|it| {
                     Some(SourceConfig {
                         key: it.name.to_string(),
                         value: it.value.as_deref()?.to_owned(),
-                        is_own: it.config_source == OF_TOPIC,
+                        is_own: own.contains(&it.config_source),
                         is_built_in: it.config_source == BUILT_IN,
                     })
                 });
@@ -81,7 +101,7 @@ impl Source {
         Ok(found)
     }
 
-    /// A source without an authorizer has none.
+    /// A source without an authorizer, or without this request, has none.
     pub async fn acls(&self, layout: &Layout) -> Result<SourceAcls> {
         let request = |_| DescribeAclsRequest {
             resource_type_filter: ANY,
@@ -90,7 +110,11 @@ impl Source {
             permission_type: ANY,
             ..Default::default()
         };
-        let (response, mut acls) = (self.ask(&layout.asked, request).await?, SourceAcls::default());
+        let mut acls = SourceAcls::default();
+        let response = match self.ask(&layout.asked, request).await {
+            Err(refusal) if refusal.code == ErrorCode::UnsupportedVersion => return Ok(acls),
+            response => response?,
+        };
         if response.error_code != ErrorCode::SecurityDisabled.code() {
             check(response.error_code, || "list its ACLs".to_owned())?;
         }
@@ -155,18 +179,26 @@ impl Source {
     }
 
     /// A user that may not list ACLs has set no fence.
-    async fn fenced_topics(&self, layout: &Layout) -> Result<BTreeSet<String>> {
+    pub async fn fenced_topics(&self, layout: &Layout) -> Result<BTreeSet<String>> {
         let acls = match self.acls(layout).await {
             Err(refusal) if refusal.code == ErrorCode::ClusterAuthorizationFailed => Vec::new(),
             acls => acls?.known,
         };
-        Ok(acls.into_iter().filter(is_fence).map(|it| it.resource_name).collect())
+        Ok(acls
+            .into_iter()
+            .filter(|it| is_fence(it) && it.pattern_type == PatternType::Literal)
+            .map(|it| it.resource_name)
+            .collect())
     }
 
-    /// For each topic that the source has. Fails if one has a fence that the link's user cannot lift.
-    pub async fn write_limits(&self, topics: &[String]) -> Result<BTreeMap<String, WriteLimit>> {
+    /// For each topic that the source has. Fails if one has an `own` fence that the link's user cannot lift.
+    pub async fn write_limits(
+        &self,
+        topics: &[String],
+        own: &BTreeSet<String>,
+    ) -> Result<BTreeMap<String, WriteLimit>> {
         let layout = self.layout_with_rights(Some(topics)).await?;
-        let fenced = self.fenced_topics(&layout).await?;
+        let fenced = &self.fenced_topics(&layout).await? & own;
         if topics.iter().any(|it| fenced.contains(it)) {
             self.check_fence("remove").await?;
         }
@@ -197,19 +229,6 @@ impl Source {
             (self.layout(Some(&[])).await?, DeleteAclsRequest { filters: vec![filter] });
         let results = self.ask(&layout.asked, |_| request.clone()).await?.filter_results;
         results.iter().try_for_each(|it| fence_result(it.error_code, verb))
-    }
-
-    pub async fn scram_users(&self, layout: &Layout) -> Result<Vec<String>> {
-        let response =
-            self.ask(&layout.asked, |_| DescribeUserScramCredentialsRequest::default()).await?;
-        check(response.error_code, || "list its SCRAM users".to_owned())?;
-        Ok(response.results.iter().map(|it| it.user.to_string()).collect())
-    }
-
-    pub async fn quota_count(&self, layout: &Layout) -> Result<usize> {
-        let response = self.ask(&layout.asked, |_| DescribeClientQuotasRequest::default()).await?;
-        check(response.error_code, || "list its quotas".to_owned())?;
-        Ok(response.entries.map_or(0, |entries| entries.len()))
     }
 
     /// The bytes of each topic's leaders.

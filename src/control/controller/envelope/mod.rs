@@ -18,7 +18,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::judge::Ruling;
-use super::link::{ChangeLink, SyncAcls, SyncTopics, UpdateMirrors};
+use super::link::{
+    ChangeLink, ChangeLinkV2, KeepLink, SyncAcls, SyncSettings, SyncTopics, UpdateMirrors,
+};
 use super::operations::CheckRemoval;
 use super::request::refuse;
 use super::tier::{ChangeTiers, NoteBackup, ReportDamage};
@@ -43,6 +45,9 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<CheckRemoval>(),
     request::<ReportDamage>(),
     request::<NoteBackup>(),
+    request::<ChangeLinkV2>(),
+    request::<KeepLink>(),
+    request::<SyncSettings>(),
     #[cfg(any(test, feature = "testing"))]
     request::<testing::PutNote>(),
 ]);

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::unknown_link;
 use crate::controller::envelope::{Access, Request};
 use crate::controller::{DecisionContext, Refusal, SecurityRequest, security};
-use crate::metadata::link::{Link, LinkedAcl, schema};
+use crate::metadata::link::{Link, LinkedAcl, Moved, schema};
 use crate::metadata::security::{AclBinding, SecurityRecord};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Message, Schema};
@@ -52,7 +52,11 @@ impl Request for SyncAcls {
             return Ok((Vec::new(), ()));
         }
         let key = |acl: &AclBinding| (self.link.clone(), acl.clone());
-        let create = SecurityRequest::CreateAcls(self.added.clone());
+        // A cut-over may have overtaken the request.
+        let (moved, marks) = (Moved::of(image, &link), image.rows::<LinkedAcl>());
+        let mut added = self.added.clone();
+        added.retain(|acl| moved.admits(acl, marks.get(&key(acl)).is_some()));
+        let create = SecurityRequest::CreateAcls(added.clone());
         let mut records = Vec::new();
         for record in security::decide(image, context.now_ms, principal, &create)?.records {
             if let MetadataRecord::Security(SecurityRecord::Acl(acl)) = &record {
@@ -60,11 +64,12 @@ impl Request for SyncAcls {
             }
             records.push(record);
         }
-        let present = self.added.iter().filter(|acl| image.acls().get(acl).is_some());
+        let present = added.iter().filter(|acl| image.acls().get(acl).is_some());
         let adopted = present.filter(|_| link.options.adopts_acls);
         records.extend(adopted.map(|acl| MetadataRecord::put_row(&key(acl), &LinkedAcl)));
-        let marks = image.rows::<LinkedAcl>();
-        for acl in self.removed.iter().filter(|acl| marks.get(&key(acl)).is_some()) {
+        for acl in
+            self.removed.iter().filter(|acl| marks.get(&key(acl)).is_some() && !moved.owns(acl))
+        {
             records.push(MetadataRecord::remove_row::<LinkedAcl>(&key(acl)));
             records.push(MetadataRecord::Security(SecurityRecord::RemoveAcl(acl.clone())));
         }

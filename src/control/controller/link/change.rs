@@ -9,7 +9,8 @@ use crate::controller::envelope::{Access, Request};
 use crate::controller::request::{invalid, refuse};
 use crate::controller::{DecisionContext, RECORDS_MAX, Refusal};
 use crate::metadata::link::{
-    Intent, Link, LinkOptions, LinkedAcl, Mirror, MirrorTopic, SourceAccess, Start, schema,
+    ADDITIONS_LEVEL, AddedOptions, Intent, Link, LinkAdditions, LinkOptions, LinkedAcl,
+    LinkedSetting, Mirror, MirrorTopic, Setting, SourceAccess, Start, schema,
 };
 use crate::metadata::security::AclOperation;
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
@@ -63,6 +64,53 @@ pub enum LinkChange {
     Delete,
 }
 
+/// What a change can have from format level 7 on.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddedChange {
+    pub options: Option<AddedOptions>,
+    /// Topics that are to become mirrors, even if they were cut over.
+    pub starts: BTreeMap<String, Start>,
+    /// The adopted topics that are first truncated to their ends.
+    pub truncates: BTreeSet<String>,
+    /// Values here that were copied in the other direction, and so count as copies.
+    pub copies: Vec<(Setting, LinkedSetting)>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ChangeLinkV2(pub ChangeLink, pub AddedChange);
+
+impl Message for ChangeLinkV2 {
+    const SCHEMA: Schema = Schema { version: 2, level: ADDITIONS_LEVEL, ..ChangeLink::SCHEMA };
+}
+
+impl Request for ChangeLinkV2 {
+    type Reply = ();
+
+    fn access(&self) -> Access {
+        self.0.access()
+    }
+
+    fn is_change(&self) -> bool {
+        self.0.is_change()
+    }
+
+    fn summary(&self) -> String {
+        match Vec::from_iter(self.1.truncates.iter().map(String::as_str)).join(", ").as_str() {
+            "" => self.0.summary(),
+            topics => format!("{}, truncating {topics:.1000}", self.0.summary()),
+        }
+    }
+
+    fn decide(
+        &self,
+        image: &MetadataImage,
+        context: &DecisionContext<'_>,
+        _: &str,
+    ) -> Result<(Vec<MetadataRecord>, ()), Refusal> {
+        Ok((self.0.records(&self.1, image, context)?, ()))
+    }
+}
+
 impl Message for ChangeLink {
     const SCHEMA: Schema = schema("ChangeLink", 1);
 }
@@ -107,10 +155,21 @@ impl Request for ChangeLink {
         context: &DecisionContext<'_>,
         _: &str,
     ) -> Result<(Vec<MetadataRecord>, ()), Refusal> {
+        Ok((self.records(&AddedChange::default(), image, context)?, ()))
+    }
+}
+
+impl ChangeLink {
+    fn records(
+        &self,
+        added: &AddedChange,
+        image: &MetadataImage,
+        context: &DecisionContext<'_>,
+    ) -> Result<Vec<MetadataRecord>, Refusal> {
         let name = &self.name;
-        let before = image.rows::<Link>().get(name);
-        let mut edit = Edit { image, name, records: Vec::new() };
-        let link = match (&self.change, before.clone()) {
+        let (before, mut additions) = (image.link(name), image.link_additions(name));
+        let mut edit = Edit { image, name, added, records: Vec::new() };
+        let mut link = match (&self.change, before.clone()) {
             (LinkChange::Create { access, source_cluster_id, options, pending }, _) => {
                 let link = Link {
                     access: access.clone(),
@@ -130,18 +189,48 @@ impl Request for ChangeLink {
                 link
             }
         };
-        if matches!(self.change, LinkChange::Delete) {
+        for (topic, start) in &added.starts {
+            link.is_cut_over = false;
+            link.pending.insert(topic.clone(), start.clone());
+        }
+        for (setting, mark) in &added.copies {
+            if setting.value_in(image).is_some_and(|it| LinkedSetting::of(&it) == *mark) {
+                edit.records.push(MetadataRecord::put_row(&(name.clone(), setting.clone()), mark));
+            }
+        }
+        additions.options = added.options.clone().unwrap_or(additions.options);
+        link.options.added = additions.options.clone();
+        additions
+            .truncates
+            .retain(|it| link.pending.contains_key(it) && !added.starts.contains_key(it));
+        additions.truncates.extend(added.truncates.iter().cloned());
+        let is_deleted = matches!(self.change, LinkChange::Delete);
+        let next = (!is_deleted && image.format_level() >= ADDITIONS_LEVEL).then_some(additions);
+        match next {
+            _ if image.rows().get(name) == next => {}
+            Some(next) => edit.records.push(MetadataRecord::put_row(name, &next)),
+            None => edit.records.push(MetadataRecord::remove_row::<LinkAdditions>(name)),
+        }
+        if is_deleted {
             edit.records.push(MetadataRecord::remove_row::<Link>(name));
         } else if before.as_ref() != Some(&link) {
             check_row(&link)?;
             edit.records.push(MetadataRecord::put_row(name, &link));
         }
-        Ok((edit.records, ()))
+        Ok(edit.records)
     }
 }
 
 pub fn unknown_link(name: &str) -> Refusal {
     Refusal::new(ErrorCode::ResourceNotFound, format!("there is no link {name:.100?}"))
+}
+
+/// What keeps a suggested command to these topics or patterns.
+pub fn topic_flags(topics: &[String]) -> String {
+    let flag = |it: &String| {
+        if it.ends_with('*') { format!(" --topic '{it}'") } else { format!(" --topic {it}") }
+    };
+    topics.iter().map(flag).collect()
 }
 
 pub fn check_link_name(name: &str) -> Result<(), Refusal> {
@@ -187,7 +276,7 @@ fn check_row(link: &Link) -> Result<(), Refusal> {
     if link.access.bootstrap.is_empty() {
         return invalid("a link needs the address of a source broker");
     }
-    if codec::encode(link).len() > ROW_SIZE_MAX {
+    if codec::encode(&(link, &link.options.added)).len() > ROW_SIZE_MAX {
         let message = format!("the settings of a link take at most {} MiB", ROW_SIZE_MAX >> 20);
         return refuse(ErrorCode::PolicyViolation, message);
     }
@@ -198,6 +287,7 @@ fn check_row(link: &Link) -> Result<(), Refusal> {
 struct Edit<'a> {
     image: &'a MetadataImage,
     name: &'a String,
+    added: &'a AddedChange,
     records: Vec<MetadataRecord>,
 }
 
@@ -270,9 +360,10 @@ impl<'a> Edit<'a> {
     fn stopped(&self, names: &[String]) -> Result<Chosen<'a>, Refusal> {
         let (chosen, mirrors) = (self.choose(names)?, self.image.rows::<Mirror>());
         let is_running = |id| mirrors.get(&id).is_some_and(|it| it.own_from().is_none());
+        let only = topic_flags(names);
         match chosen.iter().find(|(topic, _)| topic.partition_ids().any(is_running)) {
             Some((topic, _)) => invalid(format!(
-                "{} is still a mirror; first run `kontiki link promote {1}` or `kontiki link failover {1}`",
+                "{} is still a mirror; first run `kontiki link promote {1}{only}` or `kontiki link failover {1}{only}`",
                 topic.name, self.name
             )),
             None => Ok(chosen),
@@ -324,13 +415,34 @@ impl<'a> Edit<'a> {
         Ok(())
     }
 
-    fn resync(&self, names: &[String], link: &mut Link) -> Result<(), Refusal> {
+    fn resync(&mut self, names: &[String], link: &mut Link) -> Result<(), Refusal> {
         if names.is_empty() {
             return invalid("name the topics to copy again");
         }
-        for (topic, row) in self.choose(names)? {
+        for (topic, row) in self.choose(&[])? {
+            // Another command may have made it a mirror since this one looked.
+            if let Some(Start::Adopt { ends, .. }) = self.added.starts.get(&*topic.name) {
+                let cut_at = |id| Some(self.image.rows::<Mirror>().get(&id)?.cut_over?.offset);
+                if !topic.partition_ids().map(cut_at).eq(ends.iter().copied().map(Some)) {
+                    return invalid(format!("{} has changed meanwhile; try again", topic.name));
+                }
+            }
+            // It is read-only from now on, because further writes would be set aside too.
+            if row.intent == Intent::Stop && self.added.starts.contains_key(&*topic.name) {
+                self.put(topic, MirrorTopic { intent: Intent::RollBack, ..row });
+            }
+        }
+        let mut replaced = names.to_vec();
+        replaced.retain(|it| !self.added.starts.contains_key(it));
+        if replaced.is_empty() {
+            return Ok(());
+        }
+        for (topic, row) in self.choose(&replaced)? {
             if row.intent == Intent::Stop {
-                return invalid(format!("{} is cut over, and clients write to it", topic.name));
+                return invalid(format!(
+                    "{} is cut over, and clients write to it; stop them, and pass --truncate to set aside what they wrote",
+                    topic.name
+                ));
             }
             link.is_cut_over = false;
             link.released.remove(&*topic.name);
@@ -348,9 +460,15 @@ impl<'a> Edit<'a> {
         let marks = self.image.rows::<LinkedAcl>();
         let own = marks.keys().filter(|(link, _)| link == self.name);
         // A mark that is left behind only lets a later link of this name remove its ACL.
-        let room = (RECORDS_MAX - 1).saturating_sub(self.records.len());
-        self.records
-            .extend(own.take(room).map(|key| MetadataRecord::remove_row::<LinkedAcl>(&key)));
+        let room = (RECORDS_MAX - 2).saturating_sub(self.records.len());
+        let settings = self.image.rows::<LinkedSetting>();
+        let settings = settings
+            .keys()
+            .filter(|(link, _)| link == self.name)
+            .map(|key| MetadataRecord::remove_row::<LinkedSetting>(&key));
+        self.records.extend(
+            settings.chain(own.map(|key| MetadataRecord::remove_row::<LinkedAcl>(&key))).take(room),
+        );
         Ok(())
     }
 }

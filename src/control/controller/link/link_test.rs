@@ -231,6 +231,11 @@ fn a_link_removes_only_the_acls_that_it_created() {
 
 #[test]
 fn the_requests_match_their_golden_bytes() {
+    Golden::new("link-added-requests")
+        .with::<ChangeLinkV2>("ChangeLinkV2")
+        .with::<KeepLink>("KeepLink")
+        .with::<SyncSettings>("SyncSettings")
+        .check();
     Golden::new("link-requests")
         .with::<ChangeLink>("ChangeLink")
         .with::<UpdateMirrors>("UpdateMirrors")

@@ -8,15 +8,21 @@ mod change;
 #[cfg(test)]
 mod link_test;
 mod mirrors;
+mod settings;
 mod topics;
+mod upkeep;
 
 pub use self::acls::SyncAcls;
-pub use self::change::{ChangeLink, LinkChange, check_link_name, unknown_link};
+pub use self::change::{
+    AddedChange, ChangeLink, ChangeLinkV2, LinkChange, check_link_name, topic_flags, unknown_link,
+};
 pub use self::mirrors::{MirrorUpdate, UpdateMirrors};
+pub use self::settings::SyncSettings;
 pub use self::topics::{SyncTopics, WantedTopic};
+pub use self::upkeep::{KeepLink, Upkeep};
 use super::Refusal;
 use super::request::refuse;
-use crate::metadata::link::{Link, LinkOptions, Mirror, MirrorTopic};
+use crate::metadata::link::{Link, LinkOptions, Mirror, MirrorTopic, Truncation};
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 
@@ -53,8 +59,8 @@ pub(super) fn deletion(
         && !topic.partition_ids().any(has_failed)
     {
         let message = format!(
-            "{name} is a mirror of link {link}, which would create it again; first run `kontiki link failover \
-             {link} --topic {name}`"
+            "{name} is a mirror of link {link}, which would create it again; first run `kontiki \
+             link failover {link} --topic {name}`"
         );
         return refuse(ErrorCode::PolicyViolation, message);
     }
@@ -65,6 +71,16 @@ fn removed_rows(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord
     let mirrors = image.rows::<Mirror>();
     let ids = topic.partition_ids().filter(|id| mirrors.get(id).is_some());
     let mut records: Vec<_> = ids.map(|id| MetadataRecord::remove_row::<Mirror>(&id)).collect();
+    let truncated = topic.partition_ids().filter(|id| image.rows::<Truncation>().get(id).is_some());
+    records.extend(truncated.map(|id| MetadataRecord::remove_row::<Truncation>(&id)));
     records.push(MetadataRecord::remove_row::<MirrorTopic>(&topic.topic_id));
+    records
+}
+
+/// Removes a topic whose logs are set aside. Its objects stay too.
+fn setting_aside(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
+    let mut records = removed_rows(image, topic);
+    records.extend(super::tier::deletion(image, topic, false));
+    records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });
     records
 }

@@ -5,16 +5,18 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{removed_rows, unknown_link};
+use super::{setting_aside, unknown_link};
 use crate::controller::envelope::{Access, Request};
 use crate::controller::partition_change::reelection;
 use crate::controller::request::{invalid, refuse};
 use crate::controller::{
-    ControllerReply, CreatableTopic, Decision, DecisionContext, MorePartitions, Refusal,
-    config_limit, create_partitions, tier, topics,
+    ConfigChange, ConfigOperation, ControllerReply, CreatableTopic, Decision, DecisionContext,
+    MorePartitions, Refusal, config_limit, configs, create_partitions, tier, topics,
 };
 use crate::metadata::config::validate_topic;
-use crate::metadata::link::{Intent, Link, LinkOptions, Mirror, MirrorTopic, Start, schema};
+use crate::metadata::link::{
+    Intent, Link, LinkOptions, Mirror, MirrorTopic, Start, Truncation, schema,
+};
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
@@ -26,7 +28,7 @@ use crate::types::{
 
 /// Clients ignore metadata with a lower leader epoch than they have seen, so a mirror starts this far above its source.
 const EPOCH_LEAD: i32 = 100_000;
-/// Replaced topics that a row remembers, for a broker that was down meanwhile.
+/// Replaced topics and truncations that a row remembers, for a broker or reader that was away meanwhile.
 const REPLACED_MAX: usize = 8;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -73,7 +75,7 @@ impl Request for SyncTopics {
         context: &DecisionContext<'_>,
         _: &str,
     ) -> Result<(Vec<MetadataRecord>, Self::Reply), Refusal> {
-        let link = image.rows::<Link>().get(&self.link);
+        let link = image.link(&self.link);
         let link = link.filter(|it| it.source_cluster_id == self.source_cluster_id);
         let mut link = link.ok_or_else(|| unknown_link(&self.link))?;
         let (mut after, mut records, mut results) = (image.clone(), Vec::new(), Vec::new());
@@ -88,6 +90,7 @@ impl Request for SyncTopics {
                 records.append(&mut draft.records);
                 after = draft.image;
                 link.pending.remove(&wanted.name);
+                link.released.remove(&wanted.name);
             }
             results.push(result.map(drop));
         }
@@ -128,6 +131,8 @@ impl Draft<'_> {
             }
             (Some(Start::Adopt { topic_id, ends, since_ms }), _) if *topic_id == topic.topic_id => {
                 self.adopt(&topic, ends, *since_ms)?;
+                self.configure()?;
+                self.set_initial_configs()?;
             }
             (_, Some(row)) if row.link.as_ref() == Some(self.name) => {
                 if !row.intent.follows() || !row.has_source(self.wanted.source_topic_id) {
@@ -182,13 +187,13 @@ impl Draft<'_> {
             let row = self.image.rows::<MirrorTopic>().get(&old.topic_id);
             let earlier = row.map(|it| it.replaces).unwrap_or_default();
             replaces = [old.topic_id].into_iter().chain(earlier).take(REPLACED_MAX).collect();
-            let mut records = removed_rows(&self.image, old);
-            // Its objects stay, as its logs do.
-            records.extend(tier::deletion(&self.image, old, false));
-            records.push(MetadataRecord::RemoveTopic { topic_id: old.topic_id });
-            self.add(records)?;
+            self.add(setting_aside(&self.image, old))?;
         }
-        let factor = old.and_then(|it| i16::try_from(it.replication_factor()).ok());
+        let factor = old.and_then(|it| i16::try_from(it.replication_factor()).ok()).or(self
+            .link
+            .options
+            .added
+            .replication_factor);
         let topic = CreatableTopic {
             name: wanted.name.clone(),
             topic_id: wanted.new_topic_id,
@@ -229,8 +234,17 @@ impl Draft<'_> {
         if topic.partitions.len() > self.wanted.leader_epochs.len().min(ends.len()) {
             return invalid("it has more partitions here than at the source; delete it");
         }
-        let mut records =
-            vec![MetadataRecord::put_row(&topic.topic_id, &self.topic_row(Vec::new()))];
+        let truncates = self.image.link_additions(self.name).truncates.contains(&self.wanted.name);
+        let before = self.image.mirror_topic(&topic.name);
+        let rejoined = before.as_ref().filter(|it| it.link.as_ref() == Some(self.name));
+        let is_recreated = rejoined.is_some_and(|it| !it.has_source(self.wanted.source_topic_id));
+        if truncates && (is_recreated || self.image.truncation_obstacle(topic.topic_id).is_some()) {
+            return invalid(
+                "it has changed since its truncation was ordered; run that command again",
+            );
+        }
+        let replaces = before.as_ref().map(|it| it.replaces.clone()).unwrap_or_default();
+        let mut records = vec![MetadataRecord::put_row(&topic.topic_id, &self.topic_row(replaces))];
         for ((id, old), end) in topic.partition_ids().zip(&topic.partitions).zip(ends) {
             if old.leader == NodeId::NONE {
                 let message = format!("partition {} has no leader here", id.partition);
@@ -238,9 +252,53 @@ impl Draft<'_> {
             }
             let leader_epoch = self.first_epoch(id.partition, old.leader_epoch);
             records.extend(reelection(id, old, leader_epoch));
-            records.push(MetadataRecord::put_row(&id, &Mirror::new(leader_epoch, *end, since_ms)));
+            let (mut row, earlier) =
+                (Mirror::new(leader_epoch, *end, since_ms), self.image.rows::<Mirror>().get(&id));
+            if truncates {
+                let mut shortened = self
+                    .image
+                    .rows::<Truncation>()
+                    .get(&id)
+                    .map(|it| it.shortened)
+                    .unwrap_or_default();
+                shortened.insert(
+                    0,
+                    earlier.as_ref().map_or(LeaderEpoch(0), |it| it.first_epoch)..=old.leader_epoch,
+                );
+                shortened.truncate(REPLACED_MAX);
+                records.push(MetadataRecord::put_row(
+                    &id,
+                    &Truncation { offset: *end, leader_epoch, shortened },
+                ));
+            }
+            // The source's epochs show whether it has lost records meanwhile.
+            if let Some(earlier) = earlier.filter(|_| truncates && rejoined.is_some()) {
+                row = Mirror {
+                    first_epoch: leader_epoch,
+                    began_at: *end,
+                    failure: None,
+                    cut_over: None,
+                    ..earlier.next()
+                };
+            }
+            records.push(MetadataRecord::put_row(&id, &row));
         }
         self.add(records)
+    }
+
+    /// Gives an adopted topic the local configs of a new mirror.
+    fn set_initial_configs(&mut self) -> Result<(), Refusal> {
+        let local = self.wanted.configs.iter().filter(|(key, _)| self.is_local(key));
+        let operations = Vec::from_iter(
+            local.map(|(key, value)| (key.clone(), ConfigOperation::Set(value.clone()))),
+        );
+        if operations.is_empty() {
+            return Ok(());
+        }
+        let resource = ConfigResource::Topic(self.wanted.name.as_str().into());
+        let decision =
+            configs::alter(&self.image, &[ConfigChange { resource, operations }], false)?;
+        self.add(super::settings::accepted(decision)?)
     }
 
     fn grow(&mut self, present: usize) -> Result<(), Refusal> {

@@ -69,7 +69,10 @@ impl GroupShard {
         // Only a commit without a generation creates its group.
         let has_room = request.generation_id_or_member_epoch >= 0 || self.admit_group(id).is_ok();
         let pending = transaction.map_or(Ok(()), |_| self.admit_pending(request));
+        let is_copy = expire_timestamp_tagged == super::offsets::COPIED;
         let admitted = match self.consumer.find(id) {
+            // A link leaves out the topics that members read.
+            _ if is_copy && self.exists(id) && !self.is_share_group(id) => Ok(Committer::Anybody),
             Some(group) if is_old && group.has_modern_member(&request.member_id) => {
                 Err(ErrorCode::UnsupportedVersion)
             }
@@ -87,7 +90,7 @@ impl GroupShard {
                 .map(|()| Committer::Anybody),
         };
         let admitted = admitted.and_then(|it| pending.map(|()| it).map_err(|refusal| refusal.code));
-        let (mut records, streams) = (Vec::new(), self.streams.find(id));
+        let (mut records, streams) = (Vec::new(), self.streams.find(id).filter(|_| !is_copy));
         let topics = request.topics.iter().map(|asked| {
             let found = topic(context, &asked.name, asked.topic_id);
             let partitions = asked.partitions.iter().map(|partition| {

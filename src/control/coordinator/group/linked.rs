@@ -1,5 +1,7 @@
 //! Offsets that a cluster link copies from its source. They never replace what a client has committed on the mirror.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::GroupShard;
@@ -7,7 +9,7 @@ use super::offsets::COPIED;
 use crate::coordinator::{Changes, Context};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic};
-use crate::types::{Offset, TopicIdPartition};
+use crate::types::{Offset, TopicId, TopicIdPartition};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkedOffset {
@@ -50,9 +52,16 @@ impl GroupShard {
                     continue;
                 }
                 // An unchanged offset is written again before it expires.
-                if is_same && context.wall_ms - known.commit_ms < self.config.retention_ms / 2 {
+                if is_same
+                    && known.is_copied()
+                    && context.wall_ms - known.commit_ms < self.config.retention_ms / 2
+                {
                     continue;
                 }
+            }
+            if self.has_readers(group, &topic.name) {
+                outcome = Linked::InUse;
+                continue;
             }
             let partitions = vec![OffsetCommitPartition {
                 partition_index: partition,
@@ -72,9 +81,76 @@ impl GroupShard {
             response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code);
         match codes.find(|code| *code != 0).map(ErrorCode::from_code) {
             None => (changes, outcome),
-            Some(ErrorCode::UnknownMemberId) => (changes, Linked::InUse),
+
             Some(code) => (changes, Linked::Refused(code)),
         }
+    }
+
+    /// Each offset in these topics, as its group, its partition and whether it is a copy.
+    #[doc(hidden)]
+    pub fn offsets_in(&self, topics: &BTreeSet<TopicId>) -> Vec<(String, TopicIdPartition, bool)> {
+        let mut found = Vec::new();
+        for (group, of_group) in self.offsets.committed() {
+            for of_topic in of_group.values().filter(|it| topics.contains(&it.topic_id)) {
+                let id = |partition| TopicIdPartition { topic_id: of_topic.topic_id, partition };
+                found.extend(
+                    of_topic
+                        .partitions
+                        .iter()
+                        .map(|(at, it)| (group.to_string(), id(*at), it.is_copied())),
+                );
+            }
+        }
+        found
+    }
+
+    /// Removes copies that the source no longer has.
+    #[doc(hidden)]
+    pub fn remove_copies(
+        &mut self,
+        group: &str,
+        ids: &BTreeSet<TopicIdPartition>,
+    ) -> (Changes<Self>, Linked) {
+        let records = self.offsets.tombstones(group, |topic, partition, topic_id, it| {
+            it.is_copied()
+                && ids.contains(&TopicIdPartition { topic_id, partition })
+                && !self.has_readers(group, topic)
+        });
+        (Changes::of(records), Linked::Copied)
+    }
+
+    /// Has the group's own offsets count as copies, so that the link replaces them. A share group loses them.
+    #[doc(hidden)]
+    pub fn release_offsets(
+        &mut self,
+        group: &str,
+        ids: &BTreeSet<TopicIdPartition>,
+        context: &Context<'_>,
+    ) -> (Changes<Self>, Linked) {
+        if self.is_share_group(group) {
+            let known = self.share_progress(group);
+            let mut topics = Vec::from_iter(
+                ids.iter().filter(|id| known.contains_key(id)).map(|id| id.topic_id),
+            );
+            topics.dedup();
+            let (changes, results) = self.delete_share_offsets(group, &topics, context);
+            return (
+                changes,
+                Linked::of_share(results.map(drop).map_err(|it| it.code), Linked::Copied),
+            );
+        }
+        let own = ids.iter().filter_map(|&partition| {
+            let topic = context.image.topic_by_id(partition.topic_id)?;
+            let it = self.offsets.find(group, &topic.name, partition.partition)?;
+            Some(LinkedOffset {
+                partition,
+                offset: it.offset,
+                metadata: it.metadata.to_string(),
+                adopted_at: Some(it.offset),
+            })
+        });
+        let own: Vec<_> = own.collect();
+        self.copy_offsets(group, &own, context)
     }
 
     /// A share group's start offsets carry no tag, so they only move forward.
@@ -91,14 +167,26 @@ impl GroupShard {
         };
         let ahead: Vec<_> =
             offsets.iter().filter(is_ahead).map(|it| (it.partition, it.offset)).collect();
+        let has_passed = |it: &LinkedOffset| {
+            known.get(&it.partition).is_some_and(|at| at.start_offset > it.offset)
+        };
+        let outcome = if offsets.iter().any(has_passed) { Linked::InUse } else { Linked::Copied };
         if ahead.is_empty() {
-            return (Changes::none(), Linked::Copied);
+            return (Changes::none(), outcome);
         }
         let (changes, results) = self.alter_share_offsets(group, &ahead, context);
-        match results.and_then(|results| results.into_iter().collect()).map_err(|it| it.code) {
-            Ok(()) => (changes, Linked::Copied),
-            Err(ErrorCode::NonEmptyGroup) => (changes, Linked::InUse),
-            Err(code) => (changes, Linked::Refused(code)),
+        let result =
+            results.and_then(|results| results.into_iter().collect()).map_err(|it| it.code);
+        (changes, Linked::of_share(result, outcome))
+    }
+}
+
+impl Linked {
+    fn of_share(result: Result<(), ErrorCode>, success: Self) -> Self {
+        match result {
+            Ok(()) => success,
+            Err(ErrorCode::NonEmptyGroup) => Self::InUse,
+            Err(code) => Self::Refused(code),
         }
     }
 }

@@ -104,6 +104,19 @@ impl GroupShard {
         (Changes::of(records), Ok(()))
     }
 
+    /// Whether a member of the group may be subscribed to the topic.
+    pub(super) fn has_readers(&self, id: &str, topic: &str) -> bool {
+        if let Some(group) = self.consumer.find(id) {
+            return group.subscribes_to(topic);
+        }
+        if let Some(group) = self.streams.find(id) {
+            return group.subscribes_to(topic);
+        }
+        let group = self.groups.get(id).filter(|group| group.phase != Phase::Empty);
+        // A subscription that cannot be read may be one to anything.
+        group.is_some_and(|it| !it.is_consumer() || it.topics().is_none_or(|all| all.contains(topic)))
+    }
+
     /// Offsets of topics that members read stay.
     pub fn delete_offsets(
         &mut self,
@@ -124,21 +137,9 @@ impl GroupShard {
             let response = OffsetDeleteResponse { error_code: code.code(), ..Default::default() };
             return (Changes::none(), response);
         }
-        let modern = self.consumer.find(id);
-        let is_read = |topic: &str| {
-            if let Some(group) = modern {
-                return group.subscribes_to(topic);
-            }
-            if let Some(group) = self.streams.find(id) {
-                return group.subscribes_to(topic);
-            }
-            let topics = group.filter(|_| has_members).map(Classic::topics);
-            // A subscription that cannot be read may be one to anything.
-            topics.is_some_and(|topics| topics.is_none_or(|topics| topics.contains(topic)))
-        };
         let mut doomed = BTreeSet::new();
         let topics = request.topics.iter().map(|topic| {
-            let is_read = is_read(&topic.name);
+            let is_read = self.has_readers(id, &topic.name);
             let partitions = topic.partitions.iter().map(|partition| {
                 let partition_index = partition.partition_index;
                 let code = if is_read {

@@ -71,6 +71,20 @@ impl Deref for TopicSettings {
 }
 
 impl MetadataImage {
+    /// Whether a topic that does not set `key` has `value` on every broker.
+    #[doc(hidden)]
+    pub fn inherits(&self, key: &str, value: &str) -> bool {
+        let Some(def) = super::topic_def(key) else { return false };
+        let of_broker = |node_id| {
+            let name = def.cluster_name?;
+            let dynamic = |of| self.configs.get(&of)?.get(name).map(String::as_str);
+            dynamic(ConfigResource::Broker(node_id))
+                .or(dynamic(ConfigResource::Cluster))
+                .or(self.static_default(name, node_id))
+        };
+        self.brokers.keys().all(|node_id| of_broker(*node_id).unwrap_or(def.default) == value)
+    }
+
     /// Parses the configs of a topic, with the precedence of [`MetadataImage::topic_config`]. Keep the result until a
     /// delta names the topic.
     #[doc(hidden)]

@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::demotion::Demotion;
-use super::link::{Link, LinkedAcl, Mirror, MirrorTopic};
+use super::link::{Link, LinkAdditions, LinkedAcl, LinkedSetting, Mirror, MirrorTopic, Truncation};
 use super::tables::{self, Configs, Table};
 use super::tier::{
     BucketFault, BucketMark, DamagedObjects, LastBackup, OnceCompacted, Purge, Tier,
@@ -38,6 +38,9 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<DamagedObjects>(),
     table::<BucketFault>(),
     table::<LastBackup>(),
+    table::<LinkAdditions>(),
+    table::<Truncation>(),
+    table::<LinkedSetting>(),
     #[cfg(any(test, feature = "testing"))]
     table::<testing::NoteV1>(),
     #[cfg(any(test, feature = "testing"))]

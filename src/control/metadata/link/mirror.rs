@@ -12,7 +12,7 @@ use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicId, TopicI
 /// Source epochs that are kept below the high watermark, for a leader that was elected with a shorter log.
 const EPOCHS_KEPT: usize = 16;
 
-/// What the operator wants of a mirror topic. A topic that stops never follows again.
+/// What the operator wants of a mirror topic. A topic that stops follows again only after a resync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Intent {
     Follow,
@@ -41,7 +41,7 @@ pub struct MirrorTopic {
     /// It was a local topic first, so groups can have outdated offsets up to [`Mirror::began_at`].
     pub is_adopted: bool,
     /// Earlier topics of this name, whose logs brokers set aside instead of deleting them.
-    pub(crate) replaces: Vec<TopicId>,
+    pub replaces: Vec<TopicId>,
 }
 
 impl MirrorTopic {
@@ -251,6 +251,6 @@ impl Row for Mirror {
     }
 }
 
-fn topic_name(image: &MetadataImage, id: TopicId) -> String {
+pub(super) fn topic_name(image: &MetadataImage, id: TopicId) -> String {
     image.topic_by_id(id).map_or_else(|| id.to_string(), |topic| topic.name.to_string())
 }

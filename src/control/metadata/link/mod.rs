@@ -1,18 +1,22 @@
-//! Cluster links and their mirror topics, as rows of private tables (format level 6).
+//! Cluster links and their mirror topics, as rows of private tables.
 //!
 //! An operator changes a [`Link`] and the [`Intent`] of a [`MirrorTopic`]. Only the leader of a partition changes its
 //! [`Mirror`]. The rows of a topic outlive its link, because the cut-over offset stays in force.
 
+mod additions;
 mod mirror;
 mod options;
+mod ownership;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+pub use self::additions::{ADDITIONS_LEVEL, AddedOptions, LinkAdditions, Truncation, added};
 pub use self::mirror::{CutOver, Intent, Mirror, MirrorState, MirrorTopic, SourceEpochs};
 pub use self::options::LinkOptions;
+pub use self::ownership::{LinkedSetting, Moved, Setting, SettingValue};
 pub use self::view::Mirrors;
 use super::MetadataImage;
 use super::envelope::Row;
@@ -48,7 +52,7 @@ impl SourceAccess {
 }
 
 /// Keyed by its name.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
     pub access: SourceAccess,
     /// Not every Kafka has a UUID here.
@@ -98,7 +102,9 @@ impl Link {
         let present = image.topic_configs(topic).into_iter().flatten();
         present
             .filter(|(key, _)| !LinkOptions::is_local_config(key, self.options.follows_start))
-            .eq(wanted)
+            .eq(wanted
+                .iter()
+                .filter(|(key, _)| !LinkOptions::is_local_config(key, self.options.follows_start)))
     }
 }
 
@@ -136,7 +142,8 @@ impl Row for LinkedAcl {
 }
 
 impl MetadataImage {
-    pub(crate) fn mirror_topic(&self, topic: &str) -> Option<MirrorTopic> {
+    #[doc(hidden)]
+    pub fn mirror_topic(&self, topic: &str) -> Option<MirrorTopic> {
         self.rows::<MirrorTopic>().get(self.topic_ids.get(topic)?)
     }
 
@@ -167,6 +174,12 @@ mod tests {
             .with::<Mirror>("Mirror")
             .with::<LinkedAcl>("LinkedAcl")
             .with::<<LinkedAcl as Row>::Key>("LinkedAclKey")
+            .check();
+        Golden::new("link-added-rows")
+            .with::<LinkAdditions>("LinkAdditions")
+            .with::<Truncation>("Truncation")
+            .with::<LinkedSetting>("LinkedSetting")
+            .with::<Setting>("Setting")
             .check();
     }
 }

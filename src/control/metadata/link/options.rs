@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::AddedOptions;
 use crate::metadata::InternalTopic;
 use crate::types::gather::Gather;
 use crate::types::nearest;
@@ -18,6 +19,14 @@ const ACL_INTERVAL: &str = "acl.sync.ms";
 const CONFIG_INTERVAL: &str = "topic.config.sync.ms";
 const RETENTION: &str = "mirror.retention";
 const RATE: &str = "link.max.bytes.per.second";
+const SYNCS_USERS: &str = "user.sync.enable";
+const SYNCS_QUOTAS: &str = "quota.sync.enable";
+const SYNCS_GROUP_CONFIGS: &str = "group.config.sync.enable";
+const FOLLOWS_DELETIONS: &str = "mirror.follow.deletions";
+const FACTOR: &str = "mirror.replication.factor";
+
+/// Of the topics that MSK, Confluent and Redpanda write themselves.
+const VENDOR_PREFIXES: [&str; 3] = ["__", "_confluent", "_redpanda"];
 
 const INTERVALS_MS: std::ops::RangeInclusive<u32> = 100..=3_600_000;
 const PATTERNS_MAX: usize = 10_000;
@@ -41,6 +50,9 @@ pub struct LinkOptions {
     pub follows_start: bool,
     /// Of all brokers together.
     pub bytes_per_second: Option<u64>,
+    /// Stored and sent beside this frozen layout.
+    #[serde(skip)]
+    pub added: AddedOptions,
 }
 
 impl Default for LinkOptions {
@@ -58,13 +70,14 @@ impl Default for LinkOptions {
             config_interval_ms: 5000,
             follows_start: true,
             bytes_per_second: None,
+            added: AddedOptions::default(),
         }
     }
 }
 
 impl LinkOptions {
     pub const RATE: &str = RATE;
-    pub const KEYS: [&str; 9] = [
+    pub const KEYS: [&str; 14] = [
         CREATES_TOPICS,
         SYNCS_OFFSETS,
         SYNCS_ACLS,
@@ -74,21 +87,43 @@ impl LinkOptions {
         CONFIG_INTERVAL,
         RETENTION,
         RATE,
+        SYNCS_USERS,
+        SYNCS_QUOTAS,
+        SYNCS_GROUP_CONFIGS,
+        FOLLOWS_DELETIONS,
+        FACTOR,
     ];
 
     pub fn matches(pattern: &str, name: &str) -> bool {
         pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
     }
 
-    pub fn has_topic(&self, name: &str) -> bool {
-        let any = |patterns: &[String]| patterns.iter().any(|it| Self::matches(it, name));
-        (self.topics.is_empty() || any(&self.topics))
-            && !any(&self.excluded_topics)
+    /// No patterns select all.
+    pub fn selects(patterns: &[String], name: &str) -> bool {
+        patterns.is_empty() || patterns.iter().any(|it| Self::matches(it, name))
+    }
+
+    pub fn is_key(key: &str) -> bool {
+        Self::KEYS.contains(&key) || key.starts_with(AddedOptions::DEFAULT_PREFIX)
+    }
+
+    /// By the patterns alone.
+    pub fn matches_topic(&self, name: &str) -> bool {
+        Self::selects(&self.topics, name)
+            && !self.excluded_topics.iter().any(|it| Self::matches(it, name))
             && InternalTopic::of_name(name).is_none()
     }
 
+    /// A vendor's topic needs a pattern with the vendor's prefix.
+    pub fn has_topic(&self, name: &str) -> bool {
+        let is_of_vendor = |name: &str| VENDOR_PREFIXES.iter().any(|it| name.starts_with(it));
+        let is_named = || self.topics.iter().any(|it| is_of_vendor(it) && Self::matches(it, name));
+        self.matches_topic(name) && (!is_of_vendor(name) || is_named())
+    }
+
     pub fn has_group(&self, name: &str) -> bool {
-        self.groups.is_empty() || self.groups.iter().any(|it| Self::matches(it, name))
+        Self::selects(&self.groups, name)
+            && !self.added.excluded_groups.iter().any(|it| Self::matches(it, name))
     }
 
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
@@ -103,6 +138,16 @@ impl LinkOptions {
             CREATES_TOPICS => self.creates_topics = flag()?,
             SYNCS_OFFSETS => self.syncs_offsets = flag()?,
             SYNCS_ACLS => self.syncs_acls = flag()?,
+            SYNCS_USERS => self.added.syncs_users = flag()?,
+            SYNCS_QUOTAS => self.added.syncs_quotas = flag()?,
+            SYNCS_GROUP_CONFIGS => self.added.syncs_group_configs = flag()?,
+            FOLLOWS_DELETIONS => self.added.follows_deletions = flag()?,
+            FACTOR if value == "default" => self.added.replication_factor = None,
+            FACTOR => {
+                let factor = value.parse().ok().filter(|it| *it > 0);
+                self.added.replication_factor =
+                    Some(factor.ok_or_else(|| invalid("a positive number, or default"))?);
+            }
             ADOPTS_ACLS => self.adopts_acls = flag()?,
             OFFSET_INTERVAL => self.offset_interval_ms = interval()?,
             ACL_INTERVAL => self.acl_interval_ms = interval()?,
@@ -117,6 +162,9 @@ impl LinkOptions {
                 let expected = || invalid("a positive size such as 50MB, or none");
                 self.bytes_per_second = Some(rate.ok_or_else(expected)?);
             }
+            _ if let Some(config) = key.strip_prefix(AddedOptions::DEFAULT_PREFIX) => {
+                self.added.set_default(config, value)?
+            }
             _ => {
                 let hint = nearest(key, Self::KEYS).map_or_else(
                     || format!("the settings are {}", Self::KEYS.join(", ")),
@@ -128,7 +176,7 @@ impl LinkOptions {
         Ok(())
     }
 
-    /// The values of [`Self::KEYS`].
+    /// The values of [`Self::KEYS`], and the defaults for new mirrors.
     pub fn settings(&self) -> BTreeMap<String, String> {
         let values = [
             self.creates_topics.to_string(),
@@ -140,13 +188,22 @@ impl LinkOptions {
             self.config_interval_ms.to_string(),
             (if self.follows_start { "source" } else { "own" }).to_owned(),
             self.bytes_per_second.map_or_else(|| "none".to_owned(), |rate| rate.to_string()),
+            self.added.syncs_users.to_string(),
+            self.added.syncs_quotas.to_string(),
+            self.added.syncs_group_configs.to_string(),
+            self.added.follows_deletions.to_string(),
+            self.added.replication_factor.map_or_else(|| "default".to_owned(), |it| it.to_string()),
         ];
-        Self::KEYS.into_iter().map(str::to_owned).zip(values).gather()
+        let defaults = self.added.defaults.iter().map(|(config, value)| {
+            (format!("{}{config}", AddedOptions::DEFAULT_PREFIX), value.clone())
+        });
+        Self::KEYS.into_iter().map(str::to_owned).zip(values).chain(defaults).gather()
     }
 
     pub fn check(&self) -> Result<(), String> {
         let topics = self.topics.iter().chain(&self.excluded_topics);
-        if topics.clone().count() + self.groups.len() > PATTERNS_MAX {
+        let mut groups = self.groups.iter().chain(&self.added.excluded_groups);
+        if topics.clone().count() + groups.clone().count() > PATTERNS_MAX {
             return Err(format!("a link takes at most {PATTERNS_MAX} topic and group patterns"));
         }
         let is_topic = |pattern: &str| {
@@ -155,10 +212,30 @@ impl LinkOptions {
         };
         let is_sized = |pattern: &str| (1..=PATTERN_SIZE_MAX).contains(&pattern.len());
         let invalid = topics.clone().find(|it| !is_topic(it) || !is_sized(it));
-        if let Some(pattern) = invalid.or(self.groups.iter().find(|it| !is_sized(it))) {
-            return Err(format!("{pattern:.60?} is neither a name nor a prefix followed by *"));
+        if let Some(pattern) = invalid.or(groups.find(|it| !is_sized(it))) {
+            return Err(format!(
+                "{pattern:.60?} is neither a name nor a prefix followed by *{}",
+                Self::hint(pattern)
+            ));
+        }
+        if let Some(config) =
+            self.added.defaults.keys().find(|it| !Self::is_local_config(it, self.follows_start))
+        {
+            return Err(format!("{}{config} needs {RETENTION}=own", AddedOptions::DEFAULT_PREFIX));
         }
         self.settings().iter().try_for_each(|(key, value)| Self::default().set(key, value))
+    }
+
+    /// Ends a sentence about a pattern that looks like a list or a regular expression.
+    pub fn hint(pattern: &str) -> &'static str {
+        let prefix = pattern.strip_suffix('*').unwrap_or(pattern);
+        if pattern.contains([',', ';', ' ']) {
+            "; it looks like a list, so repeat the flag for each name"
+        } else if pattern.ends_with(".*") || prefix.contains(|it| r"*|^$+?[](){}\".contains(it)) {
+            "; a pattern is no regular expression: use NAME, PREFIX* or *"
+        } else {
+            ""
+        }
     }
 
     /// Whether the operator sets a topic config of a mirror. The link sets all others.
@@ -182,7 +259,10 @@ mod tests {
 
     #[test]
     fn every_setting_is_read_back() {
-        let values = ["false", "false", "false", "true", "200", "300", "400", "own", "5000"];
+        let values = [
+            "false", "false", "false", "true", "200", "300", "400", "own", "5000", "true", "true",
+            "true", "true", "2",
+        ];
         let mut options = LinkOptions::default();
         for (key, value) in LinkOptions::KEYS.into_iter().zip(values) {
             let before = options.clone();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use super::{Link, Mirror, MirrorState, MirrorTopic};
+use super::{Link, LinkAdditions, Mirror, MirrorState, MirrorTopic, Truncation};
 use crate::metadata::MetadataImage;
 use crate::metadata::envelope::Row;
 use crate::types::gather::Gather;
@@ -17,6 +17,8 @@ pub struct Mirrors {
     pub links: OrdMap<String, Arc<Link>>,
     pub topics: OrdMap<TopicId, Arc<MirrorTopic>>,
     pub partitions: OrdMap<TopicIdPartition, Arc<Mirror>>,
+    pub truncations: OrdMap<TopicIdPartition, Arc<Truncation>>,
+    additions: OrdMap<String, Arc<LinkAdditions>>,
 }
 
 impl Mirrors {
@@ -33,7 +35,15 @@ impl Mirrors {
         if old.configs.ptr_eq(&new.configs) {
             return BTreeSet::new();
         }
-        update(&mut self.links, old, new);
+        for name in
+            [update(&mut self.links, old, new), update(&mut self.additions, old, new)].concat()
+        {
+            if let Some(link) = new.link(&name) {
+                self.links.insert(name, Arc::new(link));
+            }
+        }
+        // A truncation comes with a new row of its partition.
+        update(&mut self.truncations, old, new);
         let mut changed = BTreeSet::from_iter(update(&mut self.partitions, old, new));
         for topic_id in update(&mut self.topics, old, new) {
             changed.extend(self.partitions_of(topic_id).map(|(id, _)| *id));
@@ -65,7 +75,8 @@ impl Mirrors {
 
     /// The deleted topics whose logs must be kept.
     pub fn replaced(&self) -> BTreeSet<TopicId> {
-        self.topics.values().flat_map(|topic| &topic.replaces).copied().gather()
+        let deleted = self.additions.values().flat_map(|it| &it.set_aside);
+        self.topics.values().flat_map(|topic| &topic.replaces).chain(deleted).copied().gather()
     }
 }
 

@@ -1,7 +1,10 @@
 //! The log of a mirror partition: batches of another cluster, and their producers after the cut-over.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
+use super::super::expectation::Checkpoint;
 use super::super::{AppendError, TransactionMarker, room};
 use super::copied::age_ms;
 use super::replay::Replay;
@@ -50,6 +53,50 @@ impl PartitionLog {
             log_start_offset: self.first_offset(),
             duplicate: false,
         })
+    }
+
+    /// Whether the log ends beyond `offset`, with a batch from before `leader_epoch`.
+    #[doc(hidden)]
+    pub fn has_tail_before(&self, offset: Offset, leader_epoch: LeaderEpoch) -> bool {
+        let end = self.end_offset();
+        let last = self.epoch_of(end - 1).unwrap_or_else(|| self.latest_epoch());
+        end > offset && (LeaderEpoch(0)..leader_epoch).contains(&last)
+    }
+
+    #[doc(hidden)]
+    pub fn can_set_tail_aside(&self) -> bool {
+        self.dir().check_online().is_ok() && !self.is_damaged()
+    }
+
+    /// Saves the batches from `offset` on in a `-stray` directory, and then removes them, though they are committed.
+    /// The copy also has the earlier batches of transactions that span `offset`.
+    #[doc(hidden)]
+    pub fn set_tail_aside(&self, offset: Offset) -> Result<PathBuf, AppendError> {
+        let open = self.transactions_open_at(offset)?;
+        let keeps = |it: &BatchHeader| {
+            it.next_offset() > open.get(&it.producer_id).map_or(offset, |first| *first)
+        };
+        let saved = self.save_batches(open.values().copied().fold(offset, Offset::min), &keeps)?;
+        // After a crash, the old high watermark would cover uncommitted batches.
+        self.set_high_watermark_checkpoint(self.high_watermark_checkpoint().min(offset));
+        self.dir().write_checkpoints(&[Checkpoint::HighWatermarks])?;
+        self.truncate_to(offset)?;
+        Ok(saved)
+    }
+
+    /// The first offset of each.
+    fn transactions_open_at(
+        &self,
+        offset: Offset,
+    ) -> Result<BTreeMap<ProducerId, Offset>, AppendError> {
+        let (mut writer, segments) = (self.writer.lock(), self.segments.load_full());
+        let first_base = segments.first().map_or(offset, |it| it.base_offset);
+        let mut replay =
+            Replay::begin(self, &mut writer.snapshots, (first_base, offset), offset, 0)?;
+        replay.read_below(&segments, offset)?;
+        let all =
+            replay.producers.entries().map(|it| (it.producer_id, it.transaction_first_offset));
+        Ok(all.filter(|(_, first)| *first >= 0).collect())
     }
 
     /// The producers of batches below `offset` belong to another cluster, which may have handed out the same ids. It is 0

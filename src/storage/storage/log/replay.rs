@@ -98,10 +98,14 @@ impl Replay {
 
     /// Reads what is not known of `segments`, which are in order and whole.
     pub(super) fn read(&mut self, segments: &[Arc<Segment>]) -> Result<()> {
+        self.read_below(segments, Offset::MAX)
+    }
+
+    pub(super) fn read_below(&mut self, segments: &[Arc<Segment>], end: Offset) -> Result<()> {
         let first = segments.partition_point(|segment| segment.next_offset() <= self.until);
         for segment in &segments[first..] {
             let was_closed = segment.find_open_file().is_none();
-            self.read_segment(segment).map_err(|error| into_error(error, segment))?;
+            self.read_segment(segment, end).map_err(|error| into_error(error, segment))?;
             if was_closed {
                 segment.close();
             }
@@ -109,7 +113,7 @@ impl Replay {
         Ok(())
     }
 
-    fn read_segment(&mut self, segment: &Segment) -> Result<(), ReadError> {
+    fn read_segment(&mut self, segment: &Segment, end: Offset) -> Result<(), ReadError> {
         let file = segment.file()?;
         let size = segment.size();
         let Some(start) = segment.find_batch(&file, self.until, size)? else {
@@ -118,6 +122,9 @@ impl Replay {
         let mut scanner = Scanner::new(&file, start.position, size);
         let in_segment = |error: ScanError| error.into_read_error(segment.path());
         while let Some(batch) = scanner.next().map_err(in_segment)? {
+            if batch.header.base_offset >= end {
+                break;
+            }
             let marker = scanner.end_marker(&batch).map_err(in_segment)?;
             self.on_batch(&batch.header, marker);
         }

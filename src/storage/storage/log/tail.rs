@@ -6,6 +6,7 @@ use super::super::dirs::put_away_name;
 use super::super::segment::file_name;
 use super::super::{ReadError, Result, fs, ownership};
 use super::PartitionLog;
+use crate::record::{BatchHeader, batches};
 use crate::types::{LeaderEpoch, Offset};
 
 /// Size of the files of a copy, each of which passes through memory.
@@ -35,11 +36,19 @@ impl PartitionLog {
     /// Copies the records from `offset` on into a new `-stray` directory, durably.
     #[doc(hidden)]
     pub fn save_tail(&self, offset: Offset) -> Result<PathBuf> {
+        self.save_batches(offset, &|_| true)
+    }
+
+    pub(super) fn save_batches(
+        &self,
+        offset: Offset,
+        keeps: &dyn Fn(&BatchHeader) -> bool,
+    ) -> Result<PathBuf> {
         let parent = self.dir().path.clone();
         let target = parent.join(put_away_name(&self.name, "stray"));
         fs::create_dir(&target)?;
         let copied = self
-            .copy_records(offset, &target)
+            .copy_records(offset, &target, keeps)
             .and_then(|()| fs::Change::of(parent).needs_dir(&target).sync());
         if copied.is_err() {
             ownership::remove(&target)?;
@@ -47,7 +56,12 @@ impl PartitionLog {
         copied.map(|()| target)
     }
 
-    fn copy_records(&self, offset: Offset, target: &Path) -> Result<()> {
+    fn copy_records(
+        &self,
+        offset: Offset,
+        target: &Path,
+        keeps: &dyn Fn(&BatchHeader) -> bool,
+    ) -> Result<()> {
         let (mut next, end) = (offset.max(self.start_offset()), self.end_offset());
         let mut bytes = Vec::new();
         while next < end {
@@ -58,10 +72,21 @@ impl PartitionLog {
             }
             bytes.clear();
             slice.read_into(&mut bytes).map_err(ReadError::into_storage)?;
-            let path = target.join(file_name(next, "log"));
-            let file = fs::create(&path)?;
-            fs::write(&file, &path, &bytes, 0)?;
-            fs::sync(&file, &path)?;
+            let (mut kept, mut read) = (Vec::new(), 0);
+            for batch in batches(&bytes).map_while(std::result::Result::ok) {
+                read += batch.bytes.len();
+                if keeps(&batch.header) {
+                    kept.extend_from_slice(batch.bytes);
+                }
+            }
+            // What cannot be parsed is kept too.
+            kept.extend_from_slice(&bytes[read..]);
+            if !kept.is_empty() {
+                let path = target.join(file_name(next, "log"));
+                let file = fs::create(&path)?;
+                fs::write(&file, &path, &kept, 0)?;
+                fs::sync(&file, &path)?;
+            }
             next = slice.next_offset;
         }
         Ok(())

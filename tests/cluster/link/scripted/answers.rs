@@ -98,7 +98,10 @@ impl Script {
             min_version: 0,
             max_version: highest[self.release as usize],
         };
-        ApiVersionsResponse { api_keys: VERSIONS.iter().map(range).collect(), ..Default::default() }
+        ApiVersionsResponse {
+            api_keys: VERSIONS.iter().filter(|it| Some(it.0) != self.lacks).map(range).collect(),
+            ..Default::default()
+        }
     }
 
     fn metadata(&self, request: &MetadataRequest) -> MetadataResponse {

@@ -9,6 +9,7 @@ use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use kontiki::protocol::kafka::{Api, Reader, RequestHeader};
@@ -55,6 +56,12 @@ pub(super) struct Script {
     pub(super) offsets: BTreeMap<(&'static str, &'static str), i64>,
     /// The topics that have an ACL which denies writes.
     pub(super) fenced: Vec<String>,
+    /// Of each answer, and of the first one on a connection.
+    pub(super) delays: (Duration, Duration),
+    pub(super) lacks: Option<Api>,
+    /// The most answers that were delayed at one time.
+    pub(super) delayed_max: usize,
+    delayed: usize,
     port: u16,
     /// The requests that get no answer yet, and whether one has come.
     gate: Option<(Step, bool)>,
@@ -143,6 +150,8 @@ impl Drop for Source {
 impl Shared {
     fn serve(&self, mut stream: TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
+        let first = self.script.lock().delays.1;
+        thread::sleep(first);
         loop {
             let mut size = [0; 4];
             stream.read_exact(&mut size)?;
@@ -166,7 +175,12 @@ impl Shared {
                     sized(&answers::answer(self, &mut script, api, &header, body))
                 }
             };
+            script.delayed += 1;
+            script.delayed_max = script.delayed_max.max(script.delayed);
+            let delay = script.delays.0;
             drop(script);
+            thread::sleep(delay);
+            self.script.lock().delayed -= 1;
             stream.write_all(&answer)?;
         }
     }

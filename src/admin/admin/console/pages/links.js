@@ -162,6 +162,8 @@ function settingsTable(it) {
   const settings = Object.entries({
     Topics: it.topics.join(", ") || "all",
     "Excluded topics": it.exclude_topics.join(", ") || "none",
+    "Excluded groups": it.exclude_groups.join(", ") || "none",
+    "Fenced at the source": it.fenced_topics.join(", ") || "none",
     Groups: it.groups.join(", ") || "all",
     ...it.configs,
   });

@@ -1,25 +1,26 @@
-//! Creates and alters links, after a look at the source.
+//! Creates links, after a look at the source.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::views::LinkView;
-use super::{Calls, ask, refusal};
-use crate::broker::link::inspect::{InspectSource, Inspection};
+pub use super::divergence::OnDivergence;
+use super::divergence::Rejoining;
+use super::{Calls, is_too_new, refusal, relay};
+use crate::broker::link::inspect::{Factors, InspectSource, InspectSourceV2, Inspection};
 use crate::broker::link::sync::Note;
+use crate::client::Admin;
 use crate::client::source::{is_security_key, shown_key};
-use crate::client::{Admin, LogReader, OffsetQuery};
 use crate::controller::DEFAULT_REPLICATION_FACTOR;
-use crate::controller::link::{LinkChange, check_link_name};
-use crate::metadata::link::{LinkOptions, SourceAccess, Start};
+use crate::controller::link::{AddedChange, LinkChange, check_link_name};
+use crate::metadata::link::{AddedOptions, LinkOptions, SourceAccess, Start};
 use crate::metadata::security::SecretBytes;
 use crate::protocol::ErrorCode;
 use crate::service::cluster::{ClusterService, Error, Result, refused};
 use crate::service::{AclOperation, RequestContext};
 use crate::types::units::Size;
-use crate::types::{Offset, TimestampMs, TopicIdPartition};
+use crate::types::{Offset, TimestampMs};
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 
@@ -35,13 +36,17 @@ pub struct LinkSettings {
     pub topics: Option<Vec<String>>,
     pub exclude_topics: Option<Vec<String>>,
     pub groups: Option<Vec<String>>,
+    pub exclude_groups: Option<Vec<String>>,
+    /// Allows a change to `mirror.retention=source` that deletes records here.
+    #[serde(default)]
+    pub accept_loss: bool,
     /// Link settings, such as `acl.sync.enable`.
     #[serde(default)]
     pub configs: BTreeMap<String, String>,
 }
 
 /// A local topic that was the source of a topic which is now to be its source.
-#[derive(Debug, Clone, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Reversed {
     /// Of each partition, from the other cluster's link.
@@ -53,8 +58,7 @@ pub struct NewLink {
     pub name: String,
     pub settings: LinkSettings,
     pub reverses: BTreeMap<String, Reversed>,
-    /// A reversed topic that does not end at its cut-over offsets may be set aside and copied again.
-    pub sets_aside: bool,
+    pub on_divergence: OnDivergence,
 }
 
 #[derive(Debug, Default, Serialize, JsonSchema)]
@@ -82,7 +86,7 @@ pub struct PlannedTopic {
     pub partitions: usize,
     /// Of one replica at the source.
     pub bytes: Option<u64>,
-    /// `create`, `continue` an existing topic, or `replace` one.
+    /// `create`, `continue` an existing topic, `truncate` it first, or `replace` it.
     pub action: &'static str,
 }
 
@@ -92,7 +96,7 @@ pub(super) fn invalid(message: impl Into<String>) -> Error {
 
 impl LinkSettings {
     /// Returns the source's address and credentials if they are given, and adds to `warnings`.
-    fn apply(
+    pub(super) fn apply(
         self,
         options: &mut LinkOptions,
         warnings: &mut Vec<String>,
@@ -108,9 +112,7 @@ impl LinkSettings {
                         "a link cannot use config providers; give the values themselves",
                     ));
                 }
-                _ if LinkOptions::KEYS.contains(&key.as_str()) => {
-                    options.set(&key, &value).map_err(invalid)?
-                }
+                _ if LinkOptions::is_key(&key) => options.set(&key, &value).map_err(invalid)?,
                 _ if is_security_key(&key) => {
                     _ = access.security.insert(key, SecretBytes::new(value))
                 }
@@ -124,9 +126,18 @@ impl LinkSettings {
             .iter()
             .try_for_each(|(key, value)| options.set(key, value))
             .map_err(invalid)?;
-        let lists = [&mut options.topics, &mut options.excluded_topics, &mut options.groups];
-        for (list, given) in lists.into_iter().zip([self.topics, self.exclude_topics, self.groups])
-        {
+        let lists = [
+            &mut options.topics,
+            &mut options.excluded_topics,
+            &mut options.groups,
+            &mut options.added.excluded_groups,
+        ];
+        for (list, given) in lists.into_iter().zip([
+            self.topics,
+            self.exclude_topics,
+            self.groups,
+            self.exclude_groups,
+        ]) {
             *list = given.unwrap_or(std::mem::take(list));
         }
         options.check().map_err(invalid)?;
@@ -146,51 +157,12 @@ impl LinkSettings {
     }
 }
 
-/// How each reversed topic begins.
-async fn reversed_starts(
-    admin: &Admin,
-    new: &NewLink,
-    plan: &mut LinkPlan,
-) -> Result<BTreeMap<String, Start>> {
-    let (reader, mut starts) = (LogReader::new(admin), BTreeMap::new());
-    if new.reverses.is_empty() {
-        return Ok(starts);
+/// Also on a cluster at format level 6, which does not tell the replication factors.
+async fn inspect(admin: &Admin, asked: InspectSource) -> Result<(Inspection, Factors)> {
+    match relay(admin, &InspectSourceV2::from(asked.clone())).await {
+        Err(error) if is_too_new(&error) => Ok((relay(admin, &asked).await?, Factors::new())),
+        found => found,
     }
-    let view = reader.refresh().await?;
-    for (name, reversed) in &new.reverses {
-        let Some(topic) =
-            view.topics.get(name).filter(|_| plan.topics.iter().any(|it| it.name == *name))
-        else {
-            continue;
-        };
-        let topic_id = topic.topic_id;
-        let ids: Vec<_> = topic
-            .partitions
-            .iter()
-            .map(|it| TopicIdPartition { topic_id, partition: it.partition })
-            .collect();
-        let ends: Vec<_> = reader.offsets(&ids, OffsetQuery::Latest).await?.into_values().collect();
-        // Its commit would be acknowledged, though the cut-over has aborted its records.
-        if !reader.offsets(&ids, OffsetQuery::LastStable).await?.values().eq(&ends) {
-            plan.problems.push(format!(
-                "topic {name} has an open transaction or is still written; stop its producers, and abort what `kontiki txn list` shows"
-            ));
-        }
-        let start = if ends == reversed.cut_over_offsets {
-            Start::Adopt { topic_id, ends, since_ms: reversed.cut_over_ms }
-        } else {
-            let cause = format!(
-                "topic {name} does not end at its cut-over offsets, so it has records that the other cluster lacks"
-            );
-            match new.sets_aside {
-                true => plan.warnings.push(format!("{cause}; its logs are set aside as -stray directories, and it is copied again")),
-                false => plan.problems.push(format!("{cause}; pass --set-aside to keep its logs as -stray directories and copy it again")),
-            }
-            Start::Replace { topic_id }
-        };
-        starts.insert(name.clone(), start);
-    }
-    Ok(starts)
 }
 
 impl ClusterService {
@@ -212,19 +184,33 @@ impl ClusterService {
             .apply(&mut options, &mut plan.warnings)?
             .filter(|it| !it.bootstrap.is_empty());
         let access = access.ok_or_else(|| invalid("give the address of the source cluster"))?;
-        let create = |source_cluster_id, pending| LinkChange::Create {
-            access: access.clone(),
-            source_cluster_id,
-            options: options.clone(),
-            pending,
+        let create = |source_cluster_id, pending, truncates| {
+            let added = Some(options.added.clone()).filter(|it| *it != AddedOptions::default());
+            (
+                LinkChange::Create {
+                    access: access.clone(),
+                    source_cluster_id,
+                    options: options.clone(),
+                    pending,
+                },
+                AddedChange { options: added, truncates, ..AddedChange::default() },
+            )
         };
         // An existing link would otherwise be reported as a clash of each of its topics.
-        self.change_link(context, &new.name, create(String::new(), BTreeMap::new()), true).await?;
+        self.change_link_with(
+            context,
+            &new.name,
+            create(String::new(), BTreeMap::new(), [].into()),
+            true,
+        )
+        .await?;
         let taken_over = new.reverses.keys().cloned().collect();
-        let inspect =
+        let asked =
             InspectSource { access: access.clone(), options: Some(options.clone()), taken_over };
-        let Inspection { cluster_id, topics, group_count, acl_count, notes, adopted: mut pending } =
-            Box::pin(ask(calls.admin, &inspect)).await?;
+        let (
+            Inspection { cluster_id, topics, group_count, acl_count, notes, adopted: mut pending },
+            factors,
+        ) = Box::pin(inspect(calls.admin, asked)).await?;
         let (problems, remarks): (Vec<Note>, Vec<Note>) =
             notes.into_iter().partition(|it| it.is_problem);
         plan.problems.extend(problems.iter().map(ToString::to_string));
@@ -238,23 +224,37 @@ impl ClusterService {
             action: "create",
         });
         plan.topics = planned.collect();
-        pending.append(&mut Box::pin(reversed_starts(calls.admin, &new, &mut plan)).await?);
+        let mut reverses = new.reverses.clone();
+        reverses.retain(|name, _| plan.topics.iter().any(|it| it.name == *name));
+        let mut rejoining =
+            Box::pin(Rejoining::plan(calls.admin, &reverses, new.on_divergence)).await?;
+        pending.append(&mut rejoining.change.starts);
+        plan.problems.append(&mut rejoining.problems);
+        plan.warnings.append(&mut rejoining.warnings);
         for topic in &mut plan.topics {
             match pending.get(&topic.name) {
+                _ if rejoining.change.truncates.contains(&topic.name) => topic.action = "truncate",
                 Some(Start::Adopt { .. }) => topic.action = "continue",
                 Some(_) => topic.action = "replace",
                 None if options.creates_topics => {}
                 None => _ = pending.insert(topic.name.clone(), Start::New),
             }
         }
-        Box::pin(self.add_space(calls, &mut plan)).await?;
+        Box::pin(self.add_space(calls, &factors, &mut plan)).await?;
         if dry_run {
             return Ok(plan);
         }
         if !plan.problems.is_empty() {
             return Err(refusal(&format!("link {} was not created", new.name), &plan.problems));
         }
-        self.change_link(context, &new.name, create(cluster_id, pending), false).await?;
+        rejoining.rewind_groups(calls.admin).await?;
+        self.change_link_with(
+            context,
+            &new.name,
+            create(cluster_id, pending, rejoining.change.truncates),
+            false,
+        )
+        .await?;
         match &calls.await_topics(&[]).await?[..] {
             [] => Ok(plan),
             problems => Err(refusal(
@@ -264,74 +264,32 @@ impl ClusterService {
         }
     }
 
-    async fn add_space(&self, calls: Calls<'_>, plan: &mut LinkPlan) -> Result<()> {
+    async fn add_space(
+        &self,
+        calls: Calls<'_>,
+        factors: &[usize],
+        plan: &mut LinkPlan,
+    ) -> Result<()> {
         let mut disks: Vec<_> =
             calls.admin.refresh().await?.brokers.keys().map(|id| (*id, None)).collect();
         self.add_disk_use(disks.iter_mut().map(|(id, disk)| (*id, disk)).collect()).await;
-        let factor = disks.len().clamp(1, DEFAULT_REPLICATION_FACTOR) as u64;
-        let sizes: Option<Vec<u64>> = plan.topics.iter().map(|it| it.bytes).collect();
-        plan.bytes_needed =
-            sizes.map(|it| it.into_iter().fold(0, u64::saturating_add).saturating_mul(factor));
+        let factors = factors
+            .iter()
+            .copied()
+            .chain(std::iter::repeat(disks.len().clamp(1, DEFAULT_REPLICATION_FACTOR)));
+        plan.bytes_needed = plan.topics.iter().zip(factors).try_fold(0_u64, |sum, (it, factor)| {
+            Some(sum.saturating_add(it.bytes?.saturating_mul(factor as u64)))
+        });
         plan.bytes_free = disks.iter().map(|(_, disk)| disk.as_ref()?.free_bytes).sum();
         if let Some((needed, free)) =
             plan.bytes_needed.zip(plan.bytes_free).filter(|(needed, free)| needed > free)
         {
             let (needed, free) = (Size(needed), Size(free));
-            plan.warnings.push(format!("{factor} replicas need {needed} and the brokers have {free} free; copying stops at a full disk"));
-        }
-        Ok(())
-    }
-
-    /// A new address needs the credentials again, so that stored ones cannot be sent to another host.
-    pub async fn alter_link(
-        &self,
-        context: &RequestContext,
-        name: &str,
-        settings: LinkSettings,
-        dry_run: bool,
-    ) -> Result<LinkView> {
-        let calls = self.link_calls(context, AclOperation::Alter, name).await?;
-        let (mut status, mut warnings) = (calls.status().await?, Vec::new());
-        if settings.source.is_some()
-            && settings.source_config.is_none()
-            && status.security_protocol != "PLAINTEXT"
-        {
-            return Err(invalid(
-                "give the source's client properties again together with its new address",
+            plan.warnings.push(format!(
+                "the replicas need {needed} and the brokers have {free} free; copying stops at a \
+                 full disk"
             ));
         }
-        let mut access = settings.apply(&mut status.options, &mut warnings)?;
-        if let Some(access) = &mut access {
-            if access.bootstrap.is_empty() {
-                access.bootstrap =
-                    status.servers.split(',').filter_map(|it| it.parse().ok()).collect();
-            }
-            let inspect =
-                InspectSource { access: access.clone(), options: None, taken_over: Vec::new() };
-            let (found, known) =
-                (Box::pin(ask(calls.admin, &inspect)).await?.cluster_id, &status.source_cluster_id);
-            if found != *known {
-                return Err(invalid(format!(
-                    "{} is cluster {found}, and the link's source is {known}",
-                    access.servers()
-                )));
-            }
-            status.servers = access.servers();
-        }
-        let change = LinkChange::Alter { access, options: status.options.clone() };
-        self.change_link(context, name, change, dry_run).await?;
-        let mut view = LinkView::of(&if dry_run { status } else { calls.status().await? });
-        let options = LinkOptions {
-            topics: view.topics.clone(),
-            excluded_topics: view.exclude_topics.clone(),
-            ..LinkOptions::default()
-        };
-        let deselected = view
-            .mirrors
-            .iter()
-            .filter(|it| it.partition == 0 && it.state.follows() && !options.has_topic(&it.topic));
-        warnings.extend(deselected.map(|it| format!("topic {} is no longer selected, and stays a mirror until it is cut over or deleted", it.topic)));
-        view.warnings.splice(..0, warnings);
-        Ok(view)
+        Ok(())
     }
 }

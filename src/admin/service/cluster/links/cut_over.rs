@@ -1,4 +1,4 @@
-//! Ends the mirroring of topics, so that clients can write to them: without loss by a promotion, or at once by a failover.
+//! Ends the mirroring of topics, so that clients can write to them without loss, by a promotion.
 
 use std::time::Duration;
 
@@ -6,13 +6,13 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::views::{MirrorView, summarised};
+use super::views::{MirrorView, missing_start, summarised};
 use super::{Calls, EFFECT_WITHIN, Ends, POLL, concerns, refusal};
 use crate::broker::link::questions::Question;
 use crate::broker::link::status::{LinkStatus, MirrorStatus};
 use crate::broker::link::sync::{HAS_MEMBERS, SyncStatus};
-use crate::controller::link::LinkChange;
-use crate::link::copied_settings::FENCES;
+use crate::controller::link::{LinkChange, topic_flags};
+use crate::link::plan::FENCES;
 use crate::metadata::link::MirrorState;
 use crate::protocol::ErrorCode;
 use crate::service::cluster::{ClusterService, Result};
@@ -28,12 +28,14 @@ pub struct CutOverRequest {
     pub topics: Vec<String>,
     /// First denies all users to write to the topics at the source.
     pub fences_source: bool,
+    /// Promotes mirrors that have deleted records which the source still has.
+    pub accepts_loss: bool,
     /// How long to wait for writes to stop and mirrors to catch up.
     pub wait: Duration,
     pub dry_run: bool,
 }
 
-#[derive(Debug, Default, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Default, Serialize, JsonSchema)]
 pub struct CutOverReport {
     pub link: String,
     pub dry_run: bool,
@@ -45,7 +47,7 @@ pub struct CutOverReport {
 }
 
 impl CutOverReport {
-    fn of(request: &CutOverRequest, status: &LinkStatus, topics: &[String]) -> Self {
+    pub(super) fn of(request: &CutOverRequest, status: &LinkStatus, topics: &[String]) -> Self {
         Self {
             link: request.link.clone(),
             dry_run: request.dry_run,
@@ -57,11 +59,16 @@ impl CutOverReport {
 }
 
 /// Why a partition cannot be promoted now.
-fn obstacle(mirror: &MirrorStatus, ends: &Ends, follows_start: bool) -> Option<String> {
+fn obstacle(mirror: &MirrorStatus, ends: &Ends, status: &LinkStatus) -> Option<String> {
     let source = match (mirror.state, ends.get(&mirror.name)) {
         (MirrorState::Failed, _) => return mirror.failure.clone(),
         (MirrorState::Paused, _) => {
-            return Some("it is paused; run `kontiki link resume`".to_owned());
+            let only = if status.is_paused {
+                String::new()
+            } else {
+                format!(" --topic {}", mirror.name.topic)
+            };
+            return Some(format!("it is paused; run `kontiki link resume {}{only}`", status.name));
         }
         (_, Some(Ok(source))) => source,
         // The error is reported once, for the topic or the partition.
@@ -80,7 +87,7 @@ fn obstacle(mirror: &MirrorStatus, ends: &Ends, follows_start: bool) -> Option<S
         "it has not been checked against the source's leader yet".to_owned()
     } else if source.last_stable < source.high_watermark || here.last_stable < here.high_watermark {
         format!("a transaction is open at offset {}", source.last_stable.min(here.last_stable))
-    } else if follows_start && here.start < source.start {
+    } else if status.options.follows_start && here.start < source.start {
         format!("it starts at {} here and at {} at the source", here.start, source.start)
     } else {
         return None;
@@ -106,17 +113,17 @@ fn obstacles(status: &LinkStatus, topics: &[String], ends: &Ends) -> Vec<String>
             Ok(_) => {}
         }
     }
-    let follows_start = status.options.follows_start;
+
     found.extend(
         status
             .mirrors_of(topics)
-            .filter_map(|it| Some((it.name.to_string(), obstacle(it, ends, follows_start)?))),
+            .filter_map(|it| Some((it.name.to_string(), obstacle(it, ends, status)?))),
     );
     summarised(found)
 }
 
 /// The problems and the warnings of a pass.
-fn judge_sync(sync: &SyncStatus, topics: &[String]) -> (Vec<String>, Vec<String>) {
+pub(super) fn judge_sync(sync: &SyncStatus, topics: &[String]) -> (Vec<String>, Vec<String>) {
     let notes = |is_problem| {
         let notes =
             sync.notes.iter().filter(move |it| it.is_problem == is_problem && concerns(it, topics));
@@ -131,7 +138,7 @@ fn judge_sync(sync: &SyncStatus, topics: &[String]) -> (Vec<String>, Vec<String>
 }
 
 /// The chosen topics that still follow their source.
-fn following(status: &LinkStatus, chosen: &[String]) -> Vec<String> {
+pub(super) fn following(status: &LinkStatus, chosen: &[String]) -> Vec<String> {
     let following = status.mirrors_of(chosen).filter(|it| it.state.follows());
     let mut topics: Vec<_> = following.map(|it| it.name.topic.to_string()).collect();
     topics.dedup();
@@ -144,6 +151,8 @@ struct Watch {
     seen: Option<(Ends, Instant)>,
     /// The last partition that grew.
     written: Option<String>,
+    /// The records that only the source still has. Waiting does not bring them.
+    missing: Vec<String>,
 }
 
 impl Watch {
@@ -163,7 +172,21 @@ impl Watch {
                 return Ok((status, vec![error.to_string()]));
             }
         };
-        let found = obstacles(&status, &topics, &ends);
+        let mut found = obstacles(&status, &topics, &ends);
+        self.missing = summarised(status.mirrors_of(&topics).filter_map(|it| {
+            Some((
+                it.name.to_string(),
+                missing_start(it, ends.get(&it.name)?.as_ref().ok()?.start)?,
+            ))
+        }));
+        let remedy =
+            "raise its retention here and run `kontiki mirror resync`, or pass --accept-loss";
+        found.extend(
+            self.missing
+                .iter()
+                .filter(|_| !request.accepts_loss)
+                .map(|it| format!("{it}; {remedy}")),
+        );
         let highest = |ends: &Ends, name| Some(ends.get(name)?.as_ref().ok()?.high_watermark);
         let moved = self.seen.as_ref().map(|(seen, _)| {
             ends.keys().find(|it| highest(seen, it) != highest(&ends, it)).cloned()
@@ -202,7 +225,8 @@ impl ClusterService {
         {
             let (topic, link) = (&it.name.topic, calls.link);
             let reason = format!(
-                "{topic} was rolled back; `kontiki mirror resync {topic}` mirrors it again, and `kontiki link failover {link} --topic {topic}` makes it writable as it is"
+                "{topic} was rolled back; `kontiki mirror resync {topic}` mirrors it again, and \
+                 `kontiki link failover {link} --topic {topic}` makes it writable as it is"
             );
             return Err(refusal("nothing was promoted", &[reason]));
         }
@@ -220,7 +244,8 @@ impl ClusterService {
         let (status, problems, warnings) = loop {
             let (status, mut problems) = watch.look(calls, request).await?;
             let topics = following(&status, &status.choose(&request.topics)?);
-            let is_stuck = status.mirrors_of(&topics).any(|it| it.state != MirrorState::Active);
+            let is_stuck = status.mirrors_of(&topics).any(|it| it.state != MirrorState::Active)
+                || !(watch.missing.is_empty() || request.accepts_loss);
             if request.fences_source && !request.dry_run && !is_stuck && topics != fenced {
                 calls.set_fence(&topics, true).await?;
                 (fenced, watch) = (topics, Watch::default());
@@ -232,8 +257,18 @@ impl ClusterService {
             if !is_done
                 && ((problems.is_empty() && watch.is_quiet()) || (is_last && request.dry_run))
             {
-                let sync = calls.sync(&request.topics, Instant::now() + EFFECT_WITHIN).await?;
-                let (mut of_sync, remarks) = judge_sync(&sync, &request.topics);
+                on_wait("groups, configs and ACLs are copied once more");
+                let sync = calls
+                    .sync(
+                        &request.topics,
+                        (started + request.wait).max(Instant::now() + EFFECT_WITHIN),
+                    )
+                    .await;
+                let (mut of_sync, mut remarks) = sync.map_or_else(
+                    |error| (vec![error.to_string()], Vec::new()),
+                    |it| judge_sync(&it, &request.topics),
+                );
+                remarks.extend(watch.missing.iter().filter(|_| request.accepts_loss).cloned());
                 let after;
                 (after, problems) = watch.look(calls, request).await?;
                 problems.append(&mut of_sync);
@@ -260,8 +295,9 @@ impl ClusterService {
         }
         if !problems.is_empty() {
             let fence = format!(
-                ", and the source stays fenced until `kontiki link rollback {}`",
-                request.link
+                ", and the source stays fenced until `kontiki link unfence {}{}`",
+                request.link,
+                topic_flags(if request.topics.is_empty() { &[] } else { &fenced })
             );
             let headline =
                 format!("nothing was promoted{}", if fenced.is_empty() { "" } else { &fence });
@@ -275,76 +311,8 @@ impl ClusterService {
         Ok(report)
     }
 
-    /// Does not contact the source. What is not copied yet stays there.
-    pub async fn fail_over_link(
-        &self,
-        context: &RequestContext,
-        request: &CutOverRequest,
-    ) -> Result<CutOverReport> {
-        let calls = self.link_calls(context, AclOperation::Alter, &request.link).await?;
-        let status = calls.status().await?;
-        let topics = status.choose(&request.topics)?;
-        let mut report = match request.dry_run {
-            true => CutOverReport::of(request, &status, &topics),
-            false => self.stop_mirrors(context, calls, request, &request.topics).await?,
-        };
-        let mut warnings = Vec::new();
-        for (it, before) in report.partitions.iter().map(|it| {
-            let before = status.mirrors.binary_search_by(|known| {
-                (&*known.name.topic, known.name.partition).cmp(&(&it.topic, it.partition))
-            });
-            (it, before.ok().map(|index| &status.mirrors[index]))
-        }) {
-            let failed = before.filter(|it| it.state == MirrorState::Failed);
-            let failure = failed.and_then(|it| it.failure.as_ref());
-            warnings.extend(
-                failure.map(|cause| (it.name(), format!("the mirror had failed: {cause}"))),
-            );
-            let end = it.cut_over_offset.or(it.end_offset);
-            match it.source_end_offset.max(before.and_then(|it| it.source_end)).zip(end) {
-                Some((source, end)) if source > end => {
-                    warnings.push((
-                        it.name(),
-                        format!(
-                            "the source had {} more offsets when it last answered",
-                            source - end
-                        ),
-                    ));
-                }
-                _ => {}
-            }
-            for aborted in &it.aborted_transactions {
-                let text = format!(
-                    "aborted the open transaction of producer {} from offset {}",
-                    aborted.producer_id, aborted.first_offset
-                );
-                warnings.push((it.name(), text));
-            }
-            let open = before
-                .and_then(|it| it.leader.as_ref())
-                .filter(|it| request.dry_run && it.last_stable < it.high_watermark);
-            warnings.extend(open.map(|open| {
-                (
-                    it.name(),
-                    format!(
-                        "the open transaction from offset {} would be aborted",
-                        open.last_stable
-                    ),
-                )
-            }));
-        }
-        report.warnings = summarised(warnings);
-        let held = status.sync.as_ref().and_then(|it| it.offsets_held_by.as_ref());
-        report.warnings.extend(
-            held.map(|(_, reason)| {
-                format!("group offsets here are old or missing, because {reason}")
-            }),
-        );
-        Ok(report)
-    }
-
     /// No `topics` stand for all.
-    async fn stop_mirrors(
+    pub(super) async fn stop_mirrors(
         &self,
         context: &RequestContext,
         calls: Calls<'_>,

@@ -6,12 +6,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
-use super::{Calls, POLL};
+use super::{Calls, POLL, is_too_new, relay};
 use crate::broker::link::questions::{Answer, Question};
 use crate::client::{LogRead, LogReader, OffsetQuery, unexpected};
 use crate::protocol::ErrorCode;
 use crate::record::{Batch, BatchHeader, DECOMPRESSED_SIZE_MAX, Refusal, select};
 use crate::service::cluster::{Error, Result, refused};
+use crate::service::link_calls::AskSource;
+use crate::service::link_calls::added::AskSourceV2;
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition, TopicPartition};
 
 /// How long a source may be unable to answer.
@@ -55,9 +57,25 @@ pub(super) fn unreadable(refusal: Refusal) -> Error {
 impl Calls<'_> {
     /// Only for a question that may be repeated.
     pub(super) async fn insist(self, question: Question) -> Result<Answer> {
+        self.insist_with(question, &[]).await
+    }
+
+    /// With the metadata of a commit, which format level 6 cannot pass on.
+    pub(super) async fn insist_with(
+        self,
+        question: Question,
+        mut metadata: &[String],
+    ) -> Result<Answer> {
         let deadline = Instant::now() + SOURCE_PATIENCE;
         loop {
-            match self.source(question.clone()).await {
+            let call = AskSource { link: self.link.to_owned(), question: question.clone() };
+            let answer = if metadata.is_empty() {
+                relay(self.admin, &call).await
+            } else {
+                relay(self.admin, &AskSourceV2(call, metadata.to_vec())).await
+            };
+            match answer {
+                Err(error) if is_too_new(&error) && !metadata.is_empty() => metadata = &[],
                 Err(error) if is_passing(&error) && Instant::now() < deadline => {
                     sleep(2 * POLL).await
                 }

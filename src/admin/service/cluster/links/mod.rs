@@ -3,9 +3,14 @@
 //! They keep no state. Each follows from the link's rows and from both clusters' logs, so an interrupted one can be run
 //! again. Brokers relay what concerns the source, because only they have its credentials.
 
+mod alter;
 pub mod create;
 pub mod cut_over;
+mod divergence;
+mod failover;
 mod logs;
+mod merge;
+mod resync;
 mod reverse;
 pub mod rollback;
 mod transfer;
@@ -19,17 +24,18 @@ use tokio::time::{Instant, sleep};
 
 use self::views::LinkView;
 use super::{ClusterService, Error, Result, refused};
-use crate::broker::link::questions::{Answer, Question, SourceEnds};
+use crate::broker::link::questions::{ANSWER_MAX, Answer, Question, SourceEnds};
 use crate::broker::link::status::LinkStatus;
 use crate::broker::link::sync::{AwaitSync, Note, Subject, SyncStatus};
 use crate::client::{Admin, unexpected};
 use crate::controller::Refusal;
 use crate::controller::envelope::Request;
-use crate::controller::link::{ChangeLink, LinkChange};
-use crate::metadata::link::MirrorState;
+use crate::controller::link::{AddedChange, ChangeLink, ChangeLinkV2, LinkChange};
+use crate::metadata::link::{LinkOptions, MirrorState};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
 use crate::service::envelope::ClientCall;
+use crate::service::link_calls::added::DescribeLinksV2;
 use crate::service::link_calls::{AskSource, DescribeLinks, hide};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{TopicIdPartition, TopicPartition, random};
@@ -53,11 +59,29 @@ struct Calls<'a> {
 
 /// Asks one broker at a time, because some calls are slow or have an effect.
 async fn ask<C: ClientCall<Reply: Send> + Sync>(admin: &Admin, call: &C) -> Result<C::Reply> {
+    ask_within(admin, call, CALL_WITHIN).await
+}
+
+/// For a call that waits for the source.
+async fn relay<C: ClientCall<Reply: Send> + Sync>(admin: &Admin, call: &C) -> Result<C::Reply> {
+    Box::pin(ask_within(admin, call, ANSWER_MAX + CALL_WITHIN)).await
+}
+
+/// Whether the cluster lacks the format level of a call.
+fn is_too_new(error: &Error) -> bool {
+    error.code() == Some(ErrorCode::UnsupportedVersion)
+}
+
+async fn ask_within<C: ClientCall<Reply: Send> + Sync>(
+    admin: &Admin,
+    call: &C,
+    within: Duration,
+) -> Result<C::Reply> {
     let (sealed, deadline) = (Sealed::new(call), Instant::now() + CALL_WITHIN);
     loop {
         let (view, mut failure) = (admin.refresh().await?, None);
         for broker in view.brokers.values().filter(|it| !it.fenced) {
-            match admin.call_enveloped_at(&broker.endpoints.client, &sealed).await {
+            match admin.call_enveloped_within(&broker.endpoints.client, &sealed, within).await {
                 Ok(Err(refusal)) if refusal.code == ErrorCode::CoordinatorLoadInProgress => {
                     failure = Some(refusal.into())
                 }
@@ -75,10 +99,25 @@ async fn ask<C: ClientCall<Reply: Send> + Sync>(admin: &Admin, call: &C) -> Resu
     }
 }
 
+async fn statuses(admin: &Admin, name: Option<&str>) -> Result<Vec<LinkStatus>> {
+    let call = DescribeLinksV2(DescribeLinks(name.map(str::to_owned)));
+    let links = match Box::pin(ask(admin, &call)).await {
+        Err(error) if is_too_new(&error) => return Box::pin(ask(admin, &call.0)).await,
+        links => links?.into_iter(),
+    };
+    Ok(links
+        .map(|(options, added, it)| LinkStatus {
+            options: LinkOptions { added: options, ..it.options },
+            added,
+            ..it
+        })
+        .collect())
+}
+
 async fn all_links(admin: &Admin) -> Result<Vec<LinkStatus>> {
-    match Box::pin(ask(admin, &DescribeLinks(None))).await {
+    match statuses(admin, None).await {
         // A cluster below the format level of links has none.
-        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => Ok(Vec::new()),
+        Err(error) if is_too_new(&error) => Ok(Vec::new()),
         links => links,
     }
 }
@@ -92,12 +131,12 @@ pub(crate) async fn mirror_partitions(admin: &Admin) -> Result<BTreeSet<TopicIdP
 
 impl Calls<'_> {
     async fn status(self) -> Result<LinkStatus> {
-        let found = Box::pin(ask(self.admin, &DescribeLinks(Some(self.link.to_owned())))).await?;
+        let found = statuses(self.admin, Some(self.link)).await?;
         found.into_iter().next().ok_or_else(unexpected)
     }
 
     async fn source(self, question: Question) -> Result<Answer> {
-        Box::pin(ask(self.admin, &AskSource { link: self.link.to_owned(), question })).await
+        relay(self.admin, &AskSource { link: self.link.to_owned(), question }).await
     }
 
     async fn ends(self, topics: &[String]) -> Result<Ends> {
@@ -142,7 +181,7 @@ impl Calls<'_> {
     async fn await_topics(self, topics: &[String]) -> Result<Vec<String>> {
         let deadline = Instant::now() + EFFECT_WITHIN / 2;
         loop {
-            let status = self.sync(topics, deadline + EFFECT_WITHIN / 2).await?;
+            let status = self.sync(topics, deadline + ANSWER_MAX).await?;
             let is_of_topic =
                 |it: &&Note| matches!(it.subject, Subject::Topic(_)) && concerns(it, topics);
             let notes = status.notes.iter().filter(is_of_topic).filter(|it| it.is_problem);
@@ -156,10 +195,10 @@ impl Calls<'_> {
     }
 }
 
-/// Whether a note is about one of `topics`, or about no topic. No topics stand for all.
+/// Whether a note is about a topic that `topics` select, or about no topic. No topics stand for all.
 fn concerns(note: &Note, topics: &[String]) -> bool {
     match &note.subject {
-        Subject::Topic(name) => topics.is_empty() || topics.contains(name),
+        Subject::Topic(name) => LinkOptions::selects(topics, name),
         Subject::Link | Subject::Group(_) => true,
     }
 }
@@ -190,9 +229,25 @@ impl ClusterService {
         change: LinkChange,
         dry_run: bool,
     ) -> Result<()> {
+        self.change_link_with(context, name, (change, AddedChange::default()), dry_run).await
+    }
+
+    /// Needs format level 7 only if something is `added`.
+    async fn change_link_with(
+        &self,
+        context: &RequestContext,
+        name: &str,
+        (change, added): (LinkChange, AddedChange),
+        dry_run: bool,
+    ) -> Result<()> {
         self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
-        let request = ChangeLink { name: name.to_owned(), change, dry_run }.to_request();
-        Ok(ChangeLink::read_reply(&Box::pin(self.source.submit(context, request)).await?)?)
+        let (request, submit) = (ChangeLink { name: name.to_owned(), change, dry_run }, |it| {
+            Box::pin(self.source.submit(context, it))
+        });
+        if added == AddedChange::default() {
+            return Ok(ChangeLink::read_reply(&submit(request.to_request()).await?)?);
+        }
+        Ok(ChangeLinkV2::read_reply(&submit(ChangeLinkV2(request, added).to_request()).await?)?)
     }
 
     /// Inside a node, the brokers may not have filtered by the caller's permissions.
@@ -201,6 +256,16 @@ impl ClusterService {
             hide(&mut status, |resource| self.may_describe(context, resource));
         }
         status
+    }
+
+    /// Fails unless the link exists, and the caller has this permission on the cluster.
+    pub(crate) async fn check_link(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        name: &str,
+    ) -> Result<()> {
+        self.link_calls(context, operation, name).await?.status().await.map(drop)
     }
 
     pub async fn list_links(&self, context: &RequestContext) -> Result<Vec<LinkView>> {
@@ -219,51 +284,47 @@ impl ClusterService {
         &self,
         context: &RequestContext,
         name: &str,
-        (topics, is_paused): (Vec<String>, bool),
+        (mut topics, is_paused): (Vec<String>, bool),
         dry_run: bool,
     ) -> Result<LinkView> {
+        if topics.iter().any(|it| it.ends_with('*')) {
+            topics = self
+                .link_calls(context, AclOperation::Alter, name)
+                .await?
+                .status()
+                .await?
+                .choose(&topics)?;
+        }
         let change =
             if is_paused { LinkChange::Pause { topics } } else { LinkChange::Resume { topics } };
         self.change_link(context, name, change, dry_run).await?;
         self.describe_link(context, name).await
     }
 
-    /// Sets the records of mirror topics aside, and copies the topics again.
-    pub async fn resync_mirrors(
+    /// Lifts the fences that the link has set on these topics, or on all that are still mirrors. Returns their names.
+    pub async fn unfence_source(
         &self,
         context: &RequestContext,
         name: &str,
-        topics: Vec<String>,
+        topics: &[String],
         dry_run: bool,
-    ) -> Result<LinkView> {
+    ) -> Result<Vec<String>> {
         let calls = self.link_calls(context, AclOperation::Alter, name).await?;
-        if calls.status().await?.is_paused {
-            return Err(refused(
-                ErrorCode::InvalidRequest,
-                format!("link {name} is paused; resume it first"),
-            ));
+        // Format level 6 cannot tell which fences are the link's.
+        Box::pin(ask(calls.admin, &DescribeLinksV2(DescribeLinks(Some(name.to_owned()))))).await?;
+        let status = calls.status().await?;
+        let mut fenced = status.added.fenced.clone();
+        let others = Vec::from_iter(topics.iter().filter(|it| !fenced.contains(it)).cloned());
+        let mirrors = cut_over::following(&status, &status.choose(&others)?);
+        fenced.retain(|it| {
+            if topics.is_empty() { mirrors.contains(it) } else { LinkOptions::selects(topics, it) }
+        });
+        match dry_run {
+            _ if fenced.is_empty() => {}
+            true => _ = calls.source(Question::CheckFence).await?,
+            false => calls.set_fence(&fenced, false).await?,
         }
-        self.change_link(context, name, LinkChange::Resync { topics: topics.clone() }, true)
-            .await?;
-        let unreadable =
-            calls.ends(&topics).await?.into_values().filter_map(std::result::Result::err);
-        if let Some(gone) =
-            unreadable.into_iter().find(|it| it.code == ErrorCode::UnknownTopicOrPartition)
-        {
-            return Err(refusal("nothing was changed", &[gone.message]));
-        }
-        if !dry_run {
-            self.change_link(context, name, LinkChange::Resync { topics: topics.clone() }, false)
-                .await?;
-            let problems = calls.await_topics(&topics).await?;
-            if !problems.is_empty() {
-                return Err(refusal(
-                    "the link will copy the topics again once this is solved",
-                    &problems,
-                ));
-            }
-        }
-        self.describe_link(context, name).await
+        Ok(fenced)
     }
 
     /// Its topics stay, as ordinary ones.

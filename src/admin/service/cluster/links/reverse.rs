@@ -1,17 +1,18 @@
 //! Turns a link around: its source becomes a mirror of this cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::Calls;
 use super::create::{LinkPlan, NewLink, Reversed, invalid};
+use super::divergence::cut_overs;
 use crate::broker::link::status::LinkStatus;
-use crate::link::copied_settings;
-use crate::link::source::SourceAcls;
+use crate::controller::link::{AddedChange, LinkChange};
+use crate::link::plan::is_copied_acl;
 use crate::metadata::link::{LinkOptions, MirrorState};
 use crate::metadata::security::{AclBinding, AclFilter};
 use crate::protocol::ErrorCode;
 use crate::service::cluster::acls::AclChange;
-use crate::service::cluster::{ClusterService, Result, refused};
+use crate::service::cluster::{ClusterService, Error, Result, refused};
 use crate::service::{AclOperation, RequestContext};
 
 /// The ACLs of a cluster that a link with these options would copy.
@@ -20,7 +21,7 @@ async fn selected_acls(calls: Calls<'_>, options: &LinkOptions) -> Result<BTreeS
         Err(error) if error.lacks_security() => Vec::new(),
         acls => acls?,
     };
-    Ok(copied_settings::acls(SourceAcls { known, unknown: 0 }, options).0)
+    Ok(known.into_iter().filter(|it| is_copied_acl(it, options)).collect())
 }
 
 /// The ACLs at the old source that were revoked here. Each ACL that only the old source has gets a warning.
@@ -51,6 +52,13 @@ async fn revoked_acls(
     Ok(Vec::from_iter(revoked))
 }
 
+/// For a sentence of the old source, whose "here" is not the cluster that the command went to.
+fn name_the_side(text: &mut String) {
+    if text.contains(" here") || text.contains("this cluster") {
+        text.insert_str(0, "the old source says: ");
+    }
+}
+
 impl ClusterService {
     /// Makes the link's source, which `other` is connected to, a mirror of this cluster, and deletes the link here.
     /// `settings` say how the source reaches this cluster.
@@ -58,7 +66,7 @@ impl ClusterService {
         &self,
         context: &RequestContext,
         (other, other_context): (&Self, &RequestContext),
-        NewLink { name, mut settings, sets_aside, .. }: NewLink,
+        NewLink { name, mut settings, on_divergence, .. }: NewLink,
         dry_run: bool,
     ) -> Result<LinkPlan> {
         let calls = self.link_calls(context, AclOperation::Alter, &name).await?;
@@ -81,21 +89,19 @@ impl ClusterService {
                 status.servers, status.source_cluster_id
             )));
         }
-        let mut reverses = BTreeMap::new();
-        for mirror in &status.mirrors {
-            let new = || Reversed { cut_over_offsets: Vec::new(), cut_over_ms: mirror.current_ms };
-            let topic = reverses.entry(mirror.name.topic.to_string()).or_insert_with(new);
-            topic.cut_over_offsets.extend(mirror.cut_over.as_ref().map(|it| it.offset));
-            topic.cut_over_ms = topic.cut_over_ms.min(mirror.current_ms);
-        }
-        let topics: Vec<_> = reverses.keys().cloned().collect();
-        for (id, end) in calls.ends(&topics).await? {
-            if end.is_err_and(|it| it.code == ErrorCode::InconsistentTopicId) {
-                // It was created again, so it does not continue at any offset.
-                reverses.entry(id.topic.to_string()).and_modify(|it| it.cut_over_offsets.clear());
-            }
-        }
-        let options = LinkOptions { adopts_acls: true, ..status.options };
+        let mut topics = status.choose(&[])?;
+        let mut reverses = cut_overs(&status, &topics, &calls.ends(&topics).await?);
+        reverses.extend(status.added.deleted.iter().map(|it| (it.clone(), Reversed::default())));
+        let mut options = LinkOptions { adopts_acls: true, ..status.options };
+        // The selection may have moved on to the next application since a topic's cut-over.
+        let earlier = Vec::from_iter(
+            topics.iter().filter(|it| !LinkOptions::selects(&options.topics, it)).cloned(),
+        );
+        options.topics.extend(earlier);
+        let had_defaults = options.added.replication_factor.take().is_some()
+            | !std::mem::take(&mut options.added.defaults).is_empty();
+        let selection = options.clone();
+        settings.exclude_groups = Some(options.added.excluded_groups.clone());
         settings.configs = options.settings().into_iter().chain(settings.configs).collect();
         (settings.topics, settings.exclude_topics, settings.groups) =
             (Some(options.topics), Some(options.excluded_topics), Some(options.groups));
@@ -109,15 +115,48 @@ impl ClusterService {
                 ..LinkPlan::default()
             },
             _ => {
-                let new = NewLink { name: name.clone(), settings, reverses, sets_aside };
-                Box::pin(other.create_link(other_context, new, dry_run)).await?
+                let new = NewLink { name: name.clone(), settings, reverses, on_divergence };
+                let mut created = Box::pin(other.create_link(other_context, new, dry_run)).await;
+                match &mut created {
+                    Ok(plan) => {
+                        plan.problems.iter_mut().chain(&mut plan.warnings).for_each(name_the_side)
+                    }
+                    Err(Error::Refused(refusal)) => name_the_side(&mut refusal.message),
+                    Err(_) => {}
+                }
+                created?
             }
         };
+        let (old, own) =
+            (there.admin.describe_cluster().await?, calls.admin.describe_cluster().await?);
+        for topic in old.topics.keys() {
+            let fate = match (own.topics.contains_key(topic), selection.has_topic(topic)) {
+                (false, _) if status.added.deleted.contains(topic) => "was deleted here",
+                (false, true) => "was never copied here",
+                (true, false) if topics.contains(topic) => "is excluded from the link",
+                _ => continue,
+            };
+            plan.warnings
+                .push(format!("topic {topic} {fate}, and stays writable at the old source"));
+        }
+        if had_defaults {
+            plan.warnings.push(
+                "the new link does not get mirror.replication.factor and mirror.default.*"
+                    .to_owned(),
+            );
+        }
+        topics.extend(status.added.fenced);
         // The new link has adopted the ACLs that both clusters have, so it follows every later removal.
         let acls =
             Box::pin(revoked_acls((calls, there), calls.status().await?, &mut plan.warnings))
                 .await?;
         if !dry_run {
+            if !status.added.changed_settings.is_empty() {
+                let added =
+                    AddedChange { copies: status.added.changed_settings, ..AddedChange::default() };
+                let change = LinkChange::Resume { topics: Vec::new() };
+                other.change_link_with(other_context, &name, (change, added), false).await?;
+            }
             let change = AclChange {
                 acls,
                 changed: false,

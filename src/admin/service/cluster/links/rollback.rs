@@ -4,8 +4,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt, TryStreamExt};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -13,14 +14,15 @@ use tokio::time::{Instant, sleep};
 use super::cut_over::{CutOverRequest, QUIET};
 use super::logs::{SOURCE_PATIENCE, Side, is_passing};
 use super::transfer::{Mode, Transfer, aborted_batches};
-use super::verify::PARTITIONS_AT_ONCE;
-use super::{Calls, Ends, POLL, refusal};
-use crate::broker::link::questions::{Answer, Question};
+use crate::service::link_calls::added::ReadWriteRules;
+
+use super::{Calls, Ends, POLL, is_too_new, refusal, relay};
+use crate::broker::link::questions::{Answer, Question, WriteRules};
 use crate::broker::link::status::{LinkStatus, MirrorStatus};
 use crate::client::share_groups::is_share;
 use crate::client::{LogReader, OffsetQuery, unexpected};
-use crate::controller::link::LinkChange;
-use crate::link::source::WriteLimit;
+use crate::controller::link::{LinkChange, topic_flags};
+use crate::link::source::{AT_ONCE, WriteLimit};
 use crate::metadata::InternalTopic;
 use crate::metadata::link::MirrorState;
 use crate::protocol::ErrorCode;
@@ -29,7 +31,7 @@ use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
 use crate::types::{Offset, TopicIdPartition, TopicPartition};
 
-#[derive(Debug, Default, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Default, Serialize, JsonSchema)]
 pub struct Rollback {
     pub link: String,
     pub dry_run: bool,
@@ -37,10 +39,12 @@ pub struct Rollback {
     pub partitions: Vec<ReturnedPartition>,
     /// The groups whose offsets are set at the source.
     pub groups: Vec<String>,
+    /// How long clients must stay stopped, by the round trips to the source. A slow network adds to it.
+    pub estimated_seconds: u64,
     pub warnings: Vec<String>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize, JsonSchema)]
 pub struct ReturnedPartition {
     pub topic: String,
     pub partition: i32,
@@ -49,20 +53,26 @@ pub struct ReturnedPartition {
     pub records: i64,
     /// False if markers, aborted records or gaps here shift the offsets. Group offsets are then translated.
     pub same_offsets: bool,
+    /// Of the batches that were still to be written.
+    pub bytes: u64,
+    #[serde(skip)]
+    pub(super) round_trips: u32,
     /// The source's offset for each group offset beyond the cut-over.
     #[serde(skip)]
     pub(super) translated: BTreeMap<Offset, Offset>,
 }
 
-type GroupOffsets = BTreeMap<String, BTreeMap<TopicPartition, Offset>>;
+type GroupOffsets = BTreeMap<String, BTreeMap<TopicPartition, (Offset, String)>>;
 type Limits = BTreeMap<String, WriteLimit>;
 type Bounds = BTreeMap<TopicIdPartition, Range<Offset>>;
 
 impl ClusterService {
+    /// `on_written` gets the number of records of each write.
     pub async fn roll_back_link(
         &self,
         context: &RequestContext,
         request: &CutOverRequest,
+        on_written: &(dyn Fn(u64) + Sync),
     ) -> Result<Rollback> {
         let calls = self.link_calls(context, AclOperation::Alter, &request.link).await?;
         let status = calls.status().await?;
@@ -97,20 +107,44 @@ impl ClusterService {
         let reader = LogReader::new(calls.admin);
         report.warnings = check_topics(&reader, &status, request, &topics).await?;
         let deadline = Instant::now() + if request.dry_run { QUIET } else { request.wait };
+        let question = Question::WriteLimits { topics: topics.clone() };
+        let Answer::WriteLimits(limits) = calls.insist(question).await? else {
+            return Err(unexpected());
+        };
+        let asked = Instant::now();
+        let rules = match relay(
+            calls.admin,
+            &ReadWriteRules { link: request.link.clone(), topics: topics.clone() },
+        )
+        .await
+        {
+            Err(error) if is_too_new(&error) => BTreeMap::new(),
+            rules => rules?,
+        };
+        // That took three requests to the source.
+        let round_trip = asked.elapsed() / 3;
+        let fenced = rules.iter().filter(|(_, it)| it.stays_fenced);
+        report.warnings.extend(fenced.map(|(name, _)| format!("topic {name} has an ACL at the source that denies all users to write; the link did not set it, so it stays")));
         let mut returning = Returning {
             calls,
             reader: &reader,
             mirrors: &mirrors,
             topics: &topics,
             groups: GroupOffsets::new(),
+            limits: &limits,
+            rules,
+            on_written,
         };
         let mut bounds = returning.await_quiet(QUIET, deadline).await?;
-        let question = Question::WriteLimits { topics: topics.clone() };
-        let Answer::WriteLimits(limits) = calls.insist(question).await? else {
-            return Err(unexpected());
-        };
-        let lasting = report.warnings.len();
-        Box::pin(returning.take_back(&bounds, Some(&limits), &mut report)).await?;
+        let (lasting, checked) = (report.warnings.len(), Instant::now());
+        Box::pin(returning.take_back(&bounds, Mode::Check, &mut report)).await?;
+        let each = report.partitions.iter().map(|it| round_trip * it.round_trips);
+        let writes = each
+            .clone()
+            .max()
+            .unwrap_or_default()
+            .max(each.sum::<Duration>() / u32::try_from(AT_ONCE).unwrap_or(1));
+        report.estimated_seconds = (QUIET + 2 * (checked.elapsed() + writes)).as_secs() + 1;
         if request.dry_run {
             let hidden = limits.values().filter(|it| it.is_allowed.is_none()).count();
             report.warnings.extend((hidden > 0).then(|| format!(
@@ -124,9 +158,15 @@ impl ClusterService {
                 bounds = returning.await_quiet(POLL, deadline + QUIET).await?;
                 // The fence denies the link's own user too.
                 calls.set_fence(&chosen, false).await?;
-                Box::pin(returning.take_back(&bounds, None, &mut report)).await
+                Box::pin(returning.take_back(&bounds, Mode::Write, &mut report)).await
             };
-            Box::pin(finish).await.map_err(|error| incomplete(calls.link, error))?;
+            Box::pin(finish).await.map_err(|error| {
+                incomplete(
+                    calls.link,
+                    if request.topics.is_empty() && topics == chosen { &[] } else { &topics },
+                    error,
+                )
+            })?;
         }
         for mirror in &mirrors {
             let own_from = mirror.cut_over.as_ref().and_then(|it| it.own_from).unwrap_or(0);
@@ -143,12 +183,15 @@ impl ClusterService {
     }
 }
 
-fn incomplete(link: &str, error: Error) -> Error {
+fn incomplete(link: &str, topics: &[String], error: Error) -> Error {
     let reason = match error {
         Error::Refused(refusal) => refusal.message,
         other => other.to_string(),
     };
-    let remedy = format!("run this again, or `kontiki link failover {link}` to write here again");
+    let remedy = format!(
+        "run this again, or `kontiki link failover {link}{}` to write here again",
+        topic_flags(topics)
+    );
     refusal(
         &format!("the rollback is incomplete, and the topics are read-only here; {remedy}"),
         &[reason],
@@ -194,8 +237,17 @@ async fn read_groups(
     let mut groups = GroupOffsets::new();
     for group in calls.admin.list_groups().await? {
         let (name, is_share) = (group.group_id.to_string(), is_share(&group.group_type));
-        let mut offsets = calls.admin.offsets_by_type(&name, is_share).await?;
-        offsets.retain(|it, offset| {
+        let mut offsets = match is_share {
+            true => calls
+                .admin
+                .offsets_by_type(&name, true)
+                .await?
+                .into_iter()
+                .map(|(id, it)| (id, (it, String::new())))
+                .collect(),
+            false => calls.admin.group_commits(&name).await?,
+        };
+        offsets.retain(|it, (offset, _)| {
             *offset >= 0 && topics.binary_search_by(|name| name.as_str().cmp(&it.topic)).is_ok()
         });
         if offsets.is_empty() {
@@ -219,11 +271,14 @@ struct Returning<'a> {
     mirrors: &'a [&'a MirrorStatus],
     topics: &'a [String],
     groups: GroupOffsets,
+    limits: &'a Limits,
+    rules: BTreeMap<String, WriteRules>,
+    on_written: &'a (dyn Fn(u64) + Sync),
 }
 
 impl Returning<'_> {
     /// The local logs, once their ends have stood still for `quiet` and no transaction is open.
-    async fn await_quiet(&self, quiet: std::time::Duration, deadline: Instant) -> Result<Bounds> {
+    async fn await_quiet(&self, quiet: Duration, deadline: Instant) -> Result<Bounds> {
         let ids: Vec<_> = self.mirrors.iter().map(|it| it.id()).collect();
         let (mut ends, mut since) =
             (self.reader.offsets(&ids, OffsetQuery::Latest).await?, Instant::now());
@@ -254,29 +309,21 @@ impl Returning<'_> {
             .collect())
     }
 
-    /// With `limits`, it only checks that the source would take the records and the offsets.
     async fn take_back(
         &mut self,
         bounds: &Bounds,
-        limits: Option<&Limits>,
+        mode: Mode,
         report: &mut Rollback,
     ) -> Result<()> {
         self.groups = Box::pin(read_groups(self.calls, self.topics, &mut report.warnings)).await?;
         report.groups = self.groups.keys().cloned().collect();
-        report.partitions.clear();
+
         let ends = self.calls.ends(self.topics).await?;
-        for chunk in self.mirrors.chunks(PARTITIONS_AT_ONCE) {
-            let mut each = Vec::new();
-            for mirror in chunk {
-                let mode = limits
-                    .map_or(Mode::Write, |it| Mode::Check(it.get(&*mirror.name.topic).copied()));
-                each.push(Box::pin(self.partition(mirror, bounds, &ends, mode)));
-            }
-            for partition in join_all(each).await {
-                report.partitions.push(partition?);
-            }
-        }
-        Box::pin(self.commit_groups(report, limits.is_some())).await
+        let each = Vec::from_iter(
+            self.mirrors.iter().map(|it| Box::pin(self.partition(it, bounds, &ends, mode))),
+        );
+        report.partitions = stream::iter(each).buffered(AT_ONCE).try_collect().await?;
+        Box::pin(self.commit_groups(report, matches!(mode, Mode::Check))).await
     }
 
     async fn partition(
@@ -294,9 +341,13 @@ impl Returning<'_> {
         let marks = self
             .groups
             .values()
-            .filter_map(|it| it.get(name).copied())
+            .filter_map(|it| Some(it.get(name)?.0))
             .filter(|it| *it > cut_over.offset);
+        let rules = &self.rules.get(&*name.topic).cloned().unwrap_or_default();
         let mut transfer = Transfer {
+            rules,
+            limit: self.limits.get(&*name.topic).copied(),
+            on_written: self.on_written,
             calls: self.calls,
             name,
             cut_over: cut_over.offset,
@@ -345,18 +396,26 @@ impl Returning<'_> {
     async fn commit_groups(&self, report: &mut Rollback, dry_run: bool) -> Result<()> {
         let by_name: BTreeMap<_, _> =
             report.partitions.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect();
+        let mut commits = Vec::new();
         for (group, offsets) in &self.groups {
+            let metadata = Vec::from_iter(offsets.values().map(|it| it.1.clone()));
             let translated = |name: &TopicPartition, offset| {
                 by_name.get(&(&*name.topic, name.partition))?.translated.get(&offset).copied()
             };
             let has_moved =
-                offsets.iter().any(|(name, offset)| translated(name, *offset).is_some());
-            let offsets = offsets
-                .iter()
-                .map(|(name, offset)| (name.clone(), translated(name, *offset).unwrap_or(*offset)));
+                offsets.iter().any(|(name, (offset, _))| translated(name, *offset).is_some());
+            let offsets = offsets.iter().map(|(name, (offset, _))| {
+                (name.clone(), translated(name, *offset).unwrap_or(*offset))
+            });
             let question =
                 Question::Commit { group: group.clone(), offsets: offsets.collect(), dry_run };
-            match self.calls.insist(question).await {
+            commits.push(Box::pin(async move {
+                (group, has_moved, self.calls.insist_with(question, &metadata).await)
+            }));
+        }
+        let mut answers = stream::iter(commits).buffered(AT_ONCE);
+        while let Some((group, has_moved, answer)) = answers.next().await {
+            match answer {
                 Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) && !has_moved => {
                     report.groups.retain(|it| it != group);
                     report.warnings.push(format!(

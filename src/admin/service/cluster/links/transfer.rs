@@ -3,21 +3,25 @@
 //! The source's end says how many records an earlier attempt wrote. They are compared before anything more is written, so
 //! a source that another producer has written to is refused.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::{Hash, Hasher};
 use std::ops::Range;
+
+use xxhash_rust::xxh3::Xxh3;
 
 use super::Calls;
 use super::logs::{Batches, Held, Side, unreadable};
+use super::merge::Merger;
 use super::rollback::ReturnedPartition;
-use crate::broker::link::questions::{Answer, Question};
+use crate::broker::link::questions::{Answer, Question, WriteRules};
 use crate::client::unexpected;
 use crate::link::source::WriteLimit;
 use crate::protocol::ErrorCode;
 use crate::record::{
-    DECOMPRESSED_SIZE_MAX, as_produced, batches, end_marker, records, visit_timestamps,
+    Batch, DECOMPRESSED_SIZE_MAX, as_produced, batches, end_marker, records, visit_timestamps,
 };
 use crate::service::cluster::{Error, Result, refused};
-use crate::types::{Offset, ProducerId, TopicPartition};
+use crate::types::{Offset, ProducerId, TimestampMs, TopicPartition, time};
 
 /// Of one call to a broker.
 const WRITE_SIZE: usize = 1 << 20;
@@ -25,7 +29,7 @@ const WRITE_SIZE: usize = 1 << 20;
 #[derive(Clone, Copy)]
 pub(super) enum Mode {
     /// Fails where a write would, as far as the source has told.
-    Check(Option<WriteLimit>),
+    Check,
     Write,
 }
 
@@ -60,6 +64,10 @@ pub(super) struct Transfer<'a> {
     /// The group offsets to translate.
     pub(super) marks: BTreeSet<Offset>,
     pub(super) mode: Mode,
+    pub(super) limit: Option<WriteLimit>,
+    pub(super) rules: &'a WriteRules,
+    /// Gets the number of records of each write.
+    pub(super) on_written: &'a (dyn Fn(u64) + Sync),
     /// An earlier attempt may have written records that the source has deleted since.
     pub(super) is_repeated: bool,
     /// With the source's offset of its first record. It outlives an attempt, so that a late write is a duplicate.
@@ -77,8 +85,8 @@ impl Transfer<'_> {
     fn grown(&self, source_end: Offset) -> Error {
         let (name, cut_over) = (self.name, self.cut_over);
         let message = format!(
-            "{name} was cut over at offset {cut_over} and ends at {source_end} at the source, with records that are not \
-             from here; the two logs cannot be merged"
+            "{name} was cut over at offset {cut_over} and ends at {source_end} at the source, \
+             with records that are not from here; the two logs cannot be merged"
         );
         refused(ErrorCode::InvalidRequest, message)
     }
@@ -87,15 +95,61 @@ impl Transfer<'_> {
         let (name, offset) = (self.name, held.header.base_offset);
         let size = as_produced(&held.batch(), (0, 0), 0).map_err(unreadable)?.len();
         let message = match limit.batch_size_max {
+            _ if limit.is_allowed == Some(false) && self.rules.stays_fenced => format!(
+                "an ACL that the link did not set denies all users to write to {name} at the \
+                 source; remove it"
+            ),
             _ if limit.is_allowed == Some(false) => format!(
-                "the source would refuse the records of {name}; grant the link's user Write on the topic"
+                "the source would refuse the records of {name}; grant the link's user Write on \
+                 the topic"
             ),
             Some(max) if size as u64 > u64::from(max) => format!(
-                "the batch at offset {offset} of {name} has {size} bytes; raise max.message.bytes={max} at the source"
+                "the batch at offset {offset} of {name} has {size} bytes; raise \
+                 max.message.bytes={max} at the source"
             ),
-            _ => return Ok(()),
+            _ => return self.check_records(held),
         };
         Err(refused(ErrorCode::InvalidRequest, message))
+    }
+
+    fn check_records(&self, held: &Held) -> Result<()> {
+        let (config, now_ms) =
+            (|key: &str| self.rules.configs.get(key).map_or("", String::as_str), time::wall_ms());
+        let limits = [
+            ("message.timestamp.before.max.ms", 1),
+            ("message.timestamp.after.max.ms", -1),
+            ("message.timestamp.difference.max.ms", 1),
+            ("message.timestamp.difference.max.ms", -1),
+        ];
+        let limits =
+            limits.into_iter().filter(|_| config("message.timestamp.type") != "LogAppendTime");
+        let limits = Vec::from_iter(
+            limits.filter_map(|(key, sign)| Some((key, sign, config(key).parse::<i64>().ok()?))),
+        );
+        let needs_keys = config("cleanup.policy").contains("compact");
+        for record in records(&held.batch(), DECOMPRESSED_SIZE_MAX).map_err(unreadable)?.iter() {
+            let record = record.map_err(unreadable)?;
+            let age_ms = if record.timestamp_ms == -1 {
+                0
+            } else {
+                now_ms.saturating_sub(record.timestamp_ms)
+            };
+            let problem =
+                match limits.iter().find(|(_, sign, max)| age_ms.saturating_mul(*sign) > *max) {
+                    Some((key, _, max)) => format!(
+                        "has a timestamp that the source would refuse; raise {key}={max} there"
+                    ),
+                    None if needs_keys && record.key.is_none() => {
+                        "has no key, which cleanup.policy=compact at the source needs".to_owned()
+                    }
+                    None => continue,
+                };
+            return Err(refused(
+                ErrorCode::InvalidRequest,
+                format!("the record at offset {} of {} {problem}", record.offset, self.name),
+            ));
+        }
+        Ok(())
     }
 
     pub(super) async fn run(
@@ -107,7 +161,8 @@ impl Transfer<'_> {
         let (name, cut_over, source_end) = (self.name, self.cut_over, source.end);
         if source_end < cut_over {
             let message = format!(
-                "{name} was cut over at offset {cut_over}, and the source has lost the records from {source_end} on"
+                "{name} was cut over at offset {cut_over}, and the source has lost the records \
+                 from {source_end} on"
             );
             return Err(refused(ErrorCode::InvalidRequest, message));
         }
@@ -118,9 +173,20 @@ impl Transfer<'_> {
             Batches::new(here, own.clone()),
             Batches::new(Side::Source(self.calls, name), cut_over.max(source.start)..source_end),
         );
-        let (mut next, mut unsent, mut unsent_from) = (cut_over, Vec::new(), source_end);
+        let (mut next, mut unsent) =
+            (cut_over, Unsent { offsets: source_end..source_end, ..Unsent::default() });
+        let size_max = self.limit.and_then(|it| it.batch_size_max).map_or(0, |it| it as usize);
+        let mut merger = Merger::new(
+            size_max.min(
+                self.rules
+                    .configs
+                    .get("segment.bytes")
+                    .and_then(|it| it.parse().ok())
+                    .unwrap_or(usize::MAX),
+            ),
+        );
         let (mut marks, mut translated) = (self.marks.clone(), BTreeMap::new());
-        let mut written = theirs.next_with_records().await?;
+        let mut written = VecDeque::new();
         while let Some(held) = ours.next_with_records().await? {
             let held = held.without_records_below(own.start)?;
             if !self.is_committed(&held) || held.header.record_count == 0 {
@@ -137,24 +203,23 @@ impl Transfer<'_> {
             }
             let end = next + i64::from(held.header.record_count);
             if next < source_end {
-                // The source's cleaner or retention may have removed it.
-                if let Some(there) = written.take_if(|it| it.header.base_offset < end) {
-                    if there.header.base_offset != next
-                        || there.header.next_offset() != end
-                        || !has_records_of(&there, &held)?
-                    {
+                while written.back().is_none_or(|it: &Digest| it.offset < end)
+                    && let Some(there) = theirs.next_with_records().await?
+                {
+                    if there.header.is_transactional() {
                         return Err(self.grown(source_end));
                     }
-                    written = theirs.next_with_records().await?;
+                    written.extend(Digest::of(&there)?);
                 }
-            } else if let Mode::Check(limit) = self.mode {
-                limit.map_or(Ok(()), |it| self.check(&held, it))?;
+                if end > source_end || !take_equal(&mut written, next..end, &held)? {
+                    return Err(self.grown(source_end));
+                }
             } else {
-                let (producer, first) = self.producer(next).await?;
-                let sequence = i32::try_from((next - first) & i64::from(i32::MAX)).unwrap_or(0);
-                unsent.extend(as_produced(&held.batch(), producer, sequence).map_err(unreadable)?);
-                if unsent.len() >= WRITE_SIZE {
-                    unsent_from = self.write(unsent_from, std::mem::take(&mut unsent)).await?;
+                if let (Mode::Check, Some(limit)) = (self.mode, self.limit) {
+                    self.check(&held, limit)?;
+                }
+                for batch in merger.push(&held)? {
+                    self.queue(&batch, &mut unsent).await?;
                 }
             }
             next = end;
@@ -162,7 +227,10 @@ impl Transfer<'_> {
         if next < source_end {
             return Err(self.grown(source_end));
         }
-        self.write(unsent_from, unsent).await?;
+        if let Some(batch) = merger.finish() {
+            self.queue(&batch, &mut unsent).await?;
+        }
+        self.write(unsent.offsets.start, unsent.batches).await?;
         translated.extend(marks.into_iter().map(|mark| (mark, next)));
         let (topic, partition, records) = (name.topic.to_string(), name.partition, next - cut_over);
         Ok(ReturnedPartition {
@@ -172,7 +240,27 @@ impl Transfer<'_> {
             records,
             same_offsets: next == own.end,
             translated,
+            round_trips: unsent.count,
+            bytes: unsent.size,
         })
+    }
+
+    async fn queue(&mut self, batch: &[u8], unsent: &mut Unsent) -> Result<()> {
+        (unsent.count, unsent.size) = (unsent.count + 1, unsent.size + batch.len() as u64);
+        if matches!(self.mode, Mode::Check) {
+            return Ok(());
+        }
+        let (batch, offset) =
+            (Batch::split_first(batch).map_err(unreadable)?.0, unsent.offsets.end);
+        let (producer, first) = self.producer(offset).await?;
+        let sequence = i32::try_from((offset - first) & i64::from(i32::MAX)).unwrap_or(0);
+        unsent.batches.extend(as_produced(&batch, producer, sequence).map_err(unreadable)?);
+        unsent.offsets.end += i64::from(batch.header.record_count);
+        if unsent.batches.len() >= WRITE_SIZE {
+            unsent.offsets.start =
+                self.write(unsent.offsets.start, std::mem::take(&mut unsent.batches)).await?;
+        }
+        Ok(())
     }
 
     async fn producer(&mut self, next: Offset) -> Result<((ProducerId, i16), Offset)> {
@@ -193,6 +281,7 @@ impl Transfer<'_> {
             let Answer::Written(end) = self.calls.source(question).await? else {
                 return Err(unexpected());
             };
+            (self.on_written)(end.abs_diff(offset));
             let mut size = 0;
             for batch in batches(&unsent).map_while(std::result::Result::ok) {
                 if offset >= end {
@@ -207,23 +296,57 @@ impl Transfer<'_> {
     }
 }
 
-/// Whether each record of `written` is the one at its position in `original`. The source may have set its timestamp.
-fn has_records_of(written: &Held, original: &Held) -> Result<bool> {
-    let open = |held| records(&Held::batch(held), DECOMPRESSED_SIZE_MAX).map_err(unreadable);
-    let (theirs, ours) = (open(written)?, open(original)?);
-    let ours: Vec<_> = ours.iter().collect::<std::result::Result<_, _>>().map_err(unreadable)?;
-    for record in theirs.iter() {
-        let record = record.map_err(unreadable)?;
-        let own = usize::try_from(record.offset - written.header.base_offset)
-            .ok()
-            .and_then(|index| ours.get(index));
-        let is_same = own.is_some_and(|it| {
-            (it.key, it.value, &it.headers) == (record.key, record.value, &record.headers)
-                && (written.header.is_log_append_time()
-                    || original.header.is_log_append_time()
-                    || it.timestamp_ms == record.timestamp_ms)
-        });
-        if !is_same || written.header.is_transactional() {
+#[derive(Default)]
+struct Unsent {
+    batches: Vec<u8>,
+    /// At the source.
+    offsets: Range<Offset>,
+    /// Of all batches so far.
+    count: u32,
+    size: u64,
+}
+
+/// What a record is compared by.
+struct Digest {
+    offset: Offset,
+    content: u64,
+    /// `None` if a broker has set it.
+    timestamp_ms: Option<TimestampMs>,
+}
+
+impl Digest {
+    fn of(held: &Held) -> Result<Vec<Self>> {
+        let opened = records(&held.batch(), DECOMPRESSED_SIZE_MAX).map_err(unreadable)?;
+        opened
+            .iter()
+            .map(|record| {
+                let (it, mut hasher) = (record.map_err(unreadable)?, Xxh3::new());
+                (it.key, it.value, &it.headers).hash(&mut hasher);
+                Ok(Self {
+                    offset: it.offset,
+                    content: hasher.finish(),
+                    timestamp_ms: (!held.header.is_log_append_time()).then_some(it.timestamp_ms),
+                })
+            })
+            .collect()
+    }
+}
+
+/// Takes the records at `offsets`, and tells whether each is the one at its position in `original`. The source's cleaner
+/// or retention may have removed some.
+fn take_equal(
+    written: &mut VecDeque<Digest>,
+    offsets: Range<Offset>,
+    original: &Held,
+) -> Result<bool> {
+    let ours = Digest::of(original)?;
+    while let Some(there) = written.pop_front_if(|it| it.offset < offsets.end) {
+        let own =
+            usize::try_from(there.offset - offsets.start).ok().and_then(|index| ours.get(index));
+        if !own.is_some_and(|it| {
+            it.content == there.content
+                && it.timestamp_ms.zip(there.timestamp_ms).is_none_or(|(a, b)| a == b)
+        }) {
             return Ok(false);
         }
     }

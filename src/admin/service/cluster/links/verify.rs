@@ -13,8 +13,10 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::logs::{Batches, Held, Side, unreadable};
+use super::resync::unmirrored;
+use super::views::missing_start;
 use super::{Calls, Ends, POLL, concerns};
-use crate::broker::link::questions::SourceEnds;
+use crate::broker::link::questions::{ANSWER_MAX, SourceEnds};
 use crate::broker::link::status::{LinkStatus, MirrorStatus};
 use crate::broker::link::sync::Subject;
 use crate::client::{LogReader, OffsetQuery};
@@ -28,22 +30,24 @@ use crate::types::{ConfigResource, Offset, TopicIdPartition};
 
 /// How long active mirrors may take to reach the ends that the source had at the start.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(10);
-pub(super) const PARTITIONS_AT_ONCE: usize = 4;
+const PARTITIONS_AT_ONCE: usize = 4;
 /// Keys of one side that are in memory at a time, at about 40 bytes each.
 const KEYS_MAX: usize = 250_000;
 /// Retention can pass the comparison, which then starts again.
 const ATTEMPTS: usize = 5;
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize, JsonSchema)]
 pub struct Verification {
     pub link: String,
     pub equal: bool,
     pub partitions: Vec<VerifiedPartition>,
     /// Topics and partitions of the source that could not be compared.
     pub problems: Vec<String>,
+    /// Selected topics that have no mirror by the operator's choice.
+    pub warnings: Vec<String>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize, JsonSchema)]
 pub struct VerifiedPartition {
     pub topic: String,
     pub partition: i32,
@@ -71,6 +75,13 @@ impl ClusterService {
         on_bytes: &(dyn Fn(u64) + Sync),
     ) -> Result<Verification> {
         let calls = self.link_calls(context, AclOperation::Describe, name).await?;
+        if self.policy.allows(context, AclOperation::Alter, Resource::Cluster) {
+            // A caller without that permission gets the notes of the last pass.
+            match calls.sync(&[], Instant::now() + ANSWER_MAX).await {
+                Err(error) if !error.is_access_denied() => return Err(error),
+                _ => {}
+            }
+        }
         let mut status = self.visible_link(context, calls.status().await?);
         let chosen = status.choose(topics)?;
         let mut verifier = Verifier {
@@ -103,6 +114,17 @@ impl ClusterService {
         }
         verifier.reader.refresh().await?;
         let mut problems = omissions(&status, topics, &ends);
+        let notes = status.sync.iter().flat_map(|it| &it.notes);
+        let warnings = notes
+            .filter(|it| !it.is_problem && unmirrored(it).is_some() && concerns(it, topics))
+            .map(ToString::to_string)
+            .collect();
+        // After the starts here, because retention at the source moves both.
+        for (name, now) in calls.ends(&chosen).await? {
+            if let (Some(Ok(source)), Ok(now)) = (ends.get_mut(&name), now) {
+                source.start = now.start;
+            }
+        }
         let mut compared = Vec::new();
         for mirror in status.mirrors_of(&chosen) {
             match ends.get(&mirror.name) {
@@ -119,7 +141,7 @@ impl ClusterService {
             }
         }
         let equal = problems.is_empty() && partitions.iter().all(|it| it.difference.is_none());
-        Ok(Verification { link: name.to_owned(), equal, partitions, problems })
+        Ok(Verification { link: name.to_owned(), equal, partitions, problems, warnings })
     }
 }
 
@@ -211,7 +233,7 @@ impl Verifier<'_> {
                 _ if copied_end < source_end => {
                     Some(format!("it lacks the source's offsets from {copied_end} to {source_end}"))
                 }
-                _ => None,
+                _ => missing_start(mirror, source.start),
             });
             return Ok(verified);
         }

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::broker::link::status::{LinkStatus, MirrorStatus};
+use crate::broker::link::sync::Subject;
 use crate::metadata::link::MirrorState;
 use crate::types::text::count;
 use crate::types::{Offset, ProducerId, TimestampMs, time};
@@ -24,6 +25,9 @@ pub struct LinkView {
     pub topics: Vec<String>,
     pub exclude_topics: Vec<String>,
     pub groups: Vec<String>,
+    pub exclude_groups: Vec<String>,
+    /// The topics that this link has fenced at the source.
+    pub fenced_topics: Vec<String>,
     pub configs: BTreeMap<String, String>,
     pub topic_count: usize,
     pub partition_count: usize,
@@ -135,6 +139,48 @@ pub(super) fn summarised(texts: impl IntoIterator<Item = (String, String)>) -> V
     sentences
 }
 
+/// The offsets below a mirror's start that the source still has.
+pub(super) fn missing_start(mirror: &MirrorStatus, source_start: Offset) -> Option<String> {
+    let start = mirror.leader.as_ref().filter(|_| mirror.state.follows())?.start;
+    (start > source_start).then(|| {
+        format!(
+            "it lacks the source's offsets from {source_start} to {start}, which were deleted here"
+        )
+    })
+}
+
+/// Group offsets wait only for active mirrors.
+pub(super) fn skipped_work(status: &LinkStatus) -> Option<String> {
+    let is_behind = |it: &&MirrorStatus| {
+        matches!(it.state, MirrorState::Failed | MirrorState::Paused | MirrorState::RolledBack)
+            || (it.state != MirrorState::Active && MirrorView::of(it).lag > Some(0))
+    };
+    let behind = status.mirrors.iter().find(is_behind).map(|it| &*it.name.topic);
+    let missing =
+        status.sync.iter().flat_map(|it| &it.notes).find_map(|note| match &note.subject {
+            Subject::Topic(name)
+                if status.mirrors_of(std::slice::from_ref(name)).next().is_none() =>
+            {
+                Some(name.as_str())
+            }
+            _ => None,
+        });
+    let topic = behind
+        .or(missing)
+        .filter(|_| status.options.syncs_offsets && !status.is_cut_over && !status.is_paused)?;
+    Some(format!(
+        "groups that write to a topic which is not being copied, such as {topic}, may skip work \
+         after a failover"
+    ))
+}
+
+pub(super) fn fence_warning(link: &str, topic: &str) -> String {
+    format!(
+        "topic {topic} is fenced at the source; `kontiki link unfence {link} --topic {topic}` \
+         lets its producers write again"
+    )
+}
+
 fn sum(numbers: impl IntoIterator<Item = i64>) -> i64 {
     numbers.into_iter().fold(0, i64::saturating_add)
 }
@@ -158,9 +204,21 @@ impl LinkView {
         problems.extend(notes(true));
         let grown =
             mirrors.iter().filter(|it| it.state == MirrorState::Stopped && it.lag > Some(0));
-        let text = "the source has records beyond the cut-over, which are not here; see `kontiki link describe --partitions`";
+        let text = "the source has records beyond the cut-over, which are not here; see `kontiki \
+                    link describe --partitions`";
         problems.extend(summarised(grown.map(|it| (it.name(), text.to_owned()))));
         warnings.extend(notes(false));
+        warnings.extend(skipped_work(status));
+        let lacking = status.mirrors.iter().filter_map(|it| {
+            Some((
+                it.name.to_string(),
+                missing_start(it, it.leader.as_ref()?.progress.source_start?)?,
+            ))
+        });
+        warnings.extend(summarised(lacking));
+        let fenced =
+            following().filter(|it| it.partition == 0 && status.added.fenced.contains(&it.topic));
+        warnings.extend(fenced.map(|it| fence_warning(&status.name, &it.topic)));
         for it in mirrors.iter().filter(|it| it.skipped_offsets > 0) {
             warnings.push(format!(
                 "{}: the source deleted {} offsets before they were copied",
@@ -199,6 +257,8 @@ impl LinkView {
             topics: options.topics.clone(),
             exclude_topics: options.excluded_topics.clone(),
             groups: options.groups.clone(),
+            exclude_groups: options.added.excluded_groups.clone(),
+            fenced_topics: status.added.fenced.clone(),
             configs: options.settings(),
             topic_count: mirrors.chunk_by(|a, b| a.topic == b.topic).count(),
             partition_count: mirrors.len(),

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::cursor::{Cursor, Stage, Trouble};
+use super::cursor::{Compaction, Cursor, Stage, Trouble};
 use super::{Answer, Asked, Copier, Done, Lane};
 use crate::broker::disk_watch;
 use crate::controller::Refusal;
@@ -26,7 +26,14 @@ impl Copier {
     pub(super) fn finish(&mut self, done: Done) {
         let now = time::now();
         match done {
-            Done::Routed(names, layout) => {
+            Done::Routed(names, layout, compacted) => {
+                for cursor in
+                    self.cursors.values_mut().filter(|it| it.compaction == Compaction::Asked)
+                {
+                    let known = compacted.get(&*cursor.partition.name().topic);
+                    cursor.compaction =
+                        known.map_or(Compaction::Asked, |it| Compaction::Known(*it));
+                }
                 self.route(&names, &layout);
                 let is_healthy =
                     |it: &Cursor| it.route.is_some() && it.progress.lock().problem.is_none();

@@ -49,6 +49,16 @@ pub(super) enum Stage {
     OutOfRange(Offset),
 }
 
+/// Whether a gap in the source's offsets can come from compaction, if the mirror itself is not compacted. Redpanda
+/// leaves gaps in other topics too.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Compaction {
+    Unknown,
+    /// The source is asked, because the mirror's configs may be as old as its records.
+    Asked,
+    Known(bool),
+}
+
 pub(super) enum Trouble {
     Failed(Failure),
     /// The source's leader may have changed.
@@ -75,6 +85,7 @@ pub(super) struct Cursor {
     pub(super) served: u64,
     /// When it was last checked or fetched.
     pub(super) heard_at: Instant,
+    pub(super) compaction: Compaction,
     row: Mirror,
     /// The source's log start, as far as it applies here.
     start: Offset,
@@ -113,6 +124,7 @@ impl Cursor {
             stage: Stage::Epoch,
             served: 0,
             heard_at: now,
+            compaction: Compaction::Unknown,
             row: row.clone(),
             start: 0,
             resume_at: 0,
@@ -323,7 +335,7 @@ impl Cursor {
 
         let is_current = self.end() >= high_watermark;
         if is_current {
-            self.current_ms = sent_ms;
+            (self.current_ms, self.compaction) = (sent_ms, Compaction::Unknown);
         }
         let mut progress = self.progress.lock();
         (progress.source_start, progress.problem) = (Some(source_start), None);
@@ -368,7 +380,8 @@ impl Cursor {
     ) -> Result<usize, Trouble> {
         let (log, now_ms) = (self.partition.log().clone(), time::wall_ms());
         let (settings, start, end) = (log.settings(), log.first_offset(), log.end_offset());
-        let is_late = verdict::is_late(self.current_ms, now_ms, settings.delete_retention_ms);
+        let is_late = verdict::is_late(self.current_ms, now_ms, settings.delete_retention_ms)
+            && (settings.cleanup_policy.compact || self.compaction != Compaction::Known(false));
         let needs_open = source_start > end || (is_late && source_start.max(start) >= end);
         let open = if needs_open { self.partition.open_transactions() } else { Vec::new() };
         let open: Vec<_> = open.iter().map(|it| (it.producer_id, it.producer_epoch)).collect();
@@ -387,7 +400,18 @@ impl Cursor {
             source_epoch,
             begins_epoch,
         };
-        let mut plan = verdict::plan(&local, fetched.bytes, source_start, gap_end, now_ms)?;
+        let mut plan = match verdict::plan(&local, fetched.bytes, source_start, gap_end, now_ms) {
+            Err(Failure::MissedDeletions { .. })
+                if is_late && !is_compacted && self.compaction != Compaction::Known(true) =>
+            {
+                self.compaction = Compaction::Asked;
+                return Err(Trouble::Source(
+                    "its offsets have a gap; asking the source whether the topic is compacted"
+                        .to_owned(),
+                ));
+            }
+            plan => plan?,
+        };
         if start == end || (follows_start && source_start >= end) {
             // The copy begins anew, so no earlier deletion concerns it.
             self.current_ms = if open.is_empty() { sent_ms } else { self.current_ms };

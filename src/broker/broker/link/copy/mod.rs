@@ -73,7 +73,8 @@ enum Answer {
 }
 
 enum Done {
-    Routed(Vec<String>, Result<Layout, Refusal>),
+    /// With whether the source compacts each topic that asked.
+    Routed(Vec<String>, Result<Layout, Refusal>, BTreeMap<String, bool>),
     Updated(Vec<TopicIdPartition>, Result<Vec<Option<Mirror>>, Refusal>),
     Lane(i32, Asked, Result<(Channel, Answer), Refusal>),
 }

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use super::cursor::{Cursor, Stage};
+use super::cursor::{Compaction, Cursor, Stage};
 use super::{Answer, Asked, Copier, Done};
 use crate::controller::Refusal;
 use crate::controller::link::{MirrorUpdate, UpdateMirrors};
-use crate::link::source::{Bound, Channel};
+use crate::link::source::{Bound, Channel, Layout, Source};
 use crate::net::BoxFuture;
 use crate::protocol::kafka::{
     Api, FetchPartition, FetchRequest, FetchTopic, OffsetForLeaderEpochRequest,
@@ -89,10 +89,16 @@ impl Copier {
             self.cursors.values().map(|it| &it.partition.name().topic).gather();
         let names: Vec<_> = names.into_iter().map(ToString::to_string).collect();
         let source = self.running.source.clone();
+        let asking = self.cursors.values().filter(|it| it.compaction == Compaction::Asked);
+        let asking: BTreeSet<_> = asking.map(|it| it.partition.name().topic.to_string()).gather();
         self.routed = None;
         self.in_flight.push(Box::pin(async move {
-            let layout = async { source?.layout(Some(&names)).await }.await;
-            Done::Routed(names, layout)
+            let layout = async { source.clone()?.layout(Some(&names)).await }.await;
+            let compacted = match (&source, &layout) {
+                (Ok(source), Ok(layout)) => compacted(source, layout, &asking).await,
+                _ => BTreeMap::new(),
+            };
+            Done::Routed(names, layout, compacted)
         }));
     }
 
@@ -200,6 +206,26 @@ impl Asked {
         }
         asked
     }
+}
+
+/// Leaves out the topics whose configs the source does not tell.
+async fn compacted(
+    source: &Source,
+    layout: &Layout,
+    topics: &BTreeSet<String>,
+) -> BTreeMap<String, bool> {
+    let names = Vec::from_iter(topics.iter().map(String::as_str));
+    let configs = source.configs(layout, &names).await.unwrap_or_default().into_iter();
+    configs
+        .filter_map(|(name, all)| {
+            Some((
+                name,
+                all.ok()?
+                    .iter()
+                    .any(|it| it.key == "cleanup.policy" && it.value.contains("compact")),
+            ))
+        })
+        .collect()
 }
 
 fn source_id(cursor: &Cursor) -> TopicId {

@@ -4,6 +4,7 @@
 //! under a ticket of its own, and asks again until that pass has ended.
 
 mod acls;
+mod clients;
 mod offsets;
 mod topics;
 
@@ -15,17 +16,22 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 
-pub(super) use self::acls::wanted_acls;
-pub(in crate::broker) use self::offsets::CopyOffsets;
+pub(super) use self::acls::planned_acls;
+pub(super) use self::clients::planned_settings;
 pub use self::offsets::HAS_MEMBERS;
 use self::offsets::OffsetSync;
+pub(in crate::broker) use self::offsets::{CopyOffsets, EditOffsets, ListOffsetsIn};
 use super::{Running, View};
 use crate::broker::Broker;
 use crate::broker::envelope::calls::PeerCall;
 use crate::controller::Refusal;
 use crate::controller::envelope::Request;
+use crate::link::plan::NOT_MIRRORED;
+use crate::link::plan::Plan;
+pub use crate::link::plan::{Note, Subject};
 use crate::link::source::{Bound, Layout, Source};
-use crate::metadata::link::{Link, schema};
+use crate::metadata::MetadataImage;
+use crate::metadata::link::{Link, LinkOptions, schema};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::gather::Gather;
@@ -41,42 +47,6 @@ const AWAIT_MAX: Duration = Duration::from_secs(3);
 const TICKETS_MAX: usize = 8;
 /// Of each kind, so that a status stays small.
 const NOTES_MAX: usize = 200;
-
-/// Something that does not carry over.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Note {
-    pub subject: Subject,
-    pub text: String,
-    /// It should carry over, so it holds up a promotion.
-    pub is_problem: bool,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Subject {
-    Link,
-    Topic(String),
-    Group(String),
-}
-
-impl Subject {
-    pub(super) fn problem(self, text: impl Into<String>) -> Note {
-        Note { subject: self, text: text.into(), is_problem: true }
-    }
-
-    pub(super) fn remark(self, text: impl Into<String>) -> Note {
-        Note { subject: self, text: text.into(), is_problem: false }
-    }
-}
-
-impl std::fmt::Display for Note {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match &self.subject {
-            Subject::Link => f.write_str(&self.text),
-            Subject::Topic(name) => write!(f, "topic {name}: {}", self.text),
-            Subject::Group(name) => write!(f, "group {name:?}: {}", self.text),
-        }
-    }
-}
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct SyncStatus {
@@ -168,10 +138,16 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    /// Returns once every live broker has the result.
+    fn plan<'a>(&'a self, here: &'a MetadataImage) -> Plan<'a> {
+        self.broker.link_plan((self.name, self.link), self.layout, here)
+    }
+
     async fn submit<R: Request>(&self, request: R) -> Result<R::Reply, Refusal> {
-        let (principal, request) = (format!("link-{}", self.name), request.to_request());
-        R::read_reply(&self.broker.admin(&principal, request, super::CONTROLLER_TIMEOUT).await?)
+        self.broker.submit_for_link(self.name, request).await
+    }
+
+    fn is_wanted(&self, topic: &str) -> bool {
+        LinkOptions::selects(self.wanted.unwrap_or_default(), topic)
     }
 
     /// Whether a step with this interval must run now. If so, it counts as having run.
@@ -202,8 +178,9 @@ struct Syncer {
     configs_at: Option<Instant>,
     acls_at: Option<Instant>,
     /// By topic, from the last time that its configs were read.
-    config_notes: BTreeMap<String, Note>,
+    config_notes: BTreeMap<String, Vec<Note>>,
     acl_notes: Vec<Note>,
+    client_notes: Vec<Note>,
     offsets: OffsetSync,
     status: SyncStatus,
 }
@@ -262,12 +239,20 @@ impl Syncer {
         if is_copying {
             let with_configs = pass.is_due(&mut self.configs_at, link.options.config_interval_ms);
             notes = Box::pin(topics::sync(pass, with_configs, &mut self.config_notes)).await;
-            notes.extend(self.config_notes.values().cloned());
-        }
-        if !is_copying || !link.options.syncs_acls {
-            self.acl_notes.clear();
-        } else if pass.is_due(&mut self.acls_at, link.options.acl_interval_ms) {
-            self.acl_notes = Box::pin(acls::sync(pass)).await;
+            notes.extend(self.config_notes.values().flatten().cloned());
+            if pass.is_due(&mut self.acls_at, link.options.acl_interval_ms) {
+                self.acl_notes = Box::pin(acls::sync(pass)).await;
+                self.client_notes = Box::pin(clients::sync(pass)).await;
+            }
+            notes.extend(self.acl_notes.iter().chain(&self.client_notes).cloned());
+        } else {
+            let image = pass.broker.image();
+            let new =
+                pass.plan(&image).topics(&mut notes).into_iter().filter(|it| it.present.is_none());
+            notes.extend(new.map(|it| {
+                Subject::Topic(it.name.to_owned())
+                    .problem(format!("{NOT_MIRRORED}: the link is paused"))
+            }));
         }
         let ends = if is_copying && link.options.syncs_offsets {
             Box::pin(self.offsets.sync(pass, &mut self.status)).await
@@ -277,7 +262,13 @@ impl Syncer {
         };
         self.status.source_ends =
             ends.into_iter().filter_map(|(id, end)| Some((id, end.ok()?))).collect();
-        notes.extend(self.acl_notes.iter().chain(&self.offsets.notes).cloned());
+        notes.extend(self.offsets.notes.iter().cloned());
+        // Only the first notes are kept, so those that a command asks about go first.
+        notes.sort_by_key(|it| match &it.subject {
+            Subject::Link => 0,
+            Subject::Group(_) => 1,
+            Subject::Topic(name) => 2 + u8::from(!pass.is_wanted(name)),
+        });
         self.status.notes = bounded(notes);
     }
 }

@@ -4,30 +4,28 @@ use std::collections::BTreeMap;
 
 use super::{Note, Pass, Subject};
 use crate::broker::link::View;
-use crate::controller::link::{SyncTopics, WantedTopic};
-use crate::link::copied_settings::{self, CopiedConfigs};
-use crate::link::source::{SourceTopic, needing};
+use crate::controller::link::{KeepLink, SyncTopics, Upkeep, WantedTopic};
+use crate::link::plan::Selected;
+use crate::link::source::needing;
+use crate::link::verdict::Failure;
+use crate::metadata::link::Intent;
 use crate::types::random;
 
 /// One request must stay within the controller's limit on records, and short.
 const TOPICS_MAX: usize = 50;
 const NEW_PARTITIONS_MAX: usize = 2000;
 
-/// A source topic that may need a change here.
-struct Candidate<'a> {
-    name: &'a str,
-    topic: &'a SourceTopic,
-    /// The partitions of its mirror. `None` if there is none yet.
-    present: Option<usize>,
-}
-
 pub(super) async fn sync(
     pass: &Pass<'_>,
     with_configs: bool,
-    config_notes: &mut BTreeMap<String, Note>,
+    config_notes: &mut BTreeMap<String, Vec<Note>>,
 ) -> Vec<Note> {
     let (view, mut notes) = (pass.broker.links.view(), Vec::new());
-    let mut candidates = candidates(pass, &view, &mut notes);
+    if pass.link.options.added.follows_deletions {
+        follow_deletions(pass, &view, &mut notes).await;
+    }
+    let plan = pass.plan(&view.image);
+    let mut candidates = plan.topics(&mut notes);
     config_notes
         .retain(|name, _| candidates.binary_search_by_key(&name.as_str(), |it| it.name).is_ok());
     candidates.retain(|it| with_configs || it.present < Some(it.topic.leaders.len()));
@@ -37,24 +35,21 @@ pub(super) async fn sync(
         Err(refusal) => return [notes, vec![Subject::Link.problem(refusal.message)]].concat(),
     };
     let (mut request, mut added) = (Vec::new(), 0);
-    for Candidate { name, topic, present } in candidates {
+    for selected in candidates {
+        let (Selected { name, topic, present }, mut of_configs) = (selected, Vec::new());
         let subject = Subject::Topic(name.to_owned());
-        let CopiedConfigs { configs, left_out } = match configs.remove(name) {
-            Some(Ok(configs)) => copied_settings::configs(&configs, &pass.link.options),
+        let configs = match configs.remove(name) {
+            Some(Ok(configs)) => plan.configs(&selected, &configs, &mut of_configs),
             other => {
                 let cause = other.and_then(Result::err).map_or_else(
                     || "the source does not list its configs".to_owned(),
                     |it| needing("DescribeConfigs on the topic", it).message,
                 );
-                config_notes.insert(name.to_owned(), subject.problem(cause));
+                config_notes.insert(name.to_owned(), vec![subject.problem(cause)]);
                 continue;
             }
         };
-        config_notes.remove(name);
-        if !left_out.is_empty() {
-            let text = format!("configs not copied: {}", left_out.join(", "));
-            config_notes.insert(name.to_owned(), subject.clone().remark(text));
-        }
+        config_notes.insert(name.to_owned(), of_configs);
         // An adopted topic keeps its partitions.
         let kept = present.or_else(|| Some(view.image.topic(name)?.partitions.len())).unwrap_or(0);
         let count = topic.leaders.len().min(kept + NEW_PARTITIONS_MAX);
@@ -82,38 +77,38 @@ pub(super) async fn sync(
     notes
 }
 
-/// In the order of their names.
-fn candidates<'a>(pass: &Pass<'a>, view: &View, notes: &mut Vec<Note>) -> Vec<Candidate<'a>> {
-    let (link, mut found) = (pass.link, Vec::new());
-    for name in link.pending.keys().filter(|it| !pass.layout.topics.contains_key(*it)) {
-        let text = "the source does not have it, or the link's user may not describe it";
-        notes.push(Subject::Topic(name.clone()).problem(text));
-    }
-    for (name, topic) in &pass.layout.topics {
-        let local = view.image.topic(name);
-        let row = local.and_then(|it| view.mirrors.topics.get(&it.topic_id));
-        let row = row
-            .filter(|it| it.link.as_deref() == Some(pass.name) && !link.pending.contains_key(name));
-        if !row.map_or_else(|| link.wants(name), |it| it.intent.follows()) {
-            continue;
-        }
-        let topic = match topic {
-            Ok(topic) => topic,
-            Err(refusal) => {
-                notes.push(Subject::Topic(name.clone()).problem(refusal.message.clone()));
+/// Acts once a leader has made sure of the deletion, and only if this pass sees it too.
+async fn follow_deletions(pass: &Pass<'_>, view: &View, notes: &mut Vec<Note>) {
+    let causes = [Failure::Deleted, Failure::Recreated].map(|it| it.to_string());
+    for (topic_id, row) in Vec::from_iter(view.mirrors.topics_of(pass.name)) {
+        let Some(name) = view.image.topic_by_id(topic_id).map(|it| &*it.name) else { continue };
+        let has_failed = view
+            .mirrors
+            .partitions_of(topic_id)
+            .filter_map(|(_, it)| it.failure.as_ref())
+            .any(|it| causes.iter().any(|cause| it.starts_with(cause)));
+        let is_recreated = match pass.layout.topics.get(name) {
+            _ if !has_failed
+                || row.intent != Intent::Follow
+                || pass.link.pending.contains_key(name) =>
+            {
                 continue;
             }
+            None => false,
+            Some(Ok(it)) if it.topic_id.is_zero() || !row.has_source(it.topic_id) => true,
+            Some(_) => continue,
         };
-        // The leaders of a re-created topic's mirror report that.
-        if row.is_none_or(|it| it.has_source(topic.topic_id)) {
-            found.push(Candidate {
-                name,
-                topic,
-                present: row.and(local).map(|it| it.partitions.len()),
-            });
-        }
+        let request = KeepLink {
+            link: pass.name.to_owned(),
+            upkeep: Upkeep::Deleted { topic_id, is_recreated },
+        };
+        notes.extend(
+            pass.submit(request)
+                .await
+                .err()
+                .map(|it| Subject::Topic(name.to_owned()).problem(it.message)),
+        );
     }
-    found
 }
 
 async fn send(pass: &Pass<'_>, topics: Vec<WantedTopic>, notes: &mut Vec<Note>) {

@@ -5,6 +5,7 @@
 
 #[cfg(test)]
 mod offsets_test;
+mod removal;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -12,6 +13,8 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use self::removal::Removal;
+pub(in crate::broker) use self::removal::{EditOffsets, ListOffsetsIn};
 use super::{Note, Pass, Subject, SyncStatus};
 use crate::broker::Broker;
 use crate::broker::envelope::calls::PeerCall;
@@ -95,6 +98,7 @@ pub(super) struct OffsetSync {
     /// What the coordinators are known to have, and since when that is remembered.
     copied: BTreeMap<String, LinkedGroup>,
     copied_since: Option<Instant>,
+    removal: Removal,
     pub(super) notes: Vec<Note>,
 }
 
@@ -105,11 +109,16 @@ impl OffsetSync {
         self.held.take_if(|_| pass.wanted.is_some());
         let is_due = self.held.is_none()
             && pass.is_due(&mut self.read_at, pass.link.options.offset_interval_ms);
-        let read = if is_due { Some(read(pass, &view).await) } else { None };
+        let mut read = if is_due { Some(read(pass, &view).await) } else { None };
+        if let Some(held) = &mut read {
+            for group in Box::pin(self.removal.follow(pass, &view, held)).await {
+                self.copied.remove(&group);
+            }
+        }
         let ends = pass.sample_ends(&view).await;
         let read = read.map(|held| Held { ends: ends.clone(), ..held });
         let Some(mut held) = read.or_else(|| self.held.take()) else { return ends };
-        held.ends.retain(|id, _| view.name(*id).is_some_and(|it| is_wanted(pass, &it.topic)));
+        held.ends.retain(|id, _| view.name(*id).is_some_and(|it| pass.is_wanted(&it.topic)));
         let deadline = time::now() + WAIT_MAX;
         let reports = loop {
             let view = pass.broker.links.view();
@@ -198,9 +207,16 @@ impl OffsetSync {
         match outcome {
             Linked::Copied => _ = self.copied.insert(group.name.clone(), group),
             Linked::InUse => {
-                self.notes.push(
-                    subject.remark("it has members or commits here, so it keeps its own offsets"),
-                );
+                self.notes.push(subject.remark(match group.is_share {
+                    true => {
+                        "it has members here or is ahead of the source, so it keeps its own \
+                         offsets; before a cut-over, `kontiki link resync-group` takes the source's"
+                    }
+                    false => {
+                        "it has members or commits here, so it keeps its own offsets; before a \
+                         cut-over, `kontiki link resync-group` takes the source's"
+                    }
+                }));
             }
             Linked::Refused(code) => {
                 self.notes.push(
@@ -209,10 +225,6 @@ impl OffsetSync {
             }
         }
     }
-}
-
-fn is_wanted(pass: &Pass<'_>, topic: &str) -> bool {
-    pass.wanted.is_none_or(|wanted| wanted.is_empty() || wanted.iter().any(|it| it == topic))
 }
 
 fn is_active(view: &View, id: TopicIdPartition) -> bool {
@@ -249,19 +261,28 @@ async fn read(pass: &Pass<'_>, view: &View) -> Held {
         Held { groups: Vec::new(), ends: Ends::new(), read_ms: time::wall_ms(), notes: Vec::new() };
     let (mut groups, failures) = pass.source.groups(pass.layout).await;
     held.notes.extend(failures.into_iter().map(|it| Subject::Link.problem(it.message)));
-    groups.retain(|it| pass.link.options.has_group(&it.name));
+    // A command also learns which groups are left out.
+    groups.retain(|it| pass.wanted.is_some() || pass.link.options.has_group(&it.name));
     // While a coordinator moves, two brokers can list its groups.
     groups.sort_by(|a, b| a.name.cmp(&b.name));
     groups.dedup_by(|a, b| a.name == b.name);
     let mut offsets = pass.source.group_offsets(pass.layout, &groups).await;
+    let unlisted =
+        Refusal::new(ErrorCode::CoordinatorNotAvailable, "the source does not list its offsets");
     for group in &groups {
-        let subject = Subject::Group(group.name.clone());
-        match offsets.remove(&group.name) {
-            Some(Ok(offsets)) => held.add(pass, view, group, offsets).await,
-            Some(Err(refusal)) if refusal.code == ErrorCode::GroupIdNotFound => {}
-            Some(Err(refusal)) => held.notes.push(subject.problem(refusal.message)),
-            None => held.notes.push(subject.problem("the source does not list its offsets")),
-        }
+        offsets.entry(group.name.clone()).or_insert_with(|| Err(unlisted.clone()));
+    }
+    let is_chosen = |topic: &str| {
+        mirror_of(pass, view, &TopicPartition { topic: topic.into(), partition: 0 }).is_some()
+    };
+    let mut offsets = pass.plan(&view.image).groups(offsets, is_chosen, &mut held.notes);
+    let copied = groups
+        .iter()
+        .filter(|it| offsets.remove(&it.name).is_some_and(|read| held.add(pass, view, it, read)));
+    let copied: Vec<_> = copied.collect();
+    if pass.wanted.is_some() {
+        let in_use = pass.source.with_members(pass.layout, &copied).await;
+        held.notes.extend(in_use.into_iter().map(|name| Subject::Group(name).remark(HAS_MEMBERS)));
     }
     held
 }
@@ -278,11 +299,18 @@ fn mirror_of(
         view.mirrors.topics.get(&topic_id).filter(|it| it.link.as_deref() == Some(pass.name))?;
     let is_same = row.has_source(pass.layout.topic(&name.topic).ok()?.topic_id);
     let adopted_at = row.is_adopted.then_some(view.mirrors.partitions.get(&id)?.began_at);
-    (is_same && takes_offsets(view, id) && is_wanted(pass, &name.topic)).then_some((id, adopted_at))
+    (is_same && takes_offsets(view, id) && pass.is_wanted(&name.topic)).then_some((id, adopted_at))
 }
 
 impl Held {
-    async fn add(&mut self, pass: &Pass<'_>, view: &View, group: &SourceGroup, read: GroupOffsets) {
+    /// False if the group has no offset in a mirror.
+    fn add(
+        &mut self,
+        pass: &Pass<'_>,
+        view: &View,
+        group: &SourceGroup,
+        read: GroupOffsets,
+    ) -> bool {
         let (subject, mut offsets, mut failure) =
             (Subject::Group(group.name.clone()), Vec::new(), None);
         for (name, read) in read {
@@ -303,16 +331,14 @@ impl Held {
         }
         self.notes.extend(failure.map(|text| subject.clone().problem(text)));
         if offsets.is_empty() {
-            return;
-        }
-        if pass.wanted.is_some() && pass.source.has_members(pass.layout, group).await == Ok(true) {
-            self.notes.push(subject.remark(HAS_MEMBERS));
+            return false;
         }
         self.groups.push(LinkedGroup {
             name: group.name.clone(),
             is_share: group.is_share,
             offsets,
         });
+        true
     }
 }
 

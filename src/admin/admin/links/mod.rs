@@ -1,23 +1,28 @@
 //! The routes of cluster links.
 
+pub(super) mod tasks;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::StatusCode;
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
+use self::tasks::{Step, TaskRequest};
 use super::call::Call;
 use super::input::{Body, Change, DryRun, OptionalBody, Page, Query};
 use super::output::{Created, Json, NoContent, Reply, listing};
 use super::problem::Problem;
-use crate::service::cluster::links::create::{LinkPlan, LinkSettings, NewLink, Reversed};
+use crate::service::cluster::links::create::{
+    LinkPlan, LinkSettings, NewLink, OnDivergence, Reversed,
+};
 use crate::service::cluster::links::cut_over::{CutOverReport, CutOverRequest};
 use crate::service::cluster::links::rollback::Rollback;
 use crate::service::cluster::links::verify::Verification;
 use crate::service::cluster::links::views::LinkView;
 
-/// For writes to stop and mirrors to catch up. The rest of the command must fit into the time limit of a request.
+/// For writes to stop and mirrors to catch up.
 const WAIT: Duration = Duration::from_secs(15);
 
 listing!(LinkList { links: LinkView });
@@ -44,6 +49,7 @@ pub(super) struct LinkCreation {
     topics: Option<Vec<String>>,
     exclude_topics: Option<Vec<String>>,
     groups: Option<Vec<String>>,
+    exclude_groups: Option<Vec<String>>,
     /// Link settings, such as `acl.sync.enable`.
     #[serde(default)]
     configs: BTreeMap<String, String>,
@@ -53,6 +59,9 @@ pub(super) struct LinkCreation {
     /// Allows a reversed topic with records beyond its cut-over to be set aside and copied again.
     #[serde(default)]
     set_aside: bool,
+    /// Saves and cuts off only those records, where that is possible.
+    #[serde(default)]
+    truncate: bool,
 }
 
 fn checked(settings: LinkSettings, call: &Call) -> Result<LinkSettings, Problem> {
@@ -78,6 +87,8 @@ pub(super) async fn create(
         configs,
         reverses,
         set_aside,
+        truncate,
+        exclude_groups,
     } = body;
     let settings = LinkSettings {
         source: Some(source),
@@ -85,10 +96,16 @@ pub(super) async fn create(
         topics,
         exclude_topics,
         groups,
+        exclude_groups,
+        accept_loss: false,
         configs,
     };
-    let new =
-        NewLink { name, settings: checked(settings, &call)?, reverses, sets_aside: set_aside };
+    let new = NewLink {
+        name,
+        settings: checked(settings, &call)?,
+        reverses,
+        on_divergence: OnDivergence::of(set_aside, truncate),
+    };
     let view = Box::pin(call.cluster.create_link(&call.context, new, dry_run)).await?;
     // The characters of a link's name need no encoding.
     let location = (!dry_run).then(|| format!("/v1/links/{}", view.name));
@@ -114,7 +131,7 @@ pub(super) async fn delete(
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct MirrorTopics {
-    /// Names of mirror topics. Default: all of the link.
+    /// Names of mirror topics, or prefixes followed by `*`. Default: all of the link.
     #[serde(default)]
     topics: Vec<String>,
 }
@@ -143,45 +160,97 @@ pub(super) async fn resume(
     ))
 }
 
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Resync {
+    /// Names of the link's topics, or prefixes followed by `*`.
+    #[serde(default)]
+    topics: Vec<String>,
+    /// Also takes cut-over topics. What was written to them here is saved and cut off.
+    #[serde(default)]
+    truncate: bool,
+}
+
 pub(super) async fn resync(
     call: Call,
-    (OptionalBody(body), Query(query)): ForTopics,
+    (OptionalBody(body), Query(query)): (OptionalBody<Resync>, Query<DryRun>),
 ) -> Reply<LinkView> {
-    Ok(Json(
-        Box::pin(call.cluster.resync_mirrors(
-            &call.context,
-            &call.name,
-            body.topics,
-            query.dry_run,
-        ))
-        .await?,
+    let resynced = call.cluster.resync_mirrors(
+        &call.context,
+        &call.name,
+        (body.topics, body.truncate),
+        query.dry_run,
+    );
+    let (mut view, warnings) = Box::pin(resynced).await?;
+    view.warnings.splice(..0, warnings);
+    Ok(Json(view))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct GroupResync {
+    group: String,
+    /// Default: all mirrors of the link.
+    #[serde(default)]
+    topics: Vec<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ChangedTopics {
+    topics: Vec<String>,
+    dry_run: bool,
+}
+
+pub(super) async fn resync_group(
+    call: Call,
+    (Body(body), Query(DryRun { dry_run })): Change<GroupResync>,
+) -> Reply<ChangedTopics> {
+    let topics = Box::pin(call.cluster.resync_group(
+        &call.context,
+        &call.name,
+        (&body.group, &body.topics),
+        dry_run,
     ))
+    .await?;
+    Ok(Json(ChangedTopics { topics, dry_run }))
+}
+
+pub(super) async fn unfence(
+    call: Call,
+    (OptionalBody(body), Query(DryRun { dry_run })): ForTopics,
+) -> Reply<ChangedTopics> {
+    let topics =
+        Box::pin(call.cluster.unfence_source(&call.context, &call.name, &body.topics, dry_run))
+            .await?;
+    Ok(Json(ChangedTopics { topics, dry_run }))
 }
 
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Promotion {
-    /// Names of mirror topics. Default: all of the link.
+    /// Names of mirror topics, or prefixes followed by `*`. Default: all of the link.
     #[serde(default)]
     topics: Vec<String>,
     /// First adds an ACL at the source that denies all users to write to the topics.
     #[serde(default)]
     fence_source: bool,
+    /// Promotes mirrors that have deleted records which the source still has.
+    #[serde(default)]
+    accept_loss: bool,
 }
 
 fn cut_over(call: &Call, topics: Vec<String>, dry_run: bool) -> CutOverRequest {
-    CutOverRequest { link: call.name.clone(), topics, fences_source: false, wait: WAIT, dry_run }
+    CutOverRequest { link: call.name.clone(), topics, wait: WAIT, dry_run, ..Default::default() }
 }
 
 pub(super) async fn promote(
     call: Call,
     (OptionalBody(body), Query(query)): (OptionalBody<Promotion>, Query<DryRun>),
 ) -> Reply<CutOverReport> {
-    let request = CutOverRequest {
-        fences_source: body.fence_source,
-        ..cut_over(&call, body.topics, query.dry_run)
-    };
-    Ok(Json(Box::pin(call.cluster.promote_link(&call.context, &request, &|_| ())).await?))
+    let Promotion { topics, fence_source, accept_loss } = body;
+    let request =
+        TaskRequest { fence_source, accept_loss, ..TaskRequest::of(Step::Promote, topics) };
+    tasks::await_result(call, request, query.dry_run, |it| it.promotion).await
 }
 
 pub(super) async fn fail_over(
@@ -196,8 +265,10 @@ pub(super) async fn roll_back(
     call: Call,
     (OptionalBody(body), Query(query)): ForTopics,
 ) -> Reply<Rollback> {
-    let request = cut_over(&call, body.topics, query.dry_run);
-    Ok(Json(Box::pin(call.cluster.roll_back_link(&call.context, &request)).await?))
+    tasks::await_result(call, TaskRequest::of(Step::Rollback, body.topics), query.dry_run, |it| {
+        it.rollback
+    })
+    .await
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -208,5 +279,6 @@ pub(super) struct VerifiedTopic {
 
 pub(super) async fn verify(call: Call, Query(query): Query<VerifiedTopic>) -> Reply<Verification> {
     let topics = Vec::from_iter(query.topic);
-    Ok(Json(Box::pin(call.cluster.verify_link(&call.context, &call.name, &topics, &|_| ())).await?))
+    tasks::await_result(call, TaskRequest::of(Step::Verify, topics), false, |it| it.verification)
+        .await
 }

@@ -1,5 +1,7 @@
 //! What a client asks one broker about links. `cluster::links` builds the commands from these calls.
 
+pub mod added;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -8,7 +10,7 @@ use serde_json::json;
 use super::AclOperation::{Alter, Describe, Read};
 use super::envelope::ClientCall;
 use super::{BrokerService, RequestContext, Resource, Service};
-use crate::broker::link::inspect::{InspectSource, Inspection};
+use crate::broker::link::inspect::{InspectSource, InspectSourceV2, Inspection};
 use crate::broker::link::questions::{Answer, Question};
 use crate::broker::link::status::LinkStatus;
 use crate::broker::link::sync::{AwaitSync, Subject, SyncStatus};
@@ -107,13 +109,7 @@ impl ClientCall for InspectSource {
         service: &BrokerService,
         context: &RequestContext,
     ) -> Result<Inspection, Refusal> {
-        // It changes nothing, but the broker connects to an address that the caller chose.
-        let change = Change::new("InspectLinkSource", "Cluster", AclBinding::CLUSTER_NAME);
-        let mut trail =
-            service.trail(context, || [change.with(json!({ "source": self.access.servers() }))]);
-        let found = service.broker.inspect_source(&self).await;
-        trail.finish(found.as_ref().err().map(|it| it.code));
-        found
+        Ok(InspectSourceV2::from(self).serve(service, context).await?.0)
     }
 }
 
@@ -180,6 +176,17 @@ impl ClientCall for AskSource {
         service: &BrokerService,
         context: &RequestContext,
     ) -> Result<Answer, Refusal> {
+        self.answer(&[], service, context).await
+    }
+}
+
+impl AskSource {
+    async fn answer(
+        &self,
+        metadata: &[String],
+        service: &BrokerService,
+        context: &RequestContext,
+    ) -> Result<Answer, Refusal> {
         match &self.question {
             Question::Read { partition, .. } => {
                 service.authorize(context, Read, Resource::Topic(&partition.topic))?
@@ -193,7 +200,7 @@ impl ClientCall for AskSource {
         }
         service.broker.check_knows_links()?;
         let mut trail = service.trail(context, || self.change());
-        let answer = service.broker.ask_source(&self.link, &self.question).await;
+        let answer = service.broker.ask_source(&self.link, &self.question, metadata).await;
         trail.finish(answer.as_ref().err().map(|it| it.code));
         answer
     }
@@ -203,7 +210,11 @@ impl ClientCall for AskSource {
 pub fn hide(status: &mut LinkStatus, is_visible: impl Fn(Resource<'_>) -> bool) {
     let hidden = status.mirrors.extract_if(.., |it| !is_visible(Resource::Topic(&it.name.topic)));
     status.hidden_topics += BTreeSet::from_iter(hidden.map(|it| it.topic_id)).len();
-    status.pending.retain(|name| is_visible(Resource::Topic(name)));
+    for topics in [&mut status.pending, &mut status.added.fenced, &mut status.added.deleted] {
+        topics.retain(|name| is_visible(Resource::Topic(name)));
+    }
+    // A digest of credentials would let the caller test passwords.
+    status.added.changed_settings.clear();
     let Some(sync) = &mut status.sync else { return };
     sync.offsets_held_by.take_if(|(topic, _)| !is_visible(Resource::Topic(topic)));
     sync.notes.retain(|note| match &note.subject {

@@ -1,0 +1,65 @@
+//! Merges small batches on their way back to the source, which takes one batch of a partition per round trip.
+
+use super::logs::{Held, unreadable};
+use crate::record::{BatchBuilder, Compression, DECOMPRESSED_SIZE_MAX, records};
+use crate::service::cluster::Result;
+
+/// Of a merged batch, before compression.
+const SIZE_MAX: usize = 256 << 10;
+/// The most that the encoding adds to a record, and to each of its headers.
+const OVERHEAD: usize = 40;
+
+/// A merged batch has only whole batches, and the same input gives the same output. A repeated write is then a duplicate.
+pub(super) struct Merger {
+    size_max: usize,
+    open: Option<BatchBuilder>,
+}
+
+impl Merger {
+    /// Half of the source's limit leaves room for a codec that expands.
+    pub(super) fn new(batch_size_max: usize) -> Self {
+        Self { size_max: SIZE_MAX.min(batch_size_max / 2), open: None }
+    }
+
+    /// Returns the batches that are complete now.
+    pub(super) fn push(&mut self, held: &Held) -> Result<Vec<Vec<u8>>> {
+        let codec = Compression::from_codec(held.header.codec());
+        let Some(codec) = codec.filter(|_| held.bytes.len() < self.size_max / 2) else {
+            return Ok(self.pass(held));
+        };
+        let opened = records(&held.batch(), DECOMPRESSED_SIZE_MAX).map_err(unreadable)?;
+        let (mut all, mut size, length) =
+            (Vec::new(), 0, |it: Option<&[u8]>| it.map_or(0, <[u8]>::len));
+        for record in opened.iter() {
+            let record = record.map_err(unreadable)?;
+            size += OVERHEAD
+                + length(record.key)
+                + length(record.value)
+                + record
+                    .headers
+                    .iter()
+                    .map(|it| OVERHEAD + it.0.len() + length(it.1))
+                    .sum::<usize>();
+            let headers: Option<Vec<_>> =
+                record.headers.iter().map(|it| Some((str::from_utf8(it.0).ok()?, it.1))).collect();
+            let Some(headers) = headers.filter(|_| size <= self.size_max) else {
+                return Ok(self.pass(held));
+            };
+            all.push((record, headers));
+        }
+        let full = self.open.take_if(|open| open.size() + size > self.size_max);
+        let open = self.open.get_or_insert_with(|| BatchBuilder::new(codec));
+        for (it, headers) in all {
+            open.push(it.timestamp_ms, it.key, it.value, &headers);
+        }
+        Ok(Vec::from_iter(full.map(BatchBuilder::build)))
+    }
+
+    fn pass(&mut self, held: &Held) -> Vec<Vec<u8>> {
+        self.finish().into_iter().chain([held.bytes.to_vec()]).collect()
+    }
+
+    pub(super) fn finish(&mut self) -> Option<Vec<u8>> {
+        self.open.take().map(BatchBuilder::build)
+    }
+}

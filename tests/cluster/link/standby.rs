@@ -1,0 +1,94 @@
+//! What keeps a standby ready: users, quotas, defaults and deletions.
+
+use serde_json::json;
+
+use super::site::{Server, assert_names, becomes, log};
+use super::way_back::linked;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_quotas_and_group_configs_are_named_or_copied() {
+    let (source, target) = linked(&["t"]).await;
+    let add_user = |server: &Server, name: &str| {
+        std::fs::write(server.directory.join("password"), "a long password").unwrap();
+        server.ok(&format!("user create {name} --password-file password"));
+    };
+    ["shop", "own"].iter().for_each(|it| add_user(&source, it));
+    add_user(&target, "own");
+    source.ok("quota set --user shop producer_byte_rate=5000");
+    source.ok("group config g --set consumer.session.timeout.ms=50000");
+    target.pass();
+    assert_names(&target.view("l")["warnings"], &["1 SCRAM user", "user=shop", "1 group config"]);
+    assert!(!target.text("user list").contains("shop"));
+
+    target.ok("link alter l --config user.sync.enable=true --config quota.sync.enable=true --config group.config.sync.enable=true");
+    target.pass();
+    for list in ["user list", "quota list", "group config g"] {
+        assert_eq!(target.ok(list), source.ok(list));
+    }
+    target.reports("l", "warnings", &["another value here, which stays: own"]).await;
+    ["shop", "own"].iter().for_each(|it| _ = source.ok(&format!("user delete {it}")));
+    source.ok("quota set --user shop producer_byte_rate=6000");
+    target.pass();
+    let users = target.text("user list");
+    assert!(users.contains("own") && !users.contains("shop"), "{users}");
+    assert_eq!(target.ok("quota list"), source.ok("quota list"));
+    target.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_mirrors_get_defaults_and_follow_deletions_if_asked() {
+    let (source, target) = linked(&["again", "gone"]).await;
+    target.refused("link alter l --config mirror.replication.factor=2", &["has 1 broker"]);
+    target.refused(
+        "link alter l --config mirror.default.retention.ms=5",
+        &["needs mirror.retention=own"],
+    );
+    target.ok("link alter l --config mirror.follow.deletions=true --config mirror.default.log.durability=page-cache");
+    for line in
+        ["topic delete gone", "topic delete again", "topic create again", "topic create new"]
+    {
+        source.ok(line);
+    }
+    source.write("again", "x").await;
+    target.mirrors("l", "again", log(0..1, "0:x")).await;
+    becomes("the topics", ["again", "new"], async || target.topics().await).await;
+    assert_eq!([target.set_aside("again").await, target.set_aside("gone").await], ["a b", "a b"]);
+    assert_eq!(target.config("new", "log.durability").await, "page-cache");
+    target.pass();
+    assert_eq!(target.view("l")["problems"], json!([]));
+    target.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reversal_leaves_the_primarys_retention_and_follows_changes_of_the_standby() {
+    let (source, target) = linked(&["again"]).await;
+    std::fs::write(source.directory.join("password"), "a long password").unwrap();
+    source.ok("user create gone --password-file password");
+    source.ok("quota set --user shop producer_byte_rate=5000");
+    target.ok("link alter l --config user.sync.enable=true --config quota.sync.enable=true");
+    target.ok(
+        "link alter l --config mirror.retention=own --config mirror.default.retention.ms=3600000",
+    );
+    source.ok("topic create t");
+    source.write("t", "a").await;
+    target.pass();
+    target.ok("link promote l");
+    assert_eq!(target.config("t", "retention.ms").await, "3600000");
+    for line in [
+        "user delete gone",
+        "quota set --user shop producer_byte_rate=6000",
+        "topic delete again",
+        "topic create again",
+    ] {
+        target.ok(line);
+    }
+    target.ok("link reverse l --truncate");
+    source.pass();
+    assert_eq!(source.config("t", "retention.ms").await, "604800000");
+    assert_eq!(
+        (source.ok("user list"), source.ok("quota list")),
+        (json!([]), target.ok("quota list"))
+    );
+    assert_eq!(source.set_aside("again").await, "a b");
+    source.finish();
+}
