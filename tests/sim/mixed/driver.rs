@@ -333,7 +333,8 @@ fn note_changes(before: &Arc<MetadataImage>, image: &Arc<MetadataImage>) {
         let (name, index) = (&topic.name, change.partition.partition);
         let (replicas, isr, elr) = (ids(&it.replicas), ids(&it.isr), ids(&it.elr));
         note(format!(
-            "  {name}-{index}: leader {} in epoch {}, replicas {replicas:?}, ISR {isr:?}, ELR {elr:?}",
+            "  {name}-{index}: leader {} in epoch {}, replicas {replicas:?}, ISR {isr:?}, ELR \
+             {elr:?}",
             it.leader, it.leader_epoch
         ));
     }

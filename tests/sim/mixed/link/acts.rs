@@ -32,6 +32,7 @@ pub(super) enum Act {
     Pause,
     Resume,
     Resync,
+    Rejoin,
     Move,
     Consume,
     WriteLocally,
@@ -46,7 +47,7 @@ impl Act {
         acts.extend([Self::Transact; 6]);
         acts.extend([Self::EndTransaction; 4]);
         acts.extend([Self::Commit, Self::Commit, Self::Consume, Self::WriteLocally]);
-        let optional: [&[Self]; 9] = [
+        let optional: [&[Self]; 10] = [
             &[Self::Elect, Self::Elect],
             &[Self::ElectUnclean],
             &[Self::Trim],
@@ -55,6 +56,7 @@ impl Act {
             &[Self::FallBehind],
             &[Self::FallBehind, Self::Compact],
             &[Self::Move],
+            &[Self::Rejoin; 4],
             &[Self::CommitLocally],
         ];
         acts.extend(optional.into_iter().filter(|_| pick(&[true, false])).flatten());
@@ -72,6 +74,7 @@ impl Link {
     /// Follows a step of the generator.
     pub(in super::super) async fn act(&mut self, driver: &mut Driver<'_>) {
         self.steps += 1;
+        self.note_rejoined(driver);
         self.observe(driver.cluster);
         let is_due = |(topic, due): &(&String, &usize)| {
             **due <= self.steps && !self.stopping.contains(*topic)
@@ -109,7 +112,9 @@ impl Link {
         self.stopping.insert(topic.to_owned());
         let is_made = |it| find_mirror(driver.cluster, it).is_some();
         // A cut-over of the whole link would leave out a topic that is no mirror yet.
-        let is_all = self.stopping.len() == self.due.len() && self.partitions.iter().all(is_made);
+        let is_all = self.rejoining.is_empty()
+            && self.stopping.len() == self.due.len()
+            && self.partitions.iter().all(is_made);
         let topics = if is_all { Vec::new() } else { vec![topic.to_owned()] };
         // The verdict repeats it until the metadata has it.
         let _ = command(driver, Command::Failover(topics)).await;
@@ -133,6 +138,7 @@ impl Link {
                 let retention_ms = self.source.state().topics[&partition.topic].delete_retention_ms;
                 sleep(Duration::from_millis((retention_ms % DAY_MS).unsigned_abs())).await;
             }
+            Act::Rejoin => self.rejoin(driver, &partition.topic).await,
             Act::Move => move_mirror(driver, partition).await,
             Act::Consume => self.consume(driver, partition).await,
             Act::WriteLocally => _ = self.write_locally(driver, partition).await,

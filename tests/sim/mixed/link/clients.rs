@@ -60,6 +60,16 @@ impl Clients {
         record
     }
 
+    /// After a truncation, no record of a client may come back, and producers begin anew.
+    pub(super) fn forget(&mut self, topic: &str, id: TopicIdPartition) {
+        for it in self.written.iter_mut().filter(|it| it.id == id) {
+            (it.offset, it.is_aborted) = (None, true);
+        }
+        for (_, it) in self.writers.iter_mut().filter(|(key, _)| key.0.topic == topic) {
+            (it.epoch, it.sequence) = (it.epoch + 1, 0);
+        }
+    }
+
     fn last(&mut self) -> &mut Written {
         self.written.last_mut().expect("a record was made")
     }
@@ -81,7 +91,10 @@ impl Clients {
         {
             let mut found = served.committed.iter().filter(|it| it.record == Some(*record));
             if *is_aborted && found.next().is_some() {
-                let text = format!("#{} of an aborted local transaction is served", record.id);
+                let text = format!(
+                    "#{} of an aborted local transaction or of a drill is served",
+                    record.id
+                );
                 return Err((Anomaly::AbortedRead, text));
             }
             if let Some(offset) = offset.filter(|offset| !found.any(|it| it.offset == *offset)) {

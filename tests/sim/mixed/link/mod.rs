@@ -5,6 +5,7 @@
 
 mod acts;
 mod clients;
+mod drill;
 mod source;
 mod source_log;
 mod truth;
@@ -31,7 +32,9 @@ use crate::world::Cluster;
 
 /// Situations that a long run must have reached.
 pub(super) const PATHS: &[&str] = &[
+    "a replica is truncated to become a mirror",
     "link: a batch of the source is corrupt",
+    "link: a drill ends during a fault",
     "link: a client is refused by a mirror",
     "link: a cut-over aborts a transaction",
     "link: a cut-over begins during a fault",
@@ -81,6 +84,8 @@ pub(super) struct Link {
     due: BTreeMap<String, usize>,
     /// The topics whose cut-over was sent.
     stopping: BTreeSet<String>,
+    /// Those of them that are to become mirrors again.
+    rejoining: BTreeSet<String>,
     /// The highest high watermark that a replica has had.
     reached: BTreeMap<TopicIdPartition, Offset>,
     /// The partitions whose failed mirror was replaced, and when, until the new one is judged.
@@ -112,7 +117,7 @@ impl Link {
         let state = draw_source();
         let is_clock =
             |it: &FaultKind| matches!(it, FaultKind::ClockAhead | FaultKind::ClockBehind);
-        let first_due = pick(&[30, 80, 110, usize::MAX / 2, usize::MAX / 2]);
+        let first_due = pick(&[15, 30, 80, 110, usize::MAX / 2, usize::MAX / 2]);
         let due = |name: &String| (name.clone(), first_due + random(|random| random.below(20)));
         let mut link = Self {
             partitions: state.logs.keys().cloned().collect(),
@@ -124,6 +129,7 @@ impl Link {
             has_true_clocks: !driver.setup.faults.iter().any(is_clock),
             steps: 0,
             stopping: BTreeSet::new(),
+            rejoining: BTreeSet::new(),
             reached: BTreeMap::new(),
             resynced: BTreeMap::new(),
             record_id: 0,
@@ -155,9 +161,13 @@ impl Link {
 
     /// Notes the high watermark of each replica.
     fn observe(&mut self, cluster: &Cluster) {
-        for (id, _) in self.partitions.iter().filter_map(|it| find_mirror(cluster, it)) {
+        for (id, facts) in self.partitions.iter().filter_map(|it| find_mirror(cluster, it)) {
             let brokers = cluster.broker_ids().into_iter().filter_map(|it| cluster.broker(it));
-            let highest = brokers.filter_map(|it| Some(it.partition(id)?.high_watermark())).max();
+            // A replica that has not heard of a truncation still has the records of a drill.
+            let replicas = brokers
+                .filter_map(|it| it.partition(id))
+                .filter(|it| it.leader_epoch() >= facts.first_epoch);
+            let highest = replicas.map(|it| it.high_watermark()).max();
             let reached = self.reached.entry(id).or_default();
             *reached = highest.unwrap_or(0).max(*reached);
         }

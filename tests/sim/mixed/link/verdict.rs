@@ -179,6 +179,12 @@ impl Link {
             let _ = command(driver, Command::Resume(Vec::new())).await;
             return unavailable("it is no mirror".to_owned());
         };
+        if self.rejoining.contains(&partition.topic) {
+            self.note_rejoined(driver);
+            self.rejoin(driver, &partition.topic).await;
+            let _ = command(driver, Command::Resume(Vec::new())).await;
+            return unavailable(format!("it does not rejoin: {facts:?}"));
+        }
         let is_stopping = self.stopping.contains(&partition.topic);
         if is_stopping && !facts.state.ends_with("STOPPED") {
             self.fail_over(driver, &partition.topic).await;
