@@ -1,6 +1,6 @@
 # Benchmarks.
 
-.PHONY: start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-link bench-tier bench-faults churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
+.PHONY: start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-link bench-fail-back bench-tier bench-faults churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
 
 # How long a log directory takes to open: 10,000 partitions, and 3 GiB in one.
 start-time:
@@ -48,6 +48,11 @@ bench-delay:
 bench-link:
 	$(if $(BIN),,cargo build --release --locked)
 	$(subst tests/support/launcher,tests/support/launcher:tests/link,$(COMPARISON)) benches/comparison/link.py $(ARGS)
+
+# A fail-back by truncation, and a rollback and a promotion with a distant Kafka. Needs Python, Java and Maven. BIN skips the build.
+bench-fail-back:
+	$(if $(BIN),,cargo build --release --locked)
+	$(subst tests/support/launcher,tests/support/launcher:tests/link,$(COMPARISON)) benches/comparison/fail_back.py $(ARGS)
 
 # Tiered storage beside Apache Kafka: a new replica, produce latency, cold reads and memory. Needs Python, Java and Maven. BIN skips the build.
 bench-tier:

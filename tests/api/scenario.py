@@ -142,6 +142,38 @@ def scale(cluster):
     load.check()
 
 
+def links(cluster):
+    """A drill, a promotion and a rollback, with the long steps as tasks."""
+
+    def task(step):
+        started = cluster.call(1, "start_link_task", "old", body=model("LinkTaskRequest", step=model("LinkStep", value=step)))
+        wait(f"{step} has ended", lambda: cluster.call(1, "link_task", "old", started.id).done)
+        ended = cluster.call(1, "link_task", "old", started.id)
+        assert ended.error is None, ended
+        return ended
+
+    def write(nodes):
+        subprocess.run([launcher.BINARY, "produce", "linked", "--bootstrap", nodes.client[1]], input=b"a\n", check=True)
+
+    with tempfile.TemporaryDirectory() as root, Cluster(pathlib.Path(root), 1, [1]) as source:
+        source.start(1)
+        wait("the source has a topic", lambda: httpx.post(f"{source.url(1)}/v1/topics", json={"name": "linked"}).is_success)
+        write(source)
+        body = model("LinkCreation", name="old", source=source.client[1])
+        wait("the link is created", lambda: cluster.call(1, "create_link", body=body))
+        assert task("verify").verification.equal
+        assert cluster.call(1, "fail_over_link", "old", body=model("MirrorTopics")).topics == ["linked"]
+        write(cluster)
+        view = cluster.call(1, "resync_mirrors", "old", body=model("Resync", topics=["link*"], truncate=True))
+        assert "truncated by 1 offset" in view.warnings[0], view
+        assert [it.cut_over_offset for it in task("promote").promotion.partitions] == [1]
+        write(cluster)
+        assert task("rollback").progress == 1
+        assert cluster.call(1, "unfence_source", "old", body=model("MirrorTopics")).topics == []
+        for path in ("links/old", "topics/linked"):
+            httpx.delete(f"{cluster.url(1)}/v1/{path}").raise_for_status()
+
+
 def schema(cluster):
     command = [
         "schemathesis", "run", f"{cluster.url(1)}/v1/openapi.json", "--max-examples", "10", "--phases", "examples,fuzzing",
@@ -155,7 +187,7 @@ def schema(cluster):
 
 
 def main():
-    parts = {"scale": scale, "schema": schema}
+    parts = {"links": links, "scale": scale, "schema": schema}
     with tempfile.TemporaryDirectory() as root, Cluster(pathlib.Path(root), 5) as cluster:
         for node in (1, 2, 3):
             cluster.start(node)

@@ -98,7 +98,11 @@ public class Driver {
             .forEach((partition, it) -> offsets.put(partition.toString(), List.of(it.offset(), it.metadata())));
         yield offsets;
       }
-      case "user" -> {
+      case "commit" -> {
+                var offsets = Map.of(new TopicPartition(topic, 0), new org.apache.kafka.clients.consumer.OffsetAndMetadata(0));
+                yield admin.alterConsumerGroupOffsets(request.get("group").asText(), offsets).all().get();
+            }
+            case "user" -> {
         var credential = new ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 4096);
         var user = new UserScramCredentialUpsertion(request.get("name").asText(), credential, request.get("password").asText());
         yield admin.alterUserScramCredentials(List.of(user)).all().get();

@@ -14,6 +14,7 @@ from formats import formats
 from jobs import flink, streams
 from move import move
 from secured import secured
+from staged import staged
 
 CASES: dict[str, Callable[[Path], None]] = {
     "4.4": partial(move, "4.4"),
@@ -21,6 +22,7 @@ CASES: dict[str, Callable[[Path], None]] = {
     "2.8": partial(move, "2.8"),
     "formats": formats,
     "secured": secured,
+    "staged": staged,
     "streams": streams,
     "flink": flink,
 }

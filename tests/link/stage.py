@@ -95,10 +95,11 @@ def started(
     kafka_settings: Settings | None = None,
     kafka_listeners: Mapping[int, str] | None = None,
     kontiki_settings: Settings | None = None,
+    kontiki_listeners: Mapping[int, str] | None = None,
 ) -> Iterator[Stage]:
     with Kafka(root, version, brokers) as kafka, Kontiki(root) as kontiki, Driver(root) as driver:
         kafka.launch(kafka_settings or {}, kafka_listeners)
-        kontiki.launch(kontiki_settings or {})
+        kontiki.launch(kontiki_settings or {}, kontiki_listeners)
         source, target = (
             Client(driver, {"bootstrap.servers": it.bootstrap()}) for it in (kafka, kontiki)
         )

@@ -11,7 +11,7 @@ from libraries import compiled, jars
 
 Settings = Mapping[str, object]
 SMALL_JVM = ("-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData")
-PROTOCOLS = "PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT"
+PROTOCOLS = "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT"
 
 
 class DriverError(Exception):
@@ -158,7 +158,9 @@ class Kontiki(Nodes):
         self.flags: list[str] = []
         self.outputs: list[str] = []
 
-    def launch(self, settings: Settings) -> None:
+    def launch(self, settings: Settings, listeners: Mapping[int, str] | None = None) -> None:
+        """`listeners` has one more listener for each node."""
+        self.more_listeners = listeners or {}
         self.flags = [it for key, value in settings.items() for it in ("--set", f"{key}={value}")]
         for node in self.voters:
             self.start(node, *self.flags)

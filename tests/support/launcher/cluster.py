@@ -153,6 +153,7 @@ class Nodes(Processes):
     def __init__(self, root: Path, count: int, voters: Sequence[int] = (1, 2, 3)) -> None:
         super().__init__()
         self.root, self.voters = root, voters
+        self.more_listeners: Mapping[int, str] = {}
         self.client, self.peer, self.admin = (
             {node: f"127.0.0.1:{free_port()}" for node in range(1, count + 1)} for _ in range(3)
         )
@@ -160,7 +161,9 @@ class Nodes(Processes):
     def start(self, node: int, *arguments: str | Path) -> None:
         peers = ",".join(f"{it}@{self.peer[it]}" for it in self.voters)
         flags = ["--node-id", str(node), "--peers", peers, "--data", f"{self.root}/{node}"]
-        flags += ["--listen", self.client[node], "--peer-listen", self.peer[node]]
+        more = self.more_listeners.get(node)
+        listeners = f"PLAINTEXT://{self.client[node]},{more}" if more else self.client[node]
+        flags += ["--listen", listeners, "--peer-listen", self.peer[node]]
         flags += ["--admin-listen", self.admin[node]]
         self.spawn_node(node, self.root / f"node-{node}.log", *flags, *arguments)
 
