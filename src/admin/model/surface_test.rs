@@ -70,6 +70,15 @@ const TABLE: &[(&str, Standing)] = &[
     ("POST /v1/links/{name}/pause, POST /v1/links/{name}/resume", OfLink),
     ("POST /v1/links/{name}/promote, POST /v1/links/{name}/failover", OfLink),
     ("POST /v1/links/{name}/rollback, DELETE /v1/links/{name}", OfLink),
+    ("POST /v1/links/{name}/tasks", Excused("the routes of its steps run the same tasks")),
+    (
+        "POST /v1/links/{name}/unfence",
+        Excused("it needs an authorizer; the cluster test `link::staged_model` draws it"),
+    ),
+    (
+        "POST /v1/links/{name}/resync-group",
+        Excused("it changes only offsets that clients have committed on a mirror"),
+    ),
     (
         "JoinGroup, SyncGroup, Heartbeat, LeaveGroup",
         Excused("only `kontiki chaos` has classic members; it runs them between the drawn steps"),

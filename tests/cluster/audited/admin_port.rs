@@ -84,6 +84,7 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
         | "GET /v1/links"
         | "GET /v1/links/{name}"
         | "GET /v1/links/{name}/verify"
+        | "GET /v1/links/{name}/tasks/{task}"
         | "GET /v1/acls"
         | "GET /v1/users"
         | "GET /v1/users/{user}" => &[(Describe, Cluster, CLUSTER)],
@@ -119,6 +120,9 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
         | "POST /v1/links/{name}/promote"
         | "POST /v1/links/{name}/failover"
         | "POST /v1/links/{name}/rollback"
+        | "POST /v1/links/{name}/unfence"
+        | "POST /v1/links/{name}/resync-group"
+        | "POST /v1/links/{name}/tasks"
         | "POST /v1/acls"
         | "DELETE /v1/acls"
         | "POST /v1/users"
@@ -165,6 +169,8 @@ fn passed_body(route: &str) -> &'static str {
         }
         "POST /v1/links" => r#"{"name": "l", "source": "no address"}"#,
         "PATCH /v1/links/{name}" => "{}",
+        "POST /v1/links/{name}/resync-group" => r#"{"group": "billing"}"#,
+        "POST /v1/links/{name}/tasks" => r#"{"step": "rollback"}"#,
         "POST /v1/users" => r#"{"name": "carol", "credential": {"password": "p"}}"#,
         "PATCH /v1/users/{user}" => r#"{"password": "q"}"#,
         "PATCH /v1/quotas" => {
@@ -191,7 +197,7 @@ fn target(route: &str) -> String {
         _ => "",
     };
     let route = route.replace("voters/{id}", "voters/9").replace("{user}", "carol");
-    filled(&route.replace("{transactional_id}", "x")) + query
+    filled(&route.replace("{transactional_id}", "x").replace("{task}", "x")) + query
 }
 
 #[tokio::test(flavor = "multi_thread")]
