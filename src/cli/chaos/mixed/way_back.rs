@@ -77,7 +77,8 @@ impl Link {
 
     /// The clusters change roles, so the first is judged by the model of the second.
     pub(super) async fn reverse(&mut self, source: &mut Trial, sets_aside: bool) {
-        let line = ["link", "reverse", "chaos", "--set-aside"];
+        let line =
+            ["link", "reverse", "chaos", if self.one_in(4) { "--set-aside" } else { "--truncate" }];
         let (line, deadline) =
             (&line[..3 + usize::from(sets_aside)], time::now() + source.options.heal_timeout);
         loop {

@@ -264,10 +264,12 @@ impl ClusterService {
                         (started + request.wait).max(Instant::now() + EFFECT_WITHIN),
                     )
                     .await;
-                let (mut of_sync, mut remarks) = sync.map_or_else(
-                    |error| (vec![error.to_string()], Vec::new()),
-                    |it| judge_sync(&it, &request.topics),
-                );
+                let (mut of_sync, mut remarks) = match sync {
+                    Err(error) if error.code() == Some(ErrorCode::RequestTimedOut) => {
+                        (vec![error.to_string()], Vec::new())
+                    }
+                    sync => judge_sync(&sync?, &request.topics),
+                };
                 remarks.extend(watch.missing.iter().filter(|_| request.accepts_loss).cloned());
                 let after;
                 (after, problems) = watch.look(calls, request).await?;
