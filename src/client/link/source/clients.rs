@@ -30,8 +30,10 @@ impl Message for ExportCredentials {
 
 impl Source {
     pub async fn scram_users(&self, layout: &Layout) -> Result<Vec<String>> {
-        let response =
-            self.ask(&layout.asked, |_| DescribeUserScramCredentialsRequest::default()).await?;
+        // An empty list asks for all too. With null, Kafka 4.4 never answers a user who lacks the permission.
+        let response = self
+            .ask(&layout.asked, |_| DescribeUserScramCredentialsRequest { users: Some(Vec::new()) })
+            .await?;
         check(response.error_code, || "list its SCRAM users".to_owned())?;
         Ok(response.results.iter().map(|it| it.user.to_string()).collect())
     }
