@@ -230,6 +230,22 @@ impl Bucket {
         })
     }
 
+    fn entries(&self, folder: &str, is_unmounted: bool) -> Answer<'static, Vec<Entry>> {
+        let (prefix, life) = (format!("{folder}/"), running());
+        self.request(move |objects| {
+            let visible = if is_unmounted { &objects.hidden } else { &objects.stored };
+            let sound = visible.keys().filter(|it| {
+                !is_unmounted && it.starts_with(&prefix) && !objects.lost.contains_key(*it)
+            });
+            objects.listed.extend(sound.map(|name| (life, name.clone())));
+            let entries = visible.iter().filter_map(|(name, bytes)| {
+                let name = name.strip_prefix(&prefix)?.to_owned();
+                Some(Entry { name, size: bytes.len() as u64, modified_ms: 0 })
+            });
+            Ok(entries.collect())
+        })
+    }
+
     pub(super) fn heal(&self) {
         let objects = &mut *self.0.lock();
         objects.condition = Condition::Well;
@@ -298,19 +314,14 @@ impl Store for Bucket {
     }
 
     fn list<'a>(&'a self, folder: &'a str) -> Answer<'a, Vec<Entry>> {
-        let (prefix, is_unmounted, life) = (format!("{folder}/"), self.is_unmounted(), running());
-        self.request(move |objects| {
-            let visible = if is_unmounted { &objects.hidden } else { &objects.stored };
-            let sound = visible.keys().filter(|it| {
-                !is_unmounted && it.starts_with(&prefix) && !objects.lost.contains_key(*it)
-            });
-            objects.listed.extend(sound.map(|name| (life, name.clone())));
-            let entries = visible.iter().filter_map(|(name, bytes)| {
-                let name = name.strip_prefix(&prefix)?.to_owned();
-                Some(Entry { name, size: bytes.len() as u64, modified_ms: 0 })
-            });
-            Ok(entries.collect())
-        })
+        self.entries(folder, self.is_unmounted())
+    }
+
+    fn list_beside<'a>(&'a self, _: &'a str, folder: &'a str) -> Answer<'a, Vec<Entry>> {
+        if self.is_unmounted() {
+            return self.request(|_| Err(Error::Failed("the directory lacks the mark".to_owned())));
+        }
+        self.entries(folder, false)
     }
 
     fn delete<'a>(&'a self, names: &'a [String]) -> Answer<'a, ()> {

@@ -94,7 +94,8 @@ impl Tiering {
     /// All pins in the bucket. `None` while one is being written.
     pub(super) async fn pins(&self) -> Result<Option<Vec<Arc<Pins>>>> {
         let (bucket, folder) = (self.bucket()?, format!("{}/{BACKUPS}/{PINS}", self.cluster_id));
-        let listed = BTreeSet::from_iter(bucket.list(&folder).await?.into_iter().map(|it| it.name));
+        let listed =
+            BTreeSet::from_iter(self.list_marked(&folder).await?.into_iter().map(|it| it.name));
         let names = BTreeSet::from_iter(listed.iter().filter_map(|it| PinName::of(it)));
         self.backups.pins.lock().retain(|name, _| names.contains(name));
         let mut all = Vec::new();

@@ -135,7 +135,13 @@ impl Bucket {
     }
 
     pub async fn list(&self, folder: &str) -> Result<Vec<Entry>> {
-        let answer = self.store.list(folder).await;
+        self.list_beside(None, folder).await
+    }
+
+    pub(super) async fn list_beside(&self, mark: Option<&str>, folder: &str) -> Result<Vec<Entry>> {
+        let answer = mark
+            .map_or_else(|| self.store.list(folder), |it| self.store.list_beside(it, folder))
+            .await;
         self.note(2, folder, answer.as_ref().err()).map(|()| answer.unwrap_or_default())
     }
 

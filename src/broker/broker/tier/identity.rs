@@ -15,6 +15,7 @@ use crate::controller::judge::BucketChecks;
 use crate::controller::tier::ChangeTiers;
 use crate::metadata::MetadataImage;
 use crate::metadata::tier::BucketMark;
+use crate::net::bucket::Entry;
 use crate::storage::remote::IDENTITY;
 use crate::types::log::{error, info};
 use crate::types::tasks::{sleep, timeout};
@@ -144,6 +145,12 @@ impl Tiering {
     pub(super) async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
         let mark = self.mark().map(|it| self.identity_name(it));
         self.bucket()?.put(mark.as_deref(), name, bytes).await
+    }
+
+    /// For a decision that rests on what a folder lacks.
+    pub(super) async fn list_marked(&self, folder: &str) -> Result<Vec<Entry>> {
+        let mark = self.mark().map(|it| self.identity_name(it));
+        self.bucket()?.list_beside(mark.as_deref(), folder).await
     }
 
     fn mark_text(&self) -> Bytes {

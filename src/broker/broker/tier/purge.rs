@@ -71,8 +71,11 @@ impl Tiering {
         if self.mark().is_some() {
             self.confirm_bucket().await?;
         }
-        let listed =
-            bucket.list(&folder).await?.into_iter().map(|it| format!("{topic_id}/{}", it.name));
+        let listed = self
+            .list_marked(&folder)
+            .await?
+            .into_iter()
+            .map(|it| format!("{topic_id}/{}", it.name));
         let own = listed.filter(|name| Folder::find(self.cluster_id, name).is_some());
         let names = Vec::from_iter(own.map(|name| format!("{}/{name}", self.cluster_id)));
         if !names.is_empty() && self.is_needed(topic_id).await? {

@@ -64,6 +64,10 @@ fn is_missing(error: &io::Error) -> bool {
     error.kind() == ErrorKind::NotFound
 }
 
+fn unmarked(mark: &str, error: &io::Error) -> io::Error {
+    io::Error::other(format!("cannot open the mark {mark}, so it may not be mounted: {error}"))
+}
+
 /// All paths start from one descriptor, so an unmount cannot separate the object from the mark.
 fn put(root: &Path, mark: Option<&str>, name: &str, bytes: &[u8]) -> io::Result<()> {
     let root = File::open(root)?;
@@ -71,11 +75,7 @@ fn put(root: &Path, mark: Option<&str>, name: &str, bytes: &[u8]) -> io::Result<
         openat(&root, path, flags | OFlags::CLOEXEC, Mode::from_raw_mode(0o666)).map(File::from)
     };
     if let Some(mark) = mark {
-        open(mark.as_ref(), OFlags::RDONLY).map_err(|error| {
-            io::Error::other(format!(
-                "cannot open the mark {mark}, so it may not be mounted: {error}"
-            ))
-        })?;
+        open(mark.as_ref(), OFlags::RDONLY).map_err(|error| unmarked(mark, &error.into()))?;
     }
     let mut folders = vec![PathBuf::from(".")];
     for part in Path::new(name).parent().into_iter().flatten() {
@@ -161,6 +161,17 @@ impl Store for Directory {
         }))
     }
 
+    /// The open mark keeps the mount busy, and the second look finds a lazy unmount.
+    fn list_beside<'a>(&'a self, mark: &'a str, folder: &'a str) -> Answer<'a, Vec<Entry>> {
+        let (mark, folder) = (mark.to_owned(), folder.to_owned());
+        self.run(Box::new(move |root| {
+            let open = || File::open(root.join(&mark)).map_err(|error| unmarked(&mark, &error));
+            let (_held, mut found) = (open()?, Vec::new());
+            list(&root.join(folder), "", &mut found)?;
+            open().map(|_| found)
+        }))
+    }
+
     fn delete<'a>(&'a self, names: &'a [String]) -> Answer<'a, ()> {
         let names = names.to_vec();
         self.run(Box::new(move |root| names.iter().try_for_each(|name| delete(root, name))))
@@ -170,6 +181,15 @@ impl Store for Directory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_bare_mount_point_is_not_listed_as_empty() {
+        let root = tempfile::tempdir().unwrap();
+        let store = Directory::new(root.path());
+        assert!(matches!(store.list_beside("mark", "pins").await, Err(Error::Failed(_))));
+        store.put("mark", Bytes::new()).await.unwrap();
+        assert!(store.list_beside("mark", "pins").await.unwrap().is_empty());
+    }
 
     #[tokio::test]
     async fn deletions_that_empty_a_folder_fail_no_write_to_it() {

@@ -26,6 +26,11 @@ pub trait Store: Send + Sync {
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Answer<'a, Bytes>;
     /// All objects below the folder.
     fn list<'a>(&'a self, folder: &'a str) -> Answer<'a, Vec<Entry>>;
+    /// As `list`, but it fails where `put_beside` would.
+    fn list_beside<'a>(&'a self, _mark: &'a str, folder: &'a str) -> Answer<'a, Vec<Entry>> {
+        self.list(folder)
+    }
+
     /// An object that does not exist is no error.
     fn delete<'a>(&'a self, names: &'a [String]) -> Answer<'a, ()>;
 }
