@@ -66,7 +66,7 @@ def fail_back(args: argparse.Namespace, root: Path) -> Figures:
         seconds = timed(standby, "link reverse l --truncate") + timed(primary, "link promote l")
         copied = sum(copied_bytes(primary, it) for it in primary.voters)
         timed(primary, "link verify l")
-        return {"seconds": seconds, "MB copied": copied / 1e6}
+        return {"seconds": seconds, "copied_mb": copied / 1e6}
 
 
 def rollback(args: argparse.Namespace, root: Path) -> Figures:
@@ -80,7 +80,7 @@ def rollback(args: argparse.Namespace, root: Path) -> Figures:
         estimate = kontiki.ask("link", "rollback", "l", "--dry-run")["estimated_seconds"]
         seconds = timed(kontiki, "link rollback l")
         assert source("end", topic="t") == BATCHES
-        return {"seconds": seconds, "estimated seconds": estimate, "batches/s": BATCHES / seconds}
+        return {"seconds": seconds, "estimate_s": estimate, "batches_s": BATCHES / seconds}
 
 
 def groups(args: argparse.Namespace, root: Path) -> Figures:

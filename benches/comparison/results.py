@@ -27,6 +27,9 @@ COLUMNS = {
     "mb_s_core": "MB/s per core",
     "mb_s_worker_core": "MB/s per worker core",
     "peak_mb": "Peak MB",
+    "copied_mb": "Copied MB",
+    "batches_s": "Batches/s",
+    "estimate_s": "Estimated seconds",
 }
 
 
