@@ -23,7 +23,7 @@ impl Ports {
             let block = (start + NEXT.fetch_add(1, Ordering::Relaxed)) % BLOCKS;
             let base = FIRST + block * BLOCK;
             let Ok(guard) = TcpListener::bind(("127.0.0.1", base)) else { continue };
-            if (1..BLOCK).all(|i| TcpListener::bind(("127.0.0.1", base + i)).is_ok()) {
+            if (1..BLOCK).all(|i| is_free(base + i)) {
                 return Self { base, _guard: guard };
             }
         }
@@ -35,4 +35,11 @@ impl Ports {
         assert!(i + 1 < BLOCK);
         self.base + 1 + i
     }
+}
+
+/// Does not listen: a process that another test is starting holds a copy of every socket until its `exec`, and the copy of
+/// a listener would keep the port from its owner.
+fn is_free(port: u16) -> bool {
+    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).and_then(|()| socket.bind(([127, 0, 0, 1], port).into())).is_ok()
 }
