@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use crate::cli::connect::Connect;
 use crate::cli::error::Failure;
-use crate::cli::output::{Progress, count};
+use crate::cli::output::{Progress, count, warn};
 use crate::client::{OffsetQuery, Producer, ProducerConfig, Record};
 use crate::record::{Batch, DECOMPRESSED_SIZE_MAX, Refusal, end_marker, records};
 use crate::storage::inspect::LogFile;
@@ -94,6 +94,12 @@ fn read(
             if batch.header.is_transactional() && !matches!(ending, Some((_, true))) {
                 left_out += usize::from(it.offset >= from);
             } else if it.offset >= from {
+                if it.headers.iter().any(|(name, _)| str::from_utf8(name).is_err()) {
+                    warn([format!(
+                        "offset {}: a header name is not UTF-8; U+FFFD replaces its invalid bytes",
+                        it.offset
+                    )]);
+                }
                 let headers = it
                     .headers
                     .iter()

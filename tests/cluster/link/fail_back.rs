@@ -142,3 +142,49 @@ async fn a_transaction_that_spans_the_cut_is_replayed_whole() {
     }
     assert_names(&plan["warnings"], &["cut over at the offsets [4]"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_reversal_ends_only_when_every_topic_is_a_mirror() {
+    let (source, target) = linked(&["t"]).await;
+    target.ok("link failover l");
+    source.write("t", "lost").await;
+    target.write("t", "c").await;
+    source.ok(&format!("link create l --source {} --exclude-topic t", target.address));
+    target.refused("link reverse l", &["was not reversed", "topic t does not end at its cut-over"]);
+    target.ok("link reverse l --truncate");
+    source.mirrors("l", "t", log(0..3, "0:a 1:b 2:c")).await;
+    assert_eq!(source.set_aside("t").await, "lost");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_without_commits_stops_the_truncation_of_its_topic_only() {
+    let (_source, target) = linked(&["t", "other"]).await;
+    target.ok("link failover l");
+    target.write("t", "drill").await;
+    let client = target.client().await;
+    let _member = client.member("g", "t", DEADLINE).await.unwrap();
+    let assigned =
+        async || client.admin().describe_group("g").await.unwrap().members[0].assigned.len();
+    becomes("the assigned partitions", 1, assigned).await;
+    target.refused("mirror resync t --truncate", &["has members"]);
+    target.ok("mirror resync other --truncate");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_cannot_take_its_offsets_from_a_failed_mirror() {
+    let (source, target) = linked(&["t"]).await;
+    target.commit("g", "t", 2).await;
+    source.ok("topic delete t");
+    source.ok("topic create t");
+    target.mirror_has("l", "t", json!({"state": "FAILED"})).await;
+    target.refused("link resync-group l g", &["t-0 is paused or has failed"]);
+    assert_eq!(target.committed("g", "t").await, Some(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_for_both_ways_to_rejoin_is_refused() {
+    let (source, target) = Server::pair(&[]).await;
+    let body = json!({"name": "l", "source": source.address, "set_aside": true, "truncate": true});
+    let answer = request(target.admin_port, "POST", "/v1/links", Some(&body)).unwrap();
+    assert_names(&format!("{} {}", answer.status, answer.body), &["400", "exclude each other"]);
+}

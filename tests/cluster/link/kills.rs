@@ -12,17 +12,17 @@ use crate::harness::Cluster;
 /// With these, only a command makes a link read the source's ACLs and offsets again.
 const RARELY: &str = "--config consumer.offset.sync.ms=3600000 --config acl.sync.ms=3600000";
 
-/// A `link promote` that runs beside the test.
-struct Promotion(Child);
+/// A command that runs beside the test.
+struct Running(Child);
 
-impl Promotion {
-    fn start(broker: &Broker, link: &str) -> Self {
+impl Running {
+    fn promotion(broker: &Broker, link: &str) -> Self {
         let mut command = broker.command(&format!("link promote {link} --fence-source"));
         Self(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
     }
 }
 
-impl Drop for Promotion {
+impl Drop for Running {
     fn drop(&mut self) {
         self.0.kill().unwrap();
         self.0.wait().unwrap();
@@ -42,9 +42,9 @@ async fn linked(target: &Broker, name: &'static str) -> Source {
 }
 
 /// Lets a promotion run until the last of `steps`.
-async fn promote_until(target: &Broker, link: &str, source: &Source, steps: &[Step]) -> Promotion {
+async fn promote_until(target: &Broker, link: &str, source: &Source, steps: &[Step]) -> Running {
     source.hold(Some(steps[0]));
-    let promotion = Promotion::start(target, link);
+    let promotion = Running::promotion(target, link);
     source.holds_a_request().await;
     for step in &steps[1..] {
         source.hold(Some(*step));
@@ -184,4 +184,17 @@ async fn an_unclean_election_at_the_source_is_found_by_a_new_leader_here() {
     }
     cluster.expect_errors("mirror stopped");
     cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_leaves_a_broker_that_hangs_while_it_asks_the_source() {
+    let (mut cluster, source) = (Cluster::start().await, Source::start(|it| _ = it.topic("t")));
+    source.hold(Some(Step::ReadAcls));
+    let line = format!("link create l --source {} --dry-run", source.address);
+    let mut running =
+        Running(Broker::of(&cluster, 2).command(&line).stdout(Stdio::null()).spawn().unwrap());
+    source.holds_a_request().await;
+    cluster.pause(1);
+    source.hold(None);
+    becomes("the exit code", Some(0), async || running.0.try_wait().unwrap()?.code()).await;
 }

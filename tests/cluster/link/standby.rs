@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::site::{Server, assert_names, becomes, log};
 use super::way_back::linked;
+use crate::harness::{Cluster, Ports};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn users_quotas_and_group_configs_are_named_or_copied() {
@@ -91,4 +92,52 @@ async fn a_reversal_leaves_the_primarys_retention_and_follows_changes_of_the_sta
     );
     assert_eq!(source.set_aside("again").await, "a b");
     source.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_topic_gets_the_sources_retention_unless_it_is_reversed() {
+    let (source, target) = Server::pair(&[]).await;
+    source.ok("topic create adopted --config retention.ms=-1");
+    source.ok("topic create reversed");
+    target.ok("topic create adopted");
+    target.ok(&format!(
+        "link create l --source {} --config mirror.retention=own --config acl.sync.adopt=true",
+        source.address
+    ));
+    assert_eq!(target.config("adopted", "retention.ms").await, "-1");
+    target.ok("topic config reversed --set retention.ms=1h");
+    target.ok("link promote l");
+    target.ok("link reverse l");
+    assert_eq!(source.config("reversed", "retention.ms").await, "604800000");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_logs_in_with_copied_credentials() {
+    let (source, mut target, ports) =
+        (Server::start().await, Server::prepare(&[]), Ports::reserve());
+    let secured = format!("127.0.0.1:{}", ports.port(0));
+    let listeners = format!("PLAINTEXT://{},SASL_PLAINTEXT://{secured}", target.address);
+    target.node.set("listeners", &listeners);
+    target.node.set("sasl.enabled.mechanisms", "SCRAM-SHA-512");
+    target.launch().await;
+    std::fs::write(source.directory.join("password"), "a long password").unwrap();
+    source.ok("user create shop --password-file password");
+    let login = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config=\
+                 org.apache.kafka.common.security.scram.ScramLoginModule required \
+                 username=\"shop\" password=\"a long password\";";
+    std::fs::write(target.directory.join("shop"), login).unwrap();
+    let list = format!("topic list --bootstrap {secured} --command-config shop");
+    target.link("l", &source.address);
+    assert!(!target.command(&list).output().unwrap().status.success());
+    target.ok("link alter l --config user.sync.enable=true");
+    target.pass();
+    target.ok(&list);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mirror_with_fewer_replicas_than_its_source_is_named() {
+    let (source, target) = tokio::join!(Cluster::start(), Server::start());
+    source.create_topic("t", 1).await;
+    let plan = target.link("l", &source.bootstrap()[0]);
+    assert_names(&plan["warnings"], &["replication factor is 1 here and 3 at the source"]);
 }

@@ -100,6 +100,9 @@ pub(super) async fn create(
         accept_loss: false,
         configs,
     };
+    if set_aside && truncate {
+        return Err(Problem::bad_request("set_aside and truncate exclude each other"));
+    }
     let new = NewLink {
         name,
         settings: checked(settings, &call)?,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Note, Plan, Selected, Subject, listed};
 use crate::link::source::SourceConfig;
 use crate::metadata::config::{topic_def, validate_topic};
-use crate::metadata::link::{LinkOptions, Start};
+use crate::metadata::link::{ADDITIONS_LEVEL, LinkOptions, Start};
 
 /// These decide which records a topic keeps and takes, so a new mirror must not follow later changes of its brokers' defaults.
 const PINNED: [&str; 5] =
@@ -100,7 +100,10 @@ impl Plan<'_> {
             Some(Start::Adopt { ends, .. }) => ends.iter().any(|end| *end > 0),
             start => matches!(start, Some(Start::Replace { .. })),
         };
-        let is_reversed = self.link.options.adopts_acls && self.here.topic(topic).is_some();
+        // Format level 6 does not record reversals.
+        let is_reversed = self.here.topic(topic).is_some()
+            && (self.link.options.added.reversed.contains(topic)
+                || self.here.format_level() < ADDITIONS_LEVEL);
         has_records || is_reversed || self.here.mirror_topic(topic).is_some()
     }
 

@@ -31,6 +31,8 @@ pub struct AddedOptions {
     pub replication_factor: Option<i16>,
     /// Topic configs of new mirrors.
     pub defaults: BTreeMap<String, String>,
+    /// The topics that were sources before a reversal made this link. They keep their local configs.
+    pub reversed: BTreeSet<String>,
 }
 
 impl AddedOptions {

@@ -213,6 +213,7 @@ pub fn hide(status: &mut LinkStatus, is_visible: impl Fn(Resource<'_>) -> bool) 
     for topics in [&mut status.pending, &mut status.added.fenced, &mut status.added.deleted] {
         topics.retain(|name| is_visible(Resource::Topic(name)));
     }
+    status.options.added.reversed.retain(|name| is_visible(Resource::Topic(name)));
     // A digest of credentials would let the caller test passwords.
     status.added.changed_settings.clear();
     let Some(sync) = &mut status.sync else { return };

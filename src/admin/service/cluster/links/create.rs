@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 pub use super::divergence::OnDivergence;
 use super::divergence::Rejoining;
-use super::{Calls, is_too_new, refusal, relay};
+use super::{Calls, ask, is_too_new, refusal, relay};
 use crate::broker::link::inspect::{Factors, InspectSource, InspectSourceV2, Inspection};
 use crate::broker::link::sync::Note;
 use crate::client::Admin;
@@ -18,6 +18,8 @@ use crate::metadata::link::{AddedOptions, LinkOptions, SourceAccess, Start};
 use crate::metadata::security::SecretBytes;
 use crate::protocol::ErrorCode;
 use crate::service::cluster::{ClusterService, Error, Result, refused};
+use crate::service::link_calls::DescribeLinks;
+use crate::service::link_calls::added::DescribeLinksV2;
 use crate::service::{AclOperation, RequestContext};
 use crate::types::units::Size;
 use crate::types::{Offset, TimestampMs};
@@ -184,6 +186,13 @@ impl ClusterService {
             .apply(&mut options, &mut plan.warnings)?
             .filter(|it| !it.bootstrap.is_empty());
         let access = access.ok_or_else(|| invalid("give the address of the source cluster"))?;
+        if !new.reverses.is_empty() {
+            match Box::pin(ask(calls.admin, &DescribeLinksV2(DescribeLinks(None)))).await {
+                Ok(_) => options.added.reversed = new.reverses.keys().cloned().collect(),
+                Err(error) if is_too_new(&error) => {}
+                Err(error) => return Err(error),
+            }
+        }
         let create = |source_cluster_id, pending, truncates| {
             let added = Some(options.added.clone()).filter(|it| *it != AddedOptions::default());
             (

@@ -166,8 +166,9 @@ impl Rejoining {
             let (group, is_share) = (listed.group_id.to_string(), is_share(&listed.group_type));
             let mut offsets = admin.offsets_by_type(&group, is_share).await?;
             offsets.retain(|id, _| self.change.truncates.contains(&*id.topic));
+            let has_members = !["Empty", "Dead"].contains(&listed.group_state.as_str());
             let is_reading =
-                !offsets.is_empty() && !["Empty", "Dead"].contains(&listed.group_state.as_str());
+                has_members && (!offsets.is_empty() || self.is_assigned_to(admin, &group).await?);
             offsets.retain(|id, offset| {
                 let cut = usize::try_from(id.partition)
                     .ok()
@@ -192,6 +193,18 @@ impl Rejoining {
             }
         }
         Ok(())
+    }
+
+    /// Whether a member of the group reads a topic that is to be truncated.
+    async fn is_assigned_to(&self, admin: &Admin, group: &str) -> Result<bool> {
+        let members = match Box::pin(admin.describe_group(group)).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Vec::new(),
+            described => described?.members,
+        };
+        Ok(members
+            .iter()
+            .flat_map(|it| &it.assigned)
+            .any(|it| self.change.truncates.contains(&*it.topic)))
     }
 
     /// Before the truncation, so that no interruption leaves a group beyond it.

@@ -185,6 +185,8 @@ impl ClusterService {
         let mut problems = obstacles(calls.compare(&topics).await?);
         problems.extend((!exists).then(|| format!("there is no group {group:?} here")));
         problems.extend(topics.is_empty().then(|| "the topics are cut over".to_owned()));
+        let halted = status.mirrors_of(&topics).filter(|it| it.state != MirrorState::Active);
+        problems.extend(halted.map(|it| format!("the mirror {} is paused or has failed; resume it, or select the other topics with --topic", it.name)));
         problems.extend(
             (!status.options.syncs_offsets || !status.options.has_group(group))
                 .then(|| format!("link {name} does not copy the offsets of group {group:?}")),

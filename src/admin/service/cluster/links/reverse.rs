@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::Calls;
 use super::create::{LinkPlan, NewLink, Reversed, invalid};
-use super::divergence::cut_overs;
+use super::divergence::{Rejoining, cut_overs};
+use super::{Calls, is_too_new, refusal};
 use crate::broker::link::status::LinkStatus;
 use crate::controller::link::{AddedChange, LinkChange};
 use crate::link::plan::is_copied_acl;
@@ -60,6 +60,54 @@ fn name_the_side(text: &mut String) {
 }
 
 impl ClusterService {
+    /// On the old source, which has the new link already: takes over the topics that are not its mirrors yet.
+    async fn continue_reversal(
+        &self,
+        context: &RequestContext,
+        known: LinkStatus,
+        NewLink { name, mut reverses, on_divergence, .. }: NewLink,
+        dry_run: bool,
+    ) -> Result<LinkPlan> {
+        let calls = self.link_calls(context, AclOperation::Alter, &name).await?;
+        for it in &known.mirrors {
+            reverses.remove(&*it.name.topic);
+        }
+        let mut rest = Box::pin(Rejoining::plan(calls.admin, &reverses, on_divergence)).await?;
+        if known.is_paused {
+            rest.problems.push(format!("link {name} is paused here; resume it first"));
+        }
+        if !dry_run {
+            if !rest.problems.is_empty() {
+                return Err(refusal(&format!("link {name} was not reversed"), &rest.problems));
+            }
+            rest.rewind_groups(calls.admin).await?;
+            let change = LinkChange::Alter { access: None, options: known.options };
+            match self.change_link_with(context, &name, (change, rest.change), false).await {
+                // Format level 6 keeps the plan of the first attempt.
+                Err(error)
+                    if is_too_new(&error)
+                        && reverses.keys().all(|it| known.pending.contains(it)) => {}
+                changed => changed?,
+            }
+            let problems = calls.await_topics(&[]).await?;
+            if !problems.is_empty() {
+                return Err(refusal(
+                    &format!("link {name} keeps trying to create its topics here"),
+                    &problems,
+                ));
+            }
+        }
+        Ok(LinkPlan {
+            name,
+            source: known.servers,
+            source_cluster_id: known.source_cluster_id,
+            dry_run,
+            problems: rest.problems,
+            warnings: rest.warnings,
+            ..LinkPlan::default()
+        })
+    }
+
     /// Makes the link's source, which `other` is connected to, a mirror of this cluster, and deletes the link here.
     /// `settings` say how the source reaches this cluster.
     pub async fn reverse_link(
@@ -105,28 +153,32 @@ impl ClusterService {
         settings.configs = options.settings().into_iter().chain(settings.configs).collect();
         (settings.topics, settings.exclude_topics, settings.groups) =
             (Some(options.topics), Some(options.excluded_topics), Some(options.groups));
+
+        let new = NewLink { name: name.clone(), settings, reverses, on_divergence };
         let mut plan = match there.status().await {
-            // An earlier attempt came this far.
-            Ok(known) if known.source_cluster_id == own_id && !known.is_cut_over => LinkPlan {
-                name: name.clone(),
-                source: known.servers,
-                source_cluster_id: own_id,
-                dry_run,
-                ..LinkPlan::default()
-            },
-            _ => {
-                let new = NewLink { name: name.clone(), settings, reverses, on_divergence };
-                let mut created = Box::pin(other.create_link(other_context, new, dry_run)).await;
-                match &mut created {
-                    Ok(plan) => {
-                        plan.problems.iter_mut().chain(&mut plan.warnings).for_each(name_the_side)
-                    }
-                    Err(Error::Refused(refusal)) => name_the_side(&mut refusal.message),
-                    Err(_) => {}
-                }
-                created?
+            Ok(known) if known.source_cluster_id == own_id && !known.is_cut_over => {
+                let own = calls.admin.describe_cluster().await?;
+                let reverses = new
+                    .reverses
+                    .into_iter()
+                    .filter(|it| selection.has_topic(&it.0) && own.topics.contains_key(&it.0))
+                    .collect();
+                Box::pin(other.continue_reversal(
+                    other_context,
+                    known,
+                    NewLink { reverses, ..new },
+                    dry_run,
+                ))
+                .await
             }
+            _ => Box::pin(other.create_link(other_context, new, dry_run)).await,
         };
+        match &mut plan {
+            Ok(plan) => plan.problems.iter_mut().chain(&mut plan.warnings).for_each(name_the_side),
+            Err(Error::Refused(refusal)) => name_the_side(&mut refusal.message),
+            Err(_) => {}
+        }
+        let mut plan = plan?;
         let (old, own) =
             (there.admin.describe_cluster().await?, calls.admin.describe_cluster().await?);
         for topic in old.topics.keys() {
@@ -154,7 +206,8 @@ impl ClusterService {
             if !status.added.changed_settings.is_empty() {
                 let added =
                     AddedChange { copies: status.added.changed_settings, ..AddedChange::default() };
-                let change = LinkChange::Resume { topics: Vec::new() };
+                let change =
+                    LinkChange::Alter { access: None, options: there.status().await?.options };
                 other.change_link_with(other_context, &name, (change, added), false).await?;
             }
             let change = AclChange {

@@ -26,8 +26,7 @@ use crate::broker::Broker;
 use crate::broker::envelope::calls::PeerCall;
 use crate::controller::Refusal;
 use crate::controller::envelope::Request;
-use crate::link::plan::NOT_MIRRORED;
-use crate::link::plan::Plan;
+use crate::link::plan::{NOT_MIRRORED, Plan};
 pub use crate::link::plan::{Note, Subject};
 use crate::link::source::{Bound, Layout, Source};
 use crate::metadata::MetadataImage;
@@ -264,21 +263,24 @@ impl Syncer {
             ends.into_iter().filter_map(|(id, end)| Some((id, end.ok()?))).collect();
         notes.extend(self.offsets.notes.iter().cloned());
         // Only the first notes are kept, so those that a command asks about go first.
-        notes.sort_by_key(|it| match &it.subject {
-            Subject::Link => 0,
-            Subject::Group(_) => 1,
-            Subject::Topic(name) => 2 + u8::from(!pass.is_wanted(name)),
+        notes.sort_by_key(|it| {
+            (rank(it), matches!(&it.subject, Subject::Topic(name) if !pass.is_wanted(name)))
         });
         self.status.notes = bounded(notes);
     }
 }
 
-/// Keeps the first problems and remarks, and says how many are left out.
+/// Keeps the first problems and remarks of each kind of subject, and says how many are left out.
 pub(super) fn bounded(notes: Vec<Note>) -> Vec<Note> {
     let (problems, remarks): (Vec<_>, Vec<_>) = notes.into_iter().partition(|it| it.is_problem);
     let mut kept = Vec::new();
     for (mut notes, is_problem) in [(problems, true), (remarks, false)] {
-        let more = notes.split_off(notes.len().min(NOTES_MAX)).len();
+        let mut counts = [0; 3];
+        let is_beyond = |it: &mut Note| {
+            counts[rank(it)] += 1;
+            counts[rank(it)] > NOTES_MAX
+        };
+        let more = notes.extract_if(.., is_beyond).count();
         kept.append(&mut notes);
         kept.extend((more > 0).then(|| Note {
             subject: Subject::Link,
@@ -287,4 +289,26 @@ pub(super) fn bounded(notes: Vec<Note>) -> Vec<Note> {
         }));
     }
     kept
+}
+
+fn rank(note: &Note) -> usize {
+    match note.subject {
+        Subject::Link => 0,
+        Subject::Group(_) => 1,
+        Subject::Topic(_) => 2,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_problems_of_many_groups_do_not_hide_that_of_a_topic() {
+        let of_topic = Subject::Topic("t".to_owned()).problem("refused");
+        let of_groups =
+            (0..NOTES_MAX + 5).map(|it| Subject::Group(it.to_string()).problem("refused"));
+        let kept = bounded(of_groups.chain([of_topic.clone()]).collect());
+        assert_eq!(kept[NOTES_MAX..], [of_topic, Subject::Link.problem("and 5 more")]);
+    }
 }
