@@ -18,7 +18,7 @@ pub(super) struct ConfigChanges {
     /// Reset a config to its default; may be repeated
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
-    /// Validate without applying
+    /// Show the old and new values, and the records that would be deleted
     #[arg(long)]
     pub(super) dry_run: bool,
 }
@@ -47,9 +47,13 @@ pub(super) async fn run(
             [("name", "name"), ("value", "value"), ("source", "source"), ("display", "display")];
         return output.print(&configs, || columns(&configs, shown));
     }
-    let configs = count(operations.len(), "config");
+    let given = operations.len();
     let update = service.alter_configs(context, resource, operations, changes.dry_run).await?;
     warn(&update.warnings);
     let verb = if changes.dry_run { "would change" } else { "changed" };
-    output.print(&update, || format!("{verb} {configs} of {}", escape(&update.name)))
+    let configs = count(given - update.changes.iter().filter(|it| it.unchanged).count(), "config");
+    let lines = update.changes.iter().map(|it| format!("\n  {}", escape(&it.to_string())));
+    output.print(&update, || {
+        format!("{verb} {configs} of {}{}", escape(&update.name), String::from_iter(lines))
+    })
 }

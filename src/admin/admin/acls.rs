@@ -12,11 +12,11 @@ use super::input::{Body, Change, DryRun, Filtered, Query};
 use super::output::{Json, Reply, Warned, listing, warned};
 use super::problem::Problem;
 use crate::metadata::security::{
-    AclBinding, AclFilter, AclOperation, AclPermission, PatternFilter, PatternType, ResourceType,
+    AclBinding, AclFilter, AclOperation, AclPermission, PatternFilter, ResourceType,
 };
-use crate::security::acl::{Access, operations_of};
+use crate::security::acl::Access;
 use crate::service::cluster::access::AccessExplanation;
-use crate::service::cluster::acls::AclChange;
+use crate::service::cluster::acls::{AclChange, mistake};
 use crate::service::wording::sentence;
 
 #[derive(Deserialize, JsonSchema)]
@@ -55,11 +55,14 @@ pub(super) async fn list(
 pub(super) struct AddAcls {
     #[schemars(length(min = 1))]
     acls: Vec<AclBinding>,
+    /// Ignored, so that a listing can be sent back.
+    #[serde(rename = "total")]
+    _total: Option<usize>,
 }
 
 pub(super) async fn add(
     call: Call,
-    (Body(AddAcls { acls }), Query(DryRun { dry_run })): Change<AddAcls>,
+    (Body(AddAcls { acls, .. }), Query(DryRun { dry_run })): Change<AddAcls>,
 ) -> Reply<Warned<AclChange>> {
     if acls.is_empty() {
         return Err(Problem::bad_request("`acls` is empty: there is nothing to add"));
@@ -69,23 +72,6 @@ pub(super) async fn add(
     }
     let change = call.cluster.add_acls(&call.context, acls.into_iter().collect(), dry_run).await?;
     Ok(warned(change, |it| take(&mut it.warnings)))
-}
-
-/// Why an ACL would not match what it seems to. The controller makes the other checks.
-fn mistake(acl: &AclBinding) -> Option<&'static str> {
-    let is_all =
-        acl.pattern_type == PatternType::Literal && acl.resource_name == AclBinding::WILDCARD;
-    if !operations_of(acl.resource_type).contains(&acl.operation) {
-        Some("this resource type has no such operation")
-    } else if acl.resource_name.ends_with('*') && !is_all {
-        Some(
-            "* is a wildcard only as a whole literal name; use the pattern type Prefixed, without *",
-        )
-    } else if !acl.principal.starts_with("User:") {
-        Some("a principal begins with User:")
-    } else {
-        None
-    }
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -21,6 +21,7 @@ use crate::types::ConfigResource;
 #[schemars(rename = "AlterTopic")]
 pub(super) struct AlterBody {
     /// Null deletes a key, so that its default applies. Durations and sizes may have a unit: `7d`, `1GB`.
+    #[serde(deserialize_with = "super::scalars::configs")]
     configs: BTreeMap<String, Option<String>>,
     /// The same as the parameter `dry_run`.
     #[serde(default)]
@@ -45,11 +46,18 @@ pub(super) async fn alter_topic(
     change: Change<AlterBody>,
 ) -> Result<Option<Json<TopicView>>, Problem> {
     let (mut operations, dry_run) = operations(change)?;
-    let warnings =
+    let mut warnings =
         call.cluster.review_configs(&call.context, Some(&call.name), &mut operations).await?;
     let warning = retention_warning(&call.name, &operations);
-    let mut view = call.node.alter_topic(&call.context, &call.name, operations, dry_run).await?;
+    let mut view =
+        call.node.alter_topic(&call.context, &call.name, operations.clone(), dry_run).await?;
     if let Some(view) = &mut view {
+        if dry_run {
+            let topic = ConfigResource::Topic(call.name.as_str().into());
+            let planned =
+                Box::pin(call.cluster.plan_configs(&call.context, &topic, &operations)).await;
+            warnings.extend(planned.iter().filter(|it| it.loss.is_some()).map(ToString::to_string));
+        }
         (view.warning, view.warnings) = (warning, warnings);
     }
     Ok(view.map(Json))

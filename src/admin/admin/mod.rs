@@ -36,6 +36,7 @@ mod problem;
 mod quotas;
 mod records;
 mod route;
+mod scalars;
 mod topics;
 mod users;
 

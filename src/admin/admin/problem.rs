@@ -61,7 +61,11 @@ impl Problem {
 
     /// The resource exists; the method does not.
     pub(super) fn method_not_allowed(method: &str, path: &str, allowed: String) -> Self {
-        let detail = format!("{path} does not take {method}; it takes {allowed}");
+        let mut detail = format!("{path} does not take {method}; it takes {allowed}");
+        if let Some(owner) = path.strip_suffix("/configs").filter(|_| allowed.starts_with("GET") && !allowed.contains("PATCH")) {
+            let owner = if owner == "/v1/cluster" { "/v1/brokers" } else { owner };
+            detail += &format!("; change configs with PATCH {owner}");
+        }
         let header = Some((ALLOW, allowed));
         Self { header, ..Self::new(StatusCode::METHOD_NOT_ALLOWED, detail) }
     }

@@ -110,7 +110,7 @@ pub(super) struct CreateTopicBody {
     #[schemars(with = "BTreeMap<String, Vec<i32>>")]
     assignments: BTreeMap<i32, Vec<i32>>,
     /// Durations and sizes may have a unit: `7d`, `1GB`.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "super::scalars::configs")]
     configs: BTreeMap<String, String>,
     /// The same as the parameter `dry_run`.
     #[serde(default)]

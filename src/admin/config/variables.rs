@@ -36,6 +36,8 @@ const NOT_SETTINGS: &[&str] = &[
     "KAFKA_PORT",
     "KONTIKI_PORT",
     "KONTIKI_BOOTSTRAP",
+    "KONTIKI_ADMIN_URL",
+    "KONTIKI_DEV_*",
     "KONTIKI_COMMAND_CONFIG",
     "KONTIKI_*BIN",
     "*_SERVICE_HOST",

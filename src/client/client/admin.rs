@@ -65,6 +65,18 @@ impl NewTopic {
         }
     }
 
+    fn creatable(self) -> CreatableTopic {
+        CreatableTopic {
+            name: self.name,
+            // The node that takes the request chooses it.
+            topic_id: TopicId::ZERO,
+            partition_count: self.partitions.unwrap_or(-1),
+            replication_factor: self.replication_factor.unwrap_or(-1),
+            assignments: self.assignments,
+            configs: self.configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
+        }
+    }
+
     #[must_use]
     pub fn partitions(mut self, count: i32) -> Self {
         self.partitions = Some(count);
@@ -132,17 +144,22 @@ impl Admin {
         self.create(topic, true).await
     }
 
+    /// One request, with a result for each topic.
+    #[doc(hidden)]
+    pub async fn create_topics(
+        &self,
+        topics: &[NewTopic],
+        validate_only: bool,
+    ) -> Result<Vec<Result<CreatedTopic, Refusal>>, Error> {
+        let topics = topics.iter().cloned().map(NewTopic::creatable).collect();
+        match self.submit(ControllerRequest::CreateTopics { topics, validate_only }).await?.reply {
+            ControllerReply::CreateTopics { results, .. } => Ok(results),
+            _ => Err(unexpected()),
+        }
+    }
+
     async fn create(&self, topic: NewTopic, validate_only: bool) -> Result<CreatedTopic, Error> {
-        let creatable = CreatableTopic {
-            name: topic.name.clone(),
-            // The node that takes the request chooses it.
-            topic_id: TopicId::ZERO,
-            partition_count: topic.partitions.unwrap_or(-1),
-            replication_factor: topic.replication_factor.unwrap_or(-1),
-            assignments: topic.assignments,
-            configs: topic.configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
-        };
-        let topics = vec![creatable];
+        let topics = vec![topic.clone().creatable()];
         let answer = self.submit(ControllerRequest::CreateTopics { topics, validate_only }).await?;
         let ControllerReply::CreateTopics { results, .. } = answer.reply else {
             return Err(unexpected());

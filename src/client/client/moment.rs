@@ -34,13 +34,25 @@ impl From {
                 StartAt::Offset(text.parse().map_err(|_| EXPECTED)?)
             }
             _ => StartAt::Time(match (text.strip_prefix('@'), age_ms(text)) {
-                (Some(milliseconds), _) => milliseconds.parse().map_err(|_| EXPECTED)?,
+                (Some(milliseconds), _) => check_unit(milliseconds.parse().map_err(|_| EXPECTED)?)?,
                 (None, Some(age)) => now_ms - age,
                 (None, None) => Fields::parse(text).ok_or(EXPECTED)?.timestamp_ms()?,
             }),
         };
         Ok(Self(start))
     }
+}
+
+/// Refuses a number that is a time of this century in another unit.
+fn check_unit(number: i64) -> Result<TimestampMs, String> {
+    const SECONDS: std::ops::Range<i64> = 946_684_800..4_102_444_800;
+    let units = [("seconds", 1), ("microseconds", 1_000_000), ("nanoseconds", 1_000_000_000)];
+    let Some((unit, per_second)) = units.iter().find(|it| SECONDS.contains(&(number / it.1)))
+    else {
+        return Ok(number);
+    };
+    let ms = i128::from(number) * 1000 / i128::from(*per_second);
+    Err(format!("@ takes milliseconds, and this looks like {unit}; write @{ms}, or a date"))
 }
 
 /// `90s`, `10m`, `2h`, `7d`.
@@ -85,7 +97,12 @@ impl Fields {
         let zone = match zone {
             "" | "Z" | "z" => [0; 3],
             zone => {
-                let [hours, minutes] = numbers(zone.strip_prefix(['+', '-'])?, ':')?;
+                let digits = zone.strip_prefix(['+', '-'])?;
+                let [hours, minutes] = match (numbers(digits, ':'), digits.len()) {
+                    (Some([hours]), 2) => [hours, 0],
+                    (Some([both]), 4) => [both / 100, both % 100],
+                    _ => numbers(digits, ':')?,
+                };
                 [if zone.starts_with('-') { -1 } else { 1 }, hours, minutes]
             }
         };

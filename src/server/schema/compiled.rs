@@ -12,7 +12,7 @@ use super::wire::Payload;
 use super::{Error, Format, Result, json};
 
 /// The text of a schema, and of those that it refers to.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Sources {
     pub(super) root: String,
     /// Names and texts, each after its own references.

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use super::registry::Asker;
 use super::wire::{Payload, SchemaId, find_frame};
-use super::{Format, Registry, Result, SchemaFile, internal};
+use super::{Error, Format, Registry, Result, SchemaFile, internal};
 use crate::metadata::InternalTopic;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,12 +38,25 @@ pub struct Decoded {
     pub schema_id: Option<u32>,
     /// On one line. As text, it keeps the order of fields and the digits of numbers.
     pub json: String,
+    /// The bytes have another reading with a schema file.
+    pub doubt: Option<Doubt>,
 }
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Doubt {
+    /// They fit the schema both with and without a schema id.
+    Framing,
+    /// They do not say which message of the file they are.
+    Message,
+}
+
+/// Registries count from 1, so a higher id is more likely the start of a record.
+const LIKELY_ID_MAX: u32 = 1 << 24;
 
 impl Decoded {
     fn new(format: Format, id: Option<SchemaId>, json: String) -> Self {
         let schema_id = if let Some(SchemaId::Number(number)) = id { Some(number) } else { None };
-        Self { format, schema_id, json }
+        Self { format, schema_id, json, doubt: None }
     }
 }
 
@@ -51,6 +65,9 @@ pub struct Decoder {
     registry: Option<Arc<Registry>>,
     /// By [`Part`].
     files: [Option<SchemaFile>; 2],
+    /// Whether the records of schema files start with a schema id. `None` tries both.
+    pub has_ids: Option<bool>,
+    pub skips_keys: bool,
 }
 
 impl Decoder {
@@ -64,31 +81,56 @@ impl Decoder {
         self
     }
 
+    fn decode_with(
+        &self,
+        file: &SchemaFile,
+        bytes: &[u8],
+        frame: Option<(SchemaId, Payload<'_>)>,
+    ) -> Result<Decoded> {
+        let decode = |id, payload| {
+            let json = file.schema.decode(payload, file.message.as_ref());
+            json.map(|json| Decoded::new(file.schema.format(), id, json))
+        };
+        let doubt = file.has_several_messages().then_some(Doubt::Message);
+        let bare = || decode(None, Payload::Bare(bytes)).map(|it| Decoded { doubt, ..it });
+        match (frame, self.has_ids) {
+            (None, Some(true)) => Err(Error::invalid("it has no schema id")),
+            (None, _) | (_, Some(false)) => bare(),
+            // Bare Avro may start with byte 0 too.
+            (Some((id, payload @ Payload::AfterId(_))), None) => {
+                match (decode(Some(id), payload), bare()) {
+                    (Ok(framed), Ok(bare)) => {
+                        let likely =
+                            if framed.schema_id < Some(LIKELY_ID_MAX) { framed } else { bare };
+                        Ok(Decoded { doubt: Some(Doubt::Framing), ..likely })
+                    }
+                    (Err(_), Ok(bare)) => Ok(bare),
+                    (framed, _) => framed,
+                }
+            }
+            (Some((id, payload)), _) => decode(Some(id), payload),
+        }
+    }
+
     /// `None` if the part is null or no schema applies. Waits only for a schema that is not cached. Cancel safe.
     pub async fn decode(&self, record: RawRecord<'_>, part: Part) -> Option<Result<Decoded>> {
         let bytes = match part {
-            Part::Key => record.key?,
+            Part::Key => record.key.filter(|_| !self.skips_keys)?,
             Part::Value => record.value?,
         };
         let frame = find_frame(bytes, record.id_header);
         if let Some(file) = &self.files[part as usize] {
-            let decode = |id, payload| {
-                let json = file.schema.decode(payload, file.message.as_ref());
-                json.map(|json| Decoded::new(file.schema.format(), id, json))
-            };
-            let bare = || decode(None, Payload::Bare(bytes));
-            let Some((id, payload)) = frame else { return Some(bare()) };
-            // Bare Avro may start with byte 0 too.
-            return Some(decode(Some(id), payload).or_else(|error| bare().map_err(|_| error)));
+            return Some(self.decode_with(file, bytes, frame));
         }
         if let Some(topic) = InternalTopic::of_name(record.topic) {
             let json = internal::decode(topic, record.key?, part, bytes);
             return Some(json.map(|json| Decoded::new(Format::Internal, None, json)));
         }
         let (id, payload) = frame?;
-        let decoded = self.registry.as_ref()?.schema(id).await.and_then(|schema| {
-            Ok(Decoded::new(schema.format(), Some(id), schema.decode(payload, None)?))
-        });
+        let decoded =
+            self.registry.as_ref()?.schema(id, Asker::of(record.topic, part)).await.and_then(
+                |schema| Ok(Decoded::new(schema.format(), Some(id), schema.decode(payload, None)?)),
+            );
         Some(decoded.map_err(|error| error.within(id)))
     }
 }

@@ -15,6 +15,7 @@ use super::{Error, Format, Registry, Result, SchemaFile, Selector, json, wire};
 pub struct Encoder {
     file: SchemaFile,
     prefix: Vec<u8>,
+    is_avro_json: bool,
 }
 
 impl Encoder {
@@ -50,7 +51,7 @@ impl Encoder {
         let encoder = found.and_then(|(id, found)| {
             let encoder = Self::from_file(SchemaFile::new(found.format, &found.sources, message)?);
             let indexes = match &*encoder.file.schema {
-                Compiled::Protobuf(file) => protobuf::indexes(&encoder.message(file)?),
+                Compiled::Protobuf(file) => file.indexes(&encoder.message(file)?),
                 _ => Vec::new(),
             };
             Ok(Self { prefix: wire::prefix(id, &indexes), ..encoder })
@@ -60,7 +61,13 @@ impl Encoder {
 
     /// Writes no schema id.
     pub fn from_file(file: SchemaFile) -> Self {
-        Self { file, prefix: Vec::new() }
+        Self { file, prefix: Vec::new(), is_avro_json: false }
+    }
+
+    /// Reads Avro's own JSON encoding from now on. False if the schema is not Avro.
+    pub fn read_avro_json(&mut self) -> bool {
+        self.is_avro_json = true;
+        self.file.schema.format() == Format::Avro
     }
 
     pub fn encode(&self, text: &[u8]) -> Result<Vec<u8>> {
@@ -71,7 +78,7 @@ impl Encoder {
             validator.check(&value)?;
         }
         let payload = match &*self.file.schema {
-            Compiled::Avro(avro) => avro.encode(&value)?,
+            Compiled::Avro(avro) => avro.encode(text, &value, self.is_avro_json)?,
             Compiled::Protobuf(file) => protobuf::encode(self.message(file)?, text)?,
             Compiled::Json => {
                 let mut output = Output::default();

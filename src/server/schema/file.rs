@@ -27,6 +27,12 @@ impl SchemaFile {
         format_by_extension(name).is_some()
     }
 
+    /// Without one being named.
+    pub(super) fn has_several_messages(&self) -> bool {
+        self.message.is_none()
+            && matches!(&*self.schema, Compiled::Protobuf(it) if it.message_at(&[1]).is_ok())
+    }
+
     /// Also reads the files that the schema imports. Blocks.
     pub fn load(path: &Path, message: Option<&str>) -> Result<Self> {
         let root = read_schema(path)?;

@@ -1,8 +1,10 @@
 //! JSON Schema: records are shown as they were written, and validated when they are encoded.
 
+use std::error::Error as StdError;
 use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use boon::{CompileError, Compiler, Draft, SchemaIndex, Schemas, SchemeUrlLoader, ValidationError};
+use jsonschema::{Draft, Retrieve, Uri};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use url::Url;
@@ -46,9 +48,16 @@ pub(super) fn json_error(error: serde_json::Error) -> Error {
     Error::invalid(error.to_string().replace(" at line 1 column ", " at column "))
 }
 
-pub(super) struct Validator {
-    schemas: Schemas,
-    root: SchemaIndex,
+pub(super) struct Validator(jsonschema::Validator);
+
+/// The only source of other documents, with the number of those that were asked for.
+struct References(Sources, AtomicUsize);
+
+impl Retrieve for References {
+    fn retrieve(&self, uri: &Uri<String>) -> Result<Value, Box<dyn StdError + Send + Sync>> {
+        check_reference_count(self.1.fetch_add(1, Ordering::Relaxed) + 1)?;
+        Ok(serde_json::from_str(&referenced(&self.0, uri.as_str())?)?)
+    }
 }
 
 impl Validator {
@@ -56,38 +65,35 @@ impl Validator {
         Self::compile(sources).map_err(|error| error.within("invalid JSON Schema"))
     }
 
-    /// The compiler can load nothing itself. It starts again with each document that it reports as missing.
     fn compile(sources: &Sources) -> Result<Self> {
-        let parse = |text: &str| serde_json::from_str::<Value>(text).map_err(Error::invalid);
-        let failed = |error: CompileError| Error::invalid(format!("{error:#}").replace('\n', " "));
+        let root: Value = serde_json::from_str(&sources.root).map_err(Error::invalid)?;
         let file = sources.path.as_ref().and_then(|path| Url::from_file_path(path).ok());
-        let base = file.as_ref().map_or(REGISTRY_BASE, Url::as_str);
-        let mut documents = vec![(base.to_owned(), parse(&sources.root)?)];
-        loop {
-            let (mut compiler, mut schemas) = (Compiler::new(), Schemas::new());
-            compiler.use_loader(Box::new(SchemeUrlLoader::new()));
-            compiler.set_default_draft(Draft::V7);
-            for (url, document) in &documents {
-                compiler.add_resource(url, document.clone()).map_err(failed)?;
+        // The library wants these escaped, as RFC 3986 does.
+        let base =
+            "[]^|".chars().fold(file.map_or(REGISTRY_BASE.to_owned(), String::from), |url, it| {
+                url.replace(it, &format!("%{:X}", u32::from(it)))
+            });
+        let mut options = jsonschema::options()
+            .with_base_uri(base)
+            .with_retriever(References(sources.clone(), AtomicUsize::new(0)));
+        match root["$schema"].as_str().map(|it| it.trim_end_matches('#')) {
+            None => options = options.with_draft(Draft::Draft7),
+            Some(uri) if uri.ends_with("://json-schema.org/schema") => {
+                options = options.with_draft(Draft::Draft202012)
             }
-            let url = match compiler.compile(base, &mut schemas) {
-                Ok(root) => return Ok(Self { schemas, root }),
-                Err(
-                    CompileError::LoadUrlError { url, .. }
-                    | CompileError::UnsupportedUrlScheme { url },
-                ) => url,
-                Err(error) => return Err(failed(error)),
-            };
-            check_reference_count(documents.len())?;
-            let document = referenced(sources, &url).and_then(|text| parse(&text));
-            let document = document.map_err(|error| error.within(&url))?;
-            documents.push((url, document));
+            Some(_) => {}
         }
+        options.build(&root).map(Self).map_err(Error::invalid)
     }
 
     pub(super) fn check(&self, value: &Value) -> Result<()> {
-        let outcome = self.schemas.validate(value, self.root);
-        outcome.map_err(|error| Error::invalid(causes(&error)))
+        let causes = Vec::from_iter(self.0.iter_errors(value).map(|error| {
+            match error.instance_path().as_str().strip_prefix('/') {
+                Some(path) => format!("{path}: {error}"),
+                None => error.to_string(),
+            }
+        }));
+        if causes.is_empty() { Ok(()) } else { Err(Error::invalid(causes.join("; "))) }
     }
 }
 
@@ -114,14 +120,4 @@ fn referenced(sources: &Sources, url: &str) -> Result<String> {
             || url.ends_with(&format!("/{}", name.trim_start_matches(['.', '/'])))
     });
     Ok(candidates.max_by_key(|(name, _)| name.len()).ok_or_else(missing)?.1.clone())
-}
-
-fn causes(error: &ValidationError<'_, '_>) -> String {
-    if !error.causes.is_empty() {
-        return Vec::from_iter(error.causes.iter().map(causes)).join("; ");
-    }
-    match error.instance_location.to_string().strip_prefix('/') {
-        Some(path) => format!("{path}: {}", error.kind),
-        None => error.kind.to_string(),
-    }
 }

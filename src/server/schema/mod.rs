@@ -21,6 +21,8 @@ mod registry;
 mod wire;
 
 #[cfg(test)]
+mod exact_test;
+#[cfg(test)]
 mod formats_test;
 #[cfg(test)]
 mod limits_test;
@@ -34,7 +36,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 pub(crate) use self::decoder::RawRecord;
-pub use self::decoder::{Decoded, Decoder, Part};
+pub use self::decoder::{Decoded, Decoder, Doubt, Part};
 pub use self::encoder::Encoder;
 pub use self::file::SchemaFile;
 pub use self::registry::{Registry, RegistrySettings, Selector};

@@ -51,6 +51,26 @@ impl Output {
         Ok(self)
     }
 
+    pub(super) fn size(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn since(&self, start: usize) -> &[u8] {
+        &self.0[start..]
+    }
+
+    pub(super) fn truncate(&mut self, size: usize) {
+        self.0.truncate(size);
+    }
+
+    /// Makes the value from `start` on the only member of an object.
+    pub(super) fn wrap(&mut self, start: usize, key: &str) -> Result<()> {
+        let value = self.0.split_off(start);
+        self.raw("{")?;
+        self.key(key)?.write_all(&value).map_err(Error::invalid)?;
+        self.raw("}")
+    }
+
     pub(super) fn finish(self) -> Result<String> {
         String::from_utf8(self.0).map_err(Error::invalid)
     }

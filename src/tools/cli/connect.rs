@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::error::Failure;
 use super::output::{Output, say};
-use super::schemas::{Properties, REGISTRY_PREFIX};
+use super::schemas::{Properties, is_registry_key};
 use crate::client::{Client, ClientConfig, Security};
 use crate::config::read_properties;
 use crate::types::listener::SecurityProtocol;
@@ -169,7 +169,7 @@ fn read_command_config_with(
     let is_name = |key: &str| key.bytes().all(|it| matches!(it, b'a'..=b'z' | b'.' | b'_' | b'-'));
     let unused: Vec<_> = (properties.keys())
         .filter(|key| !security.uses(key) && !key.starts_with("config.providers"))
-        .filter(|key| !key.starts_with(REGISTRY_PREFIX))
+        .filter(|key| !is_registry_key(key))
         .map(|key| if is_name(key) { key.as_str() } else { "(malformed key)" })
         .collect();
     if !unused.is_empty() {

@@ -5,15 +5,17 @@ mod printer;
 mod standalone;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
+use tokio::time::Instant;
 
 use self::printer::Printer;
 use super::connect::Connect;
 use super::error::Failure;
-use super::moment::From;
-use super::output::{say, warn};
+use super::moment::{From, age_ms};
+use super::output::{Output, say, warn};
 use super::schemas::DecodeArgs;
 use crate::client::group_consumer::{Bounds, GroupConsumer};
 use crate::client::share::ShareConsumer;
@@ -47,6 +49,12 @@ pub struct ConsumeArgs {
     /// Stop at the current end offsets
     #[arg(long)]
     until_end: bool,
+    /// Fail unless --count or the end is reached in this time, such as 10s
+    #[arg(long, value_name = "DURATION", value_parser = parse_within)]
+    within: Option<Duration>,
+    /// Print this text for a null key or value [default: nothing]
+    #[arg(long, value_name = "TEXT")]
+    null_marker: Option<String>,
     /// Which transactional records to read
     #[arg(long, value_enum, value_name = "LEVEL", default_value_t = IsolationLevel::ReadUncommitted)]
     isolation_level: IsolationLevel,
@@ -100,6 +108,11 @@ enum IsolationLevel {
     ReadCommitted,
 }
 
+fn parse_within(text: &str) -> Result<Duration, &'static str> {
+    let ms = age_ms(text).and_then(|ms| u32::try_from(ms).ok()).filter(|ms| *ms > 0);
+    ms.map(|ms| Duration::from_millis(ms.into())).ok_or("expected a duration, such as 10s or 2m")
+}
+
 pub fn run(args: ConsumeArgs) -> Result<(), Failure> {
     super::block_on(execute(args))
 }
@@ -107,13 +120,25 @@ pub fn run(args: ConsumeArgs) -> Result<(), Failure> {
 async fn execute(args: ConsumeArgs) -> Result<(), Failure> {
     let filter = args.search.filter()?;
     args.check_range()?;
+    let is_json = args.connect.output == Output::Json;
+    if is_json && args.null_marker.is_some() {
+        return Err(Failure::usage("--null-marker does not apply to --output json, which has null"));
+    }
+    if args.within.is_some() && args.count.is_none() && args.until.is_none() && !args.until_end {
+        return Err(Failure::usage("--within needs --count, --until or --until-end"));
+    }
+    let deadline = args.within.map(|within| Instant::now() + within);
+    let uses_keys = is_json || args.key_separator.is_some() || args.search.grep.is_some();
     let (client, properties) = args.connect.client_and_properties().await?;
     let mut printer = Printer {
         topic: args.topic.clone(),
         output: args.connect.output,
         key_separator: args.key_separator.clone(),
         filter,
-        decoder: args.schemas.decoder(&properties)?,
+        decoder: args.schemas.decoder(&properties, uses_keys)?,
+        null_marker: args.null_marker.clone(),
+        deadline,
+        hints: Vec::new(),
         left: args.count.unwrap_or(u64::MAX),
         undecoded: 0,
         has_json: None,

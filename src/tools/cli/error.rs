@@ -45,6 +45,11 @@ impl Failure {
         Self { code: UNHEALTHY, sentence: None, outage: None }
     }
 
+    /// Passes on the exit code of another program, which has said what is wrong.
+    pub fn exit(code: u8) -> Self {
+        Self { code, sentence: None, outage: None }
+    }
+
     /// Has the code that a shell reports for a process which this signal has ended.
     pub fn interrupted(signal: &str) -> Self {
         let number = match signal {

@@ -1,5 +1,6 @@
 //! `kontiki produce`: lines become records.
 
+mod json;
 mod missing;
 mod text;
 
@@ -17,12 +18,13 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
+use self::json::JsonLines;
 use self::missing::Missing;
 use self::text::{TextReader, is_blank, is_text, parse_encoding, strip_byte_order_mark};
 use super::pairs::parse_pair;
 use super::connect::Connect;
 use super::error::Failure;
-use super::output::{Progress, count, say};
+use super::output::{Progress, count, escape, say};
 use super::schemas::{EncodeArgs, Encoders};
 use crate::client::{Acks, Compression, Delivery, Error, Producer, ProducerConfig, Record};
 use crate::types::Offset;
@@ -51,6 +53,18 @@ pub struct ProduceArgs {
     /// Input file [default: standard input]
     #[arg(long, short, value_name = "FILE")]
     file: Option<PathBuf>,
+    /// What a line holds
+    #[arg(long, value_enum, value_name = "FORMAT", default_value_t = Input::Text)]
+    input: Input,
+    /// With --input json, choose partitions by key instead of taking those of the lines
+    #[arg(long, conflicts_with = "partition")]
+    repartition: bool,
+    /// With --input json, use the current time instead of the timestamps of the lines
+    #[arg(long)]
+    new_timestamps: bool,
+    /// Write a key, value or header value that equals this text as null; a null value deletes its key
+    #[arg(long, value_name = "TEXT")]
+    null_marker: Option<String>,
     /// Convert the input from this encoding to UTF-8, e.g. windows-1252 or utf-16le; a byte order mark takes precedence
     #[arg(long, value_name = "NAME", value_parser = parse_encoding)]
     encoding: Option<&'static Encoding>,
@@ -89,6 +103,14 @@ pub struct ProduceArgs {
     schemas: EncodeArgs,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Input {
+    /// A value, or a key and a value
+    Text,
+    /// A whole record, as `kontiki consume --output json` prints it
+    Json,
+}
+
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum AcksArg {
     /// All in-sync replicas
@@ -102,7 +124,20 @@ enum AcksArg {
 }
 
 pub fn run(args: ProduceArgs) -> Result<(), Failure> {
-    super::block_on(execute(args))
+    let has_keys = args.key.is_some() || args.key_separator.is_some();
+    let problem = match args.input {
+        Input::Json if has_keys || args.null_marker.is_some() => {
+            "--key, --key-separator and --null-marker do not apply to --input json"
+        }
+        Input::Text if args.repartition || args.new_timestamps => {
+            "--repartition and --new-timestamps need --input json"
+        }
+        Input::Text if args.schemas.encodes()[0] && !has_keys => {
+            "--key-schema needs --key, --key-separator or --input json"
+        }
+        _ => return super::block_on(execute(args)),
+    };
+    Err(Failure::usage(problem))
 }
 
 async fn execute(args: ProduceArgs) -> Result<(), Failure> {
@@ -110,7 +145,7 @@ async fn execute(args: ProduceArgs) -> Result<(), Failure> {
     let encoders = args.schemas.encoders(&properties).await?;
     let (input, size) = open(&args)?;
     // Without this, a topic that does not exist would be noticed after the first line was typed.
-    client.topic(&args.topic).await?;
+    let partitions = client.topic(&args.topic).await?.partitions.len();
     if args.file.is_none() && io::stdin().is_terminal() {
         say("Type one record per line; press Ctrl-D to finish.");
     }
@@ -119,7 +154,7 @@ async fn execute(args: ProduceArgs) -> Result<(), Failure> {
     let noun = if size.is_some() { "bytes" } else { "records" };
     let seen = tokio::spawn(boxed(see(to_see, Progress::start(size, noun), size.is_some())));
     let mut unsent = None;
-    let sent = send_all(&args, &encoders, &producer, input, &outcomes, &mut unsent).await;
+    let sent = send_all(&args, &encoders, (&producer, partitions), input, &outcomes, &mut unsent).await;
     drop(outcomes);
     producer.flush().await;
     let mut summary = seen.await.map_err(|error| Failure::refused(error.to_string()))?;
@@ -167,7 +202,7 @@ struct Pending {
 async fn send_all(
     args: &ProduceArgs,
     encoders: &Encoders,
-    producer: &Producer,
+    (producer, partitions): (&Producer, usize),
     input: Box<dyn Read + Send>,
     outcomes: &mpsc::Sender<Pending>,
     unsent: &mut Option<u64>,
@@ -177,6 +212,7 @@ async fn send_all(
     let mut warnings = Warnings { binary: !args.raw && args.encoding.is_none(), blank: !args.raw };
     let mut pace = args.rate.map(|rate| Pace::new(rate, Instant::now()));
     let mut line = 0_u64;
+    let is_json = args.input == Input::Json || args.schemas.encodes()[1];
     loop {
         *unsent = Some(line + 1);
         let lines = tokio::select! {
@@ -197,7 +233,8 @@ async fn send_all(
             if !args.raw {
                 strip_byte_order_mark(&mut text);
             }
-            if args.skip_blank_lines && is_blank(&text) {
+            let is_null = args.null_marker.as_ref().is_some_and(|it| text == it);
+            if (args.skip_blank_lines || is_json && !is_null) && is_blank(&text) {
                 continue;
             }
             if let Some(pace) = &mut pace {
@@ -205,12 +242,8 @@ async fn send_all(
             }
             warnings.check(line, &text);
             let size = text.len() as u64 + 1;
-            let record = record(args, text).ok_or_else(|| {
-                let separator = args.key_separator.as_deref().unwrap_or_default();
-                Failure::refused(format!(
-                    "line {line} has no key: separator {separator:?} not found"
-                ))
-            })?;
+            let record = record(args, partitions, text)
+                .map_err(|problem| Failure::refused(format!("line {line} {}", escape(&problem))))?;
             let record = encoders.encode(record, line)?;
             // Reserved first, so that every record that is sent is also counted.
             let Ok(place) = outcomes.reserve().await else { return Ok(()) };
@@ -263,12 +296,37 @@ impl Pace {
     }
 }
 
-fn record(args: &ProduceArgs, text: Bytes) -> Option<Record> {
+fn record(args: &ProduceArgs, partitions: usize, text: Bytes) -> Result<Record, String> {
     let mut record = Record::to(args.topic.as_str());
     record.partition = args.partition;
     for (name, value) in &args.headers {
         record = record.header(name.as_str(), value.clone());
     }
+    if args.input == Input::Json {
+        let lines = JsonLines {
+            keeps_partitions: !args.repartition,
+            keeps_timestamps: !args.new_timestamps,
+            encodes: args.schemas.encodes(),
+        };
+        let record = lines.read(&text, record).map_err(|it| format!("is no record: {it}"))?;
+        return match record.partition.filter(|it| it.unsigned_abs() as usize >= partitions) {
+            Some(it) => Err(format!("is for partition {it}, which the topic lacks; pass --repartition")),
+            None => Ok(record),
+        };
+    }
+    let separator = args.key_separator.as_deref().unwrap_or_default();
+    let mut record = with_text(args, record, text)
+        .ok_or_else(|| format!("has no key: separator {separator:?} not found"))?;
+    if let Some(marker) = &args.null_marker {
+        let headers = record.headers.iter_mut().map(|it| &mut it.1);
+        for part in headers.chain([&mut record.key, &mut record.value]) {
+            part.take_if(|it| it == marker);
+        }
+    }
+    Ok(record)
+}
+
+fn with_text(args: &ProduceArgs, mut record: Record, text: Bytes) -> Option<Record> {
     if let Some(key) = &args.key {
         record = record.key(key.clone());
     }

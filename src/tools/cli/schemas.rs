@@ -14,7 +14,7 @@ use crate::schema::{
 };
 
 /// Of the keys in `--command-config` that describe the registry.
-pub(super) const REGISTRY_PREFIX: &str = "schema.registry.";
+const REGISTRY_PREFIX: &str = "schema.registry.";
 pub(super) const NAME_A_REGISTRY: &str =
     "pass --schema-registry URL, or set schema.registry.url in --command-config";
 
@@ -24,6 +24,7 @@ pub(super) type Properties = BTreeMap<String, String>;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Schemas")]
 #[command(group(ArgGroup::new("schemas").multiple(true).args(["decode", "schema", "key_schema"])))]
+#[command(group(ArgGroup::new("files").multiple(true).args(["schema", "key_schema"])))]
 pub(super) struct DecodeArgs {
     /// Print Avro, Protobuf, JSON Schema and internal records as JSON
     #[arg(long)]
@@ -34,6 +35,12 @@ pub(super) struct DecodeArgs {
     /// As --schema, for keys
     #[arg(long, value_name = "FILE")]
     key_schema: Option<PathBuf>,
+    /// Whether the records of --schema and --key-schema start with a schema id [default: try both]
+    #[arg(long, value_name = "BOOL", requires = "files")]
+    schema_ids: Option<bool>,
+    /// Keys have no schema, even if they look as if they had
+    #[arg(long, requires = "schemas", conflicts_with = "key_schema")]
+    raw_keys: bool,
     #[command(flatten)]
     lookup: Lookup,
 }
@@ -47,8 +54,11 @@ pub(super) struct EncodeArgs {
     #[arg(long)]
     schema: Option<String>,
     /// As --schema, for keys
-    #[arg(long, value_name = "SCHEMA", requires = "keys")]
+    #[arg(long, value_name = "SCHEMA")]
     key_schema: Option<String>,
+    /// Read Avro's own JSON encoding, in which bytes and decimals are Latin-1 text
+    #[arg(long, requires = "schemas")]
+    avro_json: bool,
     #[command(flatten)]
     lookup: Lookup,
 }
@@ -75,9 +85,11 @@ pub(super) struct Encoders {
 
 impl Lookup {
     fn registry(&self, properties: &Properties) -> Result<Option<Arc<Registry>>, Failure> {
-        let mut properties = properties.clone();
-        properties
-            .extend(self.schema_registry.clone().map(|url| (format!("{REGISTRY_PREFIX}url"), url)));
+        let (mut properties, url) = (properties.clone(), format!("{REGISTRY_PREFIX}url"));
+        properties.extend(self.schema_registry.clone().map(|it| (url.clone(), it)));
+        if properties.contains_key(&url) {
+            properties = with_own_names(&properties).map_err(Failure::usage)?;
+        }
         Ok(RegistrySettings::read(&properties).map_err(Failure::usage)?.map(Registry::new))
     }
 
@@ -114,11 +126,16 @@ impl Lookup {
 
 impl DecodeArgs {
     /// `None` unless decoding was asked for.
-    pub(super) fn decoder(&self, properties: &Properties) -> Result<Option<Decoder>, Failure> {
+    pub(super) fn decoder(
+        &self,
+        properties: &Properties,
+        uses_keys: bool,
+    ) -> Result<Option<Decoder>, Failure> {
         if !self.decode && self.schema.is_none() && self.key_schema.is_none() {
             return Ok(None);
         }
         let mut decoder = Decoder::new(self.lookup.registry(properties)?);
+        (decoder.has_ids, decoder.skips_keys) = (self.schema_ids, self.raw_keys || !uses_keys);
         for (part, path) in [(Part::Key, &self.key_schema), (Part::Value, &self.schema)] {
             if let Some(path) = path {
                 decoder = decoder.with_file(part, self.lookup.file(path, part)?);
@@ -129,6 +146,11 @@ impl DecodeArgs {
 }
 
 impl EncodeArgs {
+    /// Whether keys, and values, have a schema.
+    pub(super) fn encodes(&self) -> [bool; 2] {
+        [self.key_schema.is_some(), self.schema.is_some()]
+    }
+
     pub(super) async fn encoders(&self, properties: &Properties) -> Result<Encoders, Failure> {
         let (key, value) = (self.key_schema.as_deref(), self.schema.as_deref());
         if self.lookup.schema_registry.is_some()
@@ -138,10 +160,15 @@ impl EncodeArgs {
                 "--schema-registry does not register a schema file; name a subject or an id instead",
             ));
         }
-        Ok(Encoders {
-            key: self.lookup.encoder(key, Part::Key, properties).await?,
-            value: self.lookup.encoder(value, Part::Value, properties).await?,
-        })
+        let mut key = self.lookup.encoder(key, Part::Key, properties).await?;
+        let mut value = self.lookup.encoder(value, Part::Value, properties).await?;
+        if self.avro_json
+            && [&mut key, &mut value].map(|it| it.as_mut().is_some_and(Encoder::read_avro_json))
+                == [false; 2]
+        {
+            return Err(Failure::usage("--avro-json needs an Avro schema"));
+        }
+        Ok(Encoders { key, value })
     }
 }
 
@@ -166,4 +193,29 @@ impl Encoders {
 
 fn sentence(error: &schema::Error) -> String {
     escape(&error.to_string())
+}
+
+/// Confluent's names for the source of a login, with the one that is supported, and for the login itself.
+const LOGINS: [(&str, &str, &str); 2] = [
+    ("basic.auth.credentials.source", "USER_INFO", "basic.auth.user.info"),
+    ("bearer.auth.credentials.source", "STATIC_TOKEN", "bearer.auth.token"),
+];
+
+pub(super) fn is_registry_key(key: &str) -> bool {
+    key.starts_with(REGISTRY_PREFIX) || LOGINS.iter().any(|it| key == it.0 || key == it.2)
+}
+
+fn with_own_names(properties: &Properties) -> Result<Properties, String> {
+    let mut own = properties.clone();
+    for (source, supported, login) in LOGINS {
+        for key in [source.to_owned(), format!("{REGISTRY_PREFIX}{source}")] {
+            if own.remove(&key).is_some_and(|it| it.trim() != supported) {
+                return Err(format!("{key}: only {supported} is supported"));
+            }
+        }
+        if let Some(value) = own.remove(login) {
+            own.entry(format!("{REGISTRY_PREFIX}{login}")).or_insert(value);
+        }
+    }
+    Ok(own)
 }

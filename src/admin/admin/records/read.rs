@@ -121,7 +121,7 @@ fn stored(Found { partition, record, decoded }: Found) -> StoredRecord {
         Header { name, value, value_base64 }
     };
     let [(key_decoded, key_error), (value_decoded, value_error)] = decoded.map(|part| match part {
-        Some(Ok(Decoded { format, schema_id, json })) => {
+        Some(Ok(Decoded { format, schema_id, json, .. })) => {
             (Some(DecodedPart { format, schema_id, json }), None)
         }
         Some(Err(error)) => (None, Some(error)),

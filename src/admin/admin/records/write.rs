@@ -43,9 +43,11 @@ struct SchemaChoice {
 struct NewRecord {
     /// Default: by the hash of the key as in Kafka's Java client, or any without a key.
     partition: Option<i32>,
+    #[serde(default, deserialize_with = "crate::admin::scalars::payload")]
     key: Option<String>,
     key_base64: Option<String>,
     /// Without this and `value_base64`, the record is a tombstone.
+    #[serde(default, deserialize_with = "crate::admin::scalars::payload")]
     value: Option<String>,
     value_base64: Option<String>,
     #[serde(default)]
@@ -53,6 +55,9 @@ struct NewRecord {
     /// Default: now.
     #[schemars(range(min = 0))]
     timestamp_ms: Option<TimestampMs>,
+    /// Ignored, so that a record that was read can be sent again.
+    #[serde(rename = "offset")]
+    _offset: Option<Offset>,
 }
 
 impl NewRecord {

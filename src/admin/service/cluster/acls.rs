@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::{ClusterService, Result, refused};
 use crate::metadata::security::{AclBinding, AclFilter, AclPermission, PatternType};
 use crate::protocol::ErrorCode;
-use crate::security::acl::{Access, AclIndex, AclSettings, Decision};
+use crate::security::acl::{Access, AclIndex, AclSettings, Decision, operations_of};
 use crate::service::wording::{pattern, sentence};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::nearest;
@@ -205,7 +205,7 @@ fn is_open(index: &AclIndex, settings: &AclSettings, acl: &AclBinding) -> bool {
 }
 
 /// A name that the ACL covers, and that no narrower pattern does.
-fn sample_name(acl: &AclBinding) -> String {
+pub fn sample_name(acl: &AclBinding) -> String {
     match acl.pattern_type {
         PatternType::Literal => acl.resource_name.clone(),
         PatternType::Prefixed => format!("{}\0", acl.resource_name),
@@ -214,4 +214,21 @@ fn sample_name(acl: &AclBinding) -> String {
 
 fn super_user(acl: &AclBinding) -> String {
     format!("{} is in super.users, so ACLs do not restrict it", acl.principal)
+}
+
+/// Why an ACL would not match what it seems to. The controller makes the other checks.
+pub fn mistake(acl: &AclBinding) -> Option<&'static str> {
+    let is_all =
+        acl.pattern_type == PatternType::Literal && acl.resource_name == AclBinding::WILDCARD;
+    if !operations_of(acl.resource_type).contains(&acl.operation) {
+        Some("this resource type has no such operation")
+    } else if acl.resource_name.ends_with('*') && !is_all {
+        Some(
+            "* is a wildcard only as a whole literal name; use the pattern type Prefixed, without *",
+        )
+    } else if !acl.principal.starts_with("User:") {
+        Some("a principal begins with User:")
+    } else {
+        None
+    }
 }

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::config_plan::PlannedConfig;
 use super::{ClusterService, Result, refused};
 use crate::controller::ConfigOperation;
 use crate::metadata::config::MIN_ISR;
@@ -43,6 +44,9 @@ pub struct ConfigUpdate {
     changed: usize,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Only in a dry run.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<PlannedConfig>,
 }
 
 fn plain(key: &str, value: &str) -> Result<String> {
@@ -112,7 +116,12 @@ impl ClusterService {
         let topic = matches!(resource, ConfigResource::Topic(_)).then_some(name.as_str());
         let warnings = self.review_configs(context, topic, &mut operations).await?;
         let changed = if dry_run { 0 } else { operations.len() };
-        admin.alter_configs(resource, operations, dry_run).await?;
-        Ok(ConfigUpdate { name, changed, warnings })
+        admin.alter_configs(resource.clone(), operations.clone(), dry_run).await?;
+        let changes = if dry_run {
+            Box::pin(self.plan_configs(context, &resource, &operations)).await
+        } else {
+            Vec::new()
+        };
+        Ok(ConfigUpdate { name, changed, warnings, changes })
     }
 }

@@ -14,6 +14,7 @@ mod broker_access;
 pub mod brokers;
 pub mod compare;
 pub mod conditions;
+pub mod config_plan;
 pub mod configs;
 pub(crate) mod contents;
 mod difference;

@@ -11,7 +11,7 @@ use crate::service::{AclOperation, RequestContext, Resource};
 
 impl ClusterService {
     /// Requires a permission on the cluster, a topic or a group, also in the CLI.
-    pub(crate) async fn check_access(
+    pub async fn check_access(
         &self,
         context: &RequestContext,
         operation: AclOperation,

@@ -18,8 +18,8 @@ use crate::types::units::{with_unit, without_unit};
 #[derive(Debug, Clone)]
 pub struct NewQuota {
     key: QuotaKey,
-    value: f64,
-    warning: Option<String>,
+    pub value: f64,
+    pub warning: Option<String>,
 }
 
 impl NewQuota {

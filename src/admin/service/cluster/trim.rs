@@ -8,7 +8,10 @@ use crate::client::{Admin, StartAt};
 use crate::metadata::config::{CleanupPolicy, list_items};
 use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::{ConfigResource, Offset};
+use crate::types::{ConfigResource, Offset, time};
+
+/// A time that is further ahead is a mistake.
+const CLOCK_SKEW_MS: i64 = 60_000;
 
 #[derive(Debug)]
 pub struct TrimRequest {
@@ -52,7 +55,7 @@ pub(super) fn refuses_trims(policy: CleanupPolicy) -> bool {
 }
 
 impl ClusterService {
-    /// Refuses an offset beyond the end of a partition: a mistyped one would delete every record.
+    /// Refuses an offset beyond the end of a partition, or a future time beyond its last record: a mistyped one would delete every record.
     pub async fn trim(&self, context: &RequestContext, request: TrimRequest) -> Result<Trim> {
         let TrimRequest { topic, partitions, to, at_most, dry_run } = request;
         let admin = self.admin_for(context, AclOperation::Delete, Resource::Topic(&topic)).await?;
@@ -67,6 +70,12 @@ impl ClusterService {
                 "{topic}-{partition} ends at offset {}, before {offset}; to delete all records use `--to end` (HTTP: `latest`), or for a time `--before @{offset}` (HTTP: `@{offset}`)",
                 place.end
             );
+            return Err(refused(ErrorCode::OffsetOutOfRange, message));
+        }
+        if matches!(to, StartAt::Time(at_ms) if at_ms > time::wall_ms() + CLOCK_SKEW_MS)
+            && places.values().any(|it| it.at == it.end)
+        {
+            let message = "this time is in the future; a time without a zone is UTC. To delete all records use `--to end` (HTTP: `latest`)";
             return Err(refused(ErrorCode::OffsetOutOfRange, message));
         }
         // A caller that may not read the configs learns this only from the real request.

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value as Json};
 
 use super::logical::{TimeType, parse_decimal};
+use super::union::Distance;
 use super::{DEPTH_MAX, resolve};
 use crate::schema::limits::{Budget, too_deep};
 use crate::schema::{Error, Result};
@@ -15,20 +16,36 @@ use crate::schema::{Error, Result};
 const DECIMAL_COST: usize = 1000;
 const SYMBOLS_SHOWN: usize = 30;
 
-pub(super) fn read<'a>(names: &'a NamesRef<'a>, schema: &'a Schema, json: &Json) -> Result<Value> {
-    Reader { names, budget: Budget::default(), in_default: false }.value(schema, json, 1)
-}
-
-struct Reader<'a> {
-    names: &'a NamesRef<'a>,
+pub(super) struct Reader<'a> {
+    pub(super) names: &'a NamesRef<'a>,
     /// Nested defaults and unions can take exponential work.
-    budget: Budget,
-    /// A default spells bytes as Latin-1.
-    in_default: bool,
+    pub(super) budget: Budget,
+    /// Avro's own JSON, as in a default, spells bytes and decimals as Latin-1.
+    pub(super) is_avro_json: bool,
+    pub(super) in_default: bool,
+    /// The numbers of the input that have lost digits when they were parsed.
+    pub(super) shortened: Vec<f64>,
+    /// So far.
+    pub(super) distance: Distance,
 }
 
 impl<'a> Reader<'a> {
-    fn value(&mut self, schema: &'a Schema, json: &Json, depth: usize) -> Result<Value> {
+    pub(super) fn new(names: &'a NamesRef<'a>) -> Self {
+        Self {
+            names,
+            budget: Budget::default(),
+            is_avro_json: false,
+            in_default: false,
+            shortened: Vec::new(),
+            distance: Distance::default(),
+        }
+    }
+
+    pub(super) fn is_latin(&self) -> bool {
+        self.is_avro_json || self.in_default
+    }
+
+    pub(super) fn value(&mut self, schema: &'a Schema, json: &Json, depth: usize) -> Result<Value> {
         self.budget.spend(cost(schema, json))?;
         if depth > DEPTH_MAX {
             return Err(too_deep(DEPTH_MAX));
@@ -51,30 +68,12 @@ impl<'a> Reader<'a> {
                 });
                 entries.collect::<Result<_>>().map(Value::Map)
             }
-            _ => self.scalar(schema, json).ok_or_else(|| mismatch(schema, json)),
-        }
-    }
-
-    /// Takes the first branch that fits, or else the one named as in Avro's JSON encoding: `{"long": 1}`.
-    fn union(&mut self, branches: &'a [Schema], json: &Json, depth: usize) -> Result<Value> {
-        let names = self.names;
-        let wrapper = json.as_object().filter(|object| object.len() == 1);
-        let plain = (0..).zip(branches).map(|(index, branch)| (index, branch, json));
-        let named = (0..).zip(branches).filter_map(|(index, branch)| {
-            Some((index, branch, wrapper?.get(type_name(resolve(names, branch)))?))
-        });
-        let mut reasons = Vec::new();
-        for (index, branch, json) in plain.chain(named) {
-            match self.value(branch, json, depth) {
-                Ok(value) => return Ok(Value::Union(index, Box::new(value))),
-                Err(_) if matches!(branch, Schema::Null) && branches.len() > 1 => {}
-                Err(error) => {
-                    self.budget.spend(error.text.len())?;
-                    reasons.push(error.text);
-                }
+            _ => {
+                let value = self.scalar(schema, json).ok_or_else(|| mismatch(schema, json))?;
+                self.distance.add(&value, json);
+                Ok(value)
             }
         }
-        Err(Error::invalid(reasons.join("; or ")))
     }
 
     fn record(
@@ -103,13 +102,14 @@ impl<'a> Reader<'a> {
             field.doc.as_ref().ok_or_else(|| Error::invalid("missing, and has no default"))?;
         self.budget.spend_on_json(text.as_bytes())?;
         let json: Json = serde_json::from_str(text).map_err(Error::invalid)?;
+        self.distance.defaults += 1;
         let outer = std::mem::replace(&mut self.in_default, true);
         let value = self.value(&field.schema, &json, depth);
         self.in_default = outer;
         value.map_err(|error| error.within("invalid default"))
     }
 
-    fn scalar(&self, schema: &Schema, json: &Json) -> Option<Value> {
+    pub(super) fn scalar(&self, schema: &Schema, json: &Json) -> Option<Value> {
         let integer = || json.as_i64().or_else(|| TimeType::of(schema)?.parse(json.as_str()?));
         Some(match schema {
             Schema::Null if json.is_null() => Value::Null,
@@ -131,21 +131,39 @@ impl<'a> Reader<'a> {
                 let (index, symbol) = (0..).zip(&schema.symbols).find(|(_, it)| json == *it)?;
                 Value::Enum(index, symbol.clone())
             }
-            Schema::Uuid(_) if self.in_default => {
+            Schema::Uuid(_) if self.is_latin() => {
                 Value::Uuid(Uuid::from_slice(&self.bytes(json)?).ok()?)
             }
             Schema::Uuid(_) => Value::Uuid(json.as_str()?.parse().ok()?),
-            Schema::Decimal(_) if self.in_default => {
+            Schema::Decimal(_) if self.is_latin() => {
                 Value::Decimal(Decimal::new(self.bytes(json)?).ok()?)
             }
-            Schema::Decimal(schema) => Value::Decimal(parse_decimal(&decimal_text(json)?, schema)?),
+            Schema::Decimal(schema) => {
+                Value::Decimal(parse_decimal(&self.decimal_text(json)?, schema)?)
+            }
             _ if type_name(schema) == "long" => Value::Long(integer()?),
             _ => return None,
         })
     }
 
+    fn decimal_text(&self, json: &Json) -> Option<String> {
+        match json {
+            Json::Number(it)
+                if it.is_f64()
+                    && self
+                        .shortened
+                        .binary_search_by(|other| other.total_cmp(&it.as_f64().unwrap_or_default()))
+                        .is_ok() =>
+            {
+                None
+            }
+            Json::Number(it) => Some(it.to_string()),
+            _ => json.as_str().map(str::to_owned),
+        }
+    }
+
     fn bytes(&self, json: &Json) -> Option<Vec<u8>> {
-        if self.in_default {
+        if self.is_latin() {
             return json.as_str()?.chars().map(|it| u8::try_from(it).ok()).collect();
         }
         STANDARD.decode(json.as_str()?).ok()
@@ -174,13 +192,8 @@ fn float_text(json: &Json) -> Option<String> {
     }
 }
 
-/// A JSON number with a fraction may have lost digits when it was parsed.
-fn decimal_text(json: &Json) -> Option<String> {
-    json.as_str().map(str::to_owned).or_else(|| Some(json.as_i64()?.to_string()))
-}
-
 /// What names the type as a branch of a union.
-fn type_name(schema: &Schema) -> &str {
+pub(super) fn type_name(schema: &Schema) -> &str {
     match schema {
         Schema::Null => "null",
         Schema::Boolean => "boolean",
@@ -204,7 +217,9 @@ fn mismatch(schema: &Schema, json: &Json) -> Error {
         Schema::Bytes => "Base64".to_owned(),
         Schema::Fixed(fixed) => format!("{} bytes in Base64", fixed.size),
         Schema::Uuid(_) => "a UUID".to_owned(),
-        Schema::Decimal(it) => format!("a decimal({}, {}) in quotes", it.precision, it.scale),
+        Schema::Decimal(it) => {
+            format!("a decimal({}, {}), in quotes if it has over 15 digits", it.precision, it.scale)
+        }
         _ => match TimeType::of(schema).and_then(|time| time.format(1)) {
             Some(example) => format!("a number or text like \"{example}\""),
             None => type_name(schema).to_owned(),

@@ -1,9 +1,13 @@
-//! Avro, through `apache-avro`. In JSON, a union is its plain value and bytes are Base64.
+//! Avro, through `apache-avro`. In JSON, bytes are Base64, and a union is its plain value unless that is ambiguous.
 
 mod from_json;
 mod logical;
 mod reduce;
+#[cfg(test)]
+mod round_trip_test;
+mod text;
 mod to_json;
+mod union;
 
 use std::fmt;
 
@@ -12,8 +16,9 @@ use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::schema::{NamesRef, ResolvedSchema};
 use apache_avro::types::Value;
 use apache_avro::writer::datum::GenericDatumWriter;
-use apache_avro::{AvroResult, Schema, util};
+use apache_avro::{AvroResult, Schema, util, validator};
 
+use self::from_json::Reader;
 use super::compiled::Sources;
 use super::limits::{Budget, MEMORY_MAX, too_deep, too_large};
 use super::output::Output;
@@ -37,11 +42,28 @@ self_cell::self_cell! {
     }
 }
 
+/// The libraries of Java and Python take more names than the specification does.
+struct AnyName;
+
+impl validator::RecordFieldNameValidator for AnyName {
+    fn validate(&self, _: &str) -> AvroResult<()> {
+        Ok(())
+    }
+}
+
+impl validator::EnumSymbolNameValidator for AnyName {
+    fn validate(&self, _: &str) -> AvroResult<()> {
+        Ok(())
+    }
+}
+
 impl Avro {
     pub(super) fn compile(sources: &Sources, budget: &mut Budget) -> Result<Self> {
         // The library keeps these for the whole process.
         util::max_allocation_bytes(MEMORY_MAX);
         util::max_decode_recursion_depth(DEPTH_MAX);
+        _ = validator::set_record_field_name_validator(Box::new(AnyName));
+        _ = validator::set_enum_symbol_name_validator(Box::new(AnyName));
         let bundle = Schema::parse(reduce::bundle(sources, budget)?).map_err(Error::invalid)?;
         Self::try_new(bundle, codec).map_err(Error::invalid)
     }
@@ -56,12 +78,20 @@ impl Avro {
         if !bytes.is_empty() {
             return Err(Error::invalid(format!("{} bytes follow the value", bytes.len())));
         }
-        to_json::write(&codec.names, codec.root, value, output)
+        to_json::write(&mut Reader::new(&codec.names), codec.root, value, output)
     }
 
-    pub(super) fn encode(&self, json: &serde_json::Value) -> Result<Vec<u8>> {
+    /// `json` was parsed from `text`.
+    pub(super) fn encode(
+        &self,
+        text: &[u8],
+        json: &serde_json::Value,
+        is_avro_json: bool,
+    ) -> Result<Vec<u8>> {
         let codec = self.borrow_dependent();
-        match from_json::read(&codec.names, codec.root, json)? {
+        let shortened = text::shortened_numbers(&String::from_utf8_lossy(text));
+        let mut reader = Reader { is_avro_json, shortened, ..Reader::new(&codec.names) };
+        match reader.value(codec.root, json, 1)? {
             Value::Bytes(bytes) => Ok(bytes),
             value => codec.writer.write_value_to_vec(value).map_err(Error::invalid),
         }

@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use serde_json::{Value, json};
 
 use super::logical::DIGITS_MAX;
+use super::text::without_comments;
 use crate::schema::compiled::Sources;
 use crate::schema::limits::{Budget, check_name_size};
 use crate::schema::{Error, Result};
@@ -25,7 +26,8 @@ pub(super) fn bundle(sources: &Sources, budget: &mut Budget) -> Result<Value> {
     let mut fields = Vec::new();
     for text in sources.references.iter().map(|(_, text)| text).chain([&sources.root]) {
         reducer.budget.spend_on_json(text.as_bytes())?;
-        let schema: Value = serde_json::from_str(text).map_err(Error::invalid)?;
+        let schema: Value =
+            serde_json::from_str(&without_comments(text)).map_err(Error::invalid)?;
         let name = format!("f{}", fields.len());
         fields.push(json!({"name": name, "type": reducer.reduce(&schema, "")?}));
     }

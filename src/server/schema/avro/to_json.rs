@@ -1,29 +1,39 @@
 //! Writes a decoded Avro value as JSON.
 
 use apache_avro::Schema;
-use apache_avro::schema::NamesRef;
 use apache_avro::types::Value;
 
+use super::from_json::{Reader, type_name};
 use super::logical::{DIGITS_MAX, TimeType, format_decimal};
 use super::resolve;
+use super::union::{OWN_SPELLING, is_binary};
 use crate::schema::output::Output;
 use crate::schema::{Error, Result};
 
-/// `value` was read with `schema`.
+/// `value` was read with `schema`. `reader` tells where a branch must be named.
 pub(super) fn write<'a>(
-    names: &NamesRef<'a>,
+    reader: &mut Reader<'a>,
     schema: &'a Schema,
     value: Value,
     output: &mut Output,
 ) -> Result<()> {
-    match (resolve(names, schema), value) {
+    match (resolve(reader.names, schema), value) {
         (Schema::Union(union), Value::Union(index, value)) => {
-            write(names, &union.variants()[index as usize], *value, output)
+            let (branch, start) =
+                (resolve(reader.names, &union.variants()[index as usize]), output.size());
+            write(reader, branch, *value, output)?;
+            if reader.selects(union.variants(), index, output.since(start)) {
+                return Ok(());
+            }
+            if is_binary(branch) {
+                output.wrap(start, OWN_SPELLING)?;
+            }
+            output.wrap(start, type_name(branch))
         }
         (Schema::Record(record), Value::Record(values)) => {
             output.raw("{")?;
             for (field, (name, value)) in record.fields.iter().zip(values) {
-                write(names, &field.schema, value, output.key(&name)?)?;
+                write(reader, &field.schema, value, output.key(&name)?)?;
             }
             output.raw("}")
         }
@@ -32,14 +42,14 @@ pub(super) fn write<'a>(
             keys.sort();
             output.raw("{")?;
             for (key, value) in keys.iter().filter_map(|key| values.remove_entry(key)) {
-                write(names, &map.types, value, output.key(&key)?)?;
+                write(reader, &map.types, value, output.key(&key)?)?;
             }
             output.raw("}")
         }
         (Schema::Array(array), Value::Array(values)) => {
             output.raw("[")?;
             for value in values {
-                write(names, &array.items, value, output.item()?)?;
+                write(reader, &array.items, value, output.item()?)?;
             }
             output.raw("]")
         }

@@ -22,8 +22,25 @@ const BUILT_IN: [(&str, &str); 3] = [
 
 pub(super) fn link(sources: &Sources, budget: &mut Budget) -> Result<FileDescriptor> {
     let mut linker = Linker { sources, budget, pool: DescriptorPool::new(), started: Vec::new() };
-    linker.add(ROOT, parse(&sources.root)?)?;
-    Ok(linker.pool.get_file_by_name(ROOT).expect("the file was added"))
+    let root = parse(&sources.root)?;
+    // A serializer registers a well-known file if a whole value has one of its types.
+    let built_in = DescriptorPool::global().files().find(|it| {
+        let known = &it.file_descriptor_proto().message_type;
+        it.package_name() == root.package()
+            && known
+                .iter()
+                .map(DescriptorProto::name)
+                .eq(root.message_type.iter().map(DescriptorProto::name))
+            && known.iter().zip(&root.message_type).all(|(a, b)| {
+                a.field
+                    .iter()
+                    .map(|it| (&it.name, it.number))
+                    .eq(b.field.iter().map(|it| (&it.name, it.number)))
+            })
+    });
+    let name = built_in.as_ref().map_or(ROOT, FileDescriptor::name);
+    linker.add(name, built_in.as_ref().map_or(root, |it| it.file_descriptor_proto().clone()))?;
+    Ok(linker.pool.get_file_by_name(name).expect("the file was added"))
 }
 
 struct Linker<'a> {

@@ -22,7 +22,11 @@ const DEPTH_MAX: usize = 50;
 const ONEOF_FIELDS_MAX: usize = 1000;
 
 #[derive(Debug)]
-pub(super) struct Protobuf(FileDescriptor);
+pub(super) struct Protobuf {
+    file: FileDescriptor,
+    /// Message indexes count the entry types of maps in a descriptor, and not in a text.
+    counts_entries: bool,
+}
 
 impl Protobuf {
     pub(super) fn compile(sources: &Sources, budget: &mut Budget) -> Result<Self> {
@@ -31,26 +35,37 @@ impl Protobuf {
             return Err(Error::invalid("it defines no message"));
         }
         file.parent_pool().all_messages().try_for_each(|it| check_oneofs(&it))?;
-        Ok(Self(file))
+        Ok(Self { file, counts_entries: parse::descriptor_bytes(&sources.root).is_some() })
     }
 
     pub(super) fn message_at(&self, indexes: &[usize]) -> Result<MessageDescriptor> {
         let found = indexes.split_first().and_then(|(first, rest)| {
-            rest.iter().try_fold(self.0.messages().nth(*first)?, |parent, index| {
-                // A writer that counts in the schema's text does not see the entry types of maps.
-                let is_declared = |it: &MessageDescriptor| !it.is_map_entry();
-                let child = parent.child_messages().nth(*index).filter(is_declared);
-                child.or_else(|| parent.child_messages().filter(is_declared).nth(*index))
+            rest.iter().try_fold(self.file.messages().nth(*first)?, |parent, index| {
+                let at = |counts_entries| {
+                    counted(&parent, counts_entries).nth(*index).filter(|it| !it.is_map_entry())
+                };
+                at(self.counts_entries).or_else(|| at(!self.counts_entries))
             })
         });
         found.ok_or_else(|| Error::invalid(format!("the schema has no message at {indexes:?}")))
     }
 
+    /// The inverse of [`Protobuf::message_at`].
+    pub(super) fn indexes(&self, message: &MessageDescriptor) -> Vec<usize> {
+        let Some(parent) = message.parent_message() else {
+            return Vec::from_iter(self.file.messages().position(|it| it == *message));
+        };
+        let mut indexes = self.indexes(&parent);
+        indexes.extend(counted(&parent, self.counts_entries).position(|it| it == *message));
+        indexes
+    }
+
     /// The package may be left out.
     pub(super) fn message_named(&self, name: &str) -> Result<MessageDescriptor> {
-        let own = self.0.parent_pool().all_messages();
-        let own = Vec::from_iter(own.filter(|it| it.parent_file() == self.0 && !it.is_map_entry()));
-        let qualified = format!("{}.{name}", self.0.package_name());
+        let own = self.file.parent_pool().all_messages();
+        let own =
+            Vec::from_iter(own.filter(|it| it.parent_file() == self.file && !it.is_map_entry()));
+        let qualified = format!("{}.{name}", self.file.package_name());
         let found = own.iter().find(|it| it.full_name() == name || it.full_name() == qualified);
         found.cloned().ok_or_else(|| {
             let names = Vec::from_iter(own.iter().map(MessageDescriptor::full_name)).join(", ");
@@ -70,10 +85,11 @@ fn check_oneofs(message: &MessageDescriptor) -> Result<()> {
     Ok(())
 }
 
-/// The inverse of [`Protobuf::message_at`].
-pub(super) fn indexes(message: &MessageDescriptor) -> Vec<usize> {
-    // A path alternates between field numbers of descriptor.proto and indexes.
-    message.path().iter().skip(1).step_by(2).map(|it| it.unsigned_abs() as usize).collect()
+fn counted(
+    parent: &MessageDescriptor,
+    counts_entries: bool,
+) -> impl Iterator<Item = MessageDescriptor> {
+    parent.child_messages().filter(move |it| counts_entries || !it.is_map_entry())
 }
 
 pub(super) fn encode(descriptor: MessageDescriptor, json: &[u8]) -> Result<Vec<u8>> {

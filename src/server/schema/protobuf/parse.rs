@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use prost::Message;
 use prost_reflect::ReflectMessage;
 use prost_reflect::prost_types::FileDescriptorProto;
-use regex::Regex;
+use regex::{Match, Regex};
 
 use super::scan::scan;
 use crate::schema::limits::{Budget, check_name_size};
@@ -25,17 +25,41 @@ static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 pub(super) fn parse(text: &str) -> Result<FileDescriptorProto> {
-    // A statement has punctuation that Base64 lacks.
-    if let Ok(bytes) = STANDARD.decode(text) {
+    if let Some(bytes) = descriptor_bytes(text) {
         scan(&FileDescriptorProto::default().descriptor(), &bytes, 0, &mut Budget::default())?;
         return FileDescriptorProto::decode(bytes.as_slice()).map_err(Error::invalid);
     }
     check_tokens(text)?;
-    let text = to_ascii(text);
+    let text = without_reserved(to_ascii(text));
     protox_parse::parse("", &text).map_err(|error| {
         let before = text.bytes().take(error.span().map_or(text.len(), |span| span.start));
         Error::invalid(format!("line {}: {error}", 1 + before.filter(|it| *it == b'\n').count()))
     })
+}
+
+/// A statement has punctuation that Base64 lacks.
+pub(super) fn descriptor_bytes(text: &str) -> Option<Vec<u8>> {
+    STANDARD.decode(text).ok()
+}
+
+/// Karapace joins reserved numbers and names in one statement, which is invalid. Records do not depend on them.
+fn without_reserved(text: String) -> String {
+    let mut tokens =
+        TOKEN.find_iter(&text).filter(|it| !it.as_str().starts_with(['/', '#'])).peekable();
+    let (mut kept, mut from) = (String::new(), 0);
+    let is_item = |it: &Match<'_>| {
+        it.as_str().starts_with(|it: char| it.is_ascii_digit() || "\"',-".contains(it))
+            || ["to", "max"].contains(&it.as_str())
+    };
+    while let Some(first) = tokens.find(|it| it.as_str() == "reserved") {
+        let count = std::iter::from_fn(|| tokens.next_if(is_item)).count();
+        if let Some(last) = tokens.next_if(|it| count > 0 && it.as_str() == ";") {
+            kept += &text[from..first.start()];
+            kept.extend(text[first.start()..last.end()].matches('\n'));
+            from = last.end();
+        }
+    }
+    kept + &text[from..]
 }
 
 /// The lexer takes stack for each character of a comment or string that is not ASCII. An escape means the same there.

@@ -65,8 +65,15 @@ impl Writer<'_> {
             Mapping::Any => Self::any,
             Mapping::WellKnown => {
                 let options = SerializeOptions::new().stringify_64_bit_integers(false);
+                let start = self.output.size();
                 let mut json = serde_json::Serializer::new(&mut *self.output);
-                return message.serialize_with_options(&mut json, &options).map_err(Error::invalid);
+                if message.serialize_with_options(&mut json, &options).is_ok() {
+                    return Ok(());
+                }
+                // It has no JSON form, like a timestamp beyond the year 9999.
+                self.budget.spend(self.output.size() - start)?;
+                self.output.truncate(start);
+                Self::fields
             }
         };
         self.output.raw("{")?;

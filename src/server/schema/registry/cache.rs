@@ -1,13 +1,14 @@
 //! Recent schemas and failures by id, and the pause that follows slow or many failures.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::schema::compiled::Compiled;
 use crate::schema::limits::MEMORY_MAX;
 use crate::schema::wire::SchemaId;
-use crate::schema::{Error, Result};
+use crate::schema::{Error, Part, Result};
 
 /// Ids are reused when a registry is set up anew, as in development.
 const SCHEMA_LIFETIME: Duration = Duration::from_secs(300);
@@ -31,17 +32,41 @@ struct Entry {
 #[derive(Debug, Default)]
 pub(super) struct Cache {
     entries: HashMap<SchemaId, Entry>,
-    /// When the last look-up failed, and the cost of the failures up to it.
-    failures: Option<(Instant, Duration)>,
-    pause: Option<(Instant, Error)>,
+    /// By who has asked, so that bytes which only look framed cost no other topic or part its schemas. `None` is for all.
+    streaks: HashMap<Option<Asker>, Streak>,
+}
+
+/// Failures in a row.
+#[derive(Debug)]
+struct Streak {
+    last: Instant,
+    cost: Duration,
+    pause: Option<Error>,
+}
+
+/// The keys or the values of one topic.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub(in crate::schema) struct Asker(u64);
+
+impl Asker {
+    pub(in crate::schema) fn of(topic: &str, part: Part) -> Self {
+        Self(BuildHasherDefault::<DefaultHasher>::new().hash_one((topic, part as u8)))
+    }
 }
 
 impl Cache {
     /// `None` if the registry should be asked.
-    pub(super) fn find(&self, id: SchemaId, now: Instant) -> Option<Outcome> {
+    pub(super) fn find(&self, id: SchemaId, asker: Asker, now: Instant) -> Option<Outcome> {
         match self.entries.get(&id).filter(|entry| now < entry.expires) {
             Some(entry) => Some(entry.outcome.clone()),
-            None => self.pause.as_ref().filter(|(end, _)| now < *end).map(|it| Err(it.1.clone())),
+            None => [None, Some(asker)].iter().find_map(|it| {
+                self.streaks
+                    .get(it)
+                    .filter(|it| now < it.last + FAILURE_LIFETIME)?
+                    .pause
+                    .clone()
+                    .map(Err)
+            }),
         }
     }
 
@@ -62,20 +87,21 @@ impl Cache {
     /// Pauses look-ups once failures in a row have cost one `timeout`.
     pub(super) fn on_failure(
         &mut self,
+        asker: Asker,
         error: &Error,
         started: Instant,
         now: Instant,
         timeout: Duration,
     ) {
-        let earlier = self.failures.filter(|(last, _)| started < *last + FAILURE_GAP);
-        let cost = (now - started).max(timeout / FAILURES_MAX);
-        let cost = cost + earlier.map_or(Duration::ZERO, |(_, cost)| cost);
-        self.failures = Some((now, cost));
-        if cost >= timeout {
-            let reason = format!("look-ups are paused after failures; the last was: {error}");
-            let error = Error { is_unavailable: error.is_unavailable, ..Error::invalid(reason) };
-            self.pause = Some((now + FAILURE_LIFETIME, error));
-        }
+        self.streaks.retain(|_, it| started < it.last + FAILURE_LIFETIME);
+        let asker =
+            Some(asker).filter(|_| !error.is_unavailable && self.streaks.len() < ENTRIES_MAX);
+        let earlier = self.streaks.get(&asker).filter(|it| started < it.last + FAILURE_GAP);
+        let cost = (now - started).max(timeout / FAILURES_MAX)
+            + earlier.map_or(Duration::ZERO, |it| it.cost);
+        let pause = (cost >= timeout)
+            .then(|| error.clone().within("look-ups are paused after failures; the last was"));
+        self.streaks.insert(asker, Streak { last: now, cost, pause });
     }
 }
 
@@ -96,7 +122,7 @@ mod tests {
             cache.insert(Number(id), Err(Error::invalid("unknown")), 0, now);
         }
         assert_eq!(cache.entries.len(), ENTRIES_MAX);
-        let kept = |at| [0, 1, 1009].map(|id| cache.find(Number(id), at).is_some());
+        let kept = |at| [0, 1, 1009].map(|id| cache.find(Number(id), Asker(0), at).is_some());
         assert_eq!(kept(now), [false, true, true]);
         assert_eq!(kept(now + FAILURE_LIFETIME), [false, true, false]);
         assert_eq!(kept(now + 2 * SCHEMA_LIFETIME), [false; 3]);
@@ -109,12 +135,12 @@ mod tests {
             let mut cache = Cache::default();
             cache.insert(Number(1), Ok(Arc::new(Compiled::Json)), 0, now);
             for _ in 0..count {
-                assert!(cache.find(Number(2), now).is_none());
-                cache.on_failure(&Error::invalid("unknown"), started, now, timeout);
+                assert!(cache.find(Number(2), Asker(0), now).is_none());
+                cache.on_failure(Asker(0), &Error::invalid("unknown"), started, now, timeout);
             }
-            assert!(cache.find(Number(1), now).unwrap().is_ok());
-            assert!(cache.find(Number(2), now).unwrap().is_err());
-            assert!(cache.find(Number(2), now + FAILURE_LIFETIME).is_none());
+            assert!(cache.find(Number(1), Asker(0), now).unwrap().is_ok());
+            assert!(cache.find(Number(2), Asker(0), now).unwrap().is_err());
+            assert!(cache.find(Number(2), Asker(0), now + FAILURE_LIFETIME).is_none());
         }
     }
 }

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+pub(super) use self::cache::Asker;
 use self::cache::{Cache, Outcome};
 pub(super) use self::download::Downloaded;
 use self::download::{download, id_path, subject_path};
@@ -54,12 +55,12 @@ impl Registry {
         (time::now() < at + OUTAGE_LIFETIME).then_some(error)
     }
 
-    pub(super) async fn schema(self: &Arc<Self>, id: SchemaId) -> Outcome {
-        if let Some(outcome) = self.cached(id) {
+    pub(super) async fn schema(self: &Arc<Self>, id: SchemaId, asker: Asker) -> Outcome {
+        if let Some(outcome) = self.cached(id, asker) {
             return outcome;
         }
         let load = move |this: &Self, server: &mut usize| {
-            this.cached(id).unwrap_or_else(|| this.load(id, server))
+            this.cached(id, asker).unwrap_or_else(|| this.load(id, asker, server))
         };
         Box::pin(self.in_turn(load)).await
     }
@@ -75,18 +76,18 @@ impl Registry {
         Ok((id.or(found.id).ok_or_else(|| Error::invalid("the response has no id"))?, found))
     }
 
-    fn cached(&self, id: SchemaId) -> Option<Outcome> {
-        self.cache.lock().find(id, time::now())
+    fn cached(&self, id: SchemaId, asker: Asker) -> Option<Outcome> {
+        self.cache.lock().find(id, asker, time::now())
     }
 
-    fn load(&self, id: SchemaId, server: &mut usize) -> Outcome {
+    fn load(&self, id: SchemaId, asker: Asker, server: &mut usize) -> Outcome {
         let (started, mut budget) = (time::now(), Budget::default());
         let outcome = download(&self.settings, server, &id_path(id))
             .and_then(|found| Compiled::new(found.format, &found.sources, &mut budget))
             .map(Arc::new);
         let (mut cache, now) = (self.cache.lock(), time::now());
         if let Err(error) = &outcome {
-            cache.on_failure(error, started, now, self.settings.timeout);
+            cache.on_failure(asker, error, started, now, self.settings.timeout);
         }
         cache.insert(id, outcome.clone(), budget.spent, now);
         outcome

@@ -19,7 +19,10 @@ async fn a_schema_or_its_absence_is_requested_once_with_the_login() {
     mock.respond("/base/schemas/ids/1", 200, json!({"schema": "\"int\""}));
     let registry = client(&format!("{}/base/", mock.url()), &[("basic.auth.user.info", "a:b")]);
     for (id, exists) in [(Number(1), true), (Number(2), false)] {
-        let (first, second) = tokio::join!(registry.schema(id), registry.schema(id));
+        let (first, second) = tokio::join!(
+            registry.schema(id, Default::default()),
+            registry.schema(id, Default::default())
+        );
         assert_eq!([first.is_ok(), second.is_ok()], [exists; 2]);
     }
     assert_eq!(mock.requests().len(), 2);
@@ -32,7 +35,10 @@ async fn requests_go_to_the_configured_proxy() {
     let (origin, proxy) = (MockRegistry::start(), MockRegistry::start());
     proxy.respond(&format!("{}/schemas/ids/1", origin.url()), 200, json!({"schema": "\"int\""}));
     let registry = client(&origin.url(), &[("proxy.url", &proxy.url())]);
-    assert!(registry.schema(Number(1)).await.is_ok() && origin.requests().is_empty());
+    assert!(
+        registry.schema(Number(1), Default::default()).await.is_ok()
+            && origin.requests().is_empty()
+    );
 }
 
 #[tokio::test]
@@ -57,7 +63,7 @@ async fn bad_responses_fail_only_their_schema_and_lead_nowhere_else() {
     ];
     for (id, (status, body, reason)) in (100..).zip(cases) {
         mock.respond(&format!("/schemas/ids/{id}"), status, body);
-        assert_refused(registry.schema(Number(id)).await, reason);
+        assert_refused(registry.schema(Number(id), Default::default()).await, reason);
     }
     let file = concat!(
         "file://",
@@ -74,7 +80,7 @@ async fn bad_responses_fail_only_their_schema_and_lead_nowhere_else() {
     }
     assert_refused(Encoder::for_node(&registry, &Selector::Id(99), None).await, "a node does not");
     assert!(other.requests().is_empty());
-    registry.schema(Number(1)).await.unwrap();
+    registry.schema(Number(1), Default::default()).await.unwrap();
 }
 
 #[tokio::test]
@@ -82,9 +88,9 @@ async fn a_silent_registry_costs_one_timeout() {
     let mock = MockRegistry::start();
     mock.stall();
     let registry = client(&mock.url(), &[("timeout.ms", "50")]);
-    assert_refused(registry.schema(Number(1)).await, "timed out");
+    assert_refused(registry.schema(Number(1), Default::default()).await, "timed out");
     drop(registry.server.lock().await);
-    assert_refused(registry.schema(Number(2)).await, "paused");
+    assert_refused(registry.schema(Number(2), Default::default()).await, "paused");
 }
 
 #[tokio::test]
@@ -92,7 +98,7 @@ async fn the_next_server_takes_over() {
     let (broken, sound) = (MockRegistry::start(), MockRegistry::start());
     broken.respond("/schemas/ids/2", 503, "");
     let registry = client(&format!("{}, {}", broken.url(), sound.url()), &[]);
-    registry.schema(Number(2)).await.unwrap();
+    registry.schema(Number(2), Default::default()).await.unwrap();
     assert_eq!([broken.requests().len(), sound.requests().len()], [1, 2]);
 }
 
@@ -126,9 +132,12 @@ async fn https_sends_the_token_only_to_a_trusted_server() {
             ],
         )
     };
-    assert_refused(trusting(&other.cert.pem()).schema(Number(1)).await, "cannot connect");
+    assert_refused(
+        trusting(&other.cert.pem()).schema(Number(1), Default::default()).await,
+        "cannot connect",
+    );
     assert!(mock.requests().is_empty());
-    trusting(&own.cert.pem()).schema(Number(1)).await.unwrap();
+    trusting(&own.cert.pem()).schema(Number(1), Default::default()).await.unwrap();
     assert!(mock.requests()[0].contains("authorization: Bearer t"));
 }
 

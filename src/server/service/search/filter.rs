@@ -116,7 +116,12 @@ impl Filter {
     pub(super) fn matches_content(&self, record: &Record<'_>, decoded: &DecodedRecord) -> bool {
         let value = decoded.json(Part::Value).or(record.value);
         let has_pattern = self.pattern.as_ref().is_none_or(|pattern| {
-            let is_in = |bytes: Option<&[u8]>| bytes.is_some_and(|it| pattern.regex.is_match(it));
+            let is_in = |bytes: Option<&[u8]>| {
+                bytes.is_some_and(|it| {
+                    pattern.regex.is_match(it)
+                        || unescaped(it).is_some_and(|it| pattern.regex.is_match(&it))
+                })
+            };
             self.scopes.iter().any(|scope| match scope {
                 Scope::Key => is_in(decoded.json(Part::Key).or(record.key)),
                 Scope::Value => is_in(value),
@@ -125,4 +130,21 @@ impl Filter {
         });
         has_pattern && self.fields.iter().all(|field| value.is_some_and(|it| field.matches(it)))
     }
+}
+
+/// JSON with the characters in place of its escapes. `None` for other bytes, or if it has none.
+fn unescaped(mut json: &[u8]) -> Option<Vec<u8>> {
+    if !matches!(json.trim_ascii_start(), [b'{' | b'[' | b'"', ..]) || !json.contains(&b'\\') {
+        return None;
+    }
+    let mut plain = Vec::with_capacity(json.len());
+    while let Some(at) = json.iter().position(|it| *it == b'"') {
+        let mut strings = serde_json::Deserializer::from_slice(&json[at..]).into_iter::<String>();
+        plain.extend_from_slice(&json[..=at]);
+        plain.extend_from_slice(strings.next()?.ok()?.as_bytes());
+        plain.push(b'"');
+        json = &json[at + strings.byte_offset()..];
+    }
+    plain.extend_from_slice(json);
+    Some(plain)
 }

@@ -66,6 +66,7 @@ impl<S: Subscriber> Session<S> {
             let polled = tokio::select! {
                 biased; // Nothing more is fetched after a signal.
                 failure = stopped(&mut self.signal) => return Err(failure),
+                failure = printer.overdue() => return Err(failure),
                 polled = self.member.poll(printer.left) => polled?,
             };
             if let Some(polled) = polled {

@@ -6,13 +6,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
+use tokio::time::{Instant, sleep_until};
 
 use crate::cli::error::Failure;
 use crate::cli::escape::{escape, escape_json, escape_lines};
 use crate::cli::output::{Output, count, warn};
 use crate::cli::schemas::NAME_A_REGISTRY;
 use crate::client::ConsumedRecord;
-use crate::schema::{self, Decoded, Decoder, looks_framed};
+use crate::schema::{self, Decoded, Decoder, Doubt, looks_framed};
 use crate::service::search::{DecodedRecord, Filter};
 
 /// Later records that cannot be decoded are only counted.
@@ -49,6 +50,10 @@ pub(super) struct Printer {
     pub(super) topic: String,
     pub(super) output: Output,
     pub(super) key_separator: Option<String>,
+    pub(super) null_marker: Option<String>,
+    pub(super) deadline: Option<Instant>,
+    /// The warnings that were given, and are not repeated.
+    pub(super) hints: Vec<&'static str>,
     pub(super) filter: Filter,
     pub(super) decoder: Option<Decoder>,
     /// Lines still to print.
@@ -83,6 +88,12 @@ impl Printer {
         };
         let key = self.field("key", record.key.as_ref(), decoded.key.as_ref());
         let value = self.field("value", record.value.as_ref(), decoded.value.as_ref());
+        for doubt in [&key, &value].into_iter().filter_map(|it| it.decoded?.doubt) {
+            self.hint(match doubt {
+Doubt::Framing => "a record fits the schema both with and without a schema id; choose with --schema-ids true|false",
+Doubt::Message => "the schema has several messages, and the first is assumed; choose with --message or --key-message",
+});
+        }
         if self.filter.has_fields() && value.raw.is_some() && self.has_json != Some(true) {
             self.has_json = Some(matches!(value.text().trim_ascii_start(), [b'{' | b'[', ..]));
         }
@@ -92,11 +103,11 @@ impl Printer {
                 let json = to_json(&self.topic, partition, record, [&key, &value]);
                 out.extend_from_slice(json.to_string().as_bytes());
             } else {
-                if let Some(separator) = &self.key_separator {
-                    out.extend_from_slice(key.text());
+                if let Some(separator) = self.key_separator.clone() {
+                    self.write(&key, out);
                     out.extend_from_slice(separator.as_bytes());
                 }
-                out.extend_from_slice(value.text());
+                self.write(&value, out);
             }
             out.push(b'\n');
         }
@@ -112,6 +123,32 @@ impl Printer {
         field
             .lacks_registry
             .then(|| Failure::refused(format!("stopped before {place}: {}", escape(&error))))
+    }
+
+    fn write(&mut self, field: &Field<'_>, out: &mut Vec<u8>) {
+        out.extend_from_slice(field.text());
+        match (field.raw, &self.null_marker) {
+(None, Some(marker)) => out.extend_from_slice(marker.as_bytes()),
+(None, None) if self.key_separator.is_some() => self.hint("a null key or value is printed like an empty one; pass --null-marker, or --output json"),
+(Some(_), Some(marker)) if field.text() == marker.as_bytes() => self.hint("a key or value equals --null-marker; choose another, or pass --output json"),
+_ => {}
+}
+    }
+
+    fn hint(&mut self, text: &'static str) {
+        if !self.hints.contains(&text) {
+            self.hints.push(text);
+            warn([text]);
+        }
+    }
+
+    /// Completes when the time of `--within` is over.
+    pub(super) async fn overdue(&self) -> Failure {
+        match self.deadline {
+            Some(deadline) => sleep_until(deadline).await,
+            None => std::future::pending().await,
+        }
+        Failure::refused("the records did not arrive in the time of --within")
     }
 
     fn field<'a>(
@@ -228,6 +265,9 @@ mod tests {
             key_separator,
             filter,
             decoder: None,
+            null_marker: None,
+            deadline: None,
+            hints: Vec::new(),
             left,
             undecoded: 0,
             has_json: None,

@@ -51,6 +51,7 @@ pub(super) async fn run(
                 growth = Box::pin(admin.added_partitions(&args.topic, unread.len()));
                 continue;
             }
+            failure = printer.overdue() => return Err(failure),
             chunk = consumer.next() => chunk?,
         };
         let end = bounds.end(chunk.partition);

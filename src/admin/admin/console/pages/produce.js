@@ -1,12 +1,12 @@
 // The dialog that produces one record.
 
 import { path, request } from "../api.js";
-import { confirmChange } from "../ui/dialog.js";
+import { closeDialogs, confirmChange } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
 import { checkbox, input, optionalNumber, select, textarea } from "../ui/fields.js";
 import { button, row } from "../ui/widgets.js";
 
-/** @import {Produced} from "../views.js" */
+/** @import {Produced, StoredRecord} from "../views.js" */
 
 /** Fired at the document after a record is written. */
 export const PRODUCED = "kontiki-produced";
@@ -66,6 +66,28 @@ export function produceRecord(topic) {
       const { records } = await request("POST", path`v1/topics/${topic}/records`, { body });
       document.dispatchEvent(new Event(PRODUCED));
       return `Wrote offset ${records[0].offset} of partition ${records[0].partition}.`;
+    },
+  });
+}
+
+/**
+ * Writes the same key, value and headers as a new record.
+ * @param {string} origin
+ * @param {StoredRecord} record
+ */
+export function sendAgain(origin, { key, key_base64, value, value_base64, headers, partition }) {
+  closeDialogs();
+  confirmChange({
+    title: "Send this record again",
+    verb: "Send",
+    fields: [input("Topic", "topic", { value: origin, required: true })],
+    apply: async ({ topic }) => {
+      const place = topic === origin ? { partition } : {};
+      const body = { records: [{ key, key_base64, value, value_base64, headers, ...place }] };
+      /** @type {Produced} */
+      const { records } = await request("POST", path`v1/topics/${topic}/records`, { body });
+      document.dispatchEvent(new Event(PRODUCED));
+      return `Wrote offset ${records[0].offset} of ${topic}-${records[0].partition}.`;
     },
   });
 }

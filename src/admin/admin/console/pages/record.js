@@ -6,7 +6,8 @@ import { openDialog } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
 import { preview, viewer } from "../ui/payload.js";
 import { table } from "../ui/table.js";
-import { button, link, muted } from "../ui/widgets.js";
+import { button, link, muted, row } from "../ui/widgets.js";
+import { sendAgain } from "./produce.js";
 
 /** @import {Column} from "../ui/table.js" */
 /** @import {StoredRecord} from "../views.js" */
@@ -41,6 +42,7 @@ export function showRecord(topic, record) {
       [h("dt", {}, "Timestamp"), h("dd", {}, preciseTime(timestamp_ms), muted(` (${timestamp_ms})`))],
       [h("dt", {}, "Link"), h("dd", {}, link(address, "This record"))],
     ),
+    row(button("Send again", () => sendAgain(topic, record), { kind: "small" })),
     viewer("Key", payloadOf(record, "key"), `${name}.key`),
     viewer("Value", payloadOf(record, "value"), `${name}.value`),
     headers
