@@ -6,6 +6,7 @@
 //! `fsck`) are clients like any other.
 
 mod acl;
+mod apply;
 mod backup;
 mod broker;
 mod chaos;
@@ -95,6 +96,8 @@ enum Command {
     Operation(operation::OperationArgs),
     Metadata(metadata::MetadataArgs),
     Acl(acl::AclArgs),
+    Apply(apply::ApplyArgs),
+    Export(apply::export::ExportArgs),
     Explain(explain::ExplainArgs),
     Doctor(doctor::DoctorArgs),
     Link(link::LinkArgs),
@@ -135,6 +138,8 @@ pub fn run() -> ExitCode {
         Command::Operation(args) => block_on(operation::run(args)),
         Command::Metadata(args) => block_on(metadata::run(args)),
         Command::Acl(args) => block_on(acl::run(args)),
+        Command::Apply(args) => block_on(apply::run(args)),
+        Command::Export(args) => block_on(apply::export::run(args)),
         Command::Explain(args) => block_on(explain::run(args)),
         Command::Doctor(args) => block_on(doctor::run(args)),
         Command::Link(args) => block_on(link::run(args)),

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
@@ -41,6 +41,10 @@ impl PasswordSource {
     }
 }
 
+pub(super) fn from_file(path: &Path) -> io::Result<SecretBytes> {
+    only_line(&read_text(File::open(path)?)?)
+}
+
 fn prompt() -> io::Result<String> {
     let password = rpassword::prompt_password("Password: ")?;
     if password != rpassword::prompt_password("Repeat the password: ")? {
@@ -58,7 +62,7 @@ fn read_text(input: impl Read) -> io::Result<String> {
 }
 
 /// Line endings and blank lines are dropped. Spaces in the password's line belong to it.
-fn only_line(text: &str) -> io::Result<SecretBytes> {
+pub(super) fn only_line(text: &str) -> io::Result<SecretBytes> {
     let mut lines = text.split(['\r', '\n']).filter(|line| !line.trim().is_empty());
     let line = lines.next().ok_or_else(|| io::Error::other("it is empty"))?;
     if lines.next().is_some() || line.contains(char::is_control) {

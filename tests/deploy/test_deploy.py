@@ -51,6 +51,19 @@ def http_get(url, *options):
     return run("curl", "-fsS", "--noproxy", "*", *options, url)
 
 
+def mounted_files(pod, named, secrets):
+    mounts = {mount["name"]: mount["mountPath"] for mount in pod["containers"][0]["volumeMounts"]}
+    files = {
+        f"{mounts[volume['name']]}/{name}": text
+        for volume in pod["volumes"] if "configMap" in volume
+        for name, text in named["ConfigMap", volume["configMap"]["name"]]["data"].items()
+    }
+    for volume in pod["volumes"]:
+        if "secret" in volume:
+            files |= {f"{mounts[volume['name']]}/{name}": text for name, text in secrets[volume["secret"]["secretName"]].items()}
+    return files
+
+
 class Lint(unittest.TestCase):
     def test_versions_agree(self):
         manifest = dict(re.findall(r'^([a-z-]*version) = "(.*)"', Path("Cargo.toml").read_text(), re.M))
@@ -291,14 +304,7 @@ class Start(unittest.TestCase):
         (container,) = pod["containers"]
         ports = {port["name"]: port["containerPort"] for port in container["ports"]}
         mounts = {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
-        files = {
-            f"{mounts[volume['name']]}/{name}": text
-            for volume in pod["volumes"] if "configMap" in volume
-            for name, text in named["ConfigMap", volume["configMap"]["name"]]["data"].items()
-        }
-        for volume in pod["volumes"]:
-            if "secret" in volume:
-                files |= {f"{mounts[volume['name']]}/{name}": text for name, text in secrets[volume["secret"]["secretName"]].items()}
+        files = mounted_files(pod, named, secrets)
         user = pod["securityContext"]["runAsUser"], pod["securityContext"]["runAsGroup"]
         volumes = [mounts[claim["metadata"]["name"]] for claim in spec["volumeClaimTemplates"]]
         pods = {}
@@ -327,7 +333,19 @@ class Start(unittest.TestCase):
 
         nodes = list(pods.values())
         self.start(nodes, probe)
+        if job := named.get(("Job", "events-kontiki-apply")):
+            self.run_job(job["spec"]["template"]["spec"], named, secrets, user, nodes)
         return nodes, probe
+
+    def run_job(self, pod, named, secrets, user, nodes):
+        (container,) = pod["containers"]
+        environment = {item["name"]: item["value"] for item in container["env"]}
+        for source in container.get("envFrom", []):
+            environment |= secrets[source["secretRef"]["name"]]
+        command, files = ENTRYPOINT + container["args"], mounted_files(pod, named, secrets)
+        job = Container(self.directory, "job", command, user, "/", [], environment, files)
+        job.resolve(nodes)
+        self.assertIn("Applied 2 changes", run(*job.inside(*command)))
 
     def test_helm_defaults(self):
         self.exercise(*self.install_chart())
@@ -350,7 +368,10 @@ class Start(unittest.TestCase):
         ca, password = Authority(Path(self.directory, "ca")), "pass, word=[1]"
         store = ca.issue("kontiki", ["*.events-kontiki-headless.data.svc.cluster.local", "localhost"])
         tls = {"tls-combined.pem": store.read_text(), "ca.crt": ca.certificate.read_text()}
-        nodes, probe = self.install_chart(*SECURE, secrets={"node-tls": tls, "admin": {"password": password}}, families=(4, 6))
+        file = {"topics": [{"name": "t", "configs": {"retention.ms": 172800000}}], "users": [{"name": "u", "password_env": "U"}]}
+        applied = ["--set-json", f"apply.file={json.dumps(file)}", "--set", "apply.passwordSecret=users"]
+        secrets = {"node-tls": tls, "admin": {"password": password}, "users": {"U": "a long password"}}
+        nodes, probe = self.install_chart(*SECURE, *applied, secrets=secrets, families=(4, 6))
         self.exercise(nodes, probe)
         client = write_properties(Path(self.directory, "client.properties"), {
             "bootstrap.servers": "localhost:30190", "security.protocol": "SASL_SSL", "ssl.truststore.location": ca.certificate,

@@ -85,6 +85,15 @@ updater:
   resources: {}
   podAnnotations: {}
 
+# Topics, ACLs, users and quotas (docs/apply.md). A job applies them after each install and upgrade.
+apply:
+  # The contents of the file, e.g. {topics: [{name: orders, partitions: 6}]}.
+  file: {}
+  # Flags of `kontiki apply`, e.g. [--prune].
+  flags: []
+  # A Secret whose keys become variables, for `password_env`.
+  passwordSecret: ""
+
 # Pause between pods in an update, after the restarted pod's replicas have caught up.
 minReadySeconds: 10
 # Up to half of it is spent waiting until the pod is safe to stop.

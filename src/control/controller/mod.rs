@@ -60,6 +60,7 @@ pub use preferred::misplaced;
 pub use producer_ids::next_era as next_producer_id_era;
 pub use request::*;
 pub use security::{NewToken, QuotaChange, SecurityReply, SecurityRequest, UserChange, UserSeed};
+pub use security::{check_acl, check_user_name};
 pub use steps::{STEP_MIN as EVICTION_STEP_MIN, stranded};
 pub use topics::{DEFAULT_REPLICATION_FACTOR, check_topic_name};
 pub use turn::Planned;

@@ -21,7 +21,7 @@ pub(super) fn create(image: &MetadataImage, acls: &[AclBinding]) -> Outcome {
     })
 }
 
-fn check(acl: &AclBinding) -> Result<(), Refusal> {
+pub fn check(acl: &AclBinding) -> Result<(), Refusal> {
     check_length(InvalidRequest, "resource name", &acl.resource_name)?;
     check_length(InvalidRequest, "principal", &acl.principal)?;
     check_length(InvalidRequest, "host", &acl.host)?;

@@ -10,6 +10,8 @@ mod users;
 
 pub use request::{NewToken, QuotaChange, SecurityReply, SecurityRequest, UserChange, UserSeed};
 
+pub use self::acls::check as check_acl;
+pub use self::users::check_user_name;
 use super::request::refuse;
 use super::{ControllerReply, Decision, RECORDS_MAX, Refusal};
 use crate::codec;

@@ -10,7 +10,7 @@ const SALT_SIZE_MAX: usize = 1024;
 pub(super) fn alter(image: &MetadataImage, changes: &[UserChange]) -> Outcome {
     let (users, twice) = (image.scram_users(), repeated(changes.iter().map(|it| &it.name)));
     each(changes, |UserChange { name, credentials, exists }| {
-        check_length(UnacceptableCredential, "user name", name)?;
+        check_user_name(name)?;
         if twice.contains(name) || !repeated(credentials.iter().map(|it| it.0)).is_empty() {
             return refuse(DuplicateResource, "the request alters a credential of the user twice");
         }
@@ -89,4 +89,8 @@ fn check_credential(
         return Ok(());
     };
     refuse(UnacceptableCredential, problem)
+}
+
+pub fn check_user_name(name: &str) -> Result<(), Refusal> {
+    check_length(UnacceptableCredential, "user name", name)
 }

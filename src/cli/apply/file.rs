@@ -1,0 +1,194 @@
+//! The layout of the file, in YAML or JSON. Its comments are the descriptions of `docs/apply.schema.json`.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_saphyr::Spanned;
+
+use crate::types::nearest;
+
+/// A value, and its line for errors.
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+pub(super) struct At<T> {
+    pub(super) value: T,
+    #[serde(skip)]
+    pub(super) line: u64,
+}
+
+impl<T> From<T> for At<T> {
+    fn from(value: T) -> Self {
+        Self { value, line: 0 }
+    }
+}
+
+impl<'a, T: Deserialize<'a>> Deserialize<'a> for At<T> {
+    fn deserialize<D: Deserializer<'a>>(from: D) -> Result<Self, D::Error> {
+        Spanned::deserialize(from).map(|it| Self { line: it.referenced.line(), value: it.value })
+    }
+}
+
+pub(super) type Configs = BTreeMap<String, At<String>>;
+
+/// Topics, ACLs, users and quotas for `kontiki apply`. A section that is left out is not managed.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct File {
+    /// For editors.
+    #[serde(rename = "$schema")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) schema: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) topics: Option<Vec<At<Topic>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) acls: Option<Vec<At<Acl>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) users: Option<Vec<At<User>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) quotas: Option<Vec<At<Quota>>>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct Topic {
+    pub(super) name: String,
+    /// Can only grow. Default: as it is, or the cluster's default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) partitions: Option<At<u32>>,
+    /// Cannot change. Default: as it is, or the cluster's default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) replication_factor: Option<At<u16>>,
+    /// Durations and sizes may have a unit: `3d`, `1GB`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, schemars(schema_with = "tests::configs"))]
+    pub(super) configs: Configs,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct Acl {
+    /// As in `User:alice`.
+    pub(super) principal: String,
+    /// `topic`, `group`, `cluster`, `transactional_id`, `delegation_token` or `user`.
+    pub(super) resource_type: At<String>,
+    /// `*` for all. Not needed for the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) resource_name: Option<String>,
+    /// `literal`, the default, or `prefixed`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) pattern_type: Option<At<String>>,
+    /// Such as `read`, `write`, `describe` or `all`.
+    pub(super) operations: Vec<At<String>>,
+    /// `allow`, the default, or `deny`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) permission: Option<At<String>>,
+    /// An IP address or a CIDR range. Default: all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) host: Option<String>,
+}
+
+/// A SCRAM user. Its password is needed only to create it, or with `--update-passwords`.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct User {
+    pub(super) name: String,
+    /// The environment variable that holds the password.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) password_env: Option<String>,
+    /// The file that holds the password, relative to this one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) password_file: Option<PathBuf>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct Quota {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) user: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) client_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) ip: Option<String>,
+    /// `user`, `client_id` or `ip`: the quota applies to each one that has none of its own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) defaults: Vec<At<String>>,
+    /// Such as `producer_byte_rate: 1MB`.
+    #[cfg_attr(test, schemars(schema_with = "tests::configs"))]
+    pub(super) configs: Configs,
+}
+
+/// A clause to append to an error, or nothing.
+pub(super) fn suggestion<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> String {
+    nearest(word, known).map(|it| format!("; did you mean {it}?")).unwrap_or_default()
+}
+
+impl File {
+    /// Errors do not quote their lines, in which a user may have written a password.
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        /// A file of the largest size has fewer.
+        const NODES_MAX: usize = 4 << 20;
+        let budget = serde_saphyr::budget! { max_nodes: NODES_MAX, max_events: 2 * NODES_MAX, enforce_alias_anchor_ratio: false };
+        let options = serde_saphyr::options! { with_snippet: false, budget: budget };
+        serde_saphyr::from_str_with_options(text, options).map_err(|error| {
+            let text = error.to_string();
+            let unknown =
+                text.split_once("unknown field `").and_then(|it| it.1.split_once("`, expected"));
+            let meant = unknown.map(|(word, known)| {
+                suggestion(
+                    word,
+                    known
+                        .split(" at line")
+                        .take(1)
+                        .flat_map(|it| it.split([' ', ',', '`']))
+                        .filter(|it| !["", "one", "of"].contains(it)),
+                )
+            });
+            text + &meant.unwrap_or_default()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::borrow::Cow;
+
+    use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema, schema_for};
+
+    use super::*;
+
+    impl<T: JsonSchema> JsonSchema for At<T> {
+        fn inline_schema() -> bool {
+            true
+        }
+
+        fn schema_name() -> Cow<'static, str> {
+            T::schema_name()
+        }
+
+        fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+            T::json_schema(generator)
+        }
+    }
+
+    pub(super) fn configs(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({"type": "object", "additionalProperties": {"type": ["string", "number", "boolean"]}})
+    }
+
+    #[test]
+    fn generated_docs_apply_schema() {
+        let (path, text) = (
+            concat!(env!("CARGO_MANIFEST_DIR"), "/docs/apply.schema.json"),
+            format!("{:#}\n", schema_for!(File).to_value()),
+        );
+        if std::env::var("KONTIKI_DOCS").as_deref() == Ok("write") {
+            std::fs::write(path, &text).unwrap();
+        }
+        assert!(std::fs::read_to_string(path).unwrap() == text, "run `make docs`");
+    }
+}

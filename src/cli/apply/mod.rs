@@ -1,0 +1,141 @@
+//! `kontiki apply` and `kontiki export`: topics, ACLs, users and quotas as a file (`docs/apply.md`).
+//!
+//! One plan is shown, validated by the cluster and then carried out. No state is kept, so a run can be repeated.
+
+pub(super) mod export;
+mod file;
+mod manifest;
+mod plan;
+mod steps;
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+pub(super) use self::manifest::Manifest;
+use self::plan::{Action, Plan};
+use super::connect::Connect;
+use super::error::Failure;
+use super::output::{count, escape, warn};
+use crate::client::{Admin, Client};
+use crate::service::RequestContext;
+use crate::service::cluster::ClusterService;
+
+/// Make topics, ACLs, users and quotas match a YAML or JSON file
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Examples:\n  kontiki apply cluster.yaml --dry-run\n  kontiki apply cluster.yaml\n  kontiki apply cluster.yaml --check --prune"
+)]
+pub(super) struct ApplyArgs {
+    #[command(flatten)]
+    connect: Connect,
+    /// The file, as `kontiki export` prints it
+    file: PathBuf,
+    /// Show the plan, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// As --dry-run, but exit with 10 if the cluster differs
+    #[arg(long, conflicts_with = "update_passwords")]
+    check: bool,
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Debug, Clone, Copy, Default, Args)]
+struct Options {
+    /// Delete what the file's sections do not list, and reset the configs that its topics do not list
+    #[arg(long)]
+    prune: bool,
+    /// Allow changes that delete records, such as a shorter retention or the pruning of a topic
+    #[arg(long)]
+    accept_loss: bool,
+    /// Also set the passwords of users that exist
+    #[arg(long)]
+    update_passwords: bool,
+}
+
+struct Target {
+    admin: Admin,
+    service: ClusterService,
+    context: RequestContext,
+}
+
+impl Target {
+    fn of(client: &Client) -> Self {
+        let (service, context) = ClusterService::remote(client.admin());
+        Self { admin: client.admin(), service, context }
+    }
+
+    async fn plan(&self, manifest: &Manifest, options: Options) -> Result<Plan, Failure> {
+        self.service.require_current(&self.context).await?;
+        let mut plan = plan::plan(self, manifest, options).await?;
+        plan.problems.extend(steps::run(self, &plan.changes, true).await?);
+        warn(&plan.warnings);
+        Ok(plan)
+    }
+
+    async fn carry_out(&self, manifest: &Manifest, plan: &mut Plan) -> Result<(), Failure> {
+        const PARTIAL: &str = "some changes may have been made, and another run continues";
+        refuse(manifest, plan, UNCHANGED)?;
+        plan.problems =
+            steps::run(self, &plan.changes, false).await.inspect_err(|_| warn([PARTIAL]))?;
+        plan.applied = plan.problems.is_empty();
+        refuse(manifest, plan, PARTIAL)
+    }
+}
+
+const UNCHANGED: &str = "nothing was changed";
+
+fn refuse(manifest: &Manifest, plan: &Plan, outcome: &str) -> Result<(), Failure> {
+    match String::from_iter(plan.problems.iter().map(|it| format!("\n  {}", escape(it)))).as_str() {
+        "" => Ok(()),
+        problems => Err(Failure::refused(format!(
+            "cannot apply {}; {outcome}:{problems}",
+            manifest.path.display()
+        ))),
+    }
+}
+
+/// For `kontiki dev --apply`, whose output belongs to its command.
+pub(super) async fn converge(client: &Client, manifest: &Manifest) -> Result<(), Failure> {
+    let target = Target::of(client);
+    target.carry_out(manifest, &mut target.plan(manifest, Options::default()).await?).await
+}
+
+pub(super) async fn run(args: ApplyArgs) -> Result<(), Failure> {
+    let manifest = Manifest::read(&args.file)?;
+    let target = Target::of(&args.connect.client().await?);
+    let mut plan = Box::pin(target.plan(&manifest, args.options)).await?;
+    let outcome = if args.check {
+        warn(&plan.problems);
+        if plan.changes.is_empty() && plan.problems.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::unhealthy())
+        }
+    } else if args.dry_run {
+        refuse(&manifest, &plan, UNCHANGED)
+    } else {
+        Box::pin(target.carry_out(&manifest, &mut plan)).await
+    };
+    outcome.and(args.connect.output.print(&plan, || plan_text(&plan)))
+}
+
+fn plan_text(plan: &Plan) -> String {
+    let mut lines = Vec::new();
+    for it in &plan.changes {
+        let sign = match it.action {
+            Action::Create => '+',
+            Action::Change => '~',
+            Action::Delete => '-',
+        };
+        lines.push(format!("{sign} {}", escape(&it.subject)));
+        lines.extend(it.details.iter().map(|it| format!("    {}", escape(it))));
+    }
+    lines.push(match count(plan.changes.len(), "change") {
+        _ if plan.changes.is_empty() && plan.problems.is_empty() => "No changes.".to_owned(),
+        changes if plan.applied => format!("Applied {changes}."),
+        changes => format!("Planned {changes}."),
+    });
+    lines.join("\n")
+}

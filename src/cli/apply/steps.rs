@@ -1,0 +1,125 @@
+//! Has the cluster validate a plan, or carry it out.
+
+use std::mem::discriminant;
+
+use super::Target;
+use super::manifest::at;
+use super::plan::Change;
+use crate::client::{Error, NewTopic};
+use crate::controller::{ConfigOperation, QuotaChange, Refusal};
+use crate::metadata::security::AclBinding;
+use crate::service::cluster::topics::DeleteRequest;
+use crate::service::user_edit::NewPassword;
+use crate::service::{AclOperation, Resource};
+use crate::types::ConfigResource;
+
+/// Metadata records in one request, well within the controller's limit.
+const BATCH_SIZE: usize = 2000;
+/// Assumed for a topic that takes the cluster's default.
+const DEFAULT_PARTITIONS: usize = 10;
+
+pub(super) enum Step {
+    CreateTopic(NewTopic),
+    AddPartitions(String, i32),
+    Configure(ConfigResource, Vec<(String, ConfigOperation)>),
+    DeleteTopic(String),
+    CreateUser(String, NewPassword),
+    SetPassword(String, NewPassword),
+    DeleteUser(String),
+    Quota(QuotaChange),
+    AddAcl(AclBinding),
+    RemoveAcl(AclBinding),
+}
+
+impl Step {
+    fn size(&self) -> usize {
+        match self {
+            Self::CreateTopic(it) => {
+                1 + it.configs.len()
+                    + it.partitions.map_or(DEFAULT_PARTITIONS, |it| it.unsigned_abs() as usize)
+            }
+            Self::AddAcl(_) | Self::RemoveAcl(_) => 1,
+            _ => BATCH_SIZE,
+        }
+    }
+}
+
+/// Returns what was refused. A real run stops after the first request with a refusal.
+pub(super) async fn run(
+    target: &Target,
+    mut changes: &[Change],
+    validate_only: bool,
+) -> Result<Vec<String>, Error> {
+    let mut problems = Vec::new();
+    while let Some(first) = changes.first()
+        && (validate_only || problems.is_empty())
+    {
+        let mut size = 0;
+        let alike = changes.iter().take_while(|it| {
+            size += it.step.size();
+            size <= BATCH_SIZE && discriminant(&it.step) == discriminant(&first.step)
+        });
+        let batch;
+        (batch, changes) = changes.split_at(alike.count().max(1));
+        let refusals = match Box::pin(send(target, batch, validate_only)).await {
+            Err(Error::Refused(refusal)) => vec![Some(refusal)],
+            refusals => refusals?,
+        };
+        problems.extend(batch.iter().zip(refusals).filter_map(|(it, refusal)| {
+            let problem = format!("{}: {}", it.subject, refusal?.message);
+            Some(it.line.map(|line| at(line, &problem)).unwrap_or(problem))
+        }));
+    }
+    Ok(problems)
+}
+
+fn refusals<T>(results: Vec<Result<T, Refusal>>) -> Vec<Option<Refusal>> {
+    results.into_iter().map(Result::err).collect()
+}
+
+async fn send(
+    Target { admin, service, context }: &Target,
+    batch: &[Change],
+    validate_only: bool,
+) -> Result<Vec<Option<Refusal>>, Error> {
+    let acls = batch.iter().filter_map(|it| match &it.step {
+        Step::AddAcl(acl) | Step::RemoveAcl(acl) => Some(acl.clone()),
+        _ => None,
+    });
+    match &batch[0].step {
+        Step::CreateTopic(_) => {
+            let topics = batch.iter().filter_map(|it| {
+                if let Step::CreateTopic(topic) = &it.step { Some(topic.clone()) } else { None }
+            });
+            return admin.create_topics(&Vec::from_iter(topics), validate_only).await.map(refusals);
+        }
+        Step::AddPartitions(name, count) => {
+            admin.create_partitions(name, *count, validate_only).await?
+        }
+        Step::Configure(topic, operations) => {
+            admin.alter_configs(topic.clone(), operations.clone(), validate_only).await?
+        }
+        Step::DeleteTopic(name) => {
+            let request = DeleteRequest {
+                names: vec![name.clone()],
+                if_exists: true,
+                dry_run: validate_only,
+            };
+            service.delete_topics(context, request).await?;
+        }
+        Step::Quota(change) => {
+            return admin.alter_quotas(vec![change.clone()], validate_only).await.map(refusals);
+        }
+        _ if validate_only => {
+            service.check_access(context, AclOperation::Alter, Resource::Cluster).await?
+        }
+        Step::CreateUser(name, new) => _ = service.create_user(context, name, new).await?,
+        Step::SetPassword(name, new) => _ = service.set_password(context, name, new).await?,
+        Step::DeleteUser(name) => _ = service.delete_user(context, name, None).await?,
+        Step::AddAcl(_) => return admin.create_acls(acls.collect()).await.map(refusals),
+        Step::RemoveAcl(_) => {
+            return admin.delete_acls(acls.map(Into::into).collect()).await.map(refusals);
+        }
+    }
+    Ok(Vec::new())
+}
