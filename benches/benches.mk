@@ -1,6 +1,6 @@
 # Benchmarks.
 
-.PHONY: start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-link bench-fail-back bench-tier bench-faults churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
+.PHONY: bench-dev start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-link bench-fail-back bench-tier bench-faults churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
 
 # How long a log directory takes to open: 10,000 partitions, and 3 GiB in one.
 start-time:
@@ -94,3 +94,8 @@ bench-scale:
 # Compaction of 1 GB with ten million keys: rate beside a plain copy, and memory.
 bench-compaction:
 	cargo bench --locked --package kontiki --bench compaction
+
+# From start to exit of `kontiki dev -- true`, and `kontiki apply` of a large file. Needs Python. BIN skips the build.
+bench-dev:
+	$(if $(BIN),,cargo build --release --locked)
+	python3 benches/dev.py '$(abspath $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki))'

@@ -1,6 +1,6 @@
 # Tests with earlier releases, other clients and other systems.
 
-.PHONY: release-check api-check upgrade-test compat security-test snippets-test ecosystem link-test bucket-test tier-test alerts-test api-test console-test exactly-once
+.PHONY: application-test release-check api-check upgrade-test compat security-test snippets-test ecosystem link-test bucket-test tier-test alerts-test api-test console-test exactly-once
 
 # Every suite that CI leaves out, against one release binary or BIN. SUITES selects some; ARGS=--install only installs.
 release-check:
@@ -61,3 +61,7 @@ console-test:
 exactly-once:
 	$(if $(BIN),,cargo build --release --locked)
 	tests/compat/exactly-once/run $(or $(BIN),target/release/kontiki)
+
+# The examples of docs/testing-applications.md, with faults and chaos. Needs Python, Go, Java and Maven. BIN skips the build.
+application-test:
+	tests/applications/run $(ARGS)

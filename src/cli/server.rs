@@ -25,6 +25,9 @@ pub(super) struct ServerArgs {
     /// Stop when standard input is closed
     #[arg(long, hide = true)]
     exit_with_parent: bool,
+    /// The socket at which `kontiki dev` decides on faults
+    #[arg(long, hide = true, requires = "exit_with_parent")]
+    dev_faults: Option<PathBuf>,
 }
 
 // Shared with `kontiki config check`.
@@ -111,6 +114,10 @@ pub(super) fn run(args: ServerArgs) -> Result<(), Failure> {
     let runner = node::Runner::new().map_err(refused)?;
     if args.exit_with_parent {
         lifeline::hold();
+    }
+    if let Some(socket) = args.dev_faults {
+        kontiki_server::server::faults::enable(socket)
+            .map_err(|error| Failure::refused(format!("cannot enable faults: {error}")))?;
     }
     let (review, config) = args.settings.review()?;
     let config = config.and_then(|config| Ok((config.log_format()?, config)));

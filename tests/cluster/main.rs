@@ -18,6 +18,7 @@ mod workload;
 mod acls;
 mod added_partitions;
 mod admin_views;
+mod applications;
 mod audited;
 mod backup;
 mod bad_input;

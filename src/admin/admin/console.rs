@@ -42,7 +42,7 @@ const FILES: &[(&str, &str)] = embed! {
     "theme.js" "traffic.js" "views.js"
     "pages/acls.js" "pages/broker.js" "pages/brokers.js" "pages/configs.js" "pages/consumers.js"
     "pages/group.js" "pages/groups.js" "pages/history.js" "pages/links.js" "pages/login.js"
-    "pages/conditions.js" "pages/mirrors.js" "pages/moves.js" "pages/tiers.js"
+    "pages/conditions.js" "pages/faults.js" "pages/mirrors.js" "pages/moves.js" "pages/tiers.js"
     "pages/nodes.js" "pages/overview.js" "pages/partition.js" "pages/plan.js" "pages/produce.js"
     "pages/quotas.js" "pages/record.js" "pages/records.js" "pages/replicas.js" "pages/search.js"
     "pages/topic.js" "pages/topics.js" "pages/users.js"

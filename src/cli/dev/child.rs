@@ -58,10 +58,10 @@ impl Child {
     }
 
     /// Starts the process. It logs to a file of its own.
-    pub(super) fn start(&mut self, program: &Path, layout: &Layout) -> io::Result<()> {
+    pub(super) fn start(&mut self, program: &Path, layout: &Layout, faults: &Path) -> io::Result<()> {
         let log = OpenOptions::new().create(true).append(true).open(layout.log_file(self.id))?;
         let mut command = process::Command::new(program);
-        command.args(["server", "--exit-with-parent", "--no-env"]);
+        command.args(["server", "--exit-with-parent", "--no-env", "--dev-faults"]).arg(faults);
         if let Some(secrets) = layout.secrets() {
             command.arg("--config").arg(secrets.server_file());
         }

@@ -18,7 +18,9 @@ use crate::cli::error::Failure;
 use crate::types::text::shell_quote;
 
 /// Longest line.
-const LINE_MAX: u64 = 64 << 10;
+const LINE_MAX: u64 = 1 << 20;
+/// Names the data directory for commands without `--data`.
+pub(super) const DATA_VARIABLE: &str = "KONTIKI_DEV_DATA";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::cli) enum Command {
@@ -30,12 +32,13 @@ pub(in crate::cli) enum Command {
     Stop,
     Clock,
     DelaySyncs { delay_ms: u64 },
+    Down,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::cli) struct Request {
     pub(in crate::cli) command: Command,
-    /// Of the node; `None` only for the status.
+    /// Of the node; `None` for the whole cluster.
     pub(in crate::cli) id: Option<i32>,
     /// Of the wall clock, in seconds; for [`Command::Clock`].
     pub(in crate::cli) shift_s: i64,
@@ -71,6 +74,11 @@ impl Connection {
             |error| Failure::unreachable(format!("lost the connection to `kontiki dev`: {error}"));
         self.send(request).await.map_err(gone)?;
         self.receive().await.map_err(gone)
+    }
+
+    pub(super) fn socket(&self) -> io::Result<PathBuf> {
+        let address = self.stream.get_ref().peer_addr()?;
+        Ok(address.as_pathname().ok_or(io::ErrorKind::NotFound)?.to_owned())
     }
 
     /// Where its cluster runs.
@@ -128,7 +136,8 @@ pub(super) async fn listen(base_port: u16) -> Result<(UnixListener, PathBuf), Fa
 
 /// The supervisor of the cluster in this directory, and never that of another: it may be asked to kill.
 pub(in crate::cli) async fn find(data: Option<&Path>) -> Result<Connection, Failure> {
-    let data = data.unwrap_or(Path::new(DATA_DEFAULT));
+    let inherited = std::env::var_os(DATA_VARIABLE).filter(|it| !it.is_empty()).map(PathBuf::from);
+    let data = data.or(inherited.as_deref()).unwrap_or(Path::new(DATA_DEFAULT));
     if let Some(memory) = Memory::read(data)
         && let Ok(path) = socket_path(memory.base_port)
         && let Ok(stream) = UnixStream::connect(path).await

@@ -12,7 +12,7 @@ use super::secure::Secrets;
 use crate::cli::error::Failure;
 use crate::config::Config;
 use crate::types::text::shell_quote;
-use crate::types::{FileLock, random, time};
+use crate::types::{FileLock, HostPort, random, time};
 
 pub(super) const DATA_DEFAULT: &str = "kontiki-data";
 const NODES_DEFAULT: u16 = 3;
@@ -43,6 +43,8 @@ pub(super) struct Layout {
     set: Vec<(String, String)>,
     /// Nodes reach each other by addresses of their own, and come from such, so that somebody can stand between.
     pub(super) peers_apart: bool,
+    /// Where clients outside a container reach each node. The others then have a listener of their own.
+    pub(super) advertised: Vec<HostPort>,
     pub(super) is_secure: bool,
     pub(super) is_tiered: bool,
     /// Held for as long as the cluster runs; the operating system releases it however that ends.
@@ -78,6 +80,7 @@ impl Layout {
     ) -> Result<Self, Failure> {
         let data = data.unwrap_or_else(|| DATA_DEFAULT.into());
         let before = Memory::read(&data);
+        let base_port = base_port.filter(|port| *port != 0 || before.is_none());
         let nodes = nodes.or(before.map(|before| before.nodes)).unwrap_or(NODES_DEFAULT);
         if let (Some(before), Some(base_port)) = (before, base_port)
             && base_port != before.base_port
@@ -110,6 +113,7 @@ impl Layout {
             base_port,
             set,
             peers_apart: false,
+            advertised: Vec::new(),
             lock: None,
         })
     }
@@ -133,6 +137,7 @@ impl Layout {
             base_port,
             set,
             peers_apart: false,
+            advertised: Vec::new(),
             is_secure: false,
             is_tiered: false,
             lock: None,
@@ -261,6 +266,10 @@ impl Layout {
     }
 
     pub(super) fn client(&self, id: u16) -> u16 {
+        self.outside(id) + if self.advertised.is_empty() { 0 } else { 300 }
+    }
+
+    pub(super) fn outside(&self, id: u16) -> u16 {
         self.base_port + id
     }
 
@@ -312,10 +321,20 @@ impl Layout {
             ("node.id", id.to_string()),
             ("controller.quorum.voters", voters.collect::<Vec<_>>().join(",")),
             ("data.dir", self.data.join(format!("node-{id}")).display().to_string()),
-            ("listeners", local(self.client(id))),
             ("peer.listener", local(self.peer(id))),
             ("admin.listener", local(self.admin(id))),
         ];
+        let inside = local(self.client(id));
+        match self.advertised.get(usize::from(id) - 1) {
+            None => configs.push(("listeners", inside)),
+            Some(outside) => configs.extend([
+                ("listeners", format!("INSIDE://{inside},OUTSIDE://0.0.0.0:{}", self.outside(id))),
+                ("advertised.listeners", format!("INSIDE://{inside},OUTSIDE://{outside}")),
+                ("listener.security.protocol.map", "INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT".to_owned()),
+                ("inter.broker.listener.name", "INSIDE".to_owned()),
+                ("allow.unauthenticated.listeners", "true".to_owned()),
+            ]),
+        }
         if self.peers_apart {
             configs.push(("advertised.peer.listener", advertised(id)));
             configs.push(("peer.source.address", apart::comes_from(id).to_string()));
@@ -400,6 +419,7 @@ mod tests {
             is_tiered: false,
             set,
             peers_apart: false,
+            advertised: Vec::new(),
             lock: None,
         }
     }

@@ -4,15 +4,21 @@
 //! it when it ends, whatever ends it. It listens on a Unix socket in a directory of the user, named after the base port;
 //! the other `dev` commands find it there.
 
+mod access;
 mod admin_port;
 mod child;
 mod control;
+mod detach;
+mod faults;
 mod gateway;
+mod guest;
 mod layout;
+mod ports;
 mod readiness;
 mod secure;
 mod supervisor;
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
@@ -23,18 +29,21 @@ pub(super) use self::control::{Command as Verb, Request, find};
 use self::layout::Layout;
 pub(super) use self::layout::apart;
 pub(super) use self::secure::{Probe, Secrets, Settings};
+use self::supervisor::Job;
+use super::apply::Manifest;
 use super::pairs::parse_pair;
 use super::error::Failure;
 use super::lifeline;
 use super::output::{Output, columns};
 use crate::types::text::shell_quote;
 use crate::types::tasks::boxed_local;
+use crate::types::{Uuid, random};
 
 /// Run a local cluster, and kill or pause its nodes
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
-    after_help = "Examples:\n  kontiki dev\n  kontiki dev --secure\n  kontiki dev --ephemeral --nodes 1 --output json\n  kontiki dev kill 2 && kontiki dev status"
+    after_help = "Examples:\n  kontiki dev\n  kontiki dev --secure\n  kontiki dev --ephemeral --nodes 1 --output json\n  kontiki dev --apply topics.yaml -- pytest\n  kontiki dev kill 2 && kontiki dev status"
 )]
 pub(super) struct DevArgs {
     #[command(subcommand)]
@@ -43,7 +52,7 @@ pub(super) struct DevArgs {
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: Option<u16>,
     /// Data directory; an existing one resumes its cluster. Commands such as `kill` act on the
-    /// cluster that runs in it, and on no other [default: kontiki-data]
+    /// cluster that runs in it, and on no other [default: for those, KONTIKI_DEV_DATA; else kontiki-data]
     #[arg(long, global = true, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Keep everything in a temporary directory, and remove it at the end
@@ -57,13 +66,35 @@ pub(super) struct DevArgs {
     #[arg(long)]
     tiered: bool,
     /// Node N listens for clients on this + N, for peers on + 100 + N, for admin HTTP on + 200 + N;
-    /// the web console is on this port
-    /// [default: as last time, else 9091]
-    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_000))]
+    /// the web console is on this port. 0 chooses free ports
+    /// [default: as last time, else 0 with a COMMAND, else 9091]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(0..=65_000))]
     base_port: Option<u16>,
     /// A setting for every node; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
+    /// Create the topics, ACLs, users and quotas of this file, as `kontiki apply` does
+    #[arg(long, value_name = "FILE")]
+    apply: Option<PathBuf>,
+    /// Return when the cluster is ready, and leave it running until `kontiki dev down`
+    #[arg(long, conflicts_with_all = ["run", "chaos", "exit_with_parent"])]
+    detach: bool,
+    /// This is the process that --detach leaves running
+    #[arg(long, hide = true)]
+    detached: bool,
+    /// For a container: serve clients and the console on all interfaces, without a login. Give the host at which
+    /// clients reach it, or the mapped HOST:PORT of each node
+    #[arg(long, value_name = "HOST[:PORT,...]")]
+    advertise: Option<String>,
+    /// Inject faults that a correct application survives, kill nodes, and report what was hit
+    #[arg(long)]
+    chaos: bool,
+    /// Draw the same faults as an earlier run [default: random]
+    #[arg(long, requires = "chaos")]
+    seed: Option<u64>,
+    /// Run this with a temporary cluster in KAFKA_BOOTSTRAP_SERVERS, and exit with its code
+    #[arg(last = true, value_name = "COMMAND")]
+    run: Vec<OsString>,
     /// Advertise separate peer addresses, so that a proxy can relay traffic between nodes
     #[arg(long, hide = true)]
     peers_apart: bool,
@@ -75,7 +106,7 @@ pub(super) struct DevArgs {
     output: Output,
 }
 
-#[derive(Debug, Clone, Copy, Subcommand)]
+#[derive(Debug, Subcommand)]
 enum DevCommand {
     /// Show the state of each node
     #[command(after_help = "Example:\n  kontiki dev status --output json")]
@@ -95,6 +126,14 @@ enum DevCommand {
     /// Stop a node with a controlled shutdown (SIGTERM)
     #[command(after_help = "Example:\n  kontiki dev stop 2")]
     Stop { id: i32 },
+    /// Stop the whole cluster
+    #[command(after_help = "Example:\n  kontiki dev --detach && kontiki dev down")]
+    Down,
+    /// Inject a fault into the requests of clients
+    Fault(Box<faults::FaultArgs>),
+    /// End the processes of a run when standard input ends
+    #[command(hide = true, after_help = "Example:\n  kontiki dev guard RUN")]
+    Guard { run: Uuid },
     /// Skew a node's wall clock
     #[command(after_help = "Example:\n  kontiki dev clock 2 3600")]
     Clock {
@@ -112,9 +151,22 @@ pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
         .build()
         .map_err(|error| Failure::refused(format!("cannot start: {error}")))?;
     let Some(command) = args.command else {
-        let mut layout = match args.ephemeral {
-            true => Layout::ephemeral(args.nodes, args.base_port, args.set),
-            false => Layout::durable(args.data, args.nodes, args.base_port, args.set)?,
+        if args.detached {
+            let _ = rustix::process::setsid();
+        } else if args.detach {
+            return detach::start();
+        }
+        let has_command = !args.run.is_empty();
+        let job = Job {
+            manifest: args.apply.as_deref().map(Manifest::read).transpose()?,
+            chaos_seed: args.chaos.then(|| args.seed.unwrap_or(random::seed() >> 32)),
+            command: args.run,
+            is_detached: args.detached,
+        };
+        let base_port = args.base_port.or(has_command.then_some(0));
+        let mut layout = match args.ephemeral || has_command && args.data.is_none() {
+            true => Layout::ephemeral(args.nodes, base_port, args.set),
+            false => Layout::durable(args.data, args.nodes, base_port, args.set)?,
         };
         layout.peers_apart = args.peers_apart;
         layout.is_secure |= args.secure;
@@ -122,9 +174,17 @@ pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
         if args.exit_with_parent {
             lifeline::hold();
         }
-        return runtime.block_on(boxed_local(supervisor::run(layout, args.output)));
+        return runtime.block_on(boxed_local(supervisor::run(layout, args.advertise, job, args.output)));
     };
     let request = match command {
+        DevCommand::Guard { run } => {
+            guest::guard(run);
+            return Ok(());
+        }
+        DevCommand::Fault(fault) => {
+            return runtime.block_on(boxed_local(faults::run(*fault, args.data.as_deref(), args.output)));
+        }
+        DevCommand::Down => Request::new(Command::Down, None),
         DevCommand::Status => Request::new(Command::Status, None),
         DevCommand::Kill { id } => Request::new(Command::Kill, Some(id)),
         DevCommand::Pause { id } => Request::new(Command::Pause, Some(id)),

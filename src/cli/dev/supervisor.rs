@@ -2,9 +2,13 @@
 //!
 //! Invariant: no node outlives the supervisor. Those it stops it waits for; when it is killed, their lifelines end.
 
+mod job;
+
 use std::fs;
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -13,10 +17,15 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
+pub(super) use self::job::Job;
+use super::access::Access;
 use super::child::{Child, State, describe};
 use super::control::{self, Command, Connection, Reply, Request};
+use super::faults::{Chaos, Faults, socket_beside};
 use super::gateway::{self, Gateway, NodeState};
+use super::guest::Guest;
 use super::layout::{Layout, local};
+use super::ports;
 use super::readiness::{wait_until_ready, wait_until_ready_over_tls};
 use super::secure::{self, Probe};
 use crate::cli::error::Failure;
@@ -32,28 +41,67 @@ const STOP_MAX: Duration = Duration::from_secs(15);
 const LOG_TAIL: usize = 15;
 
 /// Starts the cluster, and stops it on Ctrl-C, SIGTERM, or when the terminal is closed.
-pub(super) async fn run(mut layout: Layout, output: Output) -> Result<(), Failure> {
+pub(super) async fn run(
+    mut layout: Layout,
+    advertise: Option<String>,
+    job: Job,
+    output: Output,
+) -> Result<(), Failure> {
     let started = time::now();
     let cannot = |error: io::Error| Failure::refused(format!("cannot start: {error}"));
     // First: as PID 1, this process receives only the signals that it handles.
     let mut signals = Signals::new().map_err(cannot)?;
+    let host = if advertise.is_some() { Ipv4Addr::UNSPECIFIED } else { Ipv4Addr::LOCALHOST };
+    let web;
+    (layout.base_port, web) = match layout.base_port {
+        0 => ports::reserve(host).await?,
+        port => (port, gateway::listen(host, port).await.map_err(cannot)?),
+    };
+    if let Some(given) = advertise {
+        if layout.is_secure {
+            return Err(Failure::usage("--advertise does not apply to a secure cluster"));
+        }
+        let own = Vec::from_iter(layout.ids().map(|id| layout.outside(id)));
+        layout.advertised = ports::advertised(&given, &own)?;
+    }
     layout.prepare()?;
     let program = std::env::current_exe().map_err(cannot)?;
     let tls = layout.secrets().map(|it| it.anonymous_connector()).transpose().map_err(cannot)?;
-    let web = gateway::listen(layout.base_port).await.map_err(cannot)?;
-    let console = format!("http://{}/", web.local_addr().map_err(cannot)?);
+    let console = format!("http://{}/", local(web.local_addr().map_err(cannot)?.port()));
     let (listener, socket) = control::listen(layout.base_port).await?;
     let (news, events) = mpsc::channel(64);
     let children = layout.ids().map(Child::new).collect();
     let states = watch::Sender::default();
-    tokio::spawn(boxed(Gateway::new(states.subscribe(), tls, news.clone()).serve(web)));
-    let waiting = Vec::new();
-    let mut supervisor =
-        Supervisor { layout, program, children, news, waiting, output, console, states };
+    let faults = Faults::start(socket_beside(&socket), Access::to(&layout)).map_err(cannot)?;
+    tokio::spawn(boxed(Gateway::new(states.subscribe(), tls, news.clone(), faults.clone()).serve(web)));
+    let mut supervisor = Supervisor {
+        layout,
+        program,
+        children,
+        news,
+        waiting: Vec::new(),
+        output,
+        console,
+        states,
+        faults,
+        job,
+        chaos: None,
+        guest: None,
+        stopper: None,
+    };
     let ended = supervisor.supervise(started, listener, events, &mut signals).await;
+    supervisor.guest = None;
+    supervisor.chaos.iter().for_each(Chaos::report);
     supervisor.stop_all(&mut signals).await;
     let _ = fs::remove_file(socket);
+    supervisor.faults.remove_files();
     supervisor.layout.clean_up();
+    let (status, stopper) = (supervisor.status(), supervisor.stopper.take());
+    // Releases the directory, for a start that follows at once.
+    drop(supervisor);
+    if let Some(mut stopper) = stopper {
+        let _ = stopper.send(&Reply { refused: None, status }).await;
+    }
     ended
 }
 
@@ -69,10 +117,17 @@ struct Supervisor {
     console: String,
     /// Tells the gateway which nodes it can ask.
     states: watch::Sender<Vec<NodeState>>,
+    faults: Arc<Faults>,
+    job: Job,
+    chaos: Option<Chaos>,
+    guest: Option<Guest>,
+    /// A `kontiki dev down` that waits for the end.
+    stopper: Option<Connection>,
 }
 
 pub(super) enum Event {
     Ready { id: u16, generation: u32 },
+    Down(Connection),
     Asked { request: Request, reply: oneshot::Sender<Reply> },
 }
 
@@ -113,24 +168,40 @@ impl Supervisor {
                 .map_err(|error| Failure::refused(format!("cannot start a node: {error}")))?;
         }
         let mut all_were_ready = false;
+        let mut was_signalled = false;
         loop {
             self.publish_states();
             tokio::select! {
-                _ = signals.stop.recv() => return Ok(()),
-                _ = signals.child.recv() => self.on_child_ended(all_were_ready)?,
+                signal = signals.stop.recv() => match &self.guest {
+                    Some(guest) if !std::mem::replace(&mut was_signalled, true) => guest.forward(signal),
+                    _ => return self.job.stopped_by(signal),
+                },
+                _ = signals.child.recv() => {
+                    self.on_child_ended(all_were_ready)?;
+                    if let Some(outcome) = self.guest.as_mut().and_then(Guest::ended) {
+                        return outcome;
+                    }
+                }
                 Ok((stream, _)) = listener.accept() => {
                     tokio::spawn(boxed(serve(Connection::new(stream), self.news.clone())));
                 }
                 Some(event) = events.recv() => match event {
                     Event::Ready { id, generation } => self.on_ready(id, generation),
                     Event::Asked { request, reply } => self.on_asked(request, reply),
+                    Event::Down(stopper) => {
+                        self.stopper = Some(stopper);
+                        return self.job.stopped_by("`kontiki dev down`");
+                    }
                 },
             }
             let is_ready = |it: &Child| matches!(it.state, State::Running | State::Decommissioned);
             if !all_were_ready && self.children.iter().all(is_ready) {
                 all_were_ready = true;
-                // Where it cannot be printed, the cluster runs all the same.
-                let _ = self.announce(time::now() - started);
+                tokio::select! {
+                    biased; // A command that has started gets the signal itself.
+                    begun = Box::pin(self.begin_job(started)) => begun?,
+                    signal = signals.stop.recv() => return self.job.stopped_by(signal),
+                }
             }
         }
     }
@@ -151,7 +222,7 @@ impl Supervisor {
             secrets.ensure_node(child.id, time::wall_ms())?;
             probe = Some(Probe::new(&secrets, child.id)?);
         }
-        child.start(&self.program, &self.layout)?;
+        child.start(&self.program, &self.layout, &self.faults.socket)?;
         let (id, generation, news) = (child.id, child.generation, self.news.clone());
         let admin_port = self.layout.admin(id);
         tokio::spawn(boxed(async move {
@@ -240,7 +311,7 @@ impl Supervisor {
         let child = &mut self.children[index];
         let (id, state) = (child.id, child.state);
         let can = match request.command {
-            Command::Status => true,
+            Command::Status | Command::Down => true,
             Command::Start => !child.is_alive(),
             Command::Resume => state == State::Paused,
             Command::Pause => matches!(state, State::Starting | State::Running),
@@ -254,7 +325,7 @@ impl Supervisor {
             });
         }
         match request.command {
-            Command::Status => return Ok(None),
+            Command::Status | Command::Down => return Ok(None),
             Command::Pause => child.pause(),
             Command::Resume => child.resume(),
             Command::Kill => child.kill(),
@@ -298,6 +369,7 @@ impl Supervisor {
 
     fn view(&self, nodes: &[Value]) -> Value {
         let mut view = json!({ "data": self.layout.data.display().to_string(), "nodes": nodes });
+        view["bootstrap"] = self.layout.bootstrap().into();
         view["console"] = self.console.as_str().into();
         if let Some(secrets) = self.layout.secrets() {
             view["secure"] = secrets.view();
@@ -349,9 +421,17 @@ impl Supervisor {
             );
         }
         let flag = self.layout.data_flag();
+        let stop = match self.job.is_detached {
+            true => format!("`kontiki dev down{flag}`"),
+            false => "Ctrl-C".to_owned(),
+        };
+        if !self.layout.advertised.is_empty() {
+            let addresses = Vec::from_iter(self.layout.advertised.iter().map(ToString::to_string));
+            logins += &format!("open   to any client, without a login, at {}\n", addresses.join(","));
+        }
         let until = if self.layout.is_ephemeral { " (removed at the end)" } else { "" };
         format!(
-            "{} ready in {:.1} s. Ctrl-C stops them.\n\n{nodes}\n\n\
+            "{} ready in {:.1} s. {stop} stops them.\n\n{nodes}\n\n\
              web    {}  (the console; kill a node there and watch the failover)\n\
              data   {}{until}\n\
              try    {bootstrap}kontiki topic create greetings\n       \
@@ -370,7 +450,7 @@ impl Supervisor {
     /// Stops all nodes at once, and waits for them; kills what is left after a while, or when told a second time.
     async fn stop_all(&mut self, signals: &mut Signals) {
         for child in self.children.iter_mut().filter(|child| child.is_alive()) {
-            child.stop();
+            if self.layout.is_ephemeral && !self.job.command.is_empty() { child.kill() } else { child.stop() }
         }
         let mut is_late = false;
         let patience = sleep(STOP_MAX);
@@ -399,7 +479,10 @@ impl Supervisor {
 /// One other command.
 async fn serve(mut connection: Connection, news: mpsc::Sender<Event>) {
     const REQUEST_MAX: Duration = Duration::from_secs(10);
-    while let Ok(Ok(request)) = timeout(REQUEST_MAX, connection.receive()).await {
+    while let Ok(Ok(request)) = timeout(REQUEST_MAX, connection.receive::<Request>()).await {
+        if request.command == Command::Down {
+            return drop(news.send(Event::Down(connection)).await);
+        }
         let (reply, answer) = oneshot::channel();
         if news.send(Event::Asked { request, reply }).await.is_err() {
             return;

@@ -7,6 +7,8 @@
 
 #[cfg(test)]
 mod authorization_test;
+#[doc(hidden)]
+pub mod faults;
 mod kafka;
 mod listener;
 mod memory;

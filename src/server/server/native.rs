@@ -6,6 +6,7 @@
 //! Invariant: what nodes say to each other (registrations, heartbeats, ISR changes) is refused here, whoever says it.
 
 mod admission;
+mod faults;
 mod tools;
 
 use std::io;
@@ -154,6 +155,10 @@ async fn serve_calls(
             Ok(Some((frame, share))) => {
                 let (meter, mut service) = (meter.of_client(OWN_CLIENT_ID), service.clone());
                 service.context = service.context.with_meter(meter.clone());
+                if super::faults::are_active() {
+                    Box::pin(service.start_with_faults(frame, share, &mut calls)).await?;
+                    continue;
+                }
                 timed(meter.as_deref(), || service.start(frame, share, &mut calls));
             }
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),

@@ -48,6 +48,11 @@ impl Service {
 }
 
 impl BrokerService {
+    /// Not authorized: only the supervisor of `kontiki dev` gets the name.
+    pub(crate) fn topic_name_for_faults(&self, id: TopicId) -> Option<String> {
+        Some(self.node.image().topic_by_id(id)?.name.to_string())
+    }
+
     /// For a client that asks where to go. Waits briefly for metadata that is known to be imminent.
     pub(crate) async fn settled_view<'a>(
         &'a self,

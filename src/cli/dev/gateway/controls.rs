@@ -7,27 +7,46 @@ use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode, Uri};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::{Answer, Gateway, upstream};
 use crate::admin::console::problem;
 use crate::cli::dev::control::{Command, Request};
+use crate::cli::dev::faults::Order;
 use crate::cli::dev::supervisor::Event;
 
 /// The supervisor refuses a command at once, but confirms a start only when the node is ready, which needs a quorum.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(500);
 
+enum Asked {
+    Nodes,
+    Node(Request),
+    Faults(Order),
+}
+
 impl Gateway {
     /// `path` is what follows `/dev/`.
-    pub(super) async fn control(&self, head: &Parts, path: &str) -> Answer {
+    pub(super) async fn control(&self, head: &Parts, path: &str, body: &[u8]) -> Answer {
         let segments: Vec<&str> = path.split('/').collect();
         let asked = match (&head.method, &segments[..]) {
-            (&Method::GET, ["nodes"]) => None,
+            (&Method::GET, ["nodes"]) => Asked::Nodes,
+            (&Method::GET, ["faults"]) => Asked::Faults(Order::List),
+            (&Method::POST, ["faults"]) => match serde_json::from_slice(body) {
+                Ok(fault) => Asked::Faults(Order::Add(fault)),
+                Err(error) => {
+                    return problem(StatusCode::BAD_REQUEST, format!("invalid fault: {error}"));
+                }
+            },
+            (&Method::DELETE, ["faults"]) => Asked::Faults(Order::Clear(None)),
+            (&Method::DELETE, ["faults", id]) => match id.parse() {
+                Ok(id) => Asked::Faults(Order::Clear(Some(id))),
+                Err(_) => return unknown(head),
+            },
             (&Method::GET, ["nodes", id, "metrics"]) => return self.metrics(head, id).await,
             (&Method::POST, ["nodes", id, name]) => match (command(name), id.parse()) {
-                (Some(command), Ok(id)) => Some(Request::new(command, Some(id))),
+                (Some(command), Ok(id)) => Asked::Node(Request::new(command, Some(id))),
                 _ => return unknown(head),
             },
             _ => return unknown(head),
@@ -36,11 +55,24 @@ impl Gateway {
             Ok(identity) => identity,
             Err(refusal) => return *refusal,
         };
+        let (is_allowed, right) = if head.method == Method::GET {
+            (identity.may_describe_cluster, "Describe")
+        } else {
+            (identity.may_alter_cluster, "Alter")
+        };
         match asked {
-            None if identity.may_describe_cluster => self.status(),
-            Some(request) if identity.may_alter_cluster => self.obey(request).await,
-            None => problem(StatusCode::FORBIDDEN, "this needs Describe on the cluster"),
-            Some(_) => problem(StatusCode::FORBIDDEN, "this needs Alter on the cluster"),
+            _ if !is_allowed => {
+                problem(StatusCode::FORBIDDEN, format!("this needs {right} on the cluster"))
+            }
+            Asked::Nodes => self.status(),
+            Asked::Node(request) => self.obey(request).await,
+            Asked::Faults(order) => match self.faults.obey(order) {
+                Ok(list) => json_answer(&list),
+                Err(reason) if head.method == Method::DELETE => {
+                    problem(StatusCode::NOT_FOUND, reason)
+                }
+                Err(reason) => problem(StatusCode::BAD_REQUEST, reason),
+            },
         }
     }
 
@@ -48,9 +80,7 @@ impl Gateway {
         let nodes = self.upstream.nodes().into_iter();
         let nodes: Vec<_> =
             nodes.map(|it| json!({ "id": it.id, "state": it.state.name() })).collect();
-        let mut answer = Response::new(Full::from(json!({ "nodes": nodes }).to_string()));
-        answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        answer
+        json_answer(&json!({ "nodes": nodes }))
     }
 
     /// The node checks the caller itself.
@@ -89,4 +119,10 @@ fn command(name: &str) -> Option<Command> {
 
 fn unknown(head: &Parts) -> Answer {
     problem(StatusCode::NOT_FOUND, format!("there is no {} {}", head.method, head.uri.path()))
+}
+
+fn json_answer(json: &Value) -> Answer {
+    let mut answer = Response::new(Full::from(json.to_string()));
+    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    answer
 }

@@ -1,7 +1,7 @@
 //! The console's address under `kontiki dev`: an HTTP listener of the supervisor, so that it outlives every node.
 //!
 //! It serves the console's files, relays the admin API to a node that runs, and has the routes below `/dev/` that kill,
-//! pause and start nodes. No node has these routes.
+//! pause and start nodes, and inject faults. No node has these routes.
 //!
 //! Invariant: the gateway has no identity of its own. Nodes check the caller's `Authorization` header, also for `/dev/`.
 
@@ -32,6 +32,7 @@ use tokio_rustls::TlsConnector;
 use self::logins::Logins;
 pub(super) use self::upstream::NodeState;
 use self::upstream::Upstream;
+use super::faults::Faults;
 use super::supervisor::Event;
 use crate::admin::{BODY_SIZE_MAX, CONNECTIONS_MAX, console};
 use crate::types::tasks::boxed;
@@ -48,13 +49,14 @@ pub(super) struct Gateway {
     upstream: Upstream,
     logins: Logins,
     supervisor: mpsc::Sender<Event>,
+    faults: Arc<Faults>,
 }
 
-/// Listens on loopback, on any free port if this one is taken: the cluster is useful without the usual address.
-pub(super) async fn listen(port: u16) -> io::Result<TcpListener> {
-    match TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await {
+/// Listens on any free port if this one is taken: the cluster is useful without the usual address.
+pub(super) async fn listen(host: Ipv4Addr, port: u16) -> io::Result<TcpListener> {
+    match TcpListener::bind((host, port)).await {
         Ok(listener) => Ok(listener),
-        Err(_) => TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await,
+        Err(_) => TcpListener::bind((host, 0)).await,
     }
 }
 
@@ -64,8 +66,9 @@ impl Gateway {
         nodes: watch::Receiver<Vec<NodeState>>,
         tls: Option<TlsConnector>,
         supervisor: mpsc::Sender<Event>,
+        faults: Arc<Faults>,
     ) -> Self {
-        Self { upstream: Upstream::new(nodes, tls), logins: Logins::default(), supervisor }
+        Self { upstream: Upstream::new(nodes, tls), logins: Logins::default(), supervisor, faults }
     }
 
     /// Serves until the runtime ends.
@@ -109,11 +112,11 @@ impl Gateway {
         {
             return answer;
         }
-        if let Some(path) = head.uri.path().strip_prefix("/dev/") {
-            return self.control(head, path).await;
-        }
         match timeout(READ_TIMEOUT, Limited::new(body, BODY_SIZE_MAX).collect()).await {
             Ok(Ok(body)) => {
+                if let Some(path) = head.uri.path().strip_prefix("/dev/") {
+                    return self.control(head, path, &body.to_bytes()).await;
+                }
                 let request =
                     upstream::relayed(&head.method, &head.uri, &head.headers, body.to_bytes());
                 self.upstream.send_to_any(&request).await

@@ -23,6 +23,7 @@ use crate::protocol::kafka::{
     api_table, encode_response,
 };
 use crate::security::quota::{ConnectionMeter, Meter, timed, timed_polls};
+use crate::server::faults;
 use crate::server::memory::Share;
 use crate::service::{BrokerService, RequestContext};
 use crate::storage::Slice;
@@ -121,6 +122,7 @@ impl Dispatcher {
 impl Service for Dispatcher {
     fn start(&mut self, frame: BytesMut) -> Started {
         let (size, metrics) = (frame.len(), &self.front.config.metrics);
+        let copy = (faults::are_active() && self.front.service.is_some()).then(|| frame.clone());
         match route(frame) {
             Ok(Route::Serve { api, client, .. }) if !self.front.serves(api) => {
                 let name = api.name();
@@ -139,7 +141,14 @@ impl Service for Dispatcher {
                 let (front, fetch_session) = (self.front.clone(), self.fetch_session.clone());
                 let (share_sessions, account) = (self.share_sessions.clone(), self.account.clone());
                 let call = Call { front, version, context, fetch_session, share_sessions, account };
-                match timed(meter.as_deref(), || start(api, call, correlation_id, body)) {
+                let begin = || match copy {
+                    None => start(api, call, correlation_id, body),
+                    Some(copy) => {
+                        let work = super::faults::serve(api, call, correlation_id, body, copy);
+                        Ok((Started::Alone(Box::pin(work)), 0))
+                    }
+                };
+                match timed(meter.as_deref(), begin) {
                     Ok((started, elements)) => {
                         let started = self.reserving(started, api, size, elements);
                         self.lookups.on_request(api, started, || {
@@ -231,7 +240,7 @@ macro_rules! start_rows {
         $request:ident => $response:ident, $handler:ident;
     )+) => {
         /// Decodes the body and hands it to the handler of its API. Also returns the number of array elements.
-        fn start(
+        pub(super) fn start(
             api: Api,
             call: Call,
             correlation_id: i32,

@@ -47,6 +47,7 @@ mod dispatch;
 mod elect_leaders;
 mod end_txn;
 mod expire_delegation_token;
+pub(super) mod faults;
 mod fetch;
 mod fetch_sessions;
 mod find_coordinator;

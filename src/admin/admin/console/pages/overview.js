@@ -12,6 +12,7 @@ import { options } from "../ui/fields.js";
 import { card, failure, heading, link, list, live, loading, muted, notice, prose, stats } from "../ui/widgets.js";
 import { conditionText } from "./conditions.js";
 import { historyTable } from "./history.js";
+import { faultsCard } from "./faults.js";
 import { nodesCard } from "./nodes.js";
 
 /** @import {Child} from "../ui/dom.js" */
@@ -156,6 +157,7 @@ export function overviewPage(signal) {
     healthNotice(signal),
     figures,
     nodesCard(signal),
+    faultsCard(signal),
     h(
       "div",
       { class: "columns" },

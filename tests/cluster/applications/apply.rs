@@ -1,0 +1,57 @@
+//! `kontiki apply` and `kontiki export`.
+
+use super::scenario;
+
+#[test]
+fn the_manuals_file_converges_and_its_export_makes_the_same_cluster() {
+    scenario(
+        "--nodes 1 --secure",
+        r#"
+sed -n '/^```yaml/,/^```$/p' "$SOURCES/docs/apply.md" | sed '1d; /^```/,$d' >cluster.yaml
+ends 1 'PASSWORD_SHOP is not set' kontiki apply cluster.yaml
+ends 10 '+ topic orders' kontiki apply cluster.yaml --check
+export PASSWORD_SHOP='pl4nted password'
+same "$(kontiki apply cluster.yaml)" "$(sed -n '/^+ topic orders/,/^Applied/p' "$SOURCES/docs/apply.md")"
+ends 0 'No changes.' kontiki apply cluster.yaml --check
+for name in null 1.10 no; do kontiki topic create $name --config cleanup.policy=compact,delete; done
+kontiki acl add --user 'a: b #c' --operation describe --cluster --group '*'
+kontiki export >first.yaml
+kontiki export --output json >first.json
+ends 1 '' grep pl4nted first.yaml first.json
+kontiki dev --nodes 1 --secure --apply first.yaml -- kontiki export | diff first.yaml -
+kontiki apply first.json --check --prune
+ends 0 '~ user shop' kontiki apply cluster.yaml --update-passwords
+echo '{acls: [], quotas: [], users: []}' >none.yaml
+ends 0 'No changes.' kontiki apply none.yaml
+ends 0 '- user shop' kontiki apply none.yaml --prune
+same "$(kontiki acl list --output json)$(kontiki quota list --output json)" '[][]'
+kontiki topic describe orders
+"#,
+    );
+}
+
+#[test]
+fn a_bad_file_changes_nothing_and_records_go_only_by_flag() {
+    scenario(
+        "--nodes 1",
+        r#"
+apply() { printf 'topics:\n  - name: new\n  - %s\n' "$1" >file.yaml; kontiki apply file.yaml "${@:2}"; }
+kontiki topic create t --partitions 2 --config retention.ms=-1
+kontiki produce t --input json <<<'{"value": "old", "timestamp_ms": 5}'
+for said in 'line 3' 'did you mean partitions?'; do ends 2 "$said" apply '{name: t, partitons: 2}'; done
+for said in 'line 3' retention.ms; do ends 2 "$said" apply '{name: t, configs: {retension.ms: 1}}'; done
+ends 2 'repeats the entry of line 2' apply 'name: new'
+ends 2 'line 3' apply '{name: t, configs: {retention.ms: 1d, retention.ms: 2d}}'
+ends 1 'line 3: topic z' apply '{name: z, replication_factor: 3}'
+ends 1 'cannot shrink' apply '{name: t, partitions: 1}'
+ends 1 'up to 1 record; pass --accept-loss' apply '{name: t, configs: {retention.ms: 3d}}'
+for rest in t other; do ends 1 --accept-loss apply "name: $rest" --prune; done
+ends 1 '' kontiki topic describe new
+ends 0 'keeps retention.ms' apply '{name: t, partitions: 3}'
+kontiki apply file.yaml --check
+same "$(values t)" old
+ends 0 '- topic t' apply 'name: other' --prune --accept-loss
+ends 1 '' kontiki topic describe t
+"#,
+    );
+}

@@ -1,0 +1,78 @@
+//! Records in and out, and commands that must not guess.
+
+use super::scenario;
+
+#[test]
+fn json_output_is_read_back_unchanged() {
+    scenario(
+        "--nodes 1",
+        r#"
+for topic in a b; do kontiki topic create $topic --partitions 2; done
+cat >lines <<'END'
+{"headers":[{"name":"h","value":null},{"name":"h","value_base64":"/w=="}],"key":"k","offset":0,"partition":1,"timestamp_ms":5,"topic":"b","value":null}
+{"headers":[],"key":null,"offset":1,"partition":1,"timestamp_ms":-1,"topic":"b","value_base64":"/w0K"}
+{"headers":[{"name":"","value":""}],"key":"","offset":2,"partition":1,"timestamp_ms":7,"topic":"b","value":""}
+END
+kontiki produce a --input json --file lines
+kontiki consume a --until-end --output json | kontiki produce b --input json
+kontiki consume b --until-end --output json | diff lines -
+kontiki topic create one --partitions 1
+ends 1 --repartition kontiki produce one --input json --file lines
+ends 1 'has no value' kontiki produce one --input json <<<'{"key": "k", "vaule": "v"}'
+kontiki produce one --input json --file lines --repartition --new-timestamps
+ends 0 '"offset":0' kontiki consume one --from 1h --until-end --output json
+"#,
+    );
+}
+
+#[test]
+fn null_and_empty_differ_in_text() {
+    scenario(
+        "--nodes 1",
+        r#"
+kontiki topic create t --partitions 1
+printf '%s\n' a:NIL NIL: | kontiki produce t --key-separator : --null-marker NIL
+same "$(values t --key-separator : --null-marker _)" 'a:_ _:'
+ends 0 'pass --null-marker' values t --key-separator :
+kontiki produce t <<<'{"name": "M\u00fcller"}'
+ends 0 name values t --grep Müller
+for group in '' '--group g'; do ends 1 'did not arrive' kontiki consume t $group --count 4 --within 1s; done
+kontiki consume t --count 3 --within 4m
+"#,
+    );
+}
+
+#[test]
+fn a_mistyped_time_deletes_nothing_and_a_dry_run_counts_the_loss() {
+    scenario(
+        "--nodes 1",
+        r#"
+kontiki topic create t --partitions 1 --config retention.ms=-1
+kontiki produce t --input json <<<'{"value": "old", "timestamp_ms": 1767222000000}'
+ends 2 'write @1767222000000' kontiki topic trim t --before @1767222000000000
+ends 2 seconds kontiki group reset-offsets g --topic t --to @1767222000
+ends 1 'in the future' kontiki topic trim t --before 2999-01-01
+same "$(values t --from 2026-01-01T00:00:00.000+0100)" old
+same "$(values t --from 2026-01-01T00:00:00.001+01)" ''
+ends 0 '-1 -> 30m; retention deletes up to 1 record' kontiki topic config t --set retention.ms=30m --dry-run
+ends 0 'retention deletes up to' kontiki topic config t --set retention.bytes=1 --dry-run
+ends 0 'would change 0 configs' kontiki topic config t --set retention.ms=-1 --dry-run
+ends 0 'up to 1 record' http PATCH '/v1/topics/t?dry_run=true' '{"configs": {"retention.ms": 86400000}}'
+ends 0 'with PATCH /v1/topics/t"' http PATCH /v1/topics/t/configs '{}'
+ends 0 'send JSON as text' http POST /v1/topics/t/records '{"records": [{"value": {"id": 1}}]}'
+"#,
+    );
+}
+
+#[test]
+fn a_dry_run_counts_the_records_in_the_bucket() {
+    scenario(
+        "--nodes 1 --tiered",
+        r#"
+await kontiki topic create t --partitions 1 --config remote.storage.enable=true --config local.retention.ms=1s
+seq 3 | kontiki produce t
+await ends 0 'up to 3 records in the bucket' \
+  kontiki topic config t --set remote.storage.enable=false --set remote.log.delete.on.disable=true --dry-run
+"#,
+    );
+}
