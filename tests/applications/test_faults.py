@@ -53,7 +53,7 @@ def test_a_client_can_read_the_error_of_each_api(kontiki, topic):
     write(kontiki, topic)
     groups = ["FindCoordinator", "JoinGroup", "SyncGroup", "Heartbeat", "OffsetFetch", "OffsetCommit"]
     for api in [*groups, "InitProducerId", "AddOffsetsToTxn", "TxnOffsetCommit", "EndTxn"]:
-        kontiki.run(f"dev fault error --api {api} --code COORDINATOR_NOT_AVAILABLE --times 1")
+        kontiki.run(f"dev fault error --api {api} --code NOT_COORDINATOR --times 1")
     for api in ["Fetch", "ListOffsets"]:
         kontiki.run(f"dev fault error --api {api} --code NOT_LEADER_OR_FOLLOWER --topic {topic} --times 1")
     consumer = member(kontiki, topic)

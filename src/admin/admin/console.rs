@@ -123,8 +123,10 @@ pub(super) fn rename_challenge(headers: &mut HeaderMap) {
 }
 
 /// The admin port's refusal of a foreign `Host` or `Origin`, for a listener that has no name but `localhost`.
-pub fn refuse_foreign(headers: &HeaderMap) -> Option<Response<Full<Bytes>>> {
-    origin::check(headers, &[], |_| false).err().map(Problem::into_response)
+pub fn refuse_foreign(headers: &HeaderMap, hosts: &[String]) -> Option<Response<Full<Bytes>>> {
+    origin::check(headers, &[], |name| hosts.iter().any(|it| it.eq_ignore_ascii_case(name)))
+        .err()
+        .map(Problem::into_response)
 }
 
 /// An error in the admin port's format.

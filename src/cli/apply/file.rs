@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_saphyr::Spanned;
 
@@ -29,6 +30,16 @@ impl<'a, T: Deserialize<'a>> Deserialize<'a> for At<T> {
     }
 }
 
+/// A blank value, as from an unset variable in a template, must not mean the default.
+fn given<'a, D: Deserializer<'a>, T: Deserialize<'a>>(from: D) -> Result<Option<T>, D::Error> {
+    let At { line, value } = At::<Option<T>>::deserialize(from)?;
+    value.map(Some).ok_or_else(|| {
+        D::Error::custom(format!(
+            "line {line}: a value is blank; give one, write [] for an empty list, or remove its key"
+        ))
+    })
+}
+
 pub(super) type Configs = BTreeMap<String, At<String>>;
 
 /// Topics, ACLs, users and quotas for `kontiki apply`. A section that is left out is not managed.
@@ -38,15 +49,15 @@ pub(super) type Configs = BTreeMap<String, At<String>>;
 pub(super) struct File {
     /// For editors.
     #[serde(rename = "$schema")]
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) schema: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) topics: Option<Vec<At<Topic>>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) acls: Option<Vec<At<Acl>>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) users: Option<Vec<At<User>>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) quotas: Option<Vec<At<Quota>>>,
 }
 
@@ -56,10 +67,10 @@ pub(super) struct File {
 pub(super) struct Topic {
     pub(super) name: String,
     /// Can only grow. Default: as it is, or the cluster's default.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) partitions: Option<At<u32>>,
     /// Cannot change. Default: as it is, or the cluster's default.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) replication_factor: Option<At<u16>>,
     /// Durations and sizes may have a unit: `3d`, `1GB`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -76,18 +87,18 @@ pub(super) struct Acl {
     /// `topic`, `group`, `cluster`, `transactional_id`, `delegation_token` or `user`.
     pub(super) resource_type: At<String>,
     /// `*` for all. Not needed for the cluster.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) resource_name: Option<String>,
     /// `literal`, the default, or `prefixed`.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) pattern_type: Option<At<String>>,
     /// Such as `read`, `write`, `describe` or `all`.
     pub(super) operations: Vec<At<String>>,
     /// `allow`, the default, or `deny`.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) permission: Option<At<String>>,
     /// An IP address or a CIDR range. Default: all.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) host: Option<String>,
 }
 
@@ -98,10 +109,10 @@ pub(super) struct Acl {
 pub(super) struct User {
     pub(super) name: String,
     /// The environment variable that holds the password.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) password_env: Option<String>,
     /// The file that holds the password, relative to this one.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) password_file: Option<PathBuf>,
 }
 
@@ -109,11 +120,11 @@ pub(super) struct User {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Quota {
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) user: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) client_id: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) ip: Option<String>,
     /// `user`, `client_id` or `ip`: the quota applies to each one that has none of its own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -136,7 +147,7 @@ impl File {
         let budget = serde_saphyr::budget! { max_nodes: NODES_MAX, max_events: 2 * NODES_MAX, enforce_alias_anchor_ratio: false };
         let options = serde_saphyr::options! { with_snippet: false, budget: budget };
         serde_saphyr::from_str_with_options(text, options).map_err(|error| {
-            let text = error.to_string();
+            let text = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
             let unknown =
                 text.split_once("unknown field `").and_then(|it| it.1.split_once("`, expected"));
             let meant = unknown.map(|(word, known)| {

@@ -80,7 +80,8 @@ pub(super) async fn plan(
     if let Some(acls) = &manifest.acls {
         Box::pin(planner.acls(acls)).await?;
     }
-    planner.plan.changes.sort_by_key(|it| it.action);
+    // The caller may be among the deleted users.
+    planner.plan.changes.sort_by_key(|it| (it.action, matches!(it.step, Step::DeleteUser(_))));
     Ok(planner.plan)
 }
 

@@ -5,7 +5,7 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::{self, BufRead, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -67,7 +67,7 @@ impl Guest {
             let with_own = std::env::split_paths(&path).chain(program.parent().map(Into::into));
             command.envs(std::env::join_paths(with_own).map(|it| ("PATH", it)));
         }
-        let is_interactive = io::stdin().is_terminal();
+        let is_interactive = fs::File::open("/dev/tty").is_ok();
         if !is_interactive {
             command.process_group(0);
         }

@@ -37,6 +37,8 @@ use crate::types::time;
 
 /// Nodes that were told to stop are killed after this.
 const STOP_MAX: Duration = Duration::from_secs(15);
+/// A second signal within this time ends a command that has survived the first.
+const INSISTING: Duration = Duration::from_secs(1);
 /// Lines of a node's log that are shown when it cannot start.
 const LOG_TAIL: usize = 15;
 
@@ -73,7 +75,9 @@ pub(super) async fn run(
     let children = layout.ids().map(Child::new).collect();
     let states = watch::Sender::default();
     let faults = Faults::start(socket_beside(&socket), Access::to(&layout)).map_err(cannot)?;
-    tokio::spawn(boxed(Gateway::new(states.subscribe(), tls, news.clone(), faults.clone()).serve(web)));
+    let hosts = layout.advertised.iter().map(|it| it.host.clone()).collect();
+    let gateway = Gateway::new(states.subscribe(), tls, news.clone(), faults.clone(), hosts);
+    tokio::spawn(boxed(gateway.serve(web)));
     let mut supervisor = Supervisor {
         layout,
         program,
@@ -168,12 +172,14 @@ impl Supervisor {
                 .map_err(|error| Failure::refused(format!("cannot start a node: {error}")))?;
         }
         let mut all_were_ready = false;
-        let mut was_signalled = false;
+        let mut signalled_at = None;
         loop {
             self.publish_states();
             tokio::select! {
                 signal = signals.stop.recv() => match &self.guest {
-                    Some(guest) if !std::mem::replace(&mut was_signalled, true) => guest.forward(signal),
+                    Some(guest) if signalled_at.replace(time::now()).is_none_or(|at| time::now() > at + INSISTING) => {
+                        guest.forward(signal);
+                    }
                     _ => return self.job.stopped_by(signal),
                 },
                 _ = signals.child.recv() => {

@@ -129,3 +129,44 @@ async fn numeric_keys_do_not_cost_values_their_schemas() {
     }
     decoder.decode(record(&value), Part::Value).await.unwrap().unwrap();
 }
+
+#[test]
+fn generated_protobuf_messages_keep_their_bytes() {
+    const TYPES: [(&str, [&str; 3]); 10] = [
+        ("sint64", ["0", "-1", "9007199254740993"]),
+        ("fixed64", ["0", "1", "18446744073709551615"]),
+        ("float", ["0", "0.1", r#""NaN""#]),
+        ("double", ["0", "1234567.891", r#""-Infinity""#]),
+        ("string", [r#""""#, r#""é""#, r#""\u0000""#]),
+        ("bytes", [r#""""#, r#""/w==""#, r#""AAAA""#]),
+        ("E", ["0", r#""B""#, "7"]),
+        ("M.N", ["{}", r#"{"a":0}"#, r#"{"b":""}"#]),
+        ("google.protobuf.Value", ["0.1", r#"{"a":null}"#, "[]"]),
+        ("google.protobuf.Duration", [r#""0s""#, r#""-0.5s""#, r#""1.000000001s""#]),
+    ];
+    const HEAD: &str = r#"syntax = "proto3"; import "google/protobuf/struct.proto"; import "google/protobuf/duration.proto";
+        enum E { A = 0; B = 1; } message M { message N { oneof o { int32 a = 1; string b = 2; } }"#;
+    for seed in 0..100 {
+        let mut draws = crate::types::random::Seeded(seed);
+        let (fields, values): (String, Vec<_>) = (1..8)
+            .map(|number| {
+                let (kind, values) = TYPES[draws.below(TYPES.len())];
+                let (label, shape) = [
+                    ("#", "#"),
+                    ("optional #", "#"),
+                    ("repeated #", "[#,#]"),
+                    ("map<sint32, #>", r#"{"-1":#}"#),
+                ][draws.below(4)];
+                (
+                    format!("{} f_{number} = {number};", label.replace('#', kind)),
+                    format!(r#""f_{number}":{}"#, shape.replace('#', values[draws.below(3)])),
+                )
+            })
+            .unzip();
+        let schema = format!("{HEAD} {fields} }}");
+        let bytes =
+            encode(Format::Protobuf, &schema, &format!("{{{}}}", values.join(","))).unwrap();
+        let json = decode(Format::Protobuf, &schema, &bytes).json;
+        assert_eq!(encode(Format::Protobuf, &schema, &json), Ok(bytes), "seed {seed}: {json}");
+    }
+}

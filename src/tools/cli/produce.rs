@@ -146,6 +146,17 @@ async fn execute(args: ProduceArgs) -> Result<(), Failure> {
     let (input, size) = open(&args)?;
     // Without this, a topic that does not exist would be noticed after the first line was typed.
     let partitions = client.topic(&args.topic).await?.partitions.len();
+    let json = match args.input {
+        Input::Text => None,
+        Input::Json => Some(JsonLines {
+            keeps_partitions: !args.repartition,
+            keeps_timestamps: !args.new_timestamps,
+            encodes: args.schemas.encodes(),
+            partitions,
+            kept_from_ms: Box::pin(json::kept_from_ms(&client, &args.topic)).await,
+            has_warned_of_decoded: false,
+        }),
+    };
     if args.file.is_none() && io::stdin().is_terminal() {
         say("Type one record per line; press Ctrl-D to finish.");
     }
@@ -154,7 +165,7 @@ async fn execute(args: ProduceArgs) -> Result<(), Failure> {
     let noun = if size.is_some() { "bytes" } else { "records" };
     let seen = tokio::spawn(boxed(see(to_see, Progress::start(size, noun), size.is_some())));
     let mut unsent = None;
-    let sent = send_all(&args, &encoders, (&producer, partitions), input, &outcomes, &mut unsent).await;
+    let sent = send_all(&args, &encoders, json, &producer, input, &outcomes, &mut unsent).await;
     drop(outcomes);
     producer.flush().await;
     let mut summary = seen.await.map_err(|error| Failure::refused(error.to_string()))?;
@@ -202,7 +213,8 @@ struct Pending {
 async fn send_all(
     args: &ProduceArgs,
     encoders: &Encoders,
-    (producer, partitions): (&Producer, usize),
+    mut json: Option<JsonLines>,
+    producer: &Producer,
     input: Box<dyn Read + Send>,
     outcomes: &mpsc::Sender<Pending>,
     unsent: &mut Option<u64>,
@@ -242,7 +254,7 @@ async fn send_all(
             }
             warnings.check(line, &text);
             let size = text.len() as u64 + 1;
-            let record = record(args, partitions, text)
+            let record = record(args, json.as_mut(), text)
                 .map_err(|problem| Failure::refused(format!("line {line} {}", escape(&problem))))?;
             let record = encoders.encode(record, line)?;
             // Reserved first, so that every record that is sent is also counted.
@@ -296,23 +308,14 @@ impl Pace {
     }
 }
 
-fn record(args: &ProduceArgs, partitions: usize, text: Bytes) -> Result<Record, String> {
+fn record(args: &ProduceArgs, json: Option<&mut JsonLines>, text: Bytes) -> Result<Record, String> {
     let mut record = Record::to(args.topic.as_str());
     record.partition = args.partition;
     for (name, value) in &args.headers {
         record = record.header(name.as_str(), value.clone());
     }
-    if args.input == Input::Json {
-        let lines = JsonLines {
-            keeps_partitions: !args.repartition,
-            keeps_timestamps: !args.new_timestamps,
-            encodes: args.schemas.encodes(),
-        };
-        let record = lines.read(&text, record).map_err(|it| format!("is no record: {it}"))?;
-        return match record.partition.filter(|it| it.unsigned_abs() as usize >= partitions) {
-            Some(it) => Err(format!("is for partition {it}, which the topic lacks; pass --repartition")),
-            None => Ok(record),
-        };
+    if let Some(json) = json {
+        return json.read(&text, record).map_err(|it| format!("is refused: {it}"));
     }
     let separator = args.key_separator.as_deref().unwrap_or_default();
     let mut record = with_text(args, record, text)

@@ -43,6 +43,10 @@ for said in 'line 3' retention.ms; do ends 2 "$said" apply '{name: t, configs: {
 ends 2 'repeats the entry of line 2' apply 'name: new'
 ends 2 'line 3' apply '{name: t, configs: {retention.ms: 1d, retention.ms: 2d}}'
 ends 1 'line 3: topic z' apply '{name: z, replication_factor: 3}'
+ends 2 'line 3: a value is blank' apply '{name: t, partitions: }'
+kontiki topic create _keyed --config cleanup.policy=compact --config min.compaction.lag.ms=30d
+kontiki produce _keyed --key k <<<a
+ends 1 --accept-loss apply '{name: _keyed, configs: {min.compaction.lag.ms: 0}}'
 ends 1 'cannot shrink' apply '{name: t, partitions: 1}'
 ends 1 'up to 1 record; pass --accept-loss' apply '{name: t, configs: {retention.ms: 3d}}'
 for rest in t other; do ends 1 --accept-loss apply "name: $rest" --prune; done

@@ -9,6 +9,7 @@ fn a_fault_hits_what_it_selects_as_often_as_it_says() {
         r#"
 hits() { ends 0 "\"hits\":$1," kontiki dev fault list --output json; }
 for topic in t other; do kontiki topic create $topic --assign 0=1,2,3; done
+kontiki dev fault delay --delay 1ms
 kontiki dev fault error --code policy-violation --topic t --times 1
 kontiki produce other <<<a
 ends 1 injected kontiki produce t <<<refused
@@ -40,6 +41,7 @@ fn chaos_reports_its_hits_and_loses_nothing() {
         r#"
 work='kontiki topic create t --partitions 1 && seq 100 | kontiki produce t --rate 50 --timeout 240 && kontiki consume t --count 100 --timeout 240 >read'
 ends 0 '--seed 1 gave' kontiki dev --chaos --seed 1 -- sh -c "$work"
+ends 0 lose-ack kontiki dev --nodes 1 --chaos -- kontiki dev fault clear
 seq 100 | diff - read
 "#,
     );

@@ -7,7 +7,7 @@ fn json_output_is_read_back_unchanged() {
     scenario(
         "--nodes 1",
         r#"
-for topic in a b; do kontiki topic create $topic --partitions 2; done
+for topic in a b; do kontiki topic create $topic --partitions 2 --config retention.ms=-1; done
 cat >lines <<'END'
 {"headers":[{"name":"h","value":null},{"name":"h","value_base64":"/w=="}],"key":"k","offset":0,"partition":1,"timestamp_ms":5,"topic":"b","value":null}
 {"headers":[],"key":null,"offset":1,"partition":1,"timestamp_ms":-1,"topic":"b","value_base64":"/w0K"}
@@ -18,6 +18,10 @@ kontiki consume a --until-end --output json | kontiki produce b --input json
 kontiki consume b --until-end --output json | diff lines -
 kontiki topic create one --partitions 1
 ends 1 --repartition kontiki produce one --input json --file lines
+kontiki topic config a --set retention.ms=1d
+ends 0 --new-timestamps kontiki produce a --input json --file lines
+ends 1 duplicate kontiki produce one --input json <<<'{"value": "x", "value": null}'
+ends 1 'is null' kontiki produce one --input json <<<'{"value": null, "value_decoded": {"json": "1"}}'
 ends 1 'has no value' kontiki produce one --input json <<<'{"key": "k", "vaule": "v"}'
 kontiki produce one --input json --file lines --repartition --new-timestamps
 ends 0 '"offset":0' kontiki consume one --from 1h --until-end --output json

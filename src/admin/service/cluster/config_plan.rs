@@ -12,6 +12,9 @@ use crate::types::text::count;
 use crate::types::units::{Size, with_unit};
 use crate::types::{ConfigResource, settings, time};
 
+const COMPACTION_LAG: &str = "min.compaction.lag.ms";
+const TOMBSTONES: &str = "delete.retention.ms";
+
 #[derive(Debug, Clone, Serialize)]
 pub struct PlannedConfig {
     pub name: String,
@@ -83,11 +86,13 @@ impl ClusterService {
             .iter()
             .find(|it| it.name == "cleanup.policy")
             .map_or_else(|| find("cleanup.policy")?.value.clone(), |it| it.new.clone());
-        let deletes = policy.is_none_or(|it| it.contains("delete"));
-        for it in planned
-            .iter_mut()
-            .filter(|it| !it.unchanged && (deletes || !it.name.starts_with("retention.")))
-        {
+        let has = |item| policy.as_ref().is_none_or(|it| it.contains(item));
+        let is_in_force = |key: &str| match key {
+            "retention.ms" | "retention.bytes" => has("delete"),
+            COMPACTION_LAG | TOMBSTONES => has("compact"),
+            _ => true,
+        };
+        for it in planned.iter_mut().filter(|it| !it.unchanged && is_in_force(&it.name)) {
             it.loss = Box::pin(self.loss(context, topic, it)).await.unwrap_or_else(|error| {
                 Some(format!("it may delete records, which cannot be counted: {error}"))
             });
@@ -137,6 +142,11 @@ impl ClusterService {
             ("retention.ms" | "retention.bytes", _) if new.is_none() => before(StartAt::Latest)
                 .await?
                 .map(|it| format!("a lower default would delete some of {it}")),
+            (COMPACTION_LAG | TOMBSTONES, _) if lower.is_some() || new.is_none() => {
+                before(StartAt::Latest)
+                    .await?
+                    .map(|it| format!("compaction may delete some of {it} earlier"))
+            }
             ("cleanup.policy", _) if gains("delete") || gains("compact") => before(StartAt::Latest)
                 .await?
                 .map(|it| format!("the new policy may delete some of {it}")),

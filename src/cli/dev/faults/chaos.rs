@@ -26,7 +26,7 @@ const MENU: [(Kind, &str, &str, usize, u64); 9] = [
     (Kind::LoseAck, "OffsetCommit", "", 20, 5),
     (Kind::Error, "OffsetCommit", "COORDINATOR_LOAD_IN_PROGRESS", 20, 5),
     (Kind::LoseAck, "EndTxn", "", 20, 5),
-    (Kind::Rebalance, "", "", 80, 8),
+    (Kind::Rebalance, "", "", 80, 4),
 ];
 
 pub(in crate::cli::dev) struct Chaos {

@@ -35,7 +35,7 @@ enum FaultCommand {
     /// Show the faults, and how often each has hit
     #[command(after_help = "Example:\n  kontiki dev fault list --output json")]
     List,
-    /// Remove one fault, or all
+    /// Remove one fault, or all but those of --chaos
     #[command(after_help = "Example:\n  kontiki dev fault clear")]
     Clear {
         /// As in the list

@@ -45,7 +45,7 @@ struct Entry {
     rule: Rule,
     hits: u64,
     draws: Seeded,
-    /// After a hit, it rests for this long.
+    /// After a hit, it rests for this long. Only the faults of `--chaos` do, which outlast a clearing of all.
     rest: Duration,
     awake_at: Instant,
 }
@@ -148,7 +148,7 @@ impl Faults {
         match order {
             Order::List => {}
             Order::Add(fault) => self.add(*fault, random::seed(), Duration::ZERO)?,
-            Order::Clear(None) => self.edit(|it| it.entries.clear())?,
+            Order::Clear(None) => self.edit(|it| it.entries.retain(|it| !it.rest.is_zero()))?,
             Order::Clear(Some(id)) => {
                 _ = self
                     .edit(|it| it.entries.extract_if(.., |it| it.id == id).next())?
@@ -169,7 +169,7 @@ impl Faults {
         json!({ "faults": Vec::from_iter(self.state.lock().entries.iter().map(view)) })
     }
 
-    /// The first fault that hits decides.
+    /// The first fault that hits decides. Those that hit every request come last, so that they hide no other.
     async fn judge(&self, request: &Sighting) -> Option<Effect> {
         const SCALE: usize = 1 << 24;
         let hit = |it: &mut Entry| {
@@ -195,7 +195,15 @@ impl Faults {
             (it.hits, it.awake_at) = (it.hits + 1, time::now() + it.rest);
             Some((it.id, it.rule.effect, it.rule.fault.topic.clone()))
         };
-        let (id, effect, topic) = self.edit(|it| it.entries.iter_mut().find_map(hit)).ok()??;
+        let (id, effect, topic) = self
+            .edit(|it| {
+                let mut entries = Vec::from_iter(&mut it.entries);
+                entries.sort_by_key(|it| {
+                    (it.rule.fault.times.is_none(), it.rule.fault.probability.is_none())
+                });
+                entries.into_iter().find_map(hit)
+            })
+            .ok()??;
         if effect.is_none() {
             let topic = topic.or_else(|| request.topics.first().cloned()).unwrap_or_default();
             if !matches!(

@@ -50,6 +50,7 @@ pub(super) struct Gateway {
     logins: Logins,
     supervisor: mpsc::Sender<Event>,
     faults: Arc<Faults>,
+    hosts: Vec<String>,
 }
 
 /// Listens on any free port if this one is taken: the cluster is useful without the usual address.
@@ -61,14 +62,21 @@ pub(super) async fn listen(host: Ipv4Addr, port: u16) -> io::Result<TcpListener>
 }
 
 impl Gateway {
-    /// `tls` is for the admin ports of a secure cluster, and must present no certificate.
+    /// `tls` is for the admin ports of a secure cluster, and must present no certificate. `hosts` are its names beside loopback.
     pub(super) fn new(
         nodes: watch::Receiver<Vec<NodeState>>,
         tls: Option<TlsConnector>,
         supervisor: mpsc::Sender<Event>,
         faults: Arc<Faults>,
+        hosts: Vec<String>,
     ) -> Self {
-        Self { upstream: Upstream::new(nodes, tls), logins: Logins::default(), supervisor, faults }
+        Self {
+            upstream: Upstream::new(nodes, tls),
+            logins: Logins::default(),
+            supervisor,
+            faults,
+            hosts,
+        }
     }
 
     /// Serves until the runtime ends.
@@ -108,7 +116,8 @@ impl Gateway {
     }
 
     async fn answer(&self, head: &Parts, body: Incoming) -> Answer {
-        if let Some(answer) = console::refuse_foreign(&head.headers).or_else(|| console::file(head))
+        if let Some(answer) =
+            console::refuse_foreign(&head.headers, &self.hosts).or_else(|| console::file(head))
         {
             return answer;
         }

@@ -3,31 +3,57 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde_json::{Map, Value};
 
-use crate::client::Record;
+use crate::cli::output::warn;
+use crate::client::{Client, Record};
+use crate::types::{ConfigResource, TimestampMs, time};
 
 /// They describe the record that was read, and not the new one.
 const DESCRIPTIVE: [&str; 4] = ["topic", "offset", "key_error", "value_error"];
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(super) struct JsonLines {
     pub(super) keeps_partitions: bool,
     pub(super) keeps_timestamps: bool,
     /// Whether a schema encodes the key, and the value. It then gets their decoded forms.
     pub(super) encodes: [bool; 2],
+    /// Of the topic.
+    pub(super) partitions: usize,
+    /// Older records are past its retention. `None` after the warning.
+    pub(super) kept_from_ms: Option<TimestampMs>,
+    pub(super) has_warned_of_decoded: bool,
 }
 
 struct Fields(Map<String, Value>);
 
-impl Fields {
-    fn of(json: Value) -> Result<Self, String> {
-        match json {
-            Value::Object(fields) => Ok(Self(fields)),
-            _ => Err("expected an object".to_owned()),
-        }
+/// A `Value` would keep only the last of two fields with one name.
+impl<'a> Visitor<'a> for Fields {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("an object on one line")
     }
 
+    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some((name, value)) = map.next_entry::<String, Value>()? {
+            if self.0.contains_key(&name) {
+                return Err(A::Error::custom(format!("duplicate field {name:?}")));
+            }
+            self.0.insert(name, value);
+        }
+        Ok(self)
+    }
+}
+
+impl<'a> Deserialize<'a> for Fields {
+    fn deserialize<D: Deserializer<'a>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_map(Self(Map::new()))
+    }
+}
+
+impl Fields {
     /// `None` if it is missing or null.
     fn take<T>(
         &mut self,
@@ -56,7 +82,10 @@ impl Fields {
         let decoded = self.take(&format!("{name}_decoded"), "an object with `json`", |it| {
             it["json"].as_str().map(str::to_owned)
         })?;
-        Ok(decoded.filter(|_| is_encoded).map(Bytes::from).or(self.bytes(name)?))
+        match (decoded, self.bytes(name)?) {
+            (Some(_), None) => Err(format!("{name} is null, and {name}_decoded is not")),
+            (decoded, raw) => Ok(decoded.filter(|_| is_encoded).map(Bytes::from).or(raw)),
+        }
     }
 
     fn finish(self) -> Result<(), String> {
@@ -66,10 +95,17 @@ impl Fields {
 
 impl JsonLines {
     /// Fills in `record`, whose headers follow those of the line.
-    pub(super) fn read(self, line: &[u8], record: Record) -> Result<Record, String> {
-        let json = serde_json::from_slice(line)
+    pub(super) fn read(&mut self, line: &[u8], record: Record) -> Result<Record, String> {
+        let mut fields: Fields = serde_json::from_slice(line)
             .map_err(|it| it.to_string().replace("line 1 column", "column"))?;
-        let mut fields = Fields::of(json)?;
+        let ignores = |(name, encodes): (&str, bool)| !encodes && fields.0.contains_key(name);
+        if ["key_decoded", "value_decoded"].into_iter().zip(self.encodes).any(ignores)
+            && !std::mem::replace(&mut self.has_warned_of_decoded, true)
+        {
+            warn([
+                "the original bytes are written; to write key_decoded or value_decoded instead, pass --key-schema or --schema",
+            ]);
+        }
         // A forgotten field must not delete a key.
         if !fields.0.contains_key("value") && !fields.0.contains_key("value_base64") {
             return Err(r#"it has no value; a tombstone has "value": null"#.to_owned());
@@ -79,7 +115,8 @@ impl JsonLines {
         for header in
             fields.take("headers", "an array", |it| it.as_array().cloned())?.unwrap_or_default()
         {
-            let mut header = Fields::of(header)?;
+            let mut header =
+                Fields::deserialize(header).map_err(|_| "a header must be an object")?;
             headers.push((
                 header.text("name")?.ok_or("a header has no name")?,
                 header.bytes("value")?,
@@ -100,6 +137,30 @@ impl JsonLines {
             headers,
             timestamp_ms: timestamp_ms.filter(|_| self.keeps_timestamps),
         };
+        if let Some(it) =
+            record.partition.filter(|it| it.unsigned_abs() as usize >= self.partitions)
+        {
+            return Err(format!("the topic has no partition {it}; pass --repartition"));
+        }
+        if self
+            .kept_from_ms
+            .take_if(|from| record.timestamp_ms.is_some_and(|it| (0..*from).contains(&it)))
+            .is_some()
+        {
+            warn([
+                "a timestamp is older than the topic's retention.ms, so its record may be deleted at once; pass --new-timestamps",
+            ]);
+        }
         fields.finish().map(|()| record)
     }
+}
+
+/// `None` if retention goes by no timestamp of a producer, or the user may not read the configs.
+pub(super) async fn kept_from_ms(client: &Client, topic: &str) -> Option<TimestampMs> {
+    let configs =
+        client.admin().describe_configs(ConfigResource::Topic(topic.into())).await.ok()?;
+    let get = |key: &str| configs.iter().find(|it| it.name == key)?.value.as_deref();
+    let retention_ms = get("retention.ms")?.parse::<i64>().ok().filter(|it| *it >= 0)?;
+    (get("cleanup.policy")?.contains("delete") && get("message.timestamp.type")? == "CreateTime")
+        .then(|| time::wall_ms() - retention_ms)
 }

@@ -70,9 +70,13 @@ pub(super) async fn serve(
             close()
         }
         Some(Effect::Delay(delay)) => {
-            let answer = settled(answer).await;
-            sleep(delay).await;
-            answer
+            // From now on, so that the delays of pipelined requests do not add up.
+            let due = sleep(delay);
+            Answer::Later(Box::pin(async move {
+                let answer = settled(answer).await;
+                due.await;
+                answer
+            }))
         }
         _ => answer,
     }
