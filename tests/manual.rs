@@ -132,7 +132,8 @@ fn commands_and_flags_exist() {
                 subcommand.push(word.to_owned());
                 continue;
             }
-            let flags = words.filter(|word| word.starts_with("--"));
+            let flags =
+                words.take_while(|word| *word != "--").filter(|word| word.starts_with("--"));
             return flags.filter_map(|flag| flag.split('=').next()).all(|flag| text.contains(flag));
         }
     });

@@ -39,6 +39,10 @@ async function createLink(t, name, topics, settings = {}) {
     await source.api("POST", "v1/topics", { name: topic, partition_count: 1 });
     await produce(source, topic, 30);
   }
+  for (const group of settings.groups ?? []) {
+    const reset = { topic: topics[0], to: "latest" };
+    await source.api("POST", `v1/groups/${encodeURIComponent(group)}/reset-offsets`, reset);
+  }
   await site.api("POST", "v1/links", { name, source: source.nodes[0].kafka, ...settings });
   await eventually(async () => assert.equal((await site.api("GET", `v1/links/${name}`)).copied, 30 * topics.length));
   return source;

@@ -73,7 +73,7 @@ fn a_dry_run_counts_the_records_in_the_bucket() {
     scenario(
         "--nodes 1 --tiered",
         r#"
-await kontiki topic create t --partitions 1 --config remote.storage.enable=true --config local.retention.ms=1s
+kontiki topic create t --partitions 1 --config remote.storage.enable=true --config local.retention.ms=1s
 seq 3 | kontiki produce t
 await ends 0 'up to 3 records in the bucket' \
   kontiki topic config t --set remote.storage.enable=false --set remote.log.delete.on.disable=true --dry-run
