@@ -62,7 +62,6 @@ def kontiki_cluster(pytestconfig: pytest.Config) -> Iterator[Cluster]:
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=pytestconfig.rootpath) as dev:
         assert dev.stdout
         yield _described(dev.stdout.readline())
-        dev.terminate()
 
 
 @pytest.fixture

@@ -22,8 +22,7 @@ const REPEATS_MAX: usize = 100;
 
 pub(super) async fn handle(call: Call, request: OffsetFetchRequest) -> Reply<OffsetFetchResponse> {
     let require_stable = request.require_stable;
-    let mut asked =
-        if call.version < GROUPS_FROM { vec![one_group(request)] } else { request.groups };
+    let mut asked = groups(call.version, request);
     view::name_once(&mut asked, |group| group.group_id.as_str());
     call.account.reserve(Lane::Lookup, ROW_SIZE * rows(&call, &asked)).await;
     limit_repeats(&mut asked);
@@ -37,12 +36,24 @@ pub(super) async fn handle(call: Call, request: OffsetFetchRequest) -> Reply<Off
     for (asked, answer) in answers {
         responses.push(answer.await.unwrap_or_else(|code| refused(asked, code)));
     }
-    let response = if call.version < GROUPS_FROM {
-        responses.pop().map(|group| of_one_group(call.version, group)).unwrap_or_default()
+    response(call.version, responses).into()
+}
+
+/// The same error for every group.
+pub(super) fn refuse(version: i16, request: OffsetFetchRequest, code: ErrorCode) -> OffsetFetchResponse {
+    response(version, groups(version, request).into_iter().map(|it| refused(it, code)).collect())
+}
+
+fn groups(version: i16, request: OffsetFetchRequest) -> Vec<OffsetFetchGroup> {
+    if version < GROUPS_FROM { vec![one_group(request)] } else { request.groups }
+}
+
+fn response(version: i16, mut groups: Vec<OffsetFetchGroupResponse>) -> OffsetFetchResponse {
+    if version < GROUPS_FROM {
+        groups.pop().map(|group| of_one_group(version, group)).unwrap_or_default()
     } else {
-        OffsetFetchResponse { groups: responses, ..Default::default() }
-    };
-    response.into()
+        OffsetFetchResponse { groups, ..Default::default() }
+    }
 }
 
 fn limit_repeats(asked: &mut [OffsetFetchGroup]) {

@@ -2,10 +2,12 @@
 
 use bytes::BytesMut;
 
+use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{self as wire, Api, Reader, Request, Text, Wire};
 use crate::server::faults::INJECTED;
 use crate::server::kafka::connection::Answer;
 use crate::server::kafka::dispatch::encode;
+use crate::server::kafka::offset_fetch;
 use crate::types::Uuid;
 
 /// Faults can select these by topic, and make them fail.
@@ -245,22 +247,12 @@ fn of_coordinators(call: Header, body: &mut Reader) -> Option<Probe> {
                 .groups
                 .iter()
                 .map(|it| it.group_id.clone())
-                .chain([request.group_id])
+                .chain([request.group_id.clone()])
                 .collect();
             Probe {
                 groups,
-                ..call.probe::<wire::OffsetFetchRequest>(move |error_code| {
-                    let groups =
-                        request.groups.into_iter().map(|it| wire::OffsetFetchGroupResponse {
-                            group_id: it.group_id,
-                            topics: Vec::new(),
-                            error_code,
-                        });
-                    wire::OffsetFetchResponse {
-                        error_code,
-                        groups: groups.collect(),
-                        ..Default::default()
-                    }
+                ..call.probe::<wire::OffsetFetchRequest>(move |code| {
+                    offset_fetch::refuse(call.version, request, ErrorCode::from_code(code))
                 })
             }
         }
