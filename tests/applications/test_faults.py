@@ -51,9 +51,11 @@ def test_errors_and_delays_select_their_client(kontiki, topic):
 
 def test_a_client_can_read_the_error_of_each_api(kontiki, topic):
     write(kontiki, topic)
-    groups = ["FindCoordinator", "JoinGroup", "SyncGroup", "Heartbeat", "OffsetFetch", "OffsetCommit"]
+    groups = ["FindCoordinator", "JoinGroup", "SyncGroup", "Heartbeat", "OffsetCommit"]
     for api in [*groups, "InitProducerId", "AddOffsetsToTxn", "TxnOffsetCommit", "EndTxn"]:
         kontiki.run(f"dev fault error --api {api} --code NOT_COORDINATOR --times 1")
+    # librdkafka does not retry an OffsetFetch after NOT_COORDINATOR.
+    kontiki.run("dev fault error --api OffsetFetch --code UNSTABLE_OFFSET_COMMIT --times 1")
     for api in ["Fetch", "ListOffsets"]:
         kontiki.run(f"dev fault error --api {api} --code NOT_LEADER_OR_FOLLOWER --topic {topic} --times 1")
     consumer = member(kontiki, topic)

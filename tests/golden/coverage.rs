@@ -8,13 +8,14 @@ use regex::Regex;
 use crate::{files_under, repository};
 
 /// These modules write JSON, which names its fields.
-const JSON_MODULES: [&str; 11] = [
+const JSON_MODULES: [&str; 12] = [
     "src/admin/admin",
     "src/admin/backup",
     "src/admin/service/cluster",
     "src/cli",
     "src/client/security/audit",
     "src/server/schema",
+    "src/server/server/faults.rs",
     "src/server/service/inventory",
     "src/server/service/search",
     "src/server/service/traffic.rs",
