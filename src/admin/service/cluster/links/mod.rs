@@ -38,7 +38,7 @@ use crate::service::envelope::ClientCall;
 use crate::service::link_calls::added::DescribeLinksV2;
 use crate::service::link_calls::{AskSource, DescribeLinks, hide};
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::{TopicIdPartition, TopicPartition, random};
+use crate::types::{NodeId, TopicIdPartition, TopicPartition, random};
 
 const POLL: Duration = Duration::from_millis(100);
 /// How long a call is tried at one broker after the other.
@@ -80,8 +80,12 @@ async fn ask_within<C: ClientCall<Reply: Send> + Sync>(
     let (sealed, deadline) = (Sealed::new(call), Instant::now() + CALL_WITHIN);
     loop {
         let (view, mut failure) = (admin.refresh().await?, None);
-        for broker in view.brokers.values().filter(|it| !it.fenced) {
-            match admin.call_enveloped_within(&broker.endpoints.client, &sealed, within).await {
+        for (id, broker) in view.brokers.iter().filter(|it| !it.1.fenced) {
+            let answer = tokio::select! {
+                answer = Box::pin(admin.call_enveloped_within(&broker.endpoints.client, &sealed, within)) => answer,
+                () = Box::pin(until_fenced(admin, *id)) => continue,
+            };
+            match answer {
                 Ok(Err(refusal)) if refusal.code == ErrorCode::CoordinatorLoadInProgress => {
                     failure = Some(refusal.into())
                 }
@@ -96,6 +100,17 @@ async fn ask_within<C: ClientCall<Reply: Send> + Sync>(
             }));
         }
         sleep(POLL).await;
+    }
+}
+
+/// A broker that hangs would otherwise take all the time that a slow source may need.
+async fn until_fenced(admin: &Admin, id: NodeId) {
+    loop {
+        sleep(10 * POLL).await;
+        if admin.refresh().await.is_ok_and(|view| view.brokers.get(&id).is_none_or(|it| it.fenced))
+        {
+            return;
+        }
     }
 }
 
