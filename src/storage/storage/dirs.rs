@@ -278,7 +278,8 @@ impl LogDirs {
         let moved = match target.as_ref().map(|target| ownership::move_log(&log.path(), target)) {
             // A new name may need room, which only a removal gives.
             Some(Err(error)) if error.is_full() && suffix == "delete" => {
-                ownership::remove(&log.path())
+                // No name is left that tells a start to finish the removal.
+                fs::Change::of(&dir.path).commit(|| ownership::remove(&log.path()))
             }
             moved => moved.unwrap_or(Ok(())),
         };

@@ -87,7 +87,19 @@ fn deletions_free_space_where_neither_a_write_nor_a_rename_has_room() {
     assert!(!deleted.path().exists());
     node.tape.fill(&[]);
     write(&kept, 0, 100);
-    assert!(contents(node.after(Crash::PowerLost).path()) == [read_all(&kept, 0)]);
+    let found = contents(node.after(Crash::PowerLost).path());
+    assert!(found.first() == Some(&read_all(&kept, 0)), "records are lost");
+    assert_eq!(found.len(), 1, "the deleted log is back");
+}
+
+#[test]
+fn a_deletion_without_a_rename_is_durable_though_no_journal_is_removed() {
+    let node = Node::new(0);
+    let log = node.create(0);
+    write(&log, 0, 100);
+    node.tape.fill(&[Kind::Write, Kind::Rename]);
+    node.dirs.delete(&log);
+    assert!(!node.after(Crash::PowerLost).path().join("a/t-0").exists());
 }
 
 #[test]
