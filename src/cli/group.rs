@@ -1,6 +1,9 @@
 //! `kontiki group`.
 
+mod offsets_file;
+
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
 
@@ -66,8 +69,8 @@ enum GroupCommand {
 }
 
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("scope").required(true).args(["topics", "all_topics"])))]
-#[command(group(ArgGroup::new("target").required(true).args(["to", "shift_by"])))]
+#[command(group(ArgGroup::new("scope").required(true).args(["topics", "all_topics", "from_file"])))]
+#[command(group(ArgGroup::new("target").required(true).args(["to", "shift_by", "from_file"])))]
 struct ResetArgs {
     /// Group id
     name: String,
@@ -86,6 +89,9 @@ struct ResetArgs {
     /// Add this to each committed offset; a negative number rewinds
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     shift_by: Option<i64>,
+    /// Take the offsets from a CSV file with lines of TOPIC,PARTITION,OFFSET, as Kafka's tool exports it
+    #[arg(long, value_name = "FILE", conflicts_with = "partitions")]
+    from_file: Option<PathBuf>,
     /// Show the new offsets without committing them
     #[arg(long)]
     dry_run: bool,
@@ -128,9 +134,12 @@ pub(super) async fn run(args: GroupArgs) -> Result<(), Failure> {
 
 async fn reset_offsets(session: &Session, args: ResetArgs) -> Result<(), Failure> {
     // With --all-topics, `topics` is empty, which is how the request says it.
-    let ResetArgs { name, topics, all_topics: _, partitions, to, shift_by, dry_run } = args;
+    let ResetArgs { name, topics, all_topics: _, partitions, to, shift_by, from_file, dry_run } =
+        args;
+    let listed = from_file.map(|path| offsets_file::read(&path, &name)).transpose();
+    let listed = listed.map_err(|problem| Failure::usage(escape(&problem)))?;
     let to = to.map(|to| ResetTarget::Position(to.0)).or(shift_by.map(ResetTarget::Shift));
-    let to = to.expect("clap requires one of them");
+    let to = to.or(listed.map(ResetTarget::Listed)).expect("clap requires one of them");
     let request = ResetRequest { group: name, topics, partitions, to, dry_run };
     let reset = session.service.reset_offsets(&session.context, request).await?;
     warn(&reset.warnings);

@@ -169,6 +169,7 @@ impl File {
 mod tests {
     use std::borrow::Cow;
 
+    use schemars::transform::{RecursiveTransform, Transform};
     use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema, schema_for};
 
     use super::*;
@@ -191,11 +192,22 @@ mod tests {
         json_schema!({"type": "object", "additionalProperties": {"type": ["string", "number", "boolean"]}})
     }
 
+    /// See [`given`].
+    fn refuse_null(schema: &mut Schema) {
+        if let Some(types) = schema.get_mut("type")
+            && types[1] == "null"
+        {
+            *types = types[0].take();
+        }
+    }
+
     #[test]
     fn generated_docs_apply_schema() {
+        let mut schema = schema_for!(File);
+        RecursiveTransform(refuse_null).transform(&mut schema);
         let (path, text) = (
             concat!(env!("CARGO_MANIFEST_DIR"), "/docs/apply.schema.json"),
-            format!("{:#}\n", schema_for!(File).to_value()),
+            format!("{:#}\n", schema.to_value()),
         );
         if std::env::var("KONTIKI_DOCS").as_deref() == Ok("write") {
             std::fs::write(path, &text).unwrap();

@@ -153,14 +153,17 @@ impl Planner<'_> {
             let places = admin.find_places(&name, &[], StartAt::Latest).await?;
             let records =
                 places.values().map(|it| usize::try_from(it.end - it.start).unwrap_or(0)).sum();
-            let loss =
-                (records > 0).then(|| format!("this deletes up to {}", count(records, "record")));
-            loss.iter().for_each(|it| self.loses(format!("topic {name}: {it}")));
+            // An empty topic can get records before it is deleted.
+            let loss = format!(
+                "this deletes up to {}, and any written meanwhile",
+                count(records, "record")
+            );
+            self.loses(format!("topic {name}: {loss}"));
             self.add(
                 Action::Delete,
                 format!("topic {name}"),
                 None,
-                Vec::from_iter(loss),
+                vec![loss],
                 Step::DeleteTopic(name),
             );
         }

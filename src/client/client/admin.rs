@@ -18,8 +18,8 @@ use crate::controller::{
 };
 use crate::metadata::Explanation;
 use crate::metadata::config::IO_THREADS;
-use crate::net::BoxFuture;
 use crate::net;
+use crate::net::BoxFuture;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{FRAME_KIND, Message, Sealed};
 use crate::protocol::native::{
@@ -151,36 +151,34 @@ impl Admin {
         topics: &[NewTopic],
         validate_only: bool,
     ) -> Result<Vec<Result<CreatedTopic, Refusal>>, Error> {
-        let topics = topics.iter().cloned().map(NewTopic::creatable).collect();
-        match self.submit(ControllerRequest::CreateTopics { topics, validate_only }).await?.reply {
-            ControllerReply::CreateTopics { results, .. } => Ok(results),
-            _ => Err(unexpected()),
-        }
-    }
-
-    async fn create(&self, topic: NewTopic, validate_only: bool) -> Result<CreatedTopic, Error> {
-        let topics = vec![topic.clone().creatable()];
-        let answer = self.submit(ControllerRequest::CreateTopics { topics, validate_only }).await?;
-        let ControllerReply::CreateTopics { results, .. } = answer.reply else {
+        let creatable = topics.iter().cloned().map(NewTopic::creatable).collect();
+        let answer = self
+            .submit(ControllerRequest::CreateTopics { topics: creatable, validate_only })
+            .await?;
+        let ControllerReply::CreateTopics { mut results, .. } = answer.reply else {
             return Err(unexpected());
         };
-        match only(results)? {
+        for (topic, result) in topics.iter().zip(&mut results) {
             // An attempt whose answer was lost may have been ours: Kafka's protocol cannot say that it was.
-            Err(refusal)
-                if refusal.code == ErrorCode::TopicAlreadyExists && answer.is_uncertain =>
+            if answer.is_uncertain
+                && result.as_ref().is_err_and(|it| it.code == ErrorCode::TopicAlreadyExists)
             {
                 let view = self.describe_changed(&topic.name, 1).await?;
                 let count = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
                 let replicas = view.partitions.first().map_or(0, |p| p.replicas.len());
-                Ok(CreatedTopic {
-                    name: topic.name,
+                *result = Ok(CreatedTopic {
+                    name: topic.name.clone(),
                     topic_id: view.topic_id,
                     partition_count: count(view.partitions.len()),
                     replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
-                })
+                });
             }
-            result => Ok(result?),
         }
+        Ok(results)
+    }
+
+    async fn create(&self, topic: NewTopic, validate_only: bool) -> Result<CreatedTopic, Error> {
+        Ok(only(self.create_topics(&[topic], validate_only).await?)??)
     }
 
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
@@ -204,11 +202,7 @@ impl Admin {
     /// A topic that the controller knows, with so many partitions at least. The node that is asked may not have heard of it
     /// yet.
     #[doc(hidden)]
-    pub async fn describe_changed(
-        &self,
-        name: &str,
-        partitions: i32,
-    ) -> Result<TopicView, Error> {
+    pub async fn describe_changed(&self, name: &str, partitions: i32) -> Result<TopicView, Error> {
         let partitions = usize::try_from(partitions).unwrap_or(0);
         let within = self.cluster.deadline;
         let mut retry = Retry::until(Instant::now() + within);
@@ -596,7 +590,8 @@ impl Admin {
                     _ => None,
                 };
                 if let Some(feature) = feature.filter(|_| not_understood == tried.len().max(1)) {
-                    let message = format!("the brokers run a release without {feature}; upgrade them");
+                    let message =
+                        format!("the brokers run a release without {feature}; upgrade them");
                     return Err(Refusal::new(ErrorCode::UnsupportedVersion, message).into());
                 }
                 let is_there = is_there || is_uncertain || !self.cluster.view().brokers.is_empty();

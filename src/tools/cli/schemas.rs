@@ -7,7 +7,7 @@ use std::sync::Arc;
 use clap::{ArgGroup, Args};
 
 use super::error::Failure;
-use super::output::escape;
+use super::output::{escape, warn};
 use crate::client::Record;
 use crate::schema::{
     self, Decoder, Encoder, Part, Registry, RegistrySettings, SchemaFile, Selector,
@@ -88,7 +88,7 @@ impl Lookup {
         let (mut properties, url) = (properties.clone(), format!("{REGISTRY_PREFIX}url"));
         properties.extend(self.schema_registry.clone().map(|it| (url.clone(), it)));
         if properties.contains_key(&url) {
-            properties = with_own_names(&properties).map_err(Failure::usage)?;
+            properties = with_own_names(&properties);
         }
         Ok(RegistrySettings::read(&properties).map_err(Failure::usage)?.map(Registry::new))
     }
@@ -205,17 +205,18 @@ pub(super) fn is_registry_key(key: &str) -> bool {
     key.starts_with(REGISTRY_PREFIX) || LOGINS.iter().any(|it| key == it.0 || key == it.2)
 }
 
-fn with_own_names(properties: &Properties) -> Result<Properties, String> {
+fn with_own_names(properties: &Properties) -> Properties {
     let mut own = properties.clone();
     for (source, supported, login) in LOGINS {
         for key in [source.to_owned(), format!("{REGISTRY_PREFIX}{source}")] {
             if own.remove(&key).is_some_and(|it| it.trim() != supported) {
-                return Err(format!("{key}: only {supported} is supported"));
+                warn([format!("{key} has no effect: only {supported} is supported")]);
+                own.remove(login);
             }
         }
         if let Some(value) = own.remove(login) {
             own.entry(format!("{REGISTRY_PREFIX}{login}")).or_insert(value);
         }
     }
-    Ok(own)
+    own
 }

@@ -54,6 +54,8 @@ ends 1 '' kontiki topic describe new
 ends 0 'keeps retention.ms' apply '{name: t, partitions: 3}'
 kontiki apply file.yaml --check
 same "$(values t)" old
+kontiki topic create empty
+ends 1 'topic empty: this deletes' apply '{name: t, configs: {retention.ms: -1}}' --prune
 ends 0 '- topic t' apply 'name: other' --prune --accept-loss
 ends 1 '' kontiki topic describe t
 "#,

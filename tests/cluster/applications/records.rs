@@ -80,3 +80,20 @@ await ends 0 'up to 3 records in the bucket' \
 "#,
     );
 }
+
+#[test]
+fn offsets_come_from_a_file_that_kafkas_tool_exports() {
+    scenario(
+        "--nodes 1",
+        r#"
+reset() { printf "$1" >offsets.csv; kontiki group reset-offsets 'g,1' --from-file offsets.csv; }
+for topic in t u; do kontiki topic create $topic --partitions 1; seq 3 | kontiki produce $topic; done
+ends 0 'using 3' reset 't,0,99'
+reset '\xef\xbb\xbf\r\n"t",0,1\r\n"g,1", u ,0,2\r\nother,u,0,0\r\n'
+for bad in t,0 t,0,-1 t,0,1e3 t,0,2; do ends 2 'line 3' reset "t,0,0\n\n$bad"; done
+ends 2 'no offset for group' reset 'other,t,0,0'
+for absent in u,7,0 z,0,0; do ends 1 '' reset "t,0,0\n$absent"; done
+same "$(values t --group 'g,1') $(values u --group 'g,1')" '2 3 3'
+"#,
+    );
+}

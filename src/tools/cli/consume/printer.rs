@@ -90,9 +90,9 @@ impl Printer {
         let value = self.field("value", record.value.as_ref(), decoded.value.as_ref());
         for doubt in [&key, &value].into_iter().filter_map(|it| it.decoded?.doubt) {
             self.hint(match doubt {
-Doubt::Framing => "a record fits the schema both with and without a schema id; choose with --schema-ids true|false",
-Doubt::Message => "the schema has several messages, and the first is assumed; choose with --message or --key-message",
-});
+                Doubt::Framing => "a record fits the schema both with and without a schema id; choose with --schema-ids true|false",
+                Doubt::Message => "the schema has several messages, and the first is assumed; choose with --message or --key-message",
+            });
         }
         if self.filter.has_fields() && value.raw.is_some() && self.has_json != Some(true) {
             self.has_json = Some(matches!(value.text().trim_ascii_start(), [b'{' | b'[', ..]));
@@ -103,9 +103,9 @@ Doubt::Message => "the schema has several messages, and the first is assumed; ch
                 let json = to_json(&self.topic, partition, record, [&key, &value]);
                 out.extend_from_slice(json.to_string().as_bytes());
             } else {
-                if let Some(separator) = self.key_separator.clone() {
+                if self.key_separator.is_some() {
                     self.write(&key, out);
-                    out.extend_from_slice(separator.as_bytes());
+                    out.extend(self.key_separator.iter().flat_map(|it| it.bytes()));
                 }
                 self.write(&value, out);
             }
@@ -128,11 +128,11 @@ Doubt::Message => "the schema has several messages, and the first is assumed; ch
     fn write(&mut self, field: &Field<'_>, out: &mut Vec<u8>) {
         out.extend_from_slice(field.text());
         match (field.raw, &self.null_marker) {
-(None, Some(marker)) => out.extend_from_slice(marker.as_bytes()),
-(None, None) if self.key_separator.is_some() => self.hint("a null key or value is printed like an empty one; pass --null-marker, or --output json"),
-(Some(_), Some(marker)) if field.text() == marker.as_bytes() => self.hint("a key or value equals --null-marker; choose another, or pass --output json"),
-_ => {}
-}
+            (None, Some(marker)) => out.extend_from_slice(marker.as_bytes()),
+            (None, None) if self.key_separator.is_some() => self.hint("a null key or value is printed like an empty one; pass --null-marker, or --output json"),
+            (Some(_), Some(marker)) if field.text() == marker.as_bytes() => self.hint("a key or value equals --null-marker; choose another, or pass --output json"),
+            _ => {}
+        }
     }
 
     fn hint(&mut self, text: &'static str) {

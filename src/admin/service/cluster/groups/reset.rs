@@ -29,11 +29,13 @@ pub struct ResetRequest {
     pub dry_run: bool,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub enum ResetTarget {
     Position(StartAt),
     /// Added to the committed offset.
     Shift(i64),
+    /// In place of the request's topics and partitions.
+    Listed(Committed),
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -71,7 +73,8 @@ impl ClusterService {
             self.policy.authorize(context, AclOperation::Read, Resource::Topic(topic))?;
         }
         let admin = self.source.admin().await?;
-        let needs_offsets = topics.is_empty() || matches!(to, ResetTarget::Shift(_));
+        let takes_all = topics.is_empty() && !matches!(to, ResetTarget::Listed(_));
+        let needs_offsets = takes_all || matches!(to, ResetTarget::Shift(_));
         let (mut warnings, mut is_share) = (Vec::new(), false);
         let mut committed = match admin.describe_group(&group).await {
             Ok(found) => {
@@ -97,7 +100,7 @@ impl ClusterService {
             Err(error) => return Err(error),
         };
         committed.retain(|_, offset| *offset >= 0);
-        if topics.is_empty()
+        if takes_all
             && let omitted @ 1.. = self.omit_hidden(context, admin, &group, &mut committed).await
         {
             let message = format!(
@@ -109,7 +112,8 @@ impl ClusterService {
 
         let mut chosen: BTreeMap<String, Vec<i32>> = BTreeMap::new();
         if topics.is_empty() {
-            for id in committed.keys() {
+            let named = if let ResetTarget::Listed(listed) = &to { listed } else { &committed };
+            for id in named.keys() {
                 chosen.entry(id.topic.to_string()).or_default().push(id.partition);
             }
         }
@@ -117,7 +121,7 @@ impl ClusterService {
         let mut offsets = Vec::new();
         for (topic, partitions) in &chosen {
             self.check_access(context, AclOperation::Read, Resource::Topic(topic)).await?;
-            offsets.extend(plan(admin, topic, partitions, to, &committed, &mut warnings).await?);
+            offsets.extend(plan(admin, topic, partitions, &to, &committed, &mut warnings).await?);
         }
         if offsets.is_empty() {
             let message = format!(
@@ -146,21 +150,23 @@ async fn plan(
     admin: &Admin,
     topic: &str,
     partitions: &[i32],
-    to: ResetTarget,
+    to: &ResetTarget,
     committed: &Committed,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<NewOffset>> {
     let position = match to {
-        ResetTarget::Position(position) => position,
-        ResetTarget::Shift(_) => StartAt::Earliest,
+        ResetTarget::Position(position) => *position,
+        ResetTarget::Shift(_) | ResetTarget::Listed(_) => StartAt::Earliest,
     };
     let (mut offsets, mut skipped) = (Vec::new(), Vec::new());
     for (partition, place) in admin.find_places(topic, partitions, position).await? {
-        let previous = committed.get(&TopicPartition { topic: topic.into(), partition }).copied();
+        let id = TopicPartition { topic: topic.into(), partition };
+        let previous = committed.get(&id).copied();
         let wanted = match (to, previous) {
-            (ResetTarget::Position(StartAt::Offset(wanted)), _) => wanted,
+            (ResetTarget::Position(StartAt::Offset(wanted)), _) => *wanted,
+            (ResetTarget::Listed(listed), _) => listed[&id],
             (ResetTarget::Position(_), _) => place.at,
-            (ResetTarget::Shift(by), Some(previous)) => previous.saturating_add(by),
+            (ResetTarget::Shift(by), Some(previous)) => previous.saturating_add(*by),
             (ResetTarget::Shift(_), None) => {
                 skipped.push(partition.to_string());
                 continue;
