@@ -272,3 +272,18 @@ fn the_list_of_an_earlier_run_is_not_believed() {
     fs::write(&path, kept).unwrap();
     assert!(!is_believed(config(root, &["b"])), "an earlier release ran since");
 }
+
+#[test]
+fn a_repaired_replica_does_not_inherit_the_checkpoints_of_the_deleted_one() {
+    let root = tempfile::tempdir().unwrap();
+    let dirs = open(root.path(), &["a"]);
+    let deleted = log(&dirs, 0, 2);
+    dirs.delete(&deleted);
+    let (dir, log) = (deleted.dir(), log(&dirs, 0, 0));
+    let path = dir.path.join("recovery-point-offset-checkpoint");
+    wait_until("the housekeeper has written it", || path.exists());
+    fs::write(&path, "0\n1\nt 0 2\n").unwrap();
+    assert!(is_lost(&dirs, &log));
+    log.begin_repair().unwrap();
+    assert_eq!(fs::read_to_string(path).unwrap(), "0\n0\n");
+}

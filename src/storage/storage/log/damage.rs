@@ -166,6 +166,7 @@ impl PartitionLog {
 
     /// Recreates the directory and its `partition.metadata` if they were removed.
     pub(super) fn restore_directory(&self) -> Result<()> {
+        self.dir().forget_outdated(&self.name)?;
         if !self.path().exists() {
             fs::Change::of(&self.dir().path).commit(|| fs::create_dir(&self.path()))?;
         }
