@@ -6,8 +6,8 @@ use bytes::{Buf, BytesMut};
 
 use crate::metadata::link::SourceEpochs;
 use crate::record::{
-    Batch, BatchBuilder, BatchHeader, Compression, EndMarker, assign_offset, batches,
-    first_conflict, gap_batch,
+    Batch, BatchBuilder, BatchHeader, Compression, DECOMPRESSED_SIZE_MAX, EndMarker, assign_offset,
+    batches, first_conflict, gap_batch, without_head,
 };
 use crate::types::probes::regressed;
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
@@ -147,6 +147,25 @@ pub struct Plan {
     pub batches: BytesMut,
     /// Offsets that the source deleted before they were copied.
     pub skipped: i64,
+}
+
+/// A source whose high watermark is at its log start looks empty, so the mirror skips to that offset. If that lies inside a
+/// batch, this removes the deleted records from it. `has_records`: the mirror ends with records, not with a skip.
+pub fn cut_skipped_head(
+    fetched: &mut BytesMut,
+    end: Offset,
+    source_start: Offset,
+    has_records: impl FnOnce() -> bool,
+) {
+    if source_start >= end
+        && let Ok((first, later)) = Batch::split_first(fetched)
+        && first.header.base_offset < end
+        && end < first.header.next_offset()
+        && !has_records()
+        && let Ok(tail) = without_head(&first, end, DECOMPRESSED_SIZE_MAX)
+    {
+        *fetched = BytesMut::from(&[&tail, later].concat()[..]);
+    }
 }
 
 /// `fetched` are the checked batches that the source returned, and `source_start` is its log start. It is known to have no

@@ -158,3 +158,18 @@ fn a_source_that_lost_records_is_noticed_by_epoch_or_by_content() {
         assert_eq!(check_last_batch(&ours, &log(&[theirs]), 10).is_err(), is_lost, "{theirs:?}");
     }
 }
+
+#[test]
+fn a_mirror_that_has_skipped_into_a_batch_gets_the_rest_of_it() {
+    let source = log(&[(8, 5, 1), (13, 1, 1)]);
+    let copy = |source_start, has_records| {
+        let mut fetched = source.clone();
+        cut_skipped_head(&mut fetched, 10, source_start, || has_records);
+        plan(&AT_10, fetched, source_start, 0, 0).map(|it| it.batches)
+    };
+    assert_eq!(copy(10, false), Ok(log(&[(10, 3, 1), (13, 1, 1)])));
+    assert_eq!(check_last_batch(&copy(11, false).unwrap(), &source, 13), Ok(()));
+    for refused in [copy(9, false), copy(10, true)] {
+        assert_eq!(refused, Err(Failure::Diverged { end: 10 }));
+    }
+}

@@ -36,7 +36,7 @@ pub use foreign::{FOREIGN_OFFSET_MAX, ForeignBatches, as_produced, first_conflic
 pub use marker::{EndMarker, end_marker};
 pub use records::{Record, Records, records, visit_timestamps};
 pub use selection::{KeyedRecord, Selection, select, without_records};
-pub use selection::{gap_batch, has_lost_tombstone_or_marker, with_horizon_only};
+pub use selection::{gap_batch, has_lost_tombstone_or_marker, with_horizon_only, without_head};
 pub use validate::{ProduceRules, Validated, validate};
 
 #[cfg(test)]

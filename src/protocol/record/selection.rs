@@ -10,7 +10,10 @@ use std::ops::Range;
 use super::batch::{CODEC_MASK, DELETE_HORIZON};
 use super::decode::decompress;
 use super::records::{next_bytes, next_head};
-use super::{Batch, BatchBuilder, BatchHeader, Compression, DECOMPRESSED_SIZE_MAX, HEADER_SIZE, Refusal, varint};
+use super::{
+    Batch, BatchBuilder, BatchHeader, Compression, DECOMPRESSED_SIZE_MAX, HEADER_SIZE, Refusal,
+    varint,
+};
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
 /// Well within the offsets that one segment can index.
@@ -105,7 +108,7 @@ impl Selection<'_> {
                 None => records.extend_from_slice(&self.body[range.clone()]),
                 Some(base_ms) => {
                     let moved = self.header.base_timestamp_ms.wrapping_sub(base_ms);
-                    move_timestamps(&self.body[range.clone()], moved, &mut records);
+                    move_deltas(&self.body[range.clone()], moved, 0, &mut records);
                 }
             }
         }
@@ -122,13 +125,38 @@ impl Selection<'_> {
     }
 }
 
-/// Adds `moved` to the timestamp delta of each record.
-fn move_timestamps(mut records: &[u8], moved: i64, out: &mut Vec<u8>) {
+/// The part of `batch` from `offset` on, which lies inside it. Records keep their offsets and sequence numbers.
+pub fn without_head(
+    batch: &Batch<'_>,
+    offset: Offset,
+    size_max: usize,
+) -> Result<Vec<u8>, Refusal> {
+    let (old, mut rest) = (batch.header, select(batch, size_max, |it| it.offset >= offset)?);
+    let cut =
+        i32::try_from(offset - old.base_offset).map_err(|_| Refusal::Corrupt("offset delta"))?;
+    let base_sequence = BatchHeader { last_offset_delta: cut, ..old }.last_sequence();
+    rest.header = BatchHeader {
+        base_offset: offset,
+        last_offset_delta: old.last_offset_delta - cut,
+        base_sequence,
+        ..old
+    };
+    let mut records = Vec::new();
+    for range in rest.kept.drain(..) {
+        move_deltas(&rest.body[range], 0, cut, &mut records);
+    }
+    rest.kept.push(0..records.len());
+    rest.body = records.into();
+    Ok(if rest.is_empty() { without_records(&rest.header) } else { rest.encode(None) })
+}
+
+/// Adds `moved` to the timestamp delta of each record, and takes `cut` from its offset delta.
+fn move_deltas(mut records: &[u8], moved: i64, cut: i32, out: &mut Vec<u8>) {
     const PARSED: &str = "the record was taken apart before";
     while !records.is_empty() {
         let head = next_head(&mut records).expect(PARSED);
         let delta = head.timestamp_delta.wrapping_add(moved);
-        let offset_delta = i64::from(head.offset_delta);
+        let offset_delta = i64::from(head.offset_delta) - i64::from(cut);
         let size = 1 + varint::size(delta) + varint::size(offset_delta) + head.rest.len();
         varint::write_int(out, i32::try_from(size).expect("a record is smaller than 2 GiB"));
         out.push(0);
@@ -155,7 +183,8 @@ pub fn without_records(header: &BatchHeader) -> Vec<u8> {
 pub fn gap_batch(gap: Range<Offset>, leader_epoch: LeaderEpoch) -> Vec<u8> {
     let mut batch = BatchBuilder::new(Compression::None).build();
     if let Ok(header) = BatchHeader::parse(&batch) {
-        let last_offset_delta = i32::try_from(gap.end - 1 - gap.start).unwrap_or(i32::MAX).min(GAP_DELTA_MAX);
+        let last_offset_delta =
+            i32::try_from(gap.end - 1 - gap.start).unwrap_or(i32::MAX).min(GAP_DELTA_MAX);
         BatchHeader { base_offset: gap.start, last_offset_delta, leader_epoch, ..header }
             .write(&mut batch);
     }

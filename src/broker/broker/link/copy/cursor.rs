@@ -306,7 +306,7 @@ impl Cursor {
         }
         let records = if let Records::Bytes(bytes) = records { bytes } else { BytesMut::new() };
         let is_starved = is_starved || !records.is_empty();
-        let fetched = ForeignBatches::read(records).map_err(|refusal| {
+        let mut fetched = ForeignBatches::read(records).map_err(|refusal| {
             Trouble::Local(format!(
                 "the source's batch at offset {} is invalid: {refusal}",
                 self.fetch_offset()
@@ -331,6 +331,9 @@ impl Cursor {
         let is_silent = fetched.bytes.is_empty() && high_watermark > end.max(source_start);
         let gap_end = self.proven_gap(is_silent, is_starved, high_watermark);
         let gap_end = if source_start >= high_watermark { source_start } else { gap_end };
+        verdict::cut_skipped_head(&mut fetched.bytes, end, source_start, || {
+            self.ends_with_records()
+        });
         let size = self.append(fetched, (source_start, gap_end), sent_ms)?;
 
         let is_current = self.end() >= high_watermark;
