@@ -1,6 +1,6 @@
 # Benchmarks.
 
-.PHONY: bench-dev start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-link bench-fail-back bench-tier bench-faults churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
+.PHONY: bench-dev start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-streams bench-link bench-fail-back bench-tier bench-faults churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
 
 # How long a log directory takes to open: 10,000 partitions, and 3 GiB in one.
 start-time:
@@ -43,6 +43,11 @@ bench-kafka:
 bench-delay:
 	$(if $(BIN),,cargo build --release --locked)
 	$(COMPARISON) benches/comparison/delay.py $(ARGS)
+
+# One replica stream and four, and writes beside a move, with 10 MB/s per connection. Needs Python. BIN skips the build.
+bench-streams:
+	$(if $(BIN),,cargo build --release --locked)
+	$(COMPARISON) benches/comparison/streams.py $(ARGS)
 
 # A cluster link beside MirrorMaker 2: rate per core, lag, cut-over and memory. Needs Python, Java and Maven. BIN skips the build.
 bench-link:

@@ -22,9 +22,9 @@ POLL_SECONDS = 0.05
 class DistantBrokers(Brokers):
     """Each node advertises a relay as its peer address."""
 
-    def __init__(self, root: Path, relay: Path, round_trip_ms: int) -> None:
+    def __init__(self, root: Path, relay: Path, round_trip_ms: int, rate: int = 0) -> None:
         super().__init__(root, 3)
-        self.relay, self.one_way_us = relay, round_trip_ms * 500
+        self.relay, self.limits = relay, (str(round_trip_ms * 500), str(rate))
 
     def start(self, node: int, *arguments: str | Path) -> None:
         port = str(free_port())
@@ -38,7 +38,7 @@ class DistantBrokers(Brokers):
             "controller.quorum.voters": ",".join(f"{it}@{self.peer[it]}" for it in self.voters),
             "log.segment.delete.delay.ms": 0,
         }
-        relay = (self.relay, self.peer[node].split(":")[1], port, str(self.one_way_us))
+        relay = (self.relay, self.peer[node].split(":")[1], port, *self.limits)
         self.spawn(("relay", node), self.root / f"relay-{node}.log", *relay)
         file = write_properties(self.root / f"node-{node}.properties", settings)
         self.spawn_node(node, file.with_suffix(".log"), file, *arguments)
@@ -59,6 +59,12 @@ class DistantBrokers(Brokers):
         while set(json.loads(run(self.binary, *describe))[0]["partitions"][0]["isr"]) != nodes:
             assert time.monotonic() < deadline, f"the ISR of {topic} did not become {nodes}"
             time.sleep(POLL_SECONDS)
+
+
+def build_relay(directory: str) -> Path:
+    relay = Path(directory, "relay")
+    run("cc", "-O2", "-pthread", "-o", relay, Path(__file__).with_name("relay.c"))
+    return relay
 
 
 def move(brokers: DistantBrokers, megabytes: int) -> float:
@@ -103,8 +109,7 @@ def main() -> None:
     args = parser.parse_args()
     results = Results(args)
     with TemporaryDirectory(dir=results.out) as work:
-        relay = Path(work, "relay")
-        run("cc", "-O2", "-pthread", "-o", relay, Path(__file__).with_name("relay.c"))
+        relay = build_relay(work)
         for _, delay in product(range(args.runs), args.delays):
             with (
                 TemporaryDirectory(dir=work) as root,

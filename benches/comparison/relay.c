@@ -1,6 +1,7 @@
-/* relay LISTEN_PORT TARGET_PORT MICROSECONDS: forwards loopback connections, and delays each direction.
+/* relay LISTEN_PORT TARGET_PORT MICROSECONDS [BYTES_PER_SECOND]: forwards loopback connections, and delays each direction.
  *
  * It reads whatever arrives into an unbounded queue, so it has no window of its own.
+ * With a rate, it reads each direction of each connection no faster, so the sender's buffer fills.
  * It exits when its standard input closes. */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -15,7 +16,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { CHUNK_BYTES = 256 << 10, SECOND_NS = 1000000000 };
+enum { CHUNK_BYTES = 256 << 10, SECOND_NS = 1000000000, BURST_NS = 10000000 };
 
 /* The bytes of one read. An empty chunk is the end of the stream. */
 struct chunk {
@@ -27,12 +28,14 @@ struct chunk {
 
 struct direction {
     int from, to;
+    /* When the bytes read so far have passed at the rate. */
+    int64_t free_ns;
     struct chunk *first, *last;
     /* Sent chunks are reused, because fresh memory costs page faults. */
     struct chunk *spare;
 };
 
-static int64_t delay_ns;
+static int64_t delay_ns, rate;
 
 static void require(int holds, const char *what) {
     if (!holds) {
@@ -58,6 +61,12 @@ static int receive(struct direction *way) {
     chunk->due_ns = now_ns() + delay_ns;
     chunk->size = size > 0 ? size : 0;
     chunk->sent = 0;
+    if (rate) {
+        if (way->free_ns < now_ns() - BURST_NS) way->free_ns = now_ns() - BURST_NS;
+        way->free_ns += (int64_t)chunk->size * SECOND_NS / rate;
+        struct timespec until = {way->free_ns / SECOND_NS, way->free_ns % SECOND_NS};
+        clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
+    }
     if (way->first) way->last->next = chunk;
     else way->first = chunk;
     way->last = chunk;
@@ -126,12 +135,13 @@ static struct sockaddr_in loopback(const char *port) {
 }
 
 int main(int count, char **arguments) {
-    if (count != 4) {
-        fputs("usage: relay LISTEN_PORT TARGET_PORT MICROSECONDS\n", stderr);
+    if (count != 4 && count != 5) {
+        fputs("usage: relay LISTEN_PORT TARGET_PORT MICROSECONDS [BYTES_PER_SECOND]\n", stderr);
         return 2;
     }
     struct sockaddr_in own = loopback(arguments[1]), target = loopback(arguments[2]);
     delay_ns = atoll(arguments[3]) * 1000;
+    rate = count == 5 ? atoll(arguments[4]) : 0;
     /* The default slack would add 50 microseconds to every delay. */
     prctl(PR_SET_TIMERSLACK, 1UL);
     int listener = socket(AF_INET, SOCK_STREAM, 0);

@@ -62,6 +62,7 @@ mod produce_input;
 mod quotas;
 mod readme;
 mod recovery;
+mod replica_streams;
 mod restart;
 mod search;
 mod security_mistakes;

@@ -51,6 +51,7 @@ const PATHS: &[&str] = &[
     "a power loss is rehearsed",
     "a proposed member is not eligible",
     "a push comes for a subscription that has ended",
+    "a replica uses a catch-up stream",
     "a slow member is to leave the ISR",
     "a snapshot of the leader is installed",
     "a subscription is older than the present one",
@@ -276,15 +277,18 @@ fn drill(name: &str, count: u64) {
 fn finds(name: &str, mutant: Option<Mutant>, regression: Option<Regression>, count: u64) -> bool {
     Regression::put_back(regression);
     let started = Instant::now();
-    let found = (number("SEED").unwrap_or(1)..=count)
-        .find_map(|seed| run::run(seed, mutant, number("SEED") == Some(count)).err().map(|why| (seed, why)));
+    let found = (number("SEED").unwrap_or(1)..=count).find_map(|seed| {
+        run::run(seed, mutant, number("SEED") == Some(count)).err().map(|why| (seed, why))
+    });
     Regression::put_back(None);
     let took = started.elapsed();
     let Some((seed, failure)) = found else {
         println!("{name}: SURVIVED {count} seeds, {took:.1?}");
         return false;
     };
-    for line in &failure.history { println!("{line}"); }
+    for line in &failure.history {
+        println!("{line}");
+    }
     println!("{name}: killed by seed {seed} after {took:.1?}: {}", failure.line());
     let Err(failure) = run::run(seed, None, false) else { return true };
     println!("but without {name} seed {seed} fails too: {}", failure.line());

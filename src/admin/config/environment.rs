@@ -15,6 +15,8 @@ const MAPPED_UNUSED: u64 = 96 << 20;
 pub(super) struct Environment {
     pub(super) memory_bytes: u64,
     pub(super) cpus: u64,
+    /// The hard limit, to which a node raises its own.
+    pub(super) open_files: u64,
 }
 
 impl Environment {
@@ -33,6 +35,7 @@ impl Environment {
             memory_bytes: memory.into_iter().flatten().min().unwrap_or(MEMORY_ASSUMED),
             // The standard library rounds a fractional quota down, which leaves the fraction unused.
             cpus: cpu_quota(&groups).filter(|quota| *quota == whole + 1).unwrap_or(whole),
+            open_files: getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX),
         }
     }
 }

@@ -72,7 +72,7 @@ async fn acquire(permits: &Semaphore) -> Option<SemaphorePermit<'_>> {
     permits.acquire().await.ok()
 }
 
-/// As [`run`], without a permit. For replica streams, of which there is one per broker.
+/// As [`run`], without a permit. For replica streams, of which there are only a few per broker.
 pub(super) fn run_now<R>(is_cold: bool, read: impl FnOnce() -> R) -> R {
     if is_cold && PERMITS.with(|permits| permits.get().is_some()) {
         block_in_place(|| disk_watch::off_worker(read))

@@ -97,7 +97,8 @@ impl Reconciler {
             troubles.mark_unchanged();
             let image = images.borrow_and_update().clone();
             self.reconcile(image);
-            let retries = self.lives.try_again() || self.puts_off_repair || self.salvages.has_ended();
+            let retries =
+                self.lives.try_again() || self.puts_off_repair || self.salvages.has_ended();
             tokio::select! {
                 changed = images.changed() => if changed.is_err() { return },
                 _ = troubles.changed() => {}
@@ -127,6 +128,7 @@ impl Reconciler {
         self.settings.report_overruled(&image, &self.publication.statics);
         self.follow_mirrors(&image);
         self.tiering.follow((&self.followed, &image), &delta, &self.registry);
+        self.streams.set_count(self.settings.dynamic_replica_streams());
         self.follow_brokers(&delta.brokers);
         self.remove(&delta.partitions);
         self.part_with_strays(&image);
@@ -181,7 +183,8 @@ impl Reconciler {
     fn follow_mirrors(&mut self, image: &MetadataImage) {
         for id in self.mirrors.follow(&self.followed, image) {
             // A deleted mirror stays read-only until it is closed.
-            if let Some(partition) = self.registry.get(id).filter(|_| image.partition(id).is_some()) {
+            if let Some(partition) = self.registry.get(id).filter(|_| image.partition(id).is_some())
+            {
                 let before = partition.truncation();
                 partition.set_mirror(role_of(&self.mirrors, id));
                 if let Some(to) = partition.truncation().filter(|it| Some(it) != before.as_ref()) {
@@ -299,7 +302,9 @@ impl Reconciler {
                     }
                     partition.set_mirror(role_of(&self.mirrors, *id));
                     match partition.truncation().filter(|_| partition.awaits_truncation()) {
-                        Some(to) => self.salvages.begin_truncation(partition, to, self.offline.news.clone()),
+                        Some(to) => {
+                            self.salvages.begin_truncation(partition, to, self.offline.news.clone())
+                        }
                         None => created.push((*id, partition)),
                     }
                 }

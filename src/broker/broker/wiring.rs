@@ -100,6 +100,7 @@ impl<'a> Wiring<'a> {
             config.metrics.clone(),
             publication.clone(),
             tick,
+            setup.settings.replica_streams,
         );
         let wiring = Self {
             streams: Arc::new(streams),

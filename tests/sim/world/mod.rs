@@ -139,6 +139,7 @@ impl Cluster {
         let own = [
             ("node.memory.bytes", "1073741824"),
             ("num.io.threads", "2"),
+            ("num.replica.fetchers", pick(&["1", "1", "3"])),
             ("admin.listener", "127.0.0.1:7000"),
             ("log.dirs.min.free", "1048576"),
             ("log.journal.bytes", pick(&["0", "65536", "65536"])),

@@ -53,7 +53,10 @@ pub(in crate::config) fn fill_defaults(
     // Data threads do file I/O inline, so a second one helps even on a single CPU.
     let threads = environment.cpus.min(memory / (32 * MIB)).clamp(2, 1024);
     let derived = BY_MEMORY.map(|(key, ..)| (key, derived(key, memory)));
-    for (key, value) in derived.into_iter().chain([(MEMORY, memory), (DATA_THREADS, threads)]) {
+    // A stream takes up to six descriptors for each other broker, which no limit counts.
+    let streams = (threads / 2).min(environment.open_files / 4096).clamp(1, 4);
+    let by_cpus = [(DATA_THREADS, threads), (REPLICA_STREAMS, streams)];
+    for (key, value) in derived.into_iter().chain([(MEMORY, memory)]).chain(by_cpus) {
         set.entry(key.to_owned()).or_insert_with(|| value.to_string());
     }
 }
@@ -123,10 +126,15 @@ mod tests {
 
     #[test]
     fn data_threads_follow_cpus_and_memory() {
-        for (cpus, mebibytes, threads) in [(1, 4096, "2"), (6, 4096, "6"), (64, 256, "8")] {
+        for (cpus, mebibytes, threads, streams) in
+            [(1, 4096, "2", "1"), (6, 4096, "6", "3"), (64, 256, "8", "4")]
+        {
             let mut set = BTreeMap::new();
-            fill_defaults(&mut set, Environment { memory_bytes: mebibytes * MIB, cpus });
-            assert_eq!(set[DATA_THREADS], threads);
+            fill_defaults(
+                &mut set,
+                Environment { memory_bytes: mebibytes * MIB, cpus, open_files: 65_536 },
+            );
+            assert_eq!([&set[DATA_THREADS], &set[REPLICA_STREAMS]], [threads, streams]);
         }
     }
 

@@ -18,6 +18,7 @@ use tokio::sync::{Notify, watch};
 use super::arrivals::Arrivals;
 use super::evictions::Evictions;
 use crate::broker::publication::Publication;
+use crate::broker::streams::number::{CONNECTIONS_MAX, StreamNumber};
 use crate::metadata::MetadataImage;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
@@ -33,12 +34,18 @@ const FENCE_WAIT: Duration = Duration::from_secs(1);
 /// How long a fenced broker stays listed.
 const LINGER: Duration = Duration::from_secs(5);
 
-#[derive(Debug)]
-enum Contact {
-    /// It follows partitions here. Notified when the broker opens another stream.
-    Stream(Arc<Notify>),
-    /// Its last stream ended then.
-    Lost(Instant),
+#[derive(Debug, Default)]
+struct Contact {
+    /// Its replica streams, oldest first. A stream's first frame gives its number.
+    streams: Vec<(Option<StreamNumber>, Arc<Notify>)>,
+    /// When the stream ended that it always keeps open.
+    lost_at: Option<Instant>,
+}
+
+impl Contact {
+    fn position(&self, stream: &Arc<Notify>) -> Option<usize> {
+        self.streams.iter().position(|it| Arc::ptr_eq(&it.1, stream))
+    }
 }
 
 #[derive(Debug, Default)]
@@ -51,26 +58,50 @@ pub(in crate::broker) struct Departures {
 }
 
 impl Departures {
-    /// A broker has opened a replica stream. The one before it shall end: it may be that of a host that is gone. Returns
-    /// what tells the new one the same.
+    /// A broker has opened a replica stream. Returns what tells that stream to end.
     pub(in crate::broker) fn on_connected(&self, broker: NodeId) -> Arc<Notify> {
         let superseded = Arc::<Notify>::default();
         self.contacts.send_modify(|contacts| {
-            let before = contacts.insert(broker, Contact::Stream(superseded.clone()));
-            if let Some(Contact::Stream(before)) = before {
-                before.notify_one();
+            let contact = contacts.entry(broker).or_default();
+            if contact.streams.len() >= 2 * CONNECTIONS_MAX {
+                let silent = contact.streams.iter().position(|it| it.0.is_none());
+                contact.streams.remove(silent.unwrap_or(0)).1.notify_one();
             }
+            contact.streams.push((None, superseded.clone()));
+            contact.lost_at = None;
         });
         superseded
     }
 
-    /// That stream has ended, which is no news when there is a later one.
+    /// Ends earlier streams of this number: they may be those of a host that is gone.
+    pub(in crate::broker) fn on_numbered(
+        &self,
+        broker: NodeId,
+        stream: &Arc<Notify>,
+        number: StreamNumber,
+    ) {
+        self.contacts.send_modify(|contacts| {
+            let contact = contacts.entry(broker).or_default();
+            let Some(at) = contact.position(stream) else { return };
+            contact.streams[at].0 = Some(number);
+            contact
+                .streams
+                .extract_if(..at, |it| it.0 == Some(number))
+                .for_each(|it| it.1.notify_one());
+        });
+    }
+
+    /// That stream has ended. This is news only for the first stream, and only without a successor.
     pub(in crate::broker) fn on_ended(&self, broker: NodeId, stream: &Arc<Notify>) {
-        self.contacts.send_if_modified(|contacts| {
-            let last = contacts.get_mut(&broker);
-            let last =
-                last.filter(|it| matches!(it, Contact::Stream(it) if Arc::ptr_eq(it, stream)));
-            last.map(|last| *last = Contact::Lost(time::now())).is_some()
+        self.contacts.send_modify(|contacts| {
+            let contact = contacts.entry(broker).or_default();
+            let Some(at) = contact.position(stream) else { return };
+            let may_be_first =
+                contact.streams.remove(at).0.is_none_or(|it| it == StreamNumber::FIRST);
+            let has_first = contact.streams.iter().any(|it| it.0 == Some(StreamNumber::FIRST));
+            if may_be_first && !has_first && contact.streams[at..].iter().all(|it| it.0.is_some()) {
+                contact.lost_at = Some(time::now());
+            }
         });
     }
 
@@ -101,10 +132,7 @@ impl Departures {
         let contacts = self.contacts.borrow();
         let alive = contacts.iter().filter(|(id, _)| image.broker(**id).is_some_and(|b| !b.fenced));
         let alive = alive.filter(|(id, _)| !self.evictions.is_under_way(**id));
-        let deadlines = alive.filter_map(|(_, contact)| match contact {
-            Contact::Stream(_) => None,
-            Contact::Lost(since) => Some(*since + FENCE_WAIT),
-        });
+        let deadlines = alive.filter_map(|(_, contact)| Some(contact.lost_at? + FENCE_WAIT));
         let now = time::now();
         deadlines.filter(|deadline| *deadline > now).max()
     }
@@ -156,8 +184,14 @@ mod tests {
         departures.settled(&publication).await;
         assert!(is_settled());
         let before = departures.on_connected(NodeId(2));
-        departures.on_connected(NodeId(2));
+        let [second, after] = [(); 2].map(|()| departures.on_connected(NodeId(2)));
+        for (stream, index) in [(&before, 0), (&second, 1), (&after, 0)] {
+            departures.on_numbered(NodeId(2), stream, StreamNumber::regular(index));
+        }
         before.notified().await;
+        assert!(futures_util::FutureExt::now_or_never(second.notified()).is_none());
+        departures.on_ended(NodeId(2), &second);
+        departures.on_ended(NodeId(2), &departures.on_connected(NodeId(2)));
         departures.on_ended(NodeId(2), &before);
         assert!(is_settled(), "it has another stream");
     }

@@ -29,6 +29,14 @@ impl Partition {
             if follower.leader() != Some(leader) || !self.log.takes_batches() {
                 return None;
             }
+            // The partition has moved to another stream of the same leader meanwhile.
+            if state
+                .acks
+                .as_ref()
+                .is_some_and(|it| it.slot > slot && !Arc::ptr_eq(&it.outbox, acks))
+            {
+                return None;
+            }
             // A repair has set the damaged end of the log aside.
             follower.lower_high_watermark(self.log.end_offset());
             follower.subscribe(slot);

@@ -17,6 +17,7 @@ use crate::storage::{CompactionConfig, LogDirs};
 use crate::types::gather::Gather;
 use crate::types::log::{info, warn};
 use crate::types::settings::is_secret;
+use crate::types::settings::keys::REPLICA_STREAMS;
 use crate::types::{NodeId, java_double};
 
 /// The dynamic settings in force on this broker. A key that is absent has its static value. Each subscriber parses its
@@ -106,6 +107,10 @@ impl SettingsFollower {
         let shown: BTreeMap<_, _> = settings.iter().filter(|(key, _)| !is_secret(key)).gather();
         info!(settings = ?shown, "dynamic broker settings changed");
         self.live.send_replace(Arc::new(settings));
+    }
+
+    pub(in crate::broker) fn dynamic_replica_streams(&self) -> Option<u32> {
+        dynamic(&self.live.borrow(), REPLICA_STREAMS, |it| it.parse().ok())
     }
 
     /// Warns once when a static election or retention setting of this node is not the one in force.

@@ -77,6 +77,8 @@ pub struct BrokerSettings {
     pub replication_factor: Option<i16>,
     /// For the comparison with the source of a link.
     pub(crate) creates_topics: bool,
+    /// To each other broker.
+    pub(crate) replica_streams: u32,
     pub(crate) tier: TierSettings,
 }
 
@@ -95,6 +97,7 @@ impl BrokerSettings {
                 .optional(REPLICATION_FACTOR, 0..=i64::from(i16::MAX))
                 .filter(|factor| *factor > 0),
             creates_topics: reader.text(AUTO_CREATE).trim() == "true",
+            replica_streams: reader.optional(REPLICA_STREAMS, 0..=INT_MAX).unwrap_or(1),
             tier: TierSettings::read(reader),
         };
         check_kafka_settings(reader);
@@ -158,6 +161,7 @@ mod tests {
             partition_count: Some(1),
             replication_factor: None,
             creates_topics: false,
+            replica_streams: 1,
             tier: TierSettings::read(&mut Reader::new(&Default::default())),
         };
         assert_eq!(*nodes.broker(NodeId(1)).settings(), expected);

@@ -2,6 +2,7 @@
 
 pub(super) mod alter_partition;
 pub(super) mod isr_log;
+pub(super) mod number;
 pub(super) mod outbox;
 mod ping;
 pub(super) mod stream_follower;

@@ -2,7 +2,7 @@
 //!
 //! The leader's side of a stream has one for batches, the follower's side one for acks. Partitions mark their slot,
 //! as a rule once until it is looked at ([`Partition`](crate::broker::partition::Partition) keeps that flag); the stream's task
-//! takes all of them at once. So there is one wake-up per pair of brokers, however many partitions moved.
+//! takes all of them at once. So there is one wake-up per stream, however many partitions moved.
 //! The leader's outbox also holds *staged* entries, which partitions have prepared for the next frame (`partition::stage`).
 //! Both hold *posted* frames, which carry envelopes (`envelope::stream`).
 

@@ -16,6 +16,7 @@ use bytes::{Buf, BufMut, BytesMut};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::number::{CONNECTIONS_MAX, StreamNumber};
 use super::outbox::{Outbox, Staged};
 use super::ping::Ping;
 use super::throttle::{Throttle, Turn};
@@ -58,9 +59,11 @@ pub(in crate::broker) struct LeaderStreams {
     metrics: Metrics,
     departures: Arc<Departures>,
     throttle: Arc<Throttle>,
-    /// The newest connection of each follower that the data runtime has not taken yet.
-    accepted: Mutex<HashMap<NodeId, (NodeHello, FrameReader, FrameWriter)>>,
+    /// The newest connections of each follower that the data runtime has not taken yet.
+    accepted: Mutex<HashMap<NodeId, VecDeque<Accepted>>>,
 }
+
+type Accepted = (NodeHello, FrameReader, FrameWriter);
 
 impl LeaderStreams {
     pub(in crate::broker) fn new(
@@ -81,10 +84,15 @@ impl LeaderStreams {
         reader: FrameReader,
         writer: FrameWriter,
     ) -> impl Future<Output = ()> + Send {
-        self.accepted.lock().insert(node.node_id, (node, reader, writer));
+        {
+            let mut accepted = self.accepted.lock();
+            let waiting = accepted.entry(node.node_id).or_default();
+            waiting.push_front((node, reader, writer));
+            waiting.truncate(CONNECTIONS_MAX);
+        }
         async move {
-            let newest = self.accepted.lock().remove(&node.node_id);
-            if let Some((node, reader, writer)) = newest {
+            let oldest = self.accepted.lock().get_mut(&node.node_id).and_then(VecDeque::pop_back);
+            if let Some((node, reader, writer)) = oldest {
                 self.serve(node, reader, writer).await;
             }
         }
@@ -132,13 +140,14 @@ impl LeaderStreams {
             self.throttle.clone(),
             node,
         );
+        let on_numbered = |number| self.departures.on_numbered(follower, &superseded, number);
         // From before the first subscription is looked at, so that no image passes unseen.
         let applied = self.publication.applied();
         // Both halves in one task, so that an ack and the push it causes need no hand-off between threads. Neither
         // future is dropped before the connection ends.
         let ended = tokio::select! {
             biased; // What an ack or a new image makes writable is written in the same turn.
-            ended = stream.read(reader) => ended,
+            ended = stream.read(reader, on_numbered) => ended,
             () = stream.follow_images(applied) => Ok(()),
             ended = stream.write(writer) => ended,
             () = superseded.notified() => Err(io::Error::other("the follower opened a newer stream")),
@@ -192,8 +201,20 @@ impl Stream {
         self.node.node_id
     }
 
-    async fn read(&self, mut reader: FrameReader) -> io::Result<()> {
+    async fn read(
+        &self,
+        mut reader: FrameReader,
+        on_numbered: impl FnOnce(StreamNumber),
+    ) -> io::Result<()> {
+        let mut on_numbered = Some(on_numbered);
         while let Some(frame) = reader.read_frame().await? {
+            if let Some(on_numbered) = on_numbered.take() {
+                let number = StreamNumber::from_frame(&frame).map_err(io::Error::other)?;
+                on_numbered(number.unwrap_or(StreamNumber::FIRST));
+                if number.is_some() {
+                    continue;
+                }
+            }
             match frame.kind {
                 Kind::ReplicaAck => {
                     let ack: ReplicaAck = frame.body().map_err(invalid_data)?;

@@ -18,7 +18,7 @@ pub const IO_THREADS: &str = "num.io.threads";
 pub const IO_THREADS_MAX: usize = 1024;
 
 /// The settings that a running broker follows, besides those of [`cluster_def`].
-const LIVE: [&str; 17] = [
+const LIVE: [&str; 18] = [
     CLEANER_MEMORY,
     CLEANER_RATE,
     PRODUCER_EXPIRATION,
@@ -32,6 +32,7 @@ const LIVE: [&str; 17] = [
     "max.connections",
     "max.connections.per.ip",
     "max.connections.per.ip.overrides",
+    "num.replica.fetchers",
     "remote.fetch.max.wait.ms",
     "remote.list.offsets.request.timeout.ms",
     "remote.log.manager.copy.max.bytes.per.second",

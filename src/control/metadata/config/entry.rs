@@ -21,6 +21,7 @@ const OWN_DEFAULTS: &[&str] = &[
     "log.dir",
     "max.connections",
     "num.io.threads",
+    "num.replica.fetchers",
     "queued.max.request.bytes",
     "replica.lag.time.max.ms",
 ];

@@ -1,4 +1,4 @@
-//! The replica stream: one connection per (follower broker, leader broker) pair (design D6).
+//! The replica stream: a connection from a follower broker to a leader broker.
 //!
 //! ```text
 //! follower                                   leader

@@ -322,6 +322,8 @@ keys! {
         "Memory from which default limits are derived. Below 2 GiB it also lowers the defaults of request, fetch, connection and cleaner budgets. Default: the lowest of RAM, cgroup limit and rlimits.";
     DATA_THREADS "num.io.threads" = "",
         "Threads that serve clients and replication, file I/O included. Default: the CPU limit rounded up, at least 2.";
+    REPLICA_STREAMS "num.replica.fetchers" = "",
+        "Connections over which this broker replicates from each other broker; values above 8 count as 8. Default: half of the CPU limit, from 1 to 4.";
     MAX_PARTITIONS "max.partitions" = "",
         "Maximum number of partitions in the cluster, without internal topics; the lowest value of any broker applies. Default: node.memory.bytes / 16384, at most 1000000.";
     MAX_GROUPS "max.broker.groups" = "",

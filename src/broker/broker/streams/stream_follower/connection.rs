@@ -1,22 +1,23 @@
-//! The stream from one leader broker: its connections, one after the other, and what travels on them.
+//! A stream from one leader broker: its connections, one after the other, and what travels on them.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::Target;
 use super::subscriptions::{Followed, Subscriptions};
 use super::watchdog::Watchdog;
+use super::{FollowerStreams, Target};
 use crate::broker::disk_watch;
 use crate::broker::envelope::stream as envelope;
 use crate::broker::metrics::Metrics;
 use crate::broker::partition::{NextStep, Partition};
 use crate::broker::publication::Publication;
+use crate::broker::streams::number::StreamNumber;
 use crate::broker::streams::outbox::Outbox;
 use crate::broker::streams::ping::Ping;
 use crate::metadata::MetadataImage;
@@ -43,6 +44,8 @@ const BLOCKED_RETRY: NextStep = NextStep::SubscribeAfter(Duration::from_millis(2
 #[derive(Debug)]
 pub(super) struct Stream {
     pub(super) leader: NodeId,
+    pub(super) number: StreamNumber,
+    pub(super) all: Weak<FollowerStreams>,
     pub(super) metrics: Metrics,
     pub(super) next_slot: Arc<AtomicU32>,
     pub(super) publication: Arc<Publication>,
@@ -71,7 +74,7 @@ impl Stream {
         }
     }
 
-    pub(super) fn follow(&self, partition: Arc<Partition>) {
+    pub(super) fn follow(&self, partition: Arc<Partition>, returned_at: Option<Instant>) {
         let mut state = self.state.lock();
         let id = partition.id();
         state.drop_subscription(id);
@@ -79,16 +82,22 @@ impl Stream {
             // Maybe no connection was wanted until now.
             self.reconnect.notify_one();
         }
-        state.followed.insert(id, Followed { partition, slot: None });
+        state.followed.insert(id, Followed { partition, slot: None, returned_at });
         state.to_subscribe.push(id);
         self.news.notify_one();
     }
 
-    pub(super) fn unfollow(&self, id: TopicIdPartition) {
+    /// Returns the slot that it had.
+    pub(super) fn unfollow(&self, id: TopicIdPartition) -> Option<u32> {
         let mut state = self.state.lock();
+        let slot = state.followed.get(&id).and_then(|it| it.slot);
         state.drop_subscription(id);
         state.followed.remove(&id);
+        if state.followed.is_empty() && !state.is_kept_open {
+            self.reconnect.notify_one();
+        }
         self.news.notify_one();
+        slot
     }
 
     /// Keeps the connection for as long as the process lives.
@@ -137,6 +146,9 @@ impl Stream {
             }
             self.news.notify_one();
             let failure = self.watchdog.lock().failure(self.tick);
+            if failure.is_some() && self.number.is_catch_up {
+                self.give_up_catch_up();
+            }
             if !std::mem::replace(&mut was_failing, failure.is_some())
                 && let Some(failure) = failure
             {
@@ -189,7 +201,8 @@ impl Stream {
     }
 
     async fn serve(&self, generation: u64, reader: FrameReader, writer: FrameWriter) {
-        info!(leader = %self.leader, "replica stream connected");
+        let StreamNumber { index, is_catch_up } = self.number;
+        info!(leader = %self.leader, index, is_catch_up, "replica stream connected");
         self.watchdog.lock().on_connected();
         self.start_over();
         let ended = tokio::select! {
@@ -226,6 +239,9 @@ impl Stream {
     /// write, which cannot deadlock because the leader always reads.
     async fn exchange(&self, mut reader: FrameReader, mut writer: FrameWriter) -> io::Result<()> {
         let (mut ack, mut buffered_size) = (ReplicaAck::default(), 0);
+        if let Some(frame) = self.number.to_frame() {
+            writer.write_frame(&frame).await?;
+        }
         loop {
             let next_retry = self.state.lock().take_due_retries(Instant::now());
             if let Some(request) = self.take_subscriptions() {
@@ -291,7 +307,6 @@ impl Stream {
         }
         let push: ReplicaPush = frame.body().map_err(|error| malformed(error.to_string()))?;
         let mut rest = &frame.payload[..];
-        self.metrics.replicated_in_bytes.inc_by(rest.len() as u64);
         for PushEntry { slot, event } in push.entries {
             if let PushEvent::Refused { code: ErrorCode::StaleBrokerEpoch, .. } = event {
                 // The hello told an epoch that is not the present one any more: say hello again.
@@ -307,6 +322,7 @@ impl Stream {
             }
             // An unknown slot was given up while the push was under way.
             if let Some(partition) = self.usable_partition(slot) {
+                self.metrics.replicated_in_bytes.inc_by(batches.len() as u64);
                 acks.extend(self.on_event(slot, &partition, &event, batches));
             }
         }
@@ -322,7 +338,7 @@ impl Stream {
         batches: &[u8],
     ) -> Option<AckedPartition> {
         let next = match *event {
-            PushEvent::Batches { fetch_offset, high_watermark, log_start_offset, .. } => {
+            PushEvent::Batches { fetch_offset, high_watermark, log_start_offset, size } => {
                 let appended = partition.append_from_leader(
                     slot,
                     fetch_offset,
@@ -331,7 +347,10 @@ impl Stream {
                     log_start_offset,
                 );
                 match appended {
-                    Ok(acked) => return acked,
+                    Ok(acked) => {
+                        self.on_appended(partition, fetch_offset, size, high_watermark);
+                        return acked;
+                    }
                     Err(error) => Err(error),
                 }
             }
@@ -404,15 +423,16 @@ impl Stream {
     }
 
     fn subscribe(&self, id: TopicIdPartition) -> Option<Subscription> {
-        let slot = self.next_slot.fetch_add(1, Ordering::Relaxed);
-        let partition = {
+        let (slot, partition) = {
             let mut state = self.state.lock();
             // Listed twice, or not followed any more.
             let followed = state.followed.get_mut(&id).filter(|it| it.slot.is_none())?;
+            // Under the lock, so that the stream which gets the partition next takes a higher one.
+            let slot = self.next_slot.fetch_add(1, Ordering::Relaxed);
             followed.slot = Some(slot);
             let partition = followed.partition.clone();
             state.by_slot.insert(slot, partition.clone());
-            partition
+            (slot, partition)
         };
         if partition.is_blocked() {
             self.go_on(slot, id, BLOCKED_RETRY);

@@ -16,6 +16,8 @@ use crate::types::simulation::tokio;
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
     pub(super) target: Option<Target>,
+    /// It has a connection even without partitions.
+    pub(super) is_kept_open: bool,
     /// Grows when a connection that was made before is not wanted any more.
     pub(super) generation: u64,
     pub(super) followed: HashMap<TopicIdPartition, Followed>,
@@ -31,6 +33,8 @@ pub(super) struct Followed {
     pub(super) partition: Arc<Partition>,
     /// `None` while it is not subscribed.
     pub(super) slot: Option<u32>,
+    /// When it came back from the catch-up stream.
+    pub(super) returned_at: Option<Instant>,
 }
 
 impl Subscriptions {
@@ -65,7 +69,8 @@ impl Subscriptions {
     /// With the generation that it is wanted in.
     pub(super) fn wanted_connection(&self) -> Option<(Target, u64)> {
         let target = self.target.clone()?;
-        (target.is_unfenced || !self.followed.is_empty()).then_some((target, self.generation))
+        ((target.is_unfenced && self.is_kept_open) || !self.followed.is_empty())
+            .then_some((target, self.generation))
     }
 
     /// Moves what is due to the subscriptions to make; when the next one is.

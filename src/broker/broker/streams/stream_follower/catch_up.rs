@@ -1,0 +1,73 @@
+//! Moves a replica that is far behind to a connection of its own, and back.
+//!
+//! Its records would fill the socket buffers of the regular stream, where every write with `acks=all` waits behind them.
+//!
+//! Invariant: a replica leaves the catch-up stream with the push that reaches the high watermark, or when that stream fails.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::connection::Stream;
+use super::end_moved;
+use crate::broker::partition::Partition;
+use crate::broker::streams::number::StreamNumber;
+use crate::types::probes::mark;
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
+use crate::types::{Offset, TopicIdPartition};
+
+/// The estimated bytes that a replica must lack. The simulator's logs are small.
+const LAG_MIN: u64 = if cfg!(feature = "simulation") { 300 } else { 512 << 10 };
+/// A replica that came back stays for so long, because each move discards the batches in flight.
+const STAY: Duration = Duration::from_secs(30);
+
+impl Stream {
+    /// `size` bytes were appended at the offset `from`.
+    pub(super) fn on_appended(
+        &self,
+        partition: &Partition,
+        from: Offset,
+        size: u32,
+        high_watermark: Offset,
+    ) {
+        let (log, end) = (partition.log(), partition.log().end_offset());
+        let lacking = u64::try_from(high_watermark.saturating_sub(end)).unwrap_or(0);
+        let lag = lacking.saturating_mul(size.into()) / end.abs_diff(from).max(1);
+        let moves = if self.number.is_catch_up {
+            lacking == 0
+        } else {
+            // With a new subscription, the leader would no longer wait for that log start before an ISR join.
+            lag >= LAG_MIN && log.durable_start_offset() >= log.start_offset()
+        };
+        if moves {
+            self.switch(partition.id());
+        }
+    }
+
+    /// The regular stream may still work, as behind a port that takes no new connections.
+    pub(super) fn give_up_catch_up(&self) {
+        let followed = Vec::from_iter(self.state.lock().followed.keys().copied());
+        followed.into_iter().for_each(|id| _ = self.switch(id));
+    }
+
+    /// Hands the partition from a regular stream to its catch-up stream, or back.
+    fn switch(&self, id: TopicIdPartition) -> Option<()> {
+        let all =
+            self.all.upgrade().filter(|it| self.number.is_catch_up || it.may_open_several())?;
+        let (mut routes, now) = (all.routes.lock(), Instant::now());
+        let (partition, returned_at) =
+            self.state.lock().followed.get(&id).map(|it| (it.partition.clone(), it.returned_at))?;
+        if returned_at.is_some_and(|at| now < at + STAY) {
+            return None;
+        }
+        mark!("a replica uses a catch-up stream");
+        let number = StreamNumber { is_catch_up: !self.number.is_catch_up, ..self.number };
+        let other = all.stream(&mut routes, self.leader, number);
+        let slot = self.unfollow(id);
+        other.follow(partition.clone(), self.number.is_catch_up.then_some(now));
+        routes.by_partition.insert(id, other);
+        drop(routes);
+        slot.map(|slot| end_moved(&partition, slot))
+    }
+}
