@@ -128,11 +128,15 @@ fn tier_and_evict(brokers: &[&Broker]) {
 }
 
 /// Does what the stream's task does, until the follower has everything. Returns the number of subscriptions.
+/// The sync before an ISR join is not reported: no controller answers here, so a pending join would hold the high watermark.
 fn follow(leader: &Broker, follower: &Broker) -> usize {
     'subscribe: for subscriptions in 1..=5 {
         match subscribe(leader, follower) {
             Ok(stream) => loop {
-                match stream.try_push() {
+                let (partition, flushed) =
+                    (&follower.partition, follower.partition.log().flushed_offset());
+                let is_member = partition.state.lock().is_complete;
+                match stream.try_push_vouching(if is_member { Offset::MAX } else { flushed }) {
                     Ok(true) => {}
                     Ok(false) => return subscriptions,
                     Err(error) => {
@@ -200,6 +204,7 @@ fn a_leader_keeps_markers_and_tombstones_until_a_slow_follower_has_them() {
         one.put(ending.map(|_| (100, 0)), "k", Some("old"));
         follow(&one, &two);
         end_and_go_on(&one, ending);
+        assert_eq!(one.partition.high_watermark(), one.partition.log().end_offset());
         one.compact();
         assert_eq!(one.offsets()[0], 1, "{ending:?}: only the record is gone");
 

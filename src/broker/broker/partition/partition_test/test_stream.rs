@@ -35,6 +35,11 @@ impl Stream<'_> {
     }
 
     pub(super) fn try_push(&self) -> Result<bool, FollowerError> {
+        self.try_push_vouching(Offset::MAX)
+    }
+
+    /// As if the follower's sync had not passed `durable_max` yet.
+    pub(super) fn try_push_vouching(&self, durable_max: Offset) -> Result<bool, FollowerError> {
         let read = self.leader.partition.read_for_follower(self.follower.id, self.slot, 1 << 20);
         for frame in self.outbox.take_posted() {
             let next = on_push(&frame, self.slot, &self.follower.partition, &self.follower.acks);
@@ -57,7 +62,8 @@ impl Stream<'_> {
             high_watermark,
             start,
         )?;
-        if let Some(acked) = acked {
+        if let Some(mut acked) = acked {
+            acked.durable_offset = acked.durable_offset.min(durable_max);
             self.leader.partition.on_ack(self.follower.id, &acked);
         }
         Ok(true)
