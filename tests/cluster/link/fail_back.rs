@@ -117,8 +117,6 @@ async fn a_rollback_merges_small_batches_keeps_metadata_and_runs_as_a_task() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_spans_the_cut_is_replayed_whole() {
     let (source, target) = linked(&["cut", "whole"]).await;
-    source.ok("topic config whole --set cleanup.policy=compact");
-    source.ok("topic config whole --set cleanup.policy=delete");
     let mut open = Vec::new();
     for topic in ["cut", "whole"] {
         open.push((topic, source.begin(topic, topic, "debit").await));
@@ -126,6 +124,9 @@ async fn a_transaction_that_spans_the_cut_is_replayed_whole() {
         target.mirror_has("l", topic, json!({"end_offset": 4})).await;
     }
     target.ok("link failover l");
+    // Before the failover, the link could copy the first change and miss the second.
+    source.ok("topic config whole --set cleanup.policy=compact");
+    source.ok("topic config whole --set cleanup.policy=delete");
     for (topic, mut producer) in open {
         producer.send(topic, 0, &[(None, Some(b"credit"))]).await.unwrap();
         producer.commit().await.unwrap();
