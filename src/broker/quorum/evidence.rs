@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
+use openraft::raft::TransferLeaderRequest;
 
 use super::Timing;
 use super::controller_loop::{ControllerLoop, Event};
@@ -22,6 +23,8 @@ use crate::types::probes::mark;
 use crate::types::tasks::boxed;
 use crate::types::{IncarnationId, NodeId, TopicIdPartition, tasks, time};
 
+/// Below this format level, the leader may be of a release that relies on its lease.
+const LEASE_END_LEVEL: i16 = 7;
 /// Leaders that move at once.
 const MOVES_MAX: usize = 1000;
 const MOVES_PAUSE: Duration = Duration::from_secs(10);
@@ -194,8 +197,11 @@ impl ControllerLoop {
         }
     }
 
-    /// When the process that died was the leader's, there is nothing to wait for but the lease that its last heartbeat
-    /// gave it. The voters go one after the other, so that they do not split the votes.
+    /// Elects a successor if the process that died was the leader's. The voters go one after the other, so that they do not
+    /// split the votes.
+    ///
+    /// Each voter with such evidence ends the leader's lease, so a majority of them need not wait for it. The evidence can
+    /// be wrong, as behind a firewall: see [`confirms_lease`](super::propose::confirms_lease).
     pub(super) fn succeed(&self, dead: NodeId) {
         let server = self.server.borrow_watched();
         let vote = server.vote;
@@ -206,17 +212,30 @@ impl ControllerLoop {
             .is_some_and(|member| member.node_id == dead);
         let others = members.voter_ids().filter(|voter| Some(*voter) != leader);
         let rank = others.gather::<BTreeSet<_>>().iter().position(|voter| *voter == server.id);
-        let (true, Some(rank)) = (is_leader, rank.and_then(|rank| u32::try_from(rank).ok())) else {
+        let (Some(leader), Some(rank)) =
+            (leader.filter(|_| is_leader), rank.and_then(|rank| u32::try_from(rank).ok()))
+        else {
             return;
         };
         info!(%dead, "active controller is down; starting an election");
         let Timing { heartbeat, election_max, .. } = self.tools.timing;
-        let raft = self.tools.raft.clone();
+        let (raft, turn) = (self.tools.raft.clone(), time::now() + heartbeat * rank);
+        let ends_lease = self.image().format_level() >= LEASE_END_LEVEL;
+        // Errors mean that Raft has stopped.
         tasks::spawn(boxed(async move {
-            tasks::sleep(election_max + heartbeat * rank).await;
-            if raft.server_metrics().borrow_watched().vote == vote {
-                // Raft refuses by itself while a lease holds. An error means that it has stopped.
-                let _ = raft.trigger().elect(true).await;
+            if ends_lease {
+                // A transfer to another node only ends the lease.
+                let _ = raft
+                    .handle_transfer_leader(TransferLeaderRequest::new(vote, leader, None))
+                    .await;
+            }
+            // Once when the others have probed too, and once when their leases have run out.
+            for wait in [2 * RETRY, election_max] {
+                tasks::sleep_until(turn + wait).await;
+                if raft.server_metrics().borrow_watched().vote == vote {
+                    // Raft refuses by itself while a lease holds.
+                    let _ = raft.trigger().elect(true).await;
+                }
             }
         }));
     }

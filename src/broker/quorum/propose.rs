@@ -56,6 +56,17 @@ pub(super) async fn propose(raft: Raft, term: u64, batch: Arc<MetadataBatch>) ->
     }
 }
 
+/// Whether this node has a lease, and a majority confirms it now. Voters that take it for dead end their leases early.
+///
+/// Without a lease no heartbeat is sent, so a leader that makes way stays silent.
+pub(super) async fn confirms_lease(raft: &Raft, within: Duration) -> bool {
+    let confirming = async {
+        raft.ensure_linearizable(ReadPolicy::LeaseRead).await?;
+        raft.ensure_linearizable(ReadPolicy::ReadIndex).await
+    };
+    matches!(tasks::timeout(within, confirming).await, Ok(Ok(_)))
+}
+
 /// Ends when a quorum has confirmed that this node still leads.
 pub(super) async fn confirm(raft: Raft, term: u64, index: MetadataIndex) -> TurnEnd {
     let mut how = LinearizerOption::from(ReadPolicy::ReadIndex);

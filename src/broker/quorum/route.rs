@@ -200,7 +200,7 @@ impl Inner {
     /// Has this node's own controller loop decide.
     pub(super) async fn decide(&self, call: ControllerCall) -> Answer {
         if call.request == ControllerRequest::DescribeQuorum {
-            // While a lease holds nobody else leads. Without one, a majority has to answer a heartbeat that is sent anyway.
+            // The answer may be outdated by the length of a lease. Without one, a majority has to answer a heartbeat that is sent anyway.
             let leads = self.raft.get_read_linearizer(LinearizerOption::new(None, false)).await;
             return match leads {
                 Ok(_) => Ok(Ok(ControllerReply::Quorum(self.status()))),

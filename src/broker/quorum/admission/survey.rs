@@ -21,6 +21,7 @@ use crate::net::{self, Reply};
 use crate::protocol::native::{FormReply, FormRequest, Frame, Kind, NodeHello, Refused, WireError};
 use crate::quorum::Inner;
 use crate::quorum::network::read_peer_vote;
+use crate::quorum::propose::confirms_lease;
 use crate::quorum::raft::LogId;
 use crate::quorum::transport::Transport;
 use crate::types::log::warn;
@@ -98,7 +99,7 @@ pub(in crate::quorum) struct Report {
     /// This process has led or caught up with a leader, so its disk is not an old copy.
     pub(super) stayed_up: bool,
     pub(super) is_leader: bool,
-    /// A majority acknowledged its leadership within the lease.
+    /// A majority acknowledged its leadership: just now, or within the lease in earlier releases.
     pub(super) has_lease: bool,
     pub(super) history: History,
     /// A committed entry that the asker's node is known to have stored.
@@ -242,7 +243,7 @@ impl Inner {
             warn!(address = %asker.peer, "a copy of this node's data directory was started");
         }
         if report.is_leader {
-            report.has_lease = self.confirms_leadership(ReadPolicy::LeaseRead).await;
+            report.has_lease = confirms_lease(&self.raft, self.config.timing.election_max).await;
             report.history = self.find_batch(query).await.map_err(failed)?;
             // The asker is back. An error means that Raft has stopped.
             let _ = self.raft.trigger().reset_backoff([disk]).await;
@@ -298,8 +299,8 @@ impl Inner {
         seats
     }
 
-    async fn confirms_leadership(&self, policy: ReadPolicy) -> bool {
-        let confirming = self.raft.ensure_linearizable(policy);
+    async fn confirms_leadership(&self) -> bool {
+        let confirming = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
         matches!(tasks::timeout(self.config.timing.election_min, confirming).await, Ok(Ok(_)))
     }
 
@@ -316,7 +317,7 @@ impl Inner {
             }
             None if self.store.purged().is_some_and(|last| last.index >= index) => History::Purged,
             // A deposed leader lacks entries too, so a majority has to confirm this one.
-            _ if self.confirms_leadership(ReadPolicy::ReadIndex).await => History::Forgotten,
+            _ if self.confirms_leadership().await => History::Forgotten,
             _ => History::Unchecked,
         })
     }

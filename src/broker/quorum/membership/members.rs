@@ -16,7 +16,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::metrics::RaftDataMetrics;
 use openraft::type_config::TypeConfigExt as _;
 use openraft::type_config::alias::StoredMembershipOf;
-use openraft::{ChangeMembers, Instant as _, LinearizerOption, Membership, ReadPolicy};
+use openraft::{ChangeMembers, Instant as _, LinearizerOption, Membership};
 
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::net::ProbeOutcome;
@@ -24,6 +24,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::{JoinReply, JoinRequest, NodeHello, WireError};
 use crate::quorum::Inner;
 use crate::quorum::controller_loop::{Answer, Answering, ControllerLoop, Unanswered};
+use crate::quorum::propose::confirms_lease;
 use crate::quorum::raft::{Member, Raft, TypeConfig};
 use crate::types::gather::Gather;
 use crate::types::log::{debug, info, warn};
@@ -98,8 +99,8 @@ impl Inner {
                 if committed.get_node(&raft_node_id) != Some(&member) {
                     return Err(not_ready("the membership change is not committed yet"));
                 }
-                let confirmed = self.raft.ensure_linearizable(ReadPolicy::LeaseRead).await;
-                return confirmed.map(|_| JoinReply::Joined).map_err(|_| {
+                let confirmed = confirms_lease(&self.raft, self.config.timing.election_max).await;
+                return confirmed.then_some(JoinReply::Joined).ok_or_else(|| {
                     not_ready("the active controller has not heard from a majority yet")
                 });
             }
@@ -226,7 +227,8 @@ impl ControllerLoop {
         let (raft, under_way) = (self.tools.raft.clone(), self.begin_change());
         tasks::spawn(boxed(async move {
             info!(voters = node_ids(&raft, &voters), "replacing a voter that lost its disk");
-            let replaced = match may_vote.await.and(present.check_majorities(&raft, &voters).await) {
+            let replaced = match may_vote.await.and(present.check_majorities(&raft, &voters).await)
+            {
                 Ok(()) => set_voters(&raft, voters).await,
                 Err(reason) => Err(reason),
             };
