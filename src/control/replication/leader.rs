@@ -297,8 +297,13 @@ impl Leader {
                 FetchRefusal::OutOfRange => SubscribeRefusal::Code(ErrorCode::OffsetOutOfRange),
             },
         )?;
+        if is_uncompared {
+            remote.uncompared_end = local_start;
+        } else if remote.broker_epoch != Some(fetch.session.broker_epoch) {
+            // A crash may have taken that log start, and it is not sent again.
+            remote.uncompared_end = 0;
+        }
         remote.start_session(fetch.session, fetch.ends);
-        remote.uncompared_end = if is_uncompared { local_start } else { 0 };
         remote.on_report(self.ends.end, context.now);
         Ok(self.settle(context))
     }

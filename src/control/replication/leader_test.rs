@@ -276,6 +276,24 @@ fn nobody_joins_with_records_that_are_deleted_here() {
 }
 
 #[test]
+fn a_new_subscription_does_not_vouch_for_records_that_were_not_compared() {
+    let mut case = Case::new(&[1, 2]);
+    for (slot, start, end, effects) in [(1, 0, 6, NONE), (2, 0, 10, NONE), (3, 6, 10, PROPOSE)] {
+        let fetch = FollowerFetch {
+            node: NodeId(3),
+            session: Session { slot, broker_epoch: BrokerEpoch(30) },
+            leader_epoch: LeaderEpoch(5),
+            ends: LogEnds { start, end, durable: end },
+            last_fetched_epoch: LeaderEpoch(4),
+        };
+        let subscribed = case.event(|leader, context| {
+            leader.on_subscribe_from(6, &fetch, |epoch| Some((epoch, 10)), context)
+        });
+        assert_eq!(subscribed, Ok(effects), "slot {slot}");
+    }
+}
+
+#[test]
 fn a_fenced_or_renewed_broker_does_not_join() {
     let mut case = Case::new(&[1, 2]);
     case.fenced = vec![NodeId(3)];

@@ -31,15 +31,10 @@ impl Stream {
         size: u32,
         high_watermark: Offset,
     ) {
-        let (log, end) = (partition.log(), partition.log().end_offset());
+        let end = partition.log().end_offset();
         let lacking = u64::try_from(high_watermark.saturating_sub(end)).unwrap_or(0);
         let lag = lacking.saturating_mul(size.into()) / end.abs_diff(from).max(1);
-        let moves = if self.number.is_catch_up {
-            lacking == 0
-        } else {
-            // With a new subscription, the leader would no longer wait for that log start before an ISR join.
-            lag >= LAG_MIN && log.durable_start_offset() >= log.start_offset()
-        };
+        let moves = if self.number.is_catch_up { lacking == 0 } else { lag >= LAG_MIN };
         if moves {
             self.switch(partition.id());
         }
