@@ -63,7 +63,8 @@ pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
                 if chores.stopping {
                     return;
                 }
-                if !chores.sealed.is_empty() || chores.is_starved {
+                if !chores.sealed.is_empty() || !chores.write_backs.is_empty() || chores.is_starved
+                {
                     break;
                 }
                 match next_deadline(&chores, &due) {
@@ -97,6 +98,7 @@ fn do_chores(
     find_descriptor(dir);
     retain(dir);
     flush_due(dir);
+    super::early_write_back::start_next(dir);
     write_snapshots(dir);
     let written = sync_sealed(dir, sealed)
         .and_then(|()| write_checkpoints(dir, due))

@@ -8,7 +8,7 @@
 //! The threads sleep without a timeout when there is nothing to do.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -162,6 +162,7 @@ pub(super) struct FlushQueue {
 pub(super) struct Chores {
     /// Logs with segments that are complete and not synced.
     pub(super) sealed: Vec<Arc<PartitionLog>>,
+    pub(super) write_backs: VecDeque<super::early_write_back::Step>,
     /// Logs with open files.
     pub(super) warm: Vec<Arc<PartitionLog>>,
     /// Somebody had to open a file and found no free descriptor.

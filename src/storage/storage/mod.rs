@@ -17,6 +17,7 @@ mod copied_dir;
 mod describe;
 mod dirs;
 mod duplicates;
+mod early_write_back;
 mod epochs;
 mod error;
 mod expectation;

@@ -64,7 +64,7 @@ impl Unsynced {
         if cfg!(feature = "simulation") {
             return self.sync_in(&dir.path, None);
         }
-        self.files.iter().skip(1).for_each(|file| fs::start_write_back(file));
+        self.files.iter().skip(1).for_each(|file| fs::start_write_back(file, 0..0));
         let next = AtomicUsize::new(0);
         let work = || -> Result<()> {
             loop {
@@ -82,8 +82,7 @@ impl Unsynced {
                 let builder = thread::Builder::new().name("log-sync".to_owned());
                 builder.stack_size(STACK_SIZE).spawn_scoped(scope, work).ok()
             };
-            let helpers: Vec<_> =
-                (1..(self.count() / 2).min(THREADS_MAX)).map_while(spawn).collect();
+            let helpers: Vec<_> = (1..self.count().min(THREADS_MAX)).map_while(spawn).collect();
             let own = work();
             helpers
                 .into_iter()

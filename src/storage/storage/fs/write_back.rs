@@ -27,9 +27,9 @@ pub(in super::super) fn skip_access_times(file: File) -> File {
     file
 }
 
-/// Begins to write the dirty pages of `file`. Errors are left for the sync that follows.
-pub(in super::super) fn start_write_back(file: &File) {
-    let _ = sync_range(file, 0..0, false);
+/// Begins to write the dirty pages in `range`, or all if it is empty. Errors are left for the sync that follows.
+pub(in super::super) fn start_write_back(file: &File, range: Range<u64>) {
+    let _ = sync_range(file, range, false);
 }
 
 /// Writes the dirty pages in `range` and waits for them. An error is a failed sync: no later one reports it again.

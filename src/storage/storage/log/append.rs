@@ -270,6 +270,9 @@ impl PartitionLog {
         self.keep_warm();
         if self.is_page_cache() {
             self.flush_as_configured(config);
+            if let Some(active) = self.segments.load().last() {
+                crate::storage::early_write_back::on_appended(&dir, active, bytes.len());
+            }
         } else {
             self.flush_soon();
         }
