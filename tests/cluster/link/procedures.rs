@@ -4,7 +4,7 @@ use std::process::Command;
 
 use regex::Regex;
 
-use super::site::{AUTHORIZER, Server, log};
+use super::site::{AUTHORIZER, Server, becomes, log};
 
 /// The commands of one section, each with its output.
 struct Procedure(std::vec::IntoIter<(&'static str, &'static str)>);
@@ -69,6 +69,9 @@ async fn clusters(topics: &[&str]) -> (Server, Server) {
 async fn standby() -> (Server, Server) {
     let (source, target) = clusters(&["orders"]).await;
     target.link("primary", &source.address);
+    // A dry run waits only about two seconds for the first copy of records and offsets.
+    target.ok("link describe primary --wait");
+    becomes("the offset", Some(1), async || target.committed("billing", "orders").await).await;
     target.ok("link promote primary --dry-run");
     (source, target)
 }
