@@ -31,6 +31,16 @@ install_old_system() {
   conda_install "${old_system##*/}" "sysroot_linux-$(uname -m | sed s/x86_//)=$GLIBC_OLDEST" libgcc patchelf
 }
 
+# Sets `profdata` to the llvm-profdata of rustc's LLVM version: rustup's if it is installed, or else conda-forge's.
+find_profdata() {
+  local version
+  profdata=$(rustc --print target-libdir)/../bin/llvm-profdata
+  [ ! -x "$profdata" ] || return 0
+  version=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
+  profdata=$cache/llvm-$version/bin/llvm-profdata
+  conda_install "llvm-$version" "llvm-tools=$version"
+}
+
 # Prints the oldest supported glibc that has every symbol version which binary $1 asks for.
 glibc_needed() {
   local versions
