@@ -1,6 +1,6 @@
 # Benchmarks.
 
-.PHONY: bench-dev start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-streams bench-link bench-fail-back bench-tier bench-faults churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
+.PHONY: bench-dev start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-streams bench-link bench-fail-back bench-tier bench-faults bench-kills bench-devices bench-restart churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
 
 # How long a log directory takes to open: 10,000 partitions, and 3 GiB in one.
 start-time:
@@ -69,6 +69,21 @@ HOSTS = $(subst tests/support/launcher,tests/support/launcher:tests/link:tests/m
 bench-faults:
 	$(if $(BIN),,cargo build --release --locked)
 	$(HOSTS) benches/hosts/faults.py $(ARGS)
+
+# How long librdkafka and Java pause when a leader is killed. Needs Python, Java and Maven. BIN skips the build.
+bench-kills:
+	$(if $(BIN),,cargo build --release --locked)
+	$(HOSTS) benches/hosts/kills.py $(ARGS)
+
+# The cost of durability when each node has its own device with a fixed sync time. Needs root and Python. BIN skips the build.
+bench-devices:
+	$(if $(BIN),,cargo build --release --locked)
+	$(COMPARISON) benches/comparison/devices.py $(ARGS)
+
+# The restart of a node that is killed just after large writes. Needs Python. BIN skips the build.
+bench-restart:
+	$(if $(BIN),,cargo build --release --locked)
+	$(COMPARISON) benches/comparison/restart.py $(ARGS)
 
 # An hour of short-lived topics, groups, producers and connections. Fails unless memory and files level off. BIN skips the build.
 churn:

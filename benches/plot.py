@@ -1,16 +1,18 @@
 #!/usr/bin/env python3
-"""Draws benchmark results as two SVG bar charts: throughput.svg and latency.svg.
+"""Draws benchmark results as SVG charts: throughput.svg, latency.svg and load.svg.
 
 The input is {"workload": {"system": {"mb_s": ..., "p50_ms": ..., "p99_ms": ...}}}.
 `make bench-kafka` writes it as nodes-1.json and nodes-3.json.
 Workloads named max-* go into the throughput chart, and small requests into the latency
-chart. Other workloads and fields are not drawn.
+chart. With workloads named load-*, load.svg has latency against offered load.
+Other workloads and fields are not drawn.
 A missing or null figure is shown as "n/a".
 """
 
 import argparse
 import json
 import math
+import re
 import sys
 from dataclasses import dataclass
 from html import escape
@@ -208,12 +210,53 @@ def draw(chart: Chart, results: Results) -> str:
                 length = width * axis.share(value or 0)
                 parts += draw_bar(left, y, length, SYSTEMS[system][1], label)
 
-    height = bottom + BOTTOM
+    return document(chart.title, bottom + BOTTOM, parts)
+
+
+def draw_load(results: Results, loads: dict[int, str]) -> str:
+    """`loads` has the workload of each rate in MB/s."""
+    title = "Latency at a fixed rate: p99 solid, p50 dashed (lower is better)"
+    systems = [s for s in SYSTEMS if any(s in results[w] for w in loads.values())]
+    curves = {
+        (system, dashes): [
+            (rate, value)
+            for rate, workload in sorted(loads.items())
+            if (value := figure(results, workload, system, field)) is not None
+        ]
+        for system in systems
+        for field, dashes in (("p99_ms", "none"), ("p50_ms", "5 4"))
+    }
+    rates = Axis.linear(list(loads))
+    times = Axis.logarithmic([value for curve in curves.values() for _, value in curve])
+    width, height = WIDTH - LEFT - RIGHT, 300
+    bottom = TOP + height
+
+    parts = [text(LEFT, 28, title, more='font-size="16" font-weight="bold"')]
+    for tick in times.ticks:
+        y = bottom - height * times.share(tick)
+        parts.append(rect(LEFT, y, width, 1, GRID))
+        parts.append(text(LEFT - 10, y + 5, f"{number(tick)} ms", "end"))
+    parts += draw_legend(systems)
+    parts += draw_axis(rates, LEFT, width, bottom, "Offered load (MB/s)")
+    for (system, dashes), curve in curves.items():
+        colour = SYSTEMS[system][1]
+        points = [
+            (LEFT + width * rates.share(rate), bottom - height * times.share(value))
+            for rate, value in curve
+        ]
+        path = " ".join(f"{x:.1f},{y:.1f}" for x, y in points)
+        style = f'stroke="{colour}" stroke-width="2" stroke-dasharray="{dashes}"'
+        parts.append(f'<polyline points="{path}" fill="none" {style}/>')
+        parts += [rect(x - 3, y - 3, 6, 6, colour) for x, y in points]
+    return document(title, bottom + BOTTOM, parts)
+
+
+def document(title: str, height: int, parts: list[str]) -> str:
     head = (
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" '
         f'viewBox="0 0 {WIDTH} {height}" role="img" fill="{INK}" font-size="13" '
         f'font-family="Helvetica, Arial, sans-serif">\n'
-        f"<title>{escape(chart.title)}</title>\n"
+        f"<title>{escape(title)}</title>\n"
         f'<rect width="{WIDTH}" height="{height}" rx="8" fill="{PAPER}"/>'
     )
     return "\n".join([head, *parts, "</svg>\n"])
@@ -227,6 +270,9 @@ def main() -> None:
     try:
         results = load(args.results)
         images = {name: draw(chart, results) for name, chart in CHARTS.items()}
+        named = (re.fullmatch(r"load-(\d+)MBs", it) for it in results)
+        if loads := {int(it[1]): it[0] for it in named if it}:
+            images["load.svg"] = draw_load(results, loads)
         args.outdir.mkdir(parents=True, exist_ok=True)
         for name, image in images.items():
             (args.outdir / name).write_text(image, encoding="utf-8")

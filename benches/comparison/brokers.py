@@ -13,6 +13,7 @@ from cluster import BINARY, Nodes, run, write_properties
 KAFKA_POM = Path(__file__).resolve().parents[2] / "tests/compat/power-loss/pom.xml"
 # The heap and collector of kafka-server-start.sh.
 JVM = ("-Xmx1G", "-Xms1G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20")
+RETENTION_CHECK = ("log.retention.check.interval.ms", "10000")
 
 
 def cpu_seconds(pids: Iterable[int]) -> float:
@@ -54,6 +55,7 @@ class Brokers(Nodes):
             "controller.listener.names": "CONTROLLER",
             "listeners": f"PLAINTEXT://{self.client[node]},CONTROLLER://{self.peer[node]}",
             "log.dirs": self.root / str(node),
+            RETENTION_CHECK[0]: RETENTION_CHECK[1],
             "min.insync.replicas": min(self.count, 2),
             "transaction.state.log.replication.factor": self.count,
             "transaction.state.log.min.isr": min(self.count, 2),

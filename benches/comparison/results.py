@@ -42,13 +42,16 @@ def between(low: int, high: int) -> Callable[[str], int]:
     return integer
 
 
-def options(name: str, workloads: Iterable[str], has_size: bool = True) -> argparse.ArgumentParser:
+def options(
+    name: str, workloads: Iterable[str], has_size: bool = True, has_duration: bool = True
+) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(name, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     add, names = parser.add_argument, list(workloads)
     out = Path(os.environ.get("CARGO_TARGET_DIR", "target"), name)
     add("--workloads", nargs="+", choices=names, default=names, metavar="NAME", help="what to run")
     add("--runs", type=between(1, 100), default=3, help="runs, each on a new cluster")
-    add("--seconds", type=between(2, 3600), default=6, help="measured time of a workload")
+    if has_duration:
+        add("--seconds", type=between(2, 3600), default=6, help="measured time of a workload")
     if has_size:
         add("--megabytes", type=between(1, 10_000), default=500, help="of a topic read or copied")
     add("--out", type=Path, default=out, help="directory for the results and the brokers' data")

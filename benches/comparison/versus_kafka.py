@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 from cluster import BINARY
 
 import disk
-from brokers import Brokers, install_kafka
+from brokers import RETENTION_CHECK, Brokers, install_kafka
 from results import Figures, Results, between, options, run_interruptibly
 from workloads import WARM_UPS, WORKLOADS, measure, writing
 
@@ -58,14 +58,15 @@ def clusters(systems: list[str]) -> dict[str, list[str]]:
 @contextmanager
 def warm_cluster(args: argparse.Namespace, work: Path, kind: str, count: int) -> Iterator[Brokers]:
     binary = args.baseline if kind == "baseline" else BINARY
+    retention = ("--set", "=".join(RETENTION_CHECK))
     with TemporaryDirectory(dir=work) as root, Brokers(Path(root), count, binary) as brokers:
         for node in brokers.voters:
             if kind == "kafka":
                 brokers.start_kafka(node, install_kafka(work))
             elif kind == "kontiki-cache":
-                brokers.start(node, "--set", "log.durability=page-cache")
+                brokers.start(node, *retention, "--set", "log.durability=page-cache")
             else:
-                brokers.start(node)
+                brokers.start(node, *retention)
         brokers.wait_until_ready()
         seconds = args.warmup if kind == "kafka" else min(args.warmup, KONTIKI_WARM_UP_SECONDS)
         for line in WARM_UPS if seconds else ():

@@ -15,6 +15,16 @@ from results import Figures
 SPREAD = "--keys 1000000"
 BATCHES = "--linger-ms 1 --batch-size 64KiB"
 STREAM = f"{BATCHES} {SPREAD}"
+LOADS_MB_S = (5, 20, 40, 80, 120)
+# Long enough for write-back, segment rolls and retention to take part.
+STEADY_SECONDS = {"steady-20MBs": 100, "steady-max": 60}
+
+
+def retaining(megabytes: int) -> str:
+    share = megabytes * 1_000_000 // 12
+    return f"-p 12 --topic-config retention.bytes={share} --topic-config segment.bytes={share // 2}"
+
+
 # Latency comes first, before large writes and deletions disturb the disk.
 WORKLOADS = {
     "5MBs-1p": f"produce -p 1 --rate 5000 {STREAM}",
@@ -24,10 +34,12 @@ WORKLOADS = {
     "200-producers": f"produce -p 24 --rate 2000 --producers 200 {BATCHES}",
     "sync-1": "produce -p 1 --sync",
     "sync-32": "produce -p 24 --sync --producers 32",
+    "sync-4p-large": "produce -p 4 --sync --producers 4 --record-size 64000",
     "txn-1": f"produce -p 6 --transaction-records 10 {SPREAD}",
     "txn-16": f"produce -p 24 --transaction-records 10 --producers 16 {SPREAD}",
     "5MBs-100p-neighbour": f"produce -p 100 --rate 5000 {STREAM}",
     "5MBs-1000p": f"produce -p 1000 --rate 5000 {STREAM}",
+    **{f"load-{it}MBs": f"produce -p 12 --rate {it * 1000} {STREAM}" for it in LOADS_MB_S},
     "max-100B": f"produce -p 12 --record-size 100 {STREAM}",
     "max-zstd": f"produce -p 12 --payload events --compression zstd {STREAM}",
     "max-1p": f"produce -p 1 {STREAM}",
@@ -35,6 +47,8 @@ WORKLOADS = {
     # Without keys, one batch fills before the next begins.
     "max-1MB-batches": "produce -p 12 --linger-ms 50 --batch-size 1MB",
     "read-12p": "consume read-back",
+    "steady-20MBs": f"e2e {retaining(600)} --rate 20000 {STREAM}",
+    "steady-max": f"produce {retaining(6000)} --linger-ms 1 --batch-size 256KiB {SPREAD}",
 }
 # Up to 40 MB in flight per broker, so that a delay shows the brokers' limit and not the client's.
 WIDE = "--producers 8 --linger-ms 50 --batch-size 1MB"
@@ -66,9 +80,10 @@ def measure(brokers: Brokers, name: str, seconds: int, megabytes: int) -> Figure
     if name == "read-12p":
         return read_back(brokers, megabytes)
     workload = (WORKLOADS | WIDE_WORKLOADS)[name]
+    seconds = max(seconds, STEADY_SECONDS.get(name, 0))
     line = f"{writing(brokers, workload, seconds)} --warmup {WARM_UP_SECONDS}s"
     figures = observe(brokers, line, has_neighbour=name.endswith("neighbour"))
-    if name.startswith("max-"):
+    if "max" in name.split("-"):
         # Unthrottled latency is the wait in the client's buffer.
         return {k: v for k, v in figures.items() if k not in ("p50_ms", "p99_ms", "max_ms")}
     return figures

@@ -14,6 +14,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 public class Probe {
     static final String TOPIC = System.getenv("TOPIC");
     static final int PARTITIONS = Integer.parseInt(System.getenv("PARTITIONS"));
+    static final int RATE = Integer.parseInt(System.getenv().getOrDefault("RATE", "7"));
 
     public static void main(String[] settings) throws Exception {
         var config = new Properties();
@@ -24,7 +25,7 @@ public class Probe {
         }
         var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer());
         Executors.newSingleThreadScheduledExecutor()
-                .scheduleWithFixedDelay(() -> produce(producer), 0, 1000 / 7, TimeUnit.MILLISECONDS);
+                .scheduleWithFixedDelay(() -> produce(producer), 0, 1000 / RATE, TimeUnit.MILLISECONDS);
         new Thread(() -> consume(config)).start();
         System.in.readAllBytes();
         System.exit(0);

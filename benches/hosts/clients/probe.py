@@ -10,6 +10,7 @@ from typing import Any
 # It is installed when the benchmark runs, so the type checker does not see it.
 kafka = import_module("confluent_kafka")
 TOPIC, PARTITIONS = os.environ["TOPIC"], range(int(os.environ["PARTITIONS"]))
+RATE = int(os.environ.get("RATE", "7"))
 CONFIG = dict(it.split("=", 1) for it in sys.argv[1:])
 CONFIG["bootstrap.servers"] = os.environ["BOOTSTRAP"]
 
@@ -23,7 +24,7 @@ def produce() -> None:
     while True:
         for partition in PARTITIONS:
             producer.produce(TOPIC, os.urandom(2000), partition=partition, on_delivery=on_delivery)
-        due = time.monotonic() + 1 / 7
+        due = time.monotonic() + 1 / RATE
         while (left := due - time.monotonic()) > 0.001:
             producer.poll(left)
 
