@@ -182,6 +182,27 @@ async fn members_may_come_back_at_another_address() {
     cluster.converged().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_may_move_while_the_leader_needs_it_for_a_majority() {
+    let mut cluster = Cluster::started(2).await;
+    let node = cluster.follower().await;
+    cluster.converged().await;
+    cluster.kill(node).await;
+    let remaining = 3 - node;
+    eventually("the lease ends", async || {
+        let request = kontiki::controller::ControllerRequest::DescribeQuorum;
+        let answer =
+            timeout(std::time::Duration::from_secs(1), cluster.node(remaining).submit(request))
+                .await;
+        (!matches!(answer, Ok(Ok(Ok(_))))).then_some(())
+    })
+    .await;
+    cluster.move_to(node, address(node + 40));
+    cluster.start(node).await;
+    cluster.node(node).register().await;
+    cluster.converged().await;
+}
+
 /// Nobody who leads could write down where the others are.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_members_may_move_at_once() {

@@ -112,8 +112,11 @@ impl Inner {
                         nodes.insert(id, Member { node_id: listed.node_id, peer });
                     }
                 }
-                nodes.insert(raft_node_id, member);
-                self.raft.change_membership(ChangeMembers::SetNodes(nodes), true).await
+                nodes.insert(raft_node_id, member.clone());
+                let changed =
+                    self.raft.change_membership(ChangeMembers::SetNodes(nodes), true).await;
+                // Raft refuses without a majority, and that may need this very member.
+                changed.inspect_err(|_| _ = self.moved.lock().insert(raft_node_id, member.peer))
             }
             None => {
                 let Member { node_id, peer } = member.clone();
