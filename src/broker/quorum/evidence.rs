@@ -221,6 +221,7 @@ impl ControllerLoop {
         let Timing { heartbeat, election_max, .. } = self.tools.timing;
         let (raft, turn) = (self.tools.raft.clone(), time::now() + heartbeat * rank);
         let ends_lease = self.image().format_level() >= LEASE_END_LEVEL;
+        self.tools.pacer.lease.end();
         // Errors mean that Raft has stopped.
         tasks::spawn(boxed(async move {
             if ends_lease {
@@ -233,7 +234,7 @@ impl ControllerLoop {
             for wait in [2 * RETRY, election_max] {
                 tasks::sleep_until(turn + wait).await;
                 if raft.server_metrics().borrow_watched().vote == vote {
-                    // Raft refuses by itself while a lease holds.
+                    // A voter that still hears the leader refuses.
                     let _ = raft.trigger().elect(true).await;
                 }
             }

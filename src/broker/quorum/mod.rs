@@ -23,6 +23,7 @@ mod formats;
 #[cfg(test)]
 mod golden_test;
 mod holder;
+mod lease;
 mod membership;
 mod network;
 mod offload;

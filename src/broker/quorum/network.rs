@@ -328,8 +328,10 @@ impl RaftService {
                 let ballot = self.message::<Ballot>(&frame)?;
                 self.gate.admit_ballot(ballot.request.last_log_id)?;
                 let response = match ballot.pre_vote {
-                    true => (self.raft.pre_vote(ballot.request).await)
-                        .map(|reply| self.store.election_backoff().filter(reply)),
+                    true => (self.raft.pre_vote(ballot.request).await).map(|mut reply| {
+                        reply.vote_granted &= !self.pacer.lease.holds(time::now());
+                        self.store.election_backoff().filter(reply)
+                    }),
                     false => self.raft.vote(ballot.request).await,
                 };
                 Ok(Reply::new(&response.map_err(|error| failed(&error))?.freeze()))

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::Timing;
 use super::contacts::Contacts;
+use super::lease::Lease;
 use super::raft::Raft;
 use crate::types::tasks::{self, Ticks};
 use crate::types::{random, time};
@@ -26,6 +27,7 @@ pub(super) struct Pacer {
     /// Keeps voters whose patience ends together from splitting the vote.
     jitter: Duration,
     state: watch::Sender<State>,
+    pub(super) lease: Lease,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -38,7 +40,14 @@ impl Pacer {
     pub(super) fn new(raft: Raft, timing: Timing, contacts: Arc<Contacts>) -> Arc<Self> {
         let state = State { sends_heartbeats: true, paused_until: time::now() };
         let jitter = timing.election_min * u32::from(random::seed().to_be_bytes()[0]) / 256;
-        Arc::new(Self { raft, timing, contacts, jitter, state: watch::Sender::new(state) })
+        Arc::new(Self {
+            raft,
+            timing,
+            contacts,
+            jitter,
+            state: watch::Sender::new(state),
+            lease: Lease::default(),
+        })
     }
 
     /// Switches the periodic heartbeats of a leader on or off.
@@ -49,6 +58,7 @@ impl Pacer {
 
     /// Raft accepted an append, so it has restarted its election timer at `received` or later.
     pub(super) fn on_appended(&self, received: Instant) {
+        self.lease.renew(received + self.timing.election_max);
         // The ticker resumes within its period, which is less than a quarter of a heartbeat.
         let until = received + self.timing.election_min.saturating_sub(self.timing.heartbeat / 4);
         let patience = self.contacts.work.patience();
