@@ -1,0 +1,61 @@
+//! Avro schemas, with the validity, text and resolution of Avro's Java library.
+//!
+//! As in Confluent's registry, a field's default is not checked against its type.
+
+mod json;
+mod model;
+mod name;
+mod parse;
+mod print;
+mod resolve;
+
+#[cfg(test)]
+mod resolve_test;
+#[cfg(test)]
+mod text_test;
+
+use crate::language::common::{Incompatibility, Invalid, Source};
+use model::Model;
+use print::Form;
+
+#[derive(Debug)]
+pub struct Schema {
+    model: Model,
+    canonical: String,
+    normalized: String,
+}
+
+impl Schema {
+    pub fn parse(source: Source<'_>) -> Result<Self, Invalid> {
+        let model = parse::parse(source)?;
+        let canonical = print::print(&model, Form::Canonical)?;
+        // A definition moves to the first use of its name, which may lie deeper.
+        json::parse(&canonical).map_err(|_| json::too_deep())?;
+        let normalized = print::print(&model, Form::Normalized)?;
+        Ok(Self { model, canonical, normalized })
+    }
+
+    /// The text of Java's `Schema.toString()`, with the types of references by name.
+    pub fn canonical(&self) -> String {
+        self.canonical.clone()
+    }
+
+    /// The canonical text with properties and aliases sorted.
+    pub fn normalized(&self) -> String {
+        self.normalized.clone()
+    }
+
+    /// The full name, if the outermost type has one.
+    pub fn record_names(&self) -> Vec<String> {
+        self.model[self.model.root].named.iter().map(|it| it.name.to_string()).collect()
+    }
+
+    /// Why this schema cannot read all that `writer` writes.
+    pub fn incompatibilities(&self, writer: &Self) -> Vec<Incompatibility> {
+        // Even if it has ambiguous aliases, or is too complex to compare.
+        if self.model == writer.model {
+            return Vec::new();
+        }
+        resolve::incompatibilities(&self.model, &writer.model)
+    }
+}
