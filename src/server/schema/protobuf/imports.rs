@@ -1,5 +1,6 @@
 //! Links a Protobuf file with its imports: built-in files, the registry's references, or local files.
 
+use kontiki_schemas::language::protobuf::built_in::{CONFLUENT_TYPE, GOOGLE_TYPE};
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 use prost_reflect::{DescriptorPool, FileDescriptor};
 
@@ -14,8 +15,8 @@ const ROOT: &str = "the schema";
 
 /// By prefix, the imports that serializers do not register, besides `google/protobuf`.
 const BUILT_IN: [(&str, &str); 3] = [
-    ("google/type/", include_str!("google_type.proto")),
-    ("confluent/type", include_str!("confluent_type.proto")),
+    ("google/type/", GOOGLE_TYPE),
+    ("confluent/type", CONFLUENT_TYPE),
     // It defines only options.
     ("confluent/meta.proto", ""),
 ];

@@ -6,6 +6,7 @@ mod reduce;
 mod scan;
 mod to_json;
 
+use kontiki_schemas::language::protobuf::guards::descriptor_bytes;
 use prost::Message;
 use prost_reflect::{
     Cardinality, DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage, Value,
@@ -35,7 +36,7 @@ impl Protobuf {
             return Err(Error::invalid("it defines no message"));
         }
         file.parent_pool().all_messages().try_for_each(|it| check_oneofs(&it))?;
-        Ok(Self { file, counts_entries: parse::descriptor_bytes(&sources.root).is_some() })
+        Ok(Self { file, counts_entries: descriptor_bytes(&sources.root).is_some() })
     }
 
     pub(super) fn message_at(&self, indexes: &[usize]) -> Result<MessageDescriptor> {

@@ -1,0 +1,87 @@
+//! Keeps `protox-parse` within its stack and memory, for the registry and for the decoder of records.
+
+use std::fmt::Write;
+use std::sync::LazyLock;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use prost_reflect::prost_types::FileDescriptorProto;
+use regex::{Match, Regex};
+
+use super::limits::check_name_size;
+use super::{Invalid, Result};
+
+const MEMORY_MAX: usize = 32 << 20;
+/// An estimate of the memory for a token's syntax node and source location.
+const TOKEN_SIZE: usize = 400;
+const RANGES_WITH_OPTIONS_MAX: usize = 4;
+
+/// A comment, a string, a word, or any other character.
+static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = r#"(//|#).*|/\*(?s:.*?)(\*/|$)|"([^"\\\n]|\\.)*"?|'([^'\\\n]|\\.)*'?|[[:word:]]+|[[:^space:]]"#;
+    Regex::new(pattern).expect("the pattern is valid")
+});
+
+/// Without comments.
+pub fn tokens(text: &str) -> impl Iterator<Item = Match<'_>> {
+    TOKEN.find_iter(text).filter(|it| !it.as_str().starts_with(['/', '#']))
+}
+
+/// Parses a text that has passed [`check_tokens`].
+pub fn parse_checked(text: &str) -> Result<FileDescriptorProto> {
+    let text = to_ascii(text);
+    protox_parse::parse("", &text).map_err(|error| {
+        let before = text.bytes().take(error.span().map_or(text.len(), |span| span.start));
+        Invalid::new(format!("line {}: {error}", 1 + before.filter(|it| *it == b'\n').count()))
+    })
+}
+
+/// A statement has punctuation that Base64 lacks.
+pub fn descriptor_bytes(text: &str) -> Option<Vec<u8>> {
+    STANDARD.decode(text).ok()
+}
+
+/// The lexer takes stack for each character of a comment or string that is not ASCII. An escape means the same there.
+fn to_ascii(text: &str) -> String {
+    let mut ascii = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character.is_ascii() {
+            true => ascii.push(character),
+            false => _ = write!(ascii, "\\U{:08x}", u32::from(character)),
+        }
+    }
+    ascii
+}
+
+/// The lexer goes on after an error, and keeps them all. This is how many one token can cause, besides the first.
+fn errors_max(token: &str) -> usize {
+    match token.as_bytes() {
+        [b'/', b'*', ..] => token.matches("/*").count(),
+        [b'"' | b'\'', ..] => token.matches(['\\', '\0']).count(),
+        [b'0'..=b'9', ..] => token.matches(['f', 'F']).count(),
+        _ => 0,
+    }
+}
+
+/// The parser copies the name after `extend` for each field, and the options of `extensions` for each range.
+///
+/// Returns an estimate of the memory that parsing takes.
+pub fn check_tokens(text: &str) -> Result<usize> {
+    let mut memory = 0;
+    let (mut name_size, mut commas) = (0, 0);
+    for token in TOKEN.find_iter(text) {
+        memory += TOKEN_SIZE * (1 + errors_max(token.as_str()));
+        ensure!(memory <= MEMORY_MAX, "needs more than {} MiB of memory", MEMORY_MAX >> 20);
+        match token.as_str().as_bytes()[0] {
+            b'/' | b'#' | b'-' => {}
+            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | b'.' => name_size += token.len(),
+            b',' => (name_size, commas) = (0, commas + 1),
+            b'[' if commas >= RANGES_WITH_OPTIONS_MAX => {
+                return Err(Invalid::new("too many extension ranges share their options"));
+            }
+            _ => (name_size, commas) = (0, 0),
+        }
+        check_name_size(name_size)?;
+    }
+    Ok(memory)
+}

@@ -1,0 +1,133 @@
+//! Protobuf schemas, from `.proto` text or from a descriptor in Base64.
+//!
+//! A file is read, linked with its imports, checked and printed. What was printed is then read
+//! again. So a descriptor passes the checks of the grammar too, and what is stored is known to parse.
+
+macro_rules! ensure {
+    ($condition:expr, $($reason:tt)+) => {
+        if !$condition {
+            return Err(crate::language::common::Invalid::new(format_args!($($reason)+)));
+        }
+    };
+}
+
+pub mod built_in;
+mod check;
+mod compare;
+pub mod guards;
+mod layout;
+mod limits;
+mod link;
+mod literal;
+mod model;
+mod options_decode;
+mod options_encode;
+mod output;
+mod pool;
+mod print;
+#[cfg(test)]
+mod protobuf_test;
+mod read;
+mod serialize;
+mod wire;
+
+use self::layout::Style;
+use self::model::{File, Message, join, plain};
+use self::pool::{Messages, Pool};
+use self::print::print;
+use crate::language::common::{Incompatibility, Invalid, Source};
+
+type Result<T, E = Invalid> = std::result::Result<T, E>;
+
+/// A valid file. Its forms are made at once, because each can be too large.
+#[derive(Debug)]
+pub struct Schema {
+    package: String,
+    /// Of the file's own messages, in order.
+    names: Vec<String>,
+    /// With those of the imports.
+    messages: Messages,
+    canonical: String,
+    normalized: String,
+    identity: String,
+    serialized: String,
+}
+
+impl Schema {
+    pub fn parse(source: Source<'_>) -> Result<Self> {
+        let mut pool = Pool::default();
+        let mut file = read::read(source.text, &pool.budget)?;
+        let mut resolved = link::link(&mut pool, &file, source.references)?;
+        check::check(&pool, &resolved)?;
+        let names = message_names(&file);
+        let mut canonical = print(&pool, &file, Style::Canonical)?;
+        if canonical != source.text {
+            pool.remove_current();
+            file = read::read(&canonical, &pool.budget).map_err(within("as printed"))?;
+            ensure!(message_names(&file) == names, "no text has its messages in this order");
+            resolved = link::link(&mut pool, &file, source.references)?;
+            check::check(&pool, &resolved)?;
+            canonical = print(&pool, &file, Style::Canonical)?;
+        }
+        let normalized = print(&pool, &resolved, Style::Normalized)?;
+        guards::check_tokens(&normalized).map_err(within("with full type names"))?;
+        let identity = print(&pool, &resolved, Style::Identity)?;
+        let serialized = serialize::serialize(&pool, resolved)?;
+        let (package, messages) = (file.package, pool.messages);
+        Ok(Self { package, names, messages, canonical, normalized, identity, serialized })
+    }
+
+    /// Text without comments, with type names as they were written.
+    pub fn canonical(&self) -> String {
+        self.canonical.clone()
+    }
+
+    /// Text with full type names, and with imports, options, fields and enum values sorted.
+    pub fn normalized(&self) -> String {
+        self.normalized.clone()
+    }
+
+    /// The same for the text of a file and for each client's descriptor of it.
+    pub fn identity(&self) -> String {
+        self.identity.clone()
+    }
+
+    /// A `FileDescriptorProto` in Base64.
+    pub fn serialized(&self) -> String {
+        self.serialized.clone()
+    }
+
+    pub fn record_names(&self) -> Vec<String> {
+        self.records().map(|it| plain(it).to_owned()).collect()
+    }
+
+    /// Why this schema cannot read all that `writer` writes.
+    pub fn incompatibilities(&self, writer: &Self) -> Vec<Incompatibility> {
+        compare::compare(self, writer)
+    }
+
+    fn records(&self) -> impl Iterator<Item = &str> {
+        self.names.iter().map(String::as_str).filter(|it| !self.is_map_entry(it))
+    }
+
+    fn is_map_entry(&self, name: &str) -> bool {
+        self.messages.get(name).is_some_and(|it| it.is_map_entry)
+    }
+}
+
+fn message_names(file: &File) -> Vec<String> {
+    fn add(scope: &str, messages: &[Message], names: &mut Vec<String>) {
+        for message in messages {
+            let name = join(scope, &message.name);
+            names.push(name.clone());
+            add(&name, &message.messages, names);
+        }
+    }
+    let mut names = Vec::new();
+    add(&join("", &file.package), &file.messages, &mut names);
+    names
+}
+
+fn within(place: &str) -> impl Fn(Invalid) -> Invalid {
+    move |error| Invalid::new(format_args!("{}: {error}", plain(place)))
+}

@@ -1,0 +1,190 @@
+//! What the linked files define, and how a name is looked up in them.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use super::built_in::STANDARD;
+use super::limits::{Budget, check_name_size};
+use super::model::{Label, Type, is_identifier, join, keyword, plain, split};
+use super::{Invalid, Result};
+
+/// An estimate of the memory for a definition, without the copies of its name.
+const DEFINITION_SIZE: usize = 600;
+const NAME_COPIES: usize = 5;
+const LOOKUP_COST: usize = 30;
+
+pub(super) type Messages = HashMap<String, MessageType>;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Symbol {
+    Package,
+    Message,
+    Enum,
+    Service,
+    Member,
+}
+
+#[derive(Debug)]
+pub(super) struct MessageType {
+    /// Sorted by number.
+    pub fields: Vec<Member>,
+    pub numbers: HashMap<String, u32>,
+    /// Sorted.
+    pub extension_ranges: Vec<std::ops::Range<i32>>,
+    pub is_map_entry: bool,
+}
+
+impl MessageType {
+    pub(super) fn field(&self, number: u32) -> Option<&Member> {
+        self.fields.get(self.fields.binary_search_by_key(&number, |it| it.number).ok()?)
+    }
+}
+
+/// A field, or an extension with its full name.
+#[derive(Debug)]
+pub(super) struct Member {
+    pub name: String,
+    pub extendee: String,
+    pub number: u32,
+    pub label: Label,
+    pub kind: Type,
+    pub type_name: String,
+    pub oneof: Option<Arc<str>>,
+    /// Zero and absence are the same.
+    pub is_implicit: bool,
+    /// As an option, generated code leaves it out.
+    pub is_source_only: bool,
+}
+
+impl Member {
+    pub(super) fn type_text(&self) -> String {
+        if self.type_name.is_empty() {
+            keyword(self.kind)
+        } else {
+            plain(&self.type_name).to_owned()
+        }
+    }
+}
+
+pub(super) struct EnumType {
+    pub numbers: HashMap<String, i32>,
+    pub names: HashMap<i32, String>,
+    pub is_open: bool,
+    pub starts_at_zero: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Pool {
+    pub budget: Budget,
+    pub messages: Messages,
+    pub enums: HashMap<String, EnumType>,
+    pub extensions: HashMap<String, Member>,
+    /// By extendee and number, which unrelated files may share.
+    pub extension_names: HashMap<(String, u32), Vec<String>>,
+    /// By path, the files that an import makes visible. `None` while it is being linked.
+    pub exports: HashMap<String, Option<BTreeSet<usize>>>,
+    /// The number of the last file, and of those that it sees.
+    pub current: usize,
+    pub visible: BTreeSet<usize>,
+    /// With the files that define each: only a package has several.
+    symbols: HashMap<String, (Symbol, Vec<usize>)>,
+}
+
+impl Pool {
+    /// Returns the full name.
+    pub(super) fn declare(&mut self, scope: &str, name: &str, symbol: Symbol) -> Result<String> {
+        ensure!(is_identifier(name), "{name:?} is not a valid name");
+        let name = join(scope, name);
+        check_name_size(name.len())?;
+        self.budget.spend(DEFINITION_SIZE + NAME_COPIES * name.len())?;
+        let (known, files) = self.symbols.entry(name.clone()).or_insert((symbol, Vec::new()));
+        let is_shared = (*known, symbol) == (Symbol::Package, Symbol::Package);
+        ensure!(files.is_empty() || is_shared, "{:?} is defined twice", plain(&name));
+        files.push(self.current);
+        Ok(name)
+    }
+
+    /// Frees the names of the last file, so that it can be linked again.
+    pub(super) fn remove_current(&mut self) {
+        self.symbols.retain(|_, (_, files)| *files != [self.current]);
+        for names in self.extension_names.values_mut() {
+            names.retain(|it| self.symbols.contains_key(it));
+        }
+    }
+
+    pub(super) fn is_own(&self, name: &str) -> bool {
+        self.symbols.get(name).is_some_and(|(_, files)| *files == [self.current])
+    }
+
+    fn symbol(&self, name: &str) -> Result<Option<Symbol>> {
+        self.budget.spend(LOOKUP_COST + name.len())?;
+        let Some((symbol, files)) = self.symbols.get(name) else { return Ok(None) };
+        self.budget.spend(files.len())?;
+        Ok(files.iter().rev().any(|it| self.visible.contains(it)).then_some(*symbol))
+    }
+
+    /// The innermost scope that has the first part of the name decides.
+    pub(super) fn find(
+        &self,
+        mut scope: &str,
+        name: &str,
+        skips_members: bool,
+    ) -> Result<Option<(String, Symbol)>> {
+        let exactly = |name: String| Ok(self.symbol(&name)?.map(|it| (name, it)));
+        let first = name.split('.').next().unwrap_or_default();
+        if first.is_empty() {
+            return exactly(name.to_owned());
+        }
+        while !scope.is_empty() {
+            match self.symbol(&join(scope, first))? {
+                Some(Symbol::Message | Symbol::Enum) => break,
+                Some(Symbol::Package | Symbol::Service) if first != name => break,
+                Some(_) if first == name && !skips_members => break,
+                _ => scope = split(scope).0,
+            }
+        }
+        exactly(join(scope, name))
+    }
+
+    pub(super) fn find_type(&self, scope: &str, name: &str) -> Result<(String, Type)> {
+        match self.find(scope, name, true)? {
+            Some((name, Symbol::Message)) => Ok((name, Type::Message)),
+            Some((name, Symbol::Enum)) => Ok((name, Type::Enum)),
+            _ => Err(Invalid::new(format!(
+                "type {name:?} is not defined in this scope or by an import"
+            ))),
+        }
+    }
+
+    pub(super) fn find_message(&self, scope: &str, name: &str) -> Result<String> {
+        match self.find(scope, name, false)? {
+            Some((name, Symbol::Message)) => Ok(name),
+            _ => Err(Invalid::new(format!("{name:?} is not defined as a message in this scope"))),
+        }
+    }
+
+    pub(super) fn find_extension(&self, scope: &str, name: &str) -> Result<Option<&Member>> {
+        Ok(self.find(scope, name, false)?.and_then(|(name, _)| self.extensions.get(&name)))
+    }
+
+    pub(super) fn message(&self, name: &str) -> Result<&MessageType> {
+        self.budget.spend(LOOKUP_COST + name.len())?;
+        let found = self.messages.get(name).or_else(|| STANDARD.0.get(name));
+        found.ok_or_else(|| Invalid::new("only a message has fields"))
+    }
+
+    pub(super) fn enumeration(&self, name: &str) -> Result<&EnumType> {
+        self.budget.spend(LOOKUP_COST + name.len())?;
+        let found = self.enums.get(name).or_else(|| STANDARD.1.get(name));
+        found.ok_or_else(|| Invalid::new(format!("{} is not an enum", plain(name))))
+    }
+
+    pub(super) fn member(&self, message: &str, number: u32) -> Result<Option<&Member>> {
+        for name in self.extension_names.get(&(message.to_owned(), number)).into_iter().flatten() {
+            if self.symbol(name)?.is_some() {
+                return Ok(self.extensions.get(name));
+            }
+        }
+        Ok(self.message(message)?.field(number))
+    }
+}
