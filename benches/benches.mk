@@ -1,6 +1,6 @@
 # Benchmarks.
 
-.PHONY: bench-dev start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-streams bench-link bench-fail-back bench-tier bench-faults bench-kills bench-devices bench-restart churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
+.PHONY: bench-registry bench-dev start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-streams bench-link bench-fail-back bench-tier bench-faults bench-kills bench-devices bench-restart churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
 
 # How long a log directory takes to open: 10,000 partitions, and 3 GiB in one.
 start-time:
@@ -119,3 +119,8 @@ bench-compaction:
 bench-dev:
 	$(if $(BIN),,cargo build --release --locked)
 	python3 benches/dev.py '$(abspath $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki))'
+
+# The schema registry: load, latency, the cost of validation and a killed leader. ARGS=kills runs one part. Needs Python. BIN skips the build.
+bench-registry:
+	$(if $(BIN),,cargo build --release --locked)
+	$(subst tests/support/launcher,tests/support/launcher:tests/registry,$(COMPARISON)) benches/comparison/registry.py $(ARGS)

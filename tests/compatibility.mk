@@ -1,6 +1,6 @@
 # Tests with earlier releases, other clients and other systems.
 
-.PHONY: application-test release-check api-check upgrade-test compat security-test snippets-test ecosystem link-test bucket-test tier-test alerts-test api-test console-test exactly-once
+.PHONY: registry-test application-test release-check api-check upgrade-test compat security-test snippets-test ecosystem link-test bucket-test tier-test alerts-test api-test console-test exactly-once
 
 # Every suite that CI leaves out, against one release binary or BIN. SUITES selects some; ARGS=--install only installs.
 release-check:
@@ -65,3 +65,8 @@ exactly-once:
 # The examples of docs/testing-applications.md, with faults and chaos. Needs Python, Go, Java and Maven. BIN skips the build.
 application-test:
 	tests/applications/run $(ARGS)
+
+# The schema registry with three clients, a killed leader, Java's Avro and protoc. ARGS=franz runs one part. Needs Python, Go,
+# Node.js, Java and Maven. BIN skips the build.
+registry-test:
+	tests/registry/run $(ARGS)
