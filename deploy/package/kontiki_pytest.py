@@ -24,6 +24,7 @@ class Cluster:
     admin_url: str
     data: str
     command_config: str = ""
+    schema_registry_url: str = ""
 
     def run(self, line: str) -> str:
         """Runs a command, such as "dev kill 2", against this cluster. Returns its output."""
@@ -44,7 +45,8 @@ def _described(output: bytes) -> Cluster:
         pytest.fail("`kontiki dev` did not start; see its error output")
     view = json.loads(output)
     login = view.get("secure", {}).get("command_config", "")
-    return Cluster(view["bootstrap"], view["console"].rstrip("/"), view["data"], login)
+    registry = view.get("schema_registry") or ""
+    return Cluster(view["bootstrap"], view["console"].rstrip("/"), view["data"], login, registry)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -51,8 +51,8 @@ class Site {
     const dev = (this.#dev = spawn(BIN, args, { stdio: ["pipe", "pipe", "inherit"] }));
     const failed = once(dev, "exit").then(() => assert.fail("`kontiki dev` did not start"));
     const [line] = await Promise.race([once(createInterface(dev.stdout), "line"), failed]);
-    const { console: url, nodes, secure } = JSON.parse(line);
-    Object.assign(this, { url, nodes });
+    const { console: url, schema_registry: registry, nodes, secure } = JSON.parse(line);
+    Object.assign(this, { url, registry, nodes });
     if (secure) this.password = (await readFile(secure.password_file, "utf8")).trim();
   }
 
@@ -156,10 +156,10 @@ export function cluster(flags = [], prepare = async () => {}) {
 }
 
 /** A further cluster of one node, without a browser. It stops after the test `t`. */
-export async function sourceCluster(t) {
+export async function sourceCluster(t, flags = []) {
   const source = new Site();
   t.after(() => source.stop());
-  await source.startCluster(["--nodes", "1"], String(Number(BASE_PORT) + 50));
+  await source.startCluster(["--nodes", "1", ...flags], String(Number(BASE_PORT) + 50));
   await source.healthy();
   return source;
 }

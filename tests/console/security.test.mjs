@@ -132,7 +132,7 @@ site.test("a user is offered only what its ACLs on that topic allow", async (pag
   await logIn(page, "writer", "secret");
   await rowWith(page, "orders").waitFor();
   assert.deepEqual(await actions(page), []);
-  assert.deepEqual(await page.locator("aside nav a").allInnerTexts(), ["Overview", "Topics", "Groups"]);
+  assert.deepEqual(await page.locator("aside nav a").allInnerTexts(), ["Overview", "Topics", "Groups", "Schemas"]);
   await page.getByRole("link", { name: "orders" }).click();
   await press(page, "Produce record");
   await confirm(page, { Value: "allowed" }, "Produce");

@@ -166,6 +166,15 @@ class Lint(unittest.TestCase):
         # `--reuse-values` from an older chart has none of these values.
         self.assertEqual(self.render("--set", "tieredStorage=null,podLabels=null,serviceAccountName=null"), self.render())
 
+    def test_chart_serves_the_schema_registry(self) -> None:
+        enabled = ["--set", "schemaRegistry.enabled=true"]
+        settings, pod = self.render(*enabled)
+        self.assertIn("schema.registry.listeners=http://:8081\n", settings)
+        self.assertRegex(settings, r"admin.host.names=.*kontiki\.\w+\.svc,")
+        self.assertIn({"name": "registry", "containerPort": 8081}, pod["spec"]["containers"][0]["ports"])
+        self.assertIn("schema.registry.listeners=https://:8081\n", self.render(*SECURE, *enabled)[0])
+        self.assertNotIn("schema.registry", self.render("--set", "schemaRegistry=null")[0])
+
     def test_chart_schedules_backups(self) -> None:
         schedule = ["--set-json", "tieredStorage.backupIntervalMs=86400000,tieredStorage.backupKeep=7"]
         settings, pod = self.render(*TIERED, *schedule)

@@ -42,6 +42,10 @@ storage:
   # Default: the cluster's default class.
   className: ""
 
+# The built-in schema registry, on port 8081 of the bootstrap Service. It has the admin port's TLS and logins.
+schemaRegistry:
+  enabled: false
+
 # The bucket for topics with remote.storage.enable=true.
 tieredStorage:
   # s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, gs://BUCKET/PREFIX or file:///PATH. For file://, mount a volume that all

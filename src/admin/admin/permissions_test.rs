@@ -81,7 +81,7 @@ async fn a_denied_caller_gets_nothing_from_any_route() {
             | Operation::Permissions
             | Operation::Topics => 200,
             // These ask the brokers, which this node cannot reach, and filter the answer.
-            Operation::Groups | Operation::Transactions => 503,
+            Operation::Groups | Operation::Subjects | Operation::Transactions => 503,
             // This node has no active controller.
             Operation::SafeToStop => 503,
             _ => 403,
@@ -92,6 +92,7 @@ async fn a_denied_caller_gets_nothing_from_any_route() {
             ("{name}", "orders"),
             ("{partition}", "0"),
             ("{task}", "x"),
+            ("{version}", "1"),
             ("{group}", "g"),
             ("{user}", "u"),
             ("{transactional_id}", "x"),

@@ -9,7 +9,8 @@ use super::openapi::{self, Description};
 use super::output::Output;
 use super::problem::Problem;
 use super::{
-    acls, brokers, cluster, configs, groups, health, links, loggers, moves, operations, quotas, records, topics, users,
+    acls, brokers, cluster, configs, groups, health, links, loggers, moves, operations, quotas, records, subjects,
+    topics, users,
 };
 use crate::net::BoxFuture;
 use crate::types::nearest;
@@ -145,6 +146,10 @@ routes! {
     GET "/v1/transactions" Transactions groups::transactions, "Lists transactional ids";
     GET "/v1/transactions/{transactional_id}" Transaction groups::transaction, "The state and partitions of a transaction";
     POST "/v1/transactions/{transactional_id}/abort" AbortTransaction groups::abort, "Aborts the open transaction and fences its producer";
+
+    GET "/v1/subjects" Subjects subjects::list, "Lists the subjects of the built-in schema registry";
+    GET "/v1/subjects/{name}" Subject subjects::describe, "A subject's versions, compatibility level and mode";
+    GET "/v1/subjects/{name}/versions/{version}" SubjectVersion subjects::version, "The schema and references of a version, which is a number or `latest`";
 
     GET "/v1/tiered-storage" TieredStorage topics::tiered_storage, "Each broker's bucket, and the offsets and sizes of tiered partitions";
 

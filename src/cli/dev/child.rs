@@ -9,6 +9,7 @@ use std::process::{self, ExitStatus, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::layout::Layout;
+use super::registry::NodePort;
 
 /// What a node is doing, as far as its supervisor knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +34,7 @@ pub(super) struct Child {
     pub(super) state: State,
     /// Counts starts, so that news of an earlier process is not taken for news of this one.
     pub(super) generation: u32,
+    pub(super) registry: Option<NodePort>,
     /// Its standard input is the lifeline (`cli::lifeline`): it ends when the node's supervisor does.
     process: Option<process::Child>,
 }
@@ -54,7 +56,7 @@ impl State {
 
 impl Child {
     pub(super) fn new(id: u16) -> Self {
-        Self { id, state: State::Stopped, generation: 0, process: None }
+        Self { id, state: State::Stopped, generation: 0, registry: None, process: None }
     }
 
     /// Starts the process. It logs to a file of its own.
@@ -65,7 +67,9 @@ impl Child {
         if let Some(secrets) = layout.secrets() {
             command.arg("--config").arg(secrets.server_file());
         }
-        for (key, value) in layout.configs(self.id) {
+        self.registry = layout.has_registry.then(NodePort::reserve).transpose()?;
+        let registry = self.registry.as_ref().map(|it| it.setting(layout));
+        for (key, value) in layout.configs(self.id).into_iter().chain(registry) {
             command.arg("--set").arg(format!("{key}={value}"));
         }
         let spawned = command

@@ -15,6 +15,7 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use super::access::Access;
 use super::control::DATA_VARIABLE;
 use super::layout::Layout;
+use super::registry;
 use crate::cli::error::Failure;
 use crate::types::{Uuid, random};
 
@@ -41,6 +42,7 @@ impl Guest {
         program: &Path,
         layout: &Layout,
         admin_url: &str,
+        registry_url: Option<&str>,
     ) -> io::Result<Self> {
         let (run, access) = (random::uuid().to_string(), Access::to(layout));
         let mut guard = Command::new(program)
@@ -63,6 +65,7 @@ impl Guest {
         command
             .env_remove("KONTIKI_COMMAND_CONFIG")
             .envs(access.login.map(|it| ("KONTIKI_COMMAND_CONFIG", it)));
+        registry::tell(&mut command, layout, registry_url);
         if let Some(path) = std::env::var_os("PATH") {
             let with_own = std::env::split_paths(&path).chain(program.parent().map(Into::into));
             command.envs(std::env::join_paths(with_own).map(|it| ("PATH", it)));

@@ -11,16 +11,18 @@ use serde::{Deserialize, Serialize};
 use super::secure::Secrets;
 use crate::cli::error::Failure;
 use crate::config::Config;
+use crate::types::settings::keys::REGISTRY_TAKEOVER;
 use crate::types::text::shell_quote;
 use crate::types::{FileLock, HostPort, random, time};
 
 pub(super) const DATA_DEFAULT: &str = "kontiki-data";
 const NODES_DEFAULT: u16 = 3;
-const BASE_PORT_DEFAULT: u16 = 9091;
+pub(super) const BASE_PORT_DEFAULT: u16 = 9091;
 const EPHEMERAL_PREFIX: &str = "kontiki-dev-";
 const MEMORY_FILE: &str = "dev.json";
 const LOCK_FILE: &str = "dev.lock";
 const SECURE_FILE: &str = "dev.secure";
+const REGISTRY_FILE: &str = "dev.registry";
 const BUCKET: &str = "bucket";
 
 /// What differs from a server's defaults: mistakes are cheap here, and waiting is not.
@@ -47,6 +49,7 @@ pub(super) struct Layout {
     pub(super) advertised: Vec<HostPort>,
     pub(super) is_secure: bool,
     pub(super) is_tiered: bool,
+    pub(super) has_registry: bool,
     /// Held for as long as the cluster runs; the operating system releases it however that ends.
     lock: Option<FileLock>,
 }
@@ -107,6 +110,7 @@ impl Layout {
         Ok(Self {
             is_secure: was_secure(&data),
             is_tiered: data.join(BUCKET).exists(),
+            has_registry: before.is_none() || data.join(REGISTRY_FILE).exists(),
             data,
             is_ephemeral: false,
             nodes,
@@ -140,8 +144,19 @@ impl Layout {
             advertised: Vec::new(),
             is_secure: false,
             is_tiered: false,
+            has_registry: true,
             lock: None,
         }
+    }
+
+    /// Whether `--set` gives this key a value that is not empty.
+    pub(super) fn is_set(&self, key: &str) -> bool {
+        self.set.iter().rfind(|it| it.0 == key).is_some_and(|it| !it.1.trim().is_empty())
+    }
+
+    /// The value of a `--set` that the nodes are not to get.
+    pub(super) fn take_setting(&mut self, key: &str) -> Option<String> {
+        self.set.extract_if(.., |it| it.0 == key).last().map(|it| it.1.trim().to_owned())
     }
 
     /// Checks the configs and the ports, and makes the directory.
@@ -239,6 +254,12 @@ impl Layout {
         if self.is_tiered {
             fs::create_dir_all(self.data.join(BUCKET))?;
         }
+        let mark = self.data.join(REGISTRY_FILE);
+        if self.has_registry {
+            fs::write(mark, "")?;
+        } else if mark.exists() {
+            fs::remove_file(mark)?;
+        }
         let memory = Memory { nodes: self.nodes, base_port: self.base_port };
         fs::write(self.data.join(MEMORY_FILE), serde_json::to_vec(&memory)?)
     }
@@ -301,7 +322,8 @@ impl Layout {
         let bucket = std::path::absolute(self.data.join(BUCKET)).ok().filter(|_| self.is_tiered);
         let bucket = bucket.and_then(|path| url::Url::from_file_path(path).ok());
         let bucket = bucket.map(|url| ("remote.storage.url", url.into()));
-        let all = defaults.into_iter().chain(bucket).chain(self.own_configs(id));
+        let takeover = self.has_registry.then(|| (REGISTRY_TAKEOVER, "false".to_owned()));
+        let all = defaults.into_iter().chain(bucket).chain(takeover).chain(self.own_configs(id));
         let all = all.map(|(key, value)| (key.to_owned(), value));
         let mut all = all.chain(self.set.iter().cloned()).collect();
         if let Some(secrets) = self.secrets() {
@@ -417,6 +439,7 @@ mod tests {
             base_port: 9091,
             is_secure: false,
             is_tiered: false,
+            has_registry: true,
             set,
             peers_apart: false,
             advertised: Vec::new(),
@@ -473,6 +496,19 @@ mod tests {
         let again = plan(None, None);
         assert_eq!((again.nodes, again.base_port), (1, 700));
         assert_eq!(plan(Some(2), None).nodes, 2);
+    }
+
+    #[test]
+    fn a_new_directory_has_the_registry_and_another_stays_as_it_was() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let plan = || Layout::durable(Some(directory.path().into()), None, None, Vec::new()).expect("possible");
+        assert!(plan().has_registry);
+        fs::write(directory.path().join(MEMORY_FILE), r#"{"nodes":3,"base_port":1}"#).expect("ok");
+        assert!(!plan().has_registry);
+        for has_registry in [true, false] {
+            Layout { has_registry, ..plan() }.remember().expect("writable");
+            assert_eq!(plan().has_registry, has_registry);
+        }
     }
 
     #[test]

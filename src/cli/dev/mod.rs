@@ -15,6 +15,7 @@ mod guest;
 mod layout;
 mod ports;
 mod readiness;
+mod registry;
 mod secure;
 mod supervisor;
 
@@ -66,7 +67,7 @@ pub(super) struct DevArgs {
     #[arg(long)]
     tiered: bool,
     /// Node N listens for clients on this + N, for peers on + 100 + N, for admin HTTP on + 200 + N;
-    /// the web console is on this port. 0 chooses free ports
+    /// the web console is on this port, and the schema registry on + 100, or on 8081 if this is 9091. 0 chooses free ports
     /// [default: as last time, else 0 with a COMMAND, else 9091]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(0..=65_000))]
     base_port: Option<u16>,
@@ -82,7 +83,7 @@ pub(super) struct DevArgs {
     /// This is the process that --detach leaves running
     #[arg(long, hide = true)]
     detached: bool,
-    /// For a container: serve clients and the console on all interfaces, without a login. Give the host at which
+    /// For a container: serve clients, the console and the schema registry on all interfaces, without a login. Give the host at which
     /// clients reach it, or the mapped HOST:PORT of each node
     #[arg(long, value_name = "HOST[:PORT,...]")]
     advertise: Option<String>,
@@ -92,7 +93,7 @@ pub(super) struct DevArgs {
     /// Draw the same faults as an earlier run [default: random]
     #[arg(long, requires = "chaos")]
     seed: Option<u64>,
-    /// Run this with a temporary cluster in KAFKA_BOOTSTRAP_SERVERS, and exit with its code
+    /// Run this with a temporary cluster in KAFKA_BOOTSTRAP_SERVERS and SCHEMA_REGISTRY_URL, and exit with its code
     #[arg(last = true, value_name = "COMMAND")]
     run: Vec<OsString>,
     /// Advertise separate peer addresses, so that a proxy can relay traffic between nodes
@@ -212,5 +213,6 @@ fn status_text(status: &Value) -> String {
     let login = login.map(|file| format!("\nlogin --command-config {}", shell_quote(file)));
     let login = login.unwrap_or_default();
     let console = status["console"].as_str().map(|url| format!("\nweb   {url}")).unwrap_or_default();
-    format!("{}\n{console}\ndata  {data}{login}", columns(&status["nodes"], shown))
+    let registry = status["schema_registry"].as_str().map(|url| format!("\nschemas {url}")).unwrap_or_default();
+    format!("{}\n{console}\ndata  {data}{login}{registry}", columns(&status["nodes"], shown))
 }

@@ -22,11 +22,12 @@ use super::access::Access;
 use super::child::{Child, State, describe};
 use super::control::{self, Command, Connection, Reply, Request};
 use super::faults::{Chaos, Faults, socket_beside};
-use super::gateway::{self, Gateway, NodeState};
+use super::gateway::{self, Gateway, NodeState, Port};
 use super::guest::Guest;
 use super::layout::{Layout, local};
 use super::ports;
 use super::readiness::{wait_until_ready, wait_until_ready_over_tls};
+use super::registry;
 use super::secure::{self, Probe};
 use crate::cli::error::Failure;
 use crate::cli::output::{Output, count, say, table};
@@ -66,6 +67,8 @@ pub(super) async fn run(
         let own = Vec::from_iter(layout.ids().map(|id| layout.outside(id)));
         layout.advertised = ports::advertised(&given, &own)?;
     }
+    let schemas = registry::listen(&mut layout, host).await?;
+    let registry = schemas.as_ref().map(|it| it.local_addr()).transpose().map_err(cannot)?;
     layout.prepare()?;
     let program = std::env::current_exe().map_err(cannot)?;
     let tls = layout.secrets().map(|it| it.anonymous_connector()).transpose().map_err(cannot)?;
@@ -77,7 +80,10 @@ pub(super) async fn run(
     let faults = Faults::start(socket_beside(&socket), Access::to(&layout)).map_err(cannot)?;
     let hosts = layout.advertised.iter().map(|it| it.host.clone()).collect();
     let gateway = Gateway::new(states.subscribe(), tls, news.clone(), faults.clone(), hosts);
-    tokio::spawn(boxed(gateway.serve(web)));
+    if let Some(listener) = schemas {
+        tokio::spawn(boxed(gateway.clone().serve(listener, Port::Registry)));
+    }
+    tokio::spawn(boxed(gateway.serve(web, Port::Admin)));
     let mut supervisor = Supervisor {
         layout,
         program,
@@ -86,6 +92,7 @@ pub(super) async fn run(
         waiting: Vec::new(),
         output,
         console,
+        registry: registry.map(|it| format!("http://{}", local(it.port()))),
         states,
         faults,
         job,
@@ -119,6 +126,8 @@ struct Supervisor {
     output: Output,
     /// The gateway's URL.
     console: String,
+    /// The gateway's URL for the schema registry, if that is on.
+    registry: Option<String>,
     /// Tells the gateway which nodes it can ask.
     states: watch::Sender<Vec<NodeState>>,
     faults: Arc<Faults>,
@@ -216,6 +225,7 @@ impl Supervisor {
         let state = |child: &Child| NodeState {
             id: child.id,
             admin_port: self.layout.admin(child.id),
+            registry_port: child.registry.as_ref().map(|it| it.port),
             state: child.state,
         };
         self.states.send_replace(self.children.iter().map(state).collect());
@@ -377,6 +387,7 @@ impl Supervisor {
         let mut view = json!({ "data": self.layout.data.display().to_string(), "nodes": nodes });
         view["bootstrap"] = self.layout.bootstrap().into();
         view["console"] = self.console.as_str().into();
+        view["schema_registry"] = self.registry.as_deref().into();
         if let Some(secrets) = self.layout.secrets() {
             view["secure"] = secrets.view();
         }
@@ -435,11 +446,12 @@ impl Supervisor {
             let addresses = Vec::from_iter(self.layout.advertised.iter().map(ToString::to_string));
             logins += &format!("open   to any client, without a login, at {}\n", addresses.join(","));
         }
+        let registry = self.registry.as_ref().map(|url| format!("schema {url}  (the schema registry)\n")).unwrap_or_default();
         let until = if self.layout.is_ephemeral { " (removed at the end)" } else { "" };
         format!(
             "{} ready in {:.1} s. {stop} stops them.\n\n{nodes}\n\n\
              web    {}  (the console; kill a node there and watch the failover)\n\
-             data   {}{until}\n\
+             {registry}data   {}{until}\n\
              try    {bootstrap}kontiki topic create greetings\n       \
              echo hello | kontiki produce greetings\n       \
              kontiki consume greetings --until-end\n\

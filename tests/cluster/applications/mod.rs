@@ -36,7 +36,7 @@ fn dev(directory: &Path, flags: &str, script: &str) -> Command {
 }
 
 #[track_caller]
-fn scenario(flags: &str, script: &str) {
+pub(crate) fn scenario(flags: &str, script: &str) {
     let directory = tempfile::tempdir().unwrap();
     let output = dev(directory.path(), flags, script).output().unwrap();
     let trace = String::from_utf8_lossy(&output.stderr);

@@ -30,7 +30,7 @@ fn rule(route: &str) -> (Needs, &'static str) {
     use Needs::*;
     match route {
         "GET /healthz" | "GET /readyz" | "GET /safe-to-stop" => (Nothing, ""),
-        "GET /v1/whoami" | "GET /v1/permissions" => (Login, ""),
+        "GET /v1/whoami" | "GET /v1/permissions" | "GET /v1/subjects" => (Login, ""),
         "GET /v1/openapi.json" | "GET /v1/topics" | "GET /v1/groups" | "GET /v1/transactions" => {
             (Login, "")
         }
@@ -132,6 +132,9 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
         | "DELETE /v1/reassignments/{name}/{partition}"
         | "PUT /v1/topics/{name}/replication-factor"
         | "POST /v1/elections/unclean" => &[(Alter, Cluster, CLUSTER), (Describe, Topic, "orders")],
+        "GET /v1/subjects/{name}" | "GET /v1/subjects/{name}/versions/{version}" => {
+            &[(Describe, Topic, "orders")]
+        }
         "POST /v1/topics/{name}/partitions" => &[(Alter, Topic, "orders")],
         "GET /v1/topics/{name}/records"
         | "GET /v1/topics/{name}/partitions/{partition}/compare" => &[(Read, Topic, "orders")],
@@ -196,7 +199,10 @@ fn target(route: &str) -> String {
         | "PUT /v1/topics/{name}/replication-factor" => "?dry_run=true",
         _ => "",
     };
-    let route = route.replace("voters/{id}", "voters/9").replace("{user}", "carol");
+    let route = route
+        .replace("voters/{id}", "voters/9")
+        .replace("{user}", "carol")
+        .replace("{version}", "1");
     filled(&route.replace("{transactional_id}", "x").replace("{task}", "x")) + query
 }
 

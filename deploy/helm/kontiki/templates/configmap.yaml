@@ -73,6 +73,12 @@ data:
   {{- if $security.enabled }}
   {{- $own = mergeOverwrite $own (include "kontiki.securityDefaults" $security | fromYaml) }}
   {{- end }}
+  {{- if ($.Values.schemaRegistry).enabled }}
+  {{- $_ := set $own "schema.registry.listeners" (empty $security.enabled | ternary "http://:8081" "https://:8081") }}
+  {{- $reserved = append $reserved "schema.registry.listeners" }}
+  {{- $service := print $name "." $.Release.Namespace }}
+  {{- $_ = set $own "admin.host.names" (list $name $service (print $service ".svc") (print $service ".svc." $.Values.clusterDomain)) }}
+  {{- end }}
   {{ $name }}-{{ $id }}.properties: |
     {{- include "kontiki.properties" (dict "prefix" "" "settings" $own "reserved" list) | trim | nindent 4 }}
     {{- include "kontiki.properties" (dict "prefix" "" "settings" $.Values.config "reserved" $reserved) | trim | nindent 4 }}

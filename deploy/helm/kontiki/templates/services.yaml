@@ -8,6 +8,9 @@ spec:
   selector: {{- include "kontiki.selector" . | nindent 4 }}
   ports:
     - { name: kafka, port: 9092, targetPort: kafka }
+    {{- if (.Values.schemaRegistry).enabled }}
+    - { name: registry, port: 8081, targetPort: registry }
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service

@@ -88,6 +88,9 @@ spec:
             - { name: kafka, containerPort: 9092 }
             - { name: controller, containerPort: 9192 }
             - { name: admin, containerPort: 9292 }
+            {{- if (.Values.schemaRegistry).enabled }}
+            - { name: registry, containerPort: 8081 }
+            {{- end }}
             {{- if $security.enabled }}
             - { name: replication, containerPort: 9091 }
             {{- end }}

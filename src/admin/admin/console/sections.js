@@ -14,6 +14,7 @@ import { partitionPage } from "./pages/partition.js";
 import { quotasPage } from "./pages/quotas.js";
 import { recordsPage } from "./pages/records.js";
 import { replicasPage } from "./pages/replicas.js";
+import { schemasPage, subjectPage } from "./pages/schemas.js";
 import { searchPage } from "./pages/search.js";
 import { tiersPage } from "./pages/tiers.js";
 import { topicConfigsPage } from "./pages/topic.js";
@@ -32,6 +33,7 @@ export const SECTIONS = [
   { route: "/brokers", name: "Brokers", symbol: "brokers", key: "b", needs: "Describe" },
   { route: "/topics", name: "Topics", symbol: "topics", key: "t" },
   { route: "/groups", name: "Groups", symbol: "groups", key: "g" },
+  { route: "/schemas", name: "Schemas", symbol: "schemas", key: "c" },
   { route: "/moves", name: "Moves", symbol: "moves", key: "m", needs: "Describe" },
   { route: "/links", name: "Links", symbol: "links", key: "l", needs: "Describe" },
   { route: "/tiers", name: "Tiered storage", symbol: "tiers", key: "s", needs: "Describe" },
@@ -54,6 +56,8 @@ export const PAGES = {
   "/topics/*/partitions/*": partitionPage,
   "/groups": groupsPage,
   "/groups/*": groupPage,
+  "/schemas": schemasPage,
+  "/schemas/*": subjectPage,
   "/moves": movesPage,
   "/links": linksPage,
   "/links/*": linkPage,

@@ -68,4 +68,10 @@
  * @typedef {{brokers: BrokerBucket[], partitions: TieredPartition[], backups: ScheduledBackups | null}} TieredStorage
  */
 
+/**
+ * @typedef {{name: string, compatibility: string, mode: string, versions: number[]}} Subject
+ * @typedef {{name: string, subject: string, version: number}} SchemaReference
+ * @typedef {{version: number, id: number, schema_type: "AVRO" | "PROTOBUF" | "JSON", schema: string, references: SchemaReference[]}} SubjectVersion
+ */
+
 export {};

@@ -7,6 +7,7 @@
 
 mod controls;
 mod logins;
+mod schemas;
 mod upstream;
 
 use std::convert::Infallible;
@@ -30,8 +31,8 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 use self::logins::Logins;
-pub(super) use self::upstream::NodeState;
 use self::upstream::Upstream;
+pub(super) use self::upstream::{NodeState, Port};
 use super::faults::Faults;
 use super::supervisor::Event;
 use crate::admin::{BODY_SIZE_MAX, CONNECTIONS_MAX, console};
@@ -47,6 +48,7 @@ type Answer = Response<Full<Bytes>>;
 
 pub(super) struct Gateway {
     upstream: Upstream,
+    registry: Upstream,
     logins: Logins,
     supervisor: mpsc::Sender<Event>,
     faults: Arc<Faults>,
@@ -69,38 +71,41 @@ impl Gateway {
         supervisor: mpsc::Sender<Event>,
         faults: Arc<Faults>,
         hosts: Vec<String>,
-    ) -> Self {
-        Self {
-            upstream: Upstream::new(nodes, tls),
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            upstream: Upstream::new(nodes.clone(), tls.clone(), Port::Admin),
+            registry: Upstream::new(nodes, tls, Port::Registry),
             logins: Logins::default(),
             supervisor,
             faults,
             hosts,
-        }
+        })
     }
 
     /// Serves until the runtime ends.
-    pub(super) async fn serve(self, listener: TcpListener) {
-        let gateway = Arc::new(self);
+    pub(super) async fn serve(self: Arc<Self>, listener: TcpListener, port: Port) {
         let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         while let Ok(place) = places.clone().acquire_owned().await {
             let Ok((stream, _)) = listener.accept().await else {
                 sleep(ACCEPT_RETRY).await;
                 continue;
             };
-            let gateway = gateway.clone();
+            let gateway = self.clone();
             tokio::spawn(boxed(async move {
-                gateway.serve_connection(stream).await;
+                gateway.serve_connection(stream, port).await;
                 drop(place);
             }));
         }
     }
 
-    async fn serve_connection(&self, stream: TcpStream) {
+    async fn serve_connection(&self, stream: TcpStream, port: Port) {
         let _ = stream.set_nodelay(true);
         let service = service_fn(|request: Request<Incoming>| async move {
             let (head, body) = request.into_parts();
-            let mut answer = Box::pin(self.answer(&head, body)).await;
+            let mut answer = match port {
+                Port::Admin => Box::pin(self.answer(&head, body)).await,
+                Port::Registry => Box::pin(self.answer_for_registry(&head, body)).await,
+            };
             if answer.status() == StatusCode::UNAUTHORIZED {
                 self.logins.forget(&head.headers);
             }

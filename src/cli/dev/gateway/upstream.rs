@@ -1,4 +1,4 @@
-//! Requests from the gateway to the admin ports of the nodes, and the choice of the node.
+//! Requests from the gateway to the HTTP ports of the nodes, and the choice of the node.
 
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
@@ -21,11 +21,18 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(35);
 const RELAYED_HEADERS: [HeaderName; 5] =
     [AUTHORIZATION, CONTENT_TYPE, HOST, ORIGIN, HeaderName::from_static("x-requested-with")];
 
+#[derive(Debug, Clone, Copy)]
+pub(in crate::cli::dev) enum Port {
+    Admin,
+    Registry,
+}
+
 /// What the supervisor knows of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::cli::dev) struct NodeState {
     pub(in crate::cli::dev) id: u16,
     pub(in crate::cli::dev) admin_port: u16,
+    pub(in crate::cli::dev) registry_port: Option<u16>,
     pub(in crate::cli::dev) state: State,
 }
 
@@ -39,6 +46,7 @@ impl NodeState {
 pub(super) struct Upstream {
     nodes: watch::Receiver<Vec<NodeState>>,
     tls: Option<TlsConnector>,
+    port: Port,
     /// The node that answered last. Staying with it avoids the old metadata of a node that has just returned.
     preferred: AtomicU16,
 }
@@ -68,8 +76,12 @@ pub(super) fn relayed(
 }
 
 impl Upstream {
-    pub(super) fn new(nodes: watch::Receiver<Vec<NodeState>>, tls: Option<TlsConnector>) -> Self {
-        Self { nodes, tls, preferred: AtomicU16::new(0) }
+    pub(super) fn new(
+        nodes: watch::Receiver<Vec<NodeState>>,
+        tls: Option<TlsConnector>,
+        port: Port,
+    ) -> Self {
+        Self { nodes, tls, port, preferred: AtomicU16::new(0) }
     }
 
     pub(super) fn nodes(&self) -> Vec<NodeState> {
@@ -78,6 +90,11 @@ impl Upstream {
 
     /// Tries the nodes in turn. A change is never sent twice.
     pub(super) async fn send_to_any(&self, request: &Request<Bytes>) -> Answer {
+        self.send_in_turn(request, request.method().is_safe()).await
+    }
+
+    /// `may_repeat`: whether a request that a node may have applied goes to the next.
+    pub(super) async fn send_in_turn(&self, request: &Request<Bytes>, may_repeat: bool) -> Answer {
         let (mut nodes, preferred) = (self.nodes(), self.preferred.load(Ordering::Relaxed));
         nodes.sort_by_key(|node| (node.state != State::Running, node.id != preferred));
         for node in nodes.into_iter().filter(NodeState::may_answer) {
@@ -86,7 +103,7 @@ impl Upstream {
                     self.preferred.store(node.id, Ordering::Relaxed);
                     return answer;
                 }
-                Err(Unanswered::Lost) if !request.method().is_safe() => {
+                Err(Unanswered::Lost) if !may_repeat => {
                     let detail = format!(
                         "node {} stopped before it answered; the change may have been applied",
                         node.id
@@ -114,9 +131,12 @@ impl Upstream {
         if is_away(&nodes.borrow()) {
             return Err(Unanswered::NotSent);
         }
+        let port = match self.port {
+            Port::Admin => node.admin_port,
+            Port::Registry => node.registry_port.ok_or(Unanswered::NotSent)?,
+        };
         let gone = async { drop(nodes.wait_for(is_away).await) };
-        let answer =
-            admin_port::send(node.admin_port, self.tls.as_ref(), request.clone(), ANSWER_TIMEOUT);
+        let answer = admin_port::send(port, self.tls.as_ref(), request.clone(), ANSWER_TIMEOUT);
         let answer = tokio::select! {
             answer = Box::pin(answer) => answer,
             () = gone => return Err(Unanswered::Lost),

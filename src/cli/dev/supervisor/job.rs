@@ -48,11 +48,17 @@ impl Supervisor {
             }
             return Ok(());
         };
-        let guest = Guest::start(&self.job.command, &self.program, &self.layout, &self.console)
-            .map_err(|error| {
-                say(format_args!("error: cannot run {name:?}: {error}"));
-                Failure::exit(if error.kind() == ErrorKind::NotFound { 127 } else { 126 })
-            })?;
+        let guest = Guest::start(
+            &self.job.command,
+            &self.program,
+            &self.layout,
+            &self.console,
+            self.registry.as_deref(),
+        )
+        .map_err(|error| {
+            say(format_args!("error: cannot run {name:?}: {error}"));
+            Failure::exit(if error.kind() == ErrorKind::NotFound { 127 } else { 126 })
+        })?;
         self.guest = Some(guest);
         Ok(())
     }

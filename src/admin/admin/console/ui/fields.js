@@ -43,7 +43,7 @@ export const textarea = (label, name, hint) =>
 export const options = (choices, selected) =>
   choices.map((choice) => {
     const [value, text] = typeof choice === "string" ? [choice, choice] : choice;
-    return h("option", { value, selected: value === selected }, text);
+    return h("option", { "data-key": value, value, selected: value === selected }, text);
   });
 
 /**

@@ -29,8 +29,8 @@ const isBinary = ({ text, base64 }) =>
   base64 !== undefined || /[^\P{Cc}\t\n\r]/u.test(text?.slice(0, PREVIEW_MAX) ?? "");
 
 /** @param {string} text */
-function isJson(text) {
-  if (text.length > SHOWN_MAX || !/^\s*[{[]/.test(text)) return false;
+function isJson(text, lengthMax = SHOWN_MAX) {
+  if (text.length > lengthMax || !/^\s*[{[]/.test(text)) return false;
   try {
     JSON.parse(text);
     return true;
@@ -64,8 +64,9 @@ export function preview(payload) {
 /**
  * Indents the tokens as they are. Parsing would round large numbers and drop repeated keys.
  * @param {string} text Valid JSON.
+ * @param {(kind: string, token: string) => Child} [paint]
  */
-function indented(text) {
+function indented(text, paint = (kind, token) => h("span", { class: `json-${kind}` }, token)) {
   const tokens = text.match(JSON_TOKEN) ?? [];
   let depth = 0;
   const newLine = () => `\n${"  ".repeat(Math.min(depth, INDENT_MAX))}`;
@@ -81,9 +82,12 @@ function indented(text) {
     if (token === ",") return token + newLine();
     if (token === ":") return ": ";
     const kind = tokens[index + 1] === ":" ? "name" : token.startsWith('"') ? "string" : "literal";
-    return h("span", { class: `json-${kind}` }, token);
+    return paint(kind, token);
   });
 }
+
+/** @param {string} text Stays as it is unless it is JSON. */
+export const indentedText = (text) => (isJson(text, Infinity) ? indented(text, (_, token) => token).join("") : text);
 
 /** @param {Uint8Array} bytes */
 function hexDump(bytes) {
@@ -100,7 +104,7 @@ function hexDump(bytes) {
  * @param {Uint8Array<ArrayBuffer>} bytes
  * @param {string} name
  */
-function download(bytes, name) {
+export function download(bytes, name) {
   const href = URL.createObjectURL(new Blob([bytes], { type: "application/octet-stream" }));
   h("a", { href, download: name }).click();
   URL.revokeObjectURL(href);
