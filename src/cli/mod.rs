@@ -37,6 +37,7 @@ mod report_html;
 mod report_timeline;
 mod reset;
 mod restore;
+mod schema;
 mod server;
 mod session;
 mod tier;
@@ -84,6 +85,7 @@ enum Command {
     Topic(topic::TopicArgs),
     Produce(produce::ProduceArgs),
     Consume(consume::ConsumeArgs),
+    Schema(schema::SchemaArgs),
     Partition(partition::PartitionArgs),
     Group(group::GroupArgs),
     Txn(txn::TxnArgs),
@@ -126,6 +128,7 @@ pub fn run() -> ExitCode {
         Command::Topic(args) => block_on(topic::run(args)),
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) => consume::run(args),
+        Command::Schema(args) => block_on(schema::run(args)),
         Command::Partition(args) => block_on(partition::run(args)),
         Command::Group(args) => block_on(group::run(args)),
         Command::Txn(args) => block_on(txn::run(args)),

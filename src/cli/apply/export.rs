@@ -5,12 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 
 use super::file::{Acl, At, Configs, File, Quota, Topic, User};
+use super::subjects;
 use crate::cli::connect::Connect;
 use crate::cli::error::Failure;
 use crate::cli::output::warn;
+use crate::cli::schema::remote::Remote;
 use crate::cli::session::Session;
 use crate::client::{Admin, Error};
 use crate::metadata::InternalTopic;
+use crate::metadata::config::schemas::SCHEMAS_TOPIC;
 use crate::metadata::security::{
     AclBinding, AclFilter, AclOperation, AclPermission, PatternType, QuotaEntity, QuotaName,
     QuotaValues,
@@ -19,7 +22,7 @@ use crate::protocol::native::TopicView;
 use crate::types::ConfigResource;
 use crate::types::units::with_unit;
 
-/// Print topics, ACLs, users and quotas as a YAML file for `kontiki apply`
+/// Print topics, subjects, ACLs, users and quotas as a YAML file for `kontiki apply`
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  kontiki export > cluster.yaml\n\nPasswords are never exported."
@@ -145,6 +148,11 @@ pub(in crate::cli) async fn run(ExportArgs { connect }: ExportArgs) -> Result<()
     );
     let mut topics = admin.describe_cluster().await?.topics;
     topics.retain(|name, _| InternalTopic::of_name(name).is_none());
+    let (remote, mut subjects) = (Remote::new(&admin), Vec::new());
+    if remote.is_on().await? {
+        topics.remove(SCHEMAS_TOPIC);
+        subjects = Box::pin(subjects::export::export(&remote)).await?;
+    }
     // Fails for a topic whose configs are hidden.
     for it in topics.values().filter(|it| it.configs.is_empty()) {
         admin.describe_configs(ConfigResource::Topic(it.name.as_str().into())).await?;
@@ -152,6 +160,8 @@ pub(in crate::cli) async fn run(ExportArgs { connect }: ExportArgs) -> Result<()
     let file = File {
         schema: None,
         topics: section(topics.values().map(|it| topic(it))),
+        // An empty section would keep older releases from reading the file.
+        subjects: Some(subjects).filter(|it| !it.is_empty()),
         acls: section(acls(stored_acls(&admin).await?)),
         users: section(users(
             admin.describe_users().await?.into_iter().map(|it| it.name).collect(),

@@ -42,7 +42,7 @@ fn given<'a, D: Deserializer<'a>, T: Deserialize<'a>>(from: D) -> Result<Option<
 
 pub(super) type Configs = BTreeMap<String, At<String>>;
 
-/// Topics, ACLs, users and quotas for `kontiki apply`. A section that is left out is not managed.
+/// Topics, subjects, ACLs, users and quotas for `kontiki apply`. A section that is left out is not managed.
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -53,6 +53,8 @@ pub(super) struct File {
     pub(super) schema: Option<String>,
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) topics: Option<Vec<At<Topic>>>,
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) subjects: Option<Vec<At<Subject>>>,
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) acls: Option<Vec<At<Acl>>>,
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
@@ -76,6 +78,70 @@ pub(super) struct Topic {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(test, schemars(schema_with = "tests::configs"))]
     pub(super) configs: Configs,
+}
+
+/// A subject of the built-in schema registry.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct Subject {
+    pub(super) name: String,
+    /// `none`, `backward`, `forward`, `full`, or one such as `full_transitive`. Default: as it is, or the registry's.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) compatibility: Option<At<String>>,
+    /// Oldest first. Those that the subject lacks are registered.
+    pub(super) versions: Vec<At<SchemaVersion>>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct SchemaVersion {
+    /// An `.avsc`, `.proto` or `.json` file, relative to this one.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) file: Option<PathBuf>,
+    /// `avro`, `protobuf` or `json`. Default: by the extension of `file`.
+    #[serde(rename = "type")]
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) schema_type: Option<At<String>>,
+    /// The text, instead of `file`.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) schema: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) references: Vec<At<SchemaReference>>,
+    /// The `version` by which references in this file mean this entry, whatever number the registry gives it.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) referenced_as: Option<At<u32>>,
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) metadata: Option<At<SchemaMetadata>>,
+    /// Register it even if it is incompatible.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) unchecked: Option<bool>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct SchemaReference {
+    /// An Avro type, a Protobuf import or a `$ref`.
+    pub(super) name: String,
+    pub(super) subject: String,
+    /// Default: the subject's last in this file, or else its latest.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) version: Option<At<u32>>,
+}
+
+/// As in Confluent's API.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct SchemaMetadata {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tags: Option<BTreeMap<String, Vec<String>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    properties: Option<BTreeMap<String, String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sensitive: Option<Vec<String>>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use kontiki_control::controller::{check_acl, check_user_name};
 
 use super::file::{self, At, File, suggestion};
+use super::subjects::{self, Subjects};
 use crate::cli::error::Failure;
 use crate::cli::output::{escape, warn};
 use crate::client::NewTopic;
@@ -28,6 +29,7 @@ type Section<K, V> = Option<BTreeMap<K, At<V>>>;
 pub(in crate::cli) struct Manifest {
     pub(super) path: PathBuf,
     pub(super) topics: Section<String, NewTopic>,
+    pub(super) subjects: Option<Subjects>,
     pub(super) acls: Option<BTreeMap<AclBinding, u64>>,
     pub(super) users: Section<String, file::User>,
     pub(super) quotas: Section<QuotaEntity, QuotaValues>,
@@ -45,9 +47,17 @@ impl Manifest {
             .map_err(|problem| Failure::usage(escape(&format!("{}: {problem}", path.display()))))
     }
 
-    fn check(path: &Path, File { topics, acls, users, quotas, .. }: File) -> Result<Self, String> {
-        if topics.is_none() && acls.is_none() && users.is_none() && quotas.is_none() {
-            return Err("it has no topics, acls, users or quotas".to_owned());
+    fn check(
+        path: &Path,
+        File { topics, subjects, acls, users, quotas, .. }: File,
+    ) -> Result<Self, String> {
+        if topics.is_none()
+            && subjects.is_none()
+            && acls.is_none()
+            && users.is_none()
+            && quotas.is_none()
+        {
+            return Err("it has no topics, subjects, acls, users or quotas".to_owned());
         }
         let acls = acls
             .map(|all| all.into_iter().map(bindings).collect::<Result<Vec<_>, _>>())
@@ -55,6 +65,7 @@ impl Manifest {
         Ok(Self {
             path: path.to_owned(),
             topics: section(topics, topic)?,
+            subjects: section(subjects, |line, it| subjects::read(path, line, it))?,
             acls: acls.map(|it| it.into_iter().flatten().collect()),
             users: section(users, user)?,
             quotas: section(quotas, quota)?,
@@ -76,7 +87,7 @@ fn section<T, K: Ord, V>(
     Ok(Some(checked))
 }
 
-fn positive<T: Copy + Default + PartialEq + Display, U: TryFrom<T>>(
+pub(super) fn positive<T: Copy + Default + PartialEq + Display, U: TryFrom<T>>(
     number: Option<At<T>>,
 ) -> Result<Option<U>, String> {
     number
@@ -108,7 +119,7 @@ fn topic(line: u64, topic: file::Topic) -> Result<(String, NewTopic), String> {
 }
 
 /// Ignores case, hyphens and underscores.
-fn one_of<T: Copy>(
+pub(super) fn one_of<T: Copy>(
     line: u64,
     word: &str,
     all: &[T],

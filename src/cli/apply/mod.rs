@@ -1,4 +1,4 @@
-//! `kontiki apply` and `kontiki export`: topics, ACLs, users and quotas as a file (`docs/apply.md`).
+//! `kontiki apply` and `kontiki export`: topics, subjects, ACLs, users and quotas as a file (`docs/apply.md`).
 //!
 //! One plan is shown, validated by the cluster and then carried out. No state is kept, so a run can be repeated.
 
@@ -7,6 +7,7 @@ mod file;
 mod manifest;
 mod plan;
 mod steps;
+mod subjects;
 
 use std::path::PathBuf;
 
@@ -21,7 +22,7 @@ use crate::client::{Admin, Client};
 use crate::service::RequestContext;
 use crate::service::cluster::ClusterService;
 
-/// Make topics, ACLs, users and quotas match a YAML or JSON file
+/// Make topics, subjects, ACLs, users and quotas match a YAML or JSON file
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  kontiki apply cluster.yaml --dry-run\n  kontiki apply cluster.yaml\n  kontiki apply cluster.yaml --check --prune"

@@ -9,10 +9,11 @@ use super::export::{is_managed_config, replication_factor, stored_acls};
 use super::file::{At, User};
 use super::manifest::{Manifest, at};
 use super::steps::Step;
-use super::{Options, Target};
+use super::{Options, Target, subjects};
 use crate::cli::error::Failure;
 use crate::cli::output::count;
 use crate::cli::password;
+use crate::cli::schema::remote::Remote;
 use crate::client::{NewTopic, StartAt};
 use crate::controller::{ConfigOperation, QuotaChange};
 use crate::metadata::security::{
@@ -70,6 +71,14 @@ pub(super) async fn plan(
     if let Some(topics) = &manifest.topics {
         Box::pin(planner.topics(topics)).await?;
     }
+    if let Some(wanted) = &manifest.subjects {
+        let part =
+            Box::pin(subjects::plan::plan(&Remote::new(&target.admin), wanted, options.prune))
+                .await?;
+        planner.plan.changes.extend(part.changes);
+        planner.plan.problems.extend(part.problems);
+        planner.plan.warnings.extend(part.warnings);
+    }
     if let Some(users) = &manifest.users {
         Box::pin(planner.users(users, &manifest.path)).await?;
     }
@@ -80,8 +89,12 @@ pub(super) async fn plan(
     if let Some(acls) = &manifest.acls {
         Box::pin(planner.acls(acls)).await?;
     }
-    // The caller may be among the deleted users.
-    planner.plan.changes.sort_by_key(|it| (it.action, matches!(it.step, Step::DeleteUser(_))));
+    planner.plan.changes.sort_by_key(|it| match (it.action, &it.step) {
+        // A level is set before the versions that it judges.
+        (Action::Change, Step::Registry(_)) => (Action::Create, false),
+        // The caller may be among the deleted users.
+        (action, step) => (action, matches!(step, Step::DeleteUser(_))),
+    });
     Ok(planner.plan)
 }
 

@@ -2,9 +2,13 @@
 
 use std::mem::discriminant;
 
+use kontiki_schemas::registry::Call;
+use serde_json::Value;
+
 use super::Target;
 use super::manifest::at;
 use super::plan::Change;
+use crate::cli::schema::remote::Remote;
 use crate::client::{Error, NewTopic};
 use crate::controller::{ConfigOperation, QuotaChange, Refusal};
 use crate::metadata::security::AclBinding;
@@ -23,6 +27,8 @@ pub(super) enum Step {
     AddPartitions(String, i32),
     Configure(ConfigResource, Vec<(String, ConfigOperation)>),
     DeleteTopic(String),
+    /// Each is sent even after a failure, because the last may undo the first.
+    Registry(Vec<Call>),
     CreateUser(String, NewPassword),
     SetPassword(String, NewPassword),
     DeleteUser(String),
@@ -109,6 +115,16 @@ async fn send(
         }
         Step::Quota(change) => {
             return admin.alter_quotas(vec![change.clone()], validate_only).await.map(refusals);
+        }
+        Step::Registry(calls) => {
+            let (remote, mut outcome) = (Remote::new(admin), Ok(()));
+            for call in calls {
+                outcome = outcome.and(match validate_only {
+                    true => remote.authorize(call).await,
+                    false => remote.ask::<Value>(call.clone()).await.map(drop),
+                });
+            }
+            outcome?;
         }
         _ if validate_only => {
             service.check_access(context, AclOperation::Alter, Resource::Cluster).await?

@@ -97,6 +97,27 @@ impl Admin {
         }
     }
 
+    /// Unlike [`Admin::call_enveloped`], never asks two brokers at once, and a second only if the call `is_repeatable`.
+    #[doc(hidden)]
+    pub async fn call_one_broker<R: DeserializeOwned>(
+        &self,
+        call: &Sealed,
+        within: Duration,
+        is_repeatable: bool,
+    ) -> Result<R, Error> {
+        let within = within.min(self.cluster.deadline);
+        let mut retry = Retry::until(Instant::now() + self.cluster.deadline);
+        loop {
+            let address = self.cluster.candidates().into_iter().next().ok_or(Error::NoAddress)?;
+            match self.call_enveloped_within(&address, call, within).await {
+                Err(error) if is_repeatable && error.is_unreachable() && retry.pause().await => {}
+                answer => return Ok(answer??),
+            }
+            // The broker that answers becomes the first candidate.
+            self.cluster.fetch(Some(Vec::new())).await?;
+        }
+    }
+
     /// Sends a call that can be repeated to the partition's leader. It waits for one for `patience`, or else until the
     /// client's deadline.
     #[doc(hidden)]

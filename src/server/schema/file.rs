@@ -52,7 +52,7 @@ impl SchemaFile {
 }
 
 /// Normalizes line endings, because only a line feed ends a Protobuf comment.
-pub(super) fn read_schema(path: &Path) -> Result<String> {
+pub fn read_schema(path: &Path) -> Result<String> {
     Ok(read_text(path).map_err(Error::invalid)?.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
@@ -65,7 +65,8 @@ fn format_by_extension(name: &str) -> Option<Format> {
     }
 }
 
-fn format_of(path: &Path, text: &str) -> Result<Format> {
+/// By the extension. A `.json` file may hold Avro too.
+pub fn format_of(path: &Path, text: &str) -> Result<Format> {
     match format_by_extension(&path.to_string_lossy()) {
         Some(Format::JsonSchema) => {
             let json: Value = serde_json::from_str(text).map_err(Error::invalid)?;
@@ -75,7 +76,9 @@ fn format_of(path: &Path, text: &str) -> Result<Format> {
                     "this is a registry's response; save the text of its \"schema\" field instead",
                 ));
             }
-            let is_avro = json.is_array() || json.is_string() || json["type"] == "record";
+            let is_avro = json.is_array()
+                || json.is_string()
+                || matches!(json["type"].as_str(), Some("record" | "enum" | "fixed"));
             Ok(if is_avro { Format::Avro } else { Format::JsonSchema })
         }
         Some(format) => Ok(format),

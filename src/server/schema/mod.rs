@@ -38,8 +38,8 @@ use serde::Serialize;
 pub(crate) use self::decoder::RawRecord;
 pub use self::decoder::{Decoded, Decoder, Doubt, Part};
 pub use self::encoder::Encoder;
-pub use self::file::SchemaFile;
-pub use self::registry::{Registry, RegistrySettings, Selector};
+pub use self::file::{SchemaFile, format_of, read_schema};
+pub use self::registry::{Registry, RegistrySettings, RestReader, Selector};
 pub use self::wire::looks_framed;
 
 /// For a thread that compiles, decodes or encodes. In a debug build, the deepest Avro record takes 3.5 MiB.

@@ -10,9 +10,11 @@ use super::{RequestContext, Resource, Service};
 use crate::client::{Error, Record, partition_of_key};
 use crate::controller::formats::require_level;
 use crate::controller::{ControllerRequest, Refusal, UserSeed};
+use crate::metadata::config::schemas::{self, Validation};
 use crate::metadata::security::{SECURITY_LEVEL, ScramUser};
 use crate::metadata::{InternalTopic, MetadataImage, PartitionImage};
 use crate::protocol::ErrorCode;
+use crate::record::schema_ids::SchemaIds;
 use crate::record::{BatchBuilder, Compression};
 use crate::storage::check_batch;
 use crate::types::time;
@@ -82,11 +84,34 @@ impl Service {
                 partition: number.unwrap_or(0),
                 count,
             })?;
-            results.push(
-                check_record(&image, partition, record).map(|()| number).map_err(Error::from),
-            );
+            let checked = match self.spare_schemas(topic, "produce to") {
+                Ok(()) => check_record(&image, partition, record),
+                Err(it) => Err(Refusal::new(ErrorCode::InvalidTopicException, it.message)),
+            };
+            let refusal = match checked {
+                Ok(Some((rules, ids))) => self.check_schema_ids(topic, rules, ids).await?,
+                checked => checked.err(),
+            };
+            results.push(refusal.map_or(Ok(number), |it| Err(it.into())));
         }
         Ok(results)
+    }
+
+    /// Why the record would be refused. Fails if that cannot be known.
+    async fn check_schema_ids(
+        &self,
+        topic: &str,
+        rules: [Validation; 2],
+        ids: SchemaIds,
+    ) -> Result<Option<Refusal>, Refusal> {
+        let broker = self.policy.own_registry.broker().ok_or_else(|| {
+            let message = "the topic validates schema ids, so send its dry run to a broker";
+            Refusal::new(ErrorCode::InvalidRequest, message)
+        })?;
+        let reason = broker.check_schema_ids(topic, rules, ids).await;
+        let reason =
+            reason.map_err(|it| Refusal::new(ErrorCode::LeaderNotAvailable, it.message))?;
+        Ok(reason.map(|it| Refusal::new(ErrorCode::InvalidRecord, it)))
     }
 
     async fn catch_up_with_controller(&self, context: &RequestContext) -> Result<(), Refusal> {
@@ -100,12 +125,13 @@ impl Service {
     }
 }
 
-/// What the leader checks of a write with `acks=all`, except for the state of its disk.
+/// What the leader checks of a write with `acks=all`, except for the state of its disk. Returns the schema ids that
+/// remain to be validated.
 fn check_record(
     image: &MetadataImage,
     partition: &PartitionImage,
     record: &Record,
-) -> Result<(), Refusal> {
+) -> Result<Option<([Validation; 2], SchemaIds)>, Refusal> {
     if InternalTopic::of_name(&record.topic).is_some() {
         let message = "clients cannot produce to internal topics";
         return Err(Refusal::new(ErrorCode::InvalidTopicException, message));
@@ -114,6 +140,11 @@ fn check_record(
         return Err(Refusal::new(ErrorCode::LeaderNotAvailable, "the partition has no leader"));
     };
     let config = image.topic_settings(&record.topic, leader);
+    let validates = config.validation.iter().any(|it| it.is_on);
+    if validates && !schemas::is_on(image) {
+        let message = "the topic validates schema ids, but the schema registry is off";
+        return Err(Refusal::new(ErrorCode::PolicyViolation, message));
+    }
     let in_sync = partition.isr.len();
     let needed = config.min_isr(partition.settled_count());
     if in_sync < needed {
@@ -129,8 +160,13 @@ fn check_record(
         record.value.as_deref(),
         &Vec::from_iter(headers),
     );
-    match check_batch(&config, &mut batch.build(), now_ms, false) {
-        Ok(_) => Ok(()),
+    let mut found = None;
+    let mut note = |ids: &SchemaIds| {
+        found = validates.then_some((config.validation, *ids));
+        None
+    };
+    match check_batch(&config, &mut batch.build(), now_ms, false, Some(&mut note)) {
+        Ok(_) => Ok(found),
         Err(error) => Err(Refusal::new(error.code(), error.to_string())),
     }
 }

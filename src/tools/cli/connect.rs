@@ -99,7 +99,7 @@ impl Connect {
         Ok((connect(config, &security).await?, security))
     }
 
-    pub(super) async fn client_and_properties(&self) -> Result<(Client, Properties), Failure> {
+    pub async fn client_and_properties(&self) -> Result<(Client, Properties), Failure> {
         let (config, security, properties) = self.settings_with(say)?;
         Ok((connect(config, &security).await?, properties))
     }

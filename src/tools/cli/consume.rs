@@ -26,7 +26,7 @@ use crate::types::ConfigResource;
 /// Print records: one value per line, or all fields as JSON
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  kontiki consume greetings --until-end\n  kontiki consume orders --from 10m --key-separator ' '\n  kontiki consume orders --from latest --count 1 --output json\n  kontiki consume orders --group billing\n  kontiki consume orders --from 2h --until 1h --grep timeout --ignore-case\n  kontiki consume orders --decode --schema-registry http://localhost:8081 --field customer.name=Ada\n\nPartitions that are added meanwhile are read from their first record, unless --partition or an end is given.\nControl characters are escaped on a terminal. A pipe or file receives the exact bytes.\nA record that cannot be decoded is printed raw, with a warning, and the exit code is 1."
+    after_help = "Examples:\n  kontiki consume greetings --until-end\n  kontiki consume orders --from 10m --key-separator ' '\n  kontiki consume orders --from latest --count 1 --output json\n  kontiki consume orders --group billing\n  kontiki consume orders --from 2h --until 1h --grep timeout --ignore-case\n  kontiki consume orders --decode --field customer.name=Ada\n\nPartitions that are added meanwhile are read from their first record, unless --partition or an end is given.\nControl characters are escaped on a terminal. A pipe or file receives the exact bytes.\nA record that cannot be decoded is printed raw, with a warning, and the exit code is 1."
 )]
 pub struct ConsumeArgs {
     #[command(flatten)]
@@ -135,7 +135,7 @@ async fn execute(args: ConsumeArgs) -> Result<(), Failure> {
         output: args.connect.output,
         key_separator: args.key_separator.clone(),
         filter,
-        decoder: args.schemas.decoder(&properties, uses_keys)?,
+        decoder: args.schemas.decoder(&client, &properties, uses_keys).await?,
         null_marker: args.null_marker.clone(),
         deadline,
         hints: Vec::new(),

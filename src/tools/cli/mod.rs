@@ -1,6 +1,7 @@
 //! `bench`, `produce` and `consume`, whose loops must be optimised, and what they share with the other commands.
 
 pub mod bench;
+pub mod cluster_registry;
 pub mod connect;
 pub mod consume;
 pub mod error;
@@ -11,6 +12,7 @@ pub mod produce;
 mod schemas;
 
 use self::error::Failure;
+pub use self::schemas::registry_settings;
 use crate::client::moment;
 use crate::types::tasks::boxed_local;
 

@@ -43,7 +43,7 @@ const OUTCOMES_MAX: usize = 1 << 17;
 /// Write one record per line from standard input or a file
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  echo hello | kontiki produce greetings\n  kontiki produce orders --file orders.csv --key-separator ,\n  yes tick | kontiki produce clock --rate 10 --header source=cli\n  kontiki produce orders --file orders.jsonl --schema orders-value --schema-registry http://localhost:8081\n\nLF, CRLF and CR each end a line, as in Kafka's console producer. Byte order marks are\nremoved and UTF-16 is converted to UTF-8. Use --raw for binary data. Without --schema, lines\nare not parsed as CSV or JSON: quotes stay, and a header row is a record.\n\nKeys are hashed with murmur2, as in the Java client. kcat and other librdkafka clients\nchoose the same partitions only with partitioner=murmur2_random."
+    after_help = "Examples:\n  echo hello | kontiki produce greetings\n  kontiki produce orders --file orders.csv --key-separator ,\n  yes tick | kontiki produce clock --rate 10 --header source=cli\n  kontiki produce orders --file orders.jsonl --schema orders-value\n\nLF, CRLF and CR each end a line, as in Kafka's console producer. Byte order marks are\nremoved and UTF-16 is converted to UTF-8. Use --raw for binary data. Without --schema, lines\nare not parsed as CSV or JSON: quotes stay, and a header row is a record.\n\nKeys are hashed with murmur2, as in the Java client. kcat and other librdkafka clients\nchoose the same partitions only with partitioner=murmur2_random."
 )]
 pub struct ProduceArgs {
     #[command(flatten)]
@@ -142,7 +142,7 @@ pub fn run(args: ProduceArgs) -> Result<(), Failure> {
 
 async fn execute(args: ProduceArgs) -> Result<(), Failure> {
     let (client, properties) = args.connect.client_and_properties().await?;
-    let encoders = args.schemas.encoders(&properties).await?;
+    let encoders = args.schemas.encoders(&client, &properties).await?;
     let (input, size) = open(&args)?;
     // Without this, a topic that does not exist would be noticed after the first line was typed.
     let partitions = client.topic(&args.topic).await?.partitions.len();

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use clap::{ArgGroup, Args};
 
+use super::cluster_registry::ClusterRegistry;
 use super::error::Failure;
 use super::output::{escape, warn};
-use crate::client::Record;
+use crate::client::{Client, Record};
 use crate::schema::{
     self, Decoder, Encoder, Part, Registry, RegistrySettings, SchemaFile, Selector,
 };
@@ -65,7 +66,8 @@ pub(super) struct EncodeArgs {
 
 #[derive(Debug, Args)]
 struct Lookup {
-    /// Schema registry; its login and TLS settings go in --command-config [default: schema.registry.url in that file]
+    /// Schema registry; its login and TLS settings go in --command-config [default: schema.registry.url in that file,
+    /// or else the cluster's own]
     #[arg(long, value_name = "URL", requires = "schemas")]
     schema_registry: Option<String>,
     /// The Protobuf message in --schema, if it has several
@@ -83,14 +85,32 @@ pub(super) struct Encoders {
     value: Option<Encoder>,
 }
 
+/// Of the outside registry at `url`, or else at the URL in `--command-config`.
+pub fn registry_settings(
+    url: Option<&str>,
+    properties: &Properties,
+) -> Result<Option<RegistrySettings>, Failure> {
+    let (mut properties, key) = (properties.clone(), format!("{REGISTRY_PREFIX}url"));
+    properties.extend(url.map(|it| (key.clone(), it.to_owned())));
+    if properties.contains_key(&key) {
+        properties = with_own_names(&properties);
+    }
+    RegistrySettings::read(&properties).map_err(Failure::usage)
+}
+
 impl Lookup {
-    fn registry(&self, properties: &Properties) -> Result<Option<Arc<Registry>>, Failure> {
-        let (mut properties, url) = (properties.clone(), format!("{REGISTRY_PREFIX}url"));
-        properties.extend(self.schema_registry.clone().map(|it| (url.clone(), it)));
-        if properties.contains_key(&url) {
-            properties = with_own_names(&properties);
+    async fn registry(
+        &self,
+        client: &Client,
+        properties: &Properties,
+    ) -> Result<Option<Arc<Registry>>, Failure> {
+        let outside =
+            registry_settings(self.schema_registry.as_deref(), properties)?.map(Registry::new);
+        // An empty URL, as from an unset variable, must not select a registry with other ids.
+        if outside.is_some() || self.schema_registry.is_some() {
+            return Ok(outside);
         }
-        Ok(RegistrySettings::read(&properties).map_err(Failure::usage)?.map(Registry::new))
+        Ok(ClusterRegistry(client.admin()).into_source().await?)
     }
 
     fn message(&self, part: Part) -> Option<&str> {
@@ -108,6 +128,7 @@ impl Lookup {
         &self,
         schema: Option<&str>,
         part: Part,
+        client: &Client,
         properties: &Properties,
     ) -> Result<Option<Encoder>, Failure> {
         let Some(schema) = schema else { return Ok(None) };
@@ -115,7 +136,7 @@ impl Lookup {
             return Ok(Some(Encoder::from_file(self.file(Path::new(schema), part)?)));
         }
         let selector: Selector = schema.parse().map_err(Failure::usage)?;
-        let registry = self.registry(properties)?.ok_or_else(|| {
+        let registry = self.registry(client, properties).await?.ok_or_else(|| {
             Failure::usage(format!("schema {schema:?} needs a registry: {NAME_A_REGISTRY}"))
         })?;
         let found =
@@ -126,15 +147,16 @@ impl Lookup {
 
 impl DecodeArgs {
     /// `None` unless decoding was asked for.
-    pub(super) fn decoder(
+    pub(super) async fn decoder(
         &self,
+        client: &Client,
         properties: &Properties,
         uses_keys: bool,
     ) -> Result<Option<Decoder>, Failure> {
         if !self.decode && self.schema.is_none() && self.key_schema.is_none() {
             return Ok(None);
         }
-        let mut decoder = Decoder::new(self.lookup.registry(properties)?);
+        let mut decoder = Decoder::new(self.lookup.registry(client, properties).await?);
         (decoder.has_ids, decoder.skips_keys) = (self.schema_ids, self.raw_keys || !uses_keys);
         for (part, path) in [(Part::Key, &self.key_schema), (Part::Value, &self.schema)] {
             if let Some(path) = path {
@@ -151,7 +173,11 @@ impl EncodeArgs {
         [self.key_schema.is_some(), self.schema.is_some()]
     }
 
-    pub(super) async fn encoders(&self, properties: &Properties) -> Result<Encoders, Failure> {
+    pub(super) async fn encoders(
+        &self,
+        client: &Client,
+        properties: &Properties,
+    ) -> Result<Encoders, Failure> {
         let (key, value) = (self.key_schema.as_deref(), self.schema.as_deref());
         if self.lookup.schema_registry.is_some()
             && key.into_iter().chain(value).all(SchemaFile::is_path)
@@ -160,8 +186,8 @@ impl EncodeArgs {
                 "--schema-registry does not register a schema file; name a subject or an id instead",
             ));
         }
-        let mut key = self.lookup.encoder(key, Part::Key, properties).await?;
-        let mut value = self.lookup.encoder(value, Part::Value, properties).await?;
+        let mut key = self.lookup.encoder(key, Part::Key, client, properties).await?;
+        let mut value = self.lookup.encoder(value, Part::Value, client, properties).await?;
         if self.avro_json
             && [&mut key, &mut value].map(|it| it.as_mut().is_some_and(Encoder::read_avro_json))
                 == [false; 2]

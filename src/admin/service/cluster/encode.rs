@@ -3,10 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_schemas::registry::{Call, Request, escape};
+
 use super::{ClusterService, Result, refused};
 use crate::client::Record;
 use crate::protocol::ErrorCode;
 use crate::schema::{Encoder, Part, Registry, Selector};
+use crate::service::schemas::topic_of;
 use crate::service::search::Load;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::time;
@@ -23,6 +26,11 @@ pub struct Encoding {
 }
 
 impl ClusterService {
+    /// That of `schema.registry.url`, or else the cluster's own.
+    pub(super) fn registry(&self) -> Option<Arc<Registry>> {
+        self.policy.schema_registry.clone().or_else(|| self.policy.own_registry.source())
+    }
+
     /// Fails as a whole if one record does not fit the schema. Null stays null.
     pub async fn encode(
         &self,
@@ -32,9 +40,21 @@ impl ClusterService {
         encoding: Encoding,
     ) -> Result<Vec<Record>> {
         self.policy.authorize(context, AclOperation::Write, Resource::Topic(topic))?;
-        let registry = self.policy.schema_registry.clone().ok_or_else(|| {
+        let registry = self.registry().ok_or_else(|| {
             refused(ErrorCode::InvalidRequest, "schema.registry.url is not set on this node")
         })?;
+        if let (None, Selector::Subject { name, .. }) =
+            (&self.policy.schema_registry, &encoding.selector)
+        {
+            // Routing removes the name of the default context.
+            let request = Request::route(Call::get(format!("/subjects/{}/versions", escape(name))));
+            let request = request.map_err(|it| refused(ErrorCode::InvalidRequest, it.message))?;
+            self.policy.authorize(
+                context,
+                AclOperation::Describe,
+                topic_of(request.subject().unwrap_or(name)),
+            )?;
+        }
         self.policy.workers.run(Load::Encode, Box::pin(encode(registry, records, encoding))).await?
     }
 }

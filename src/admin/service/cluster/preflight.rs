@@ -4,6 +4,7 @@
 
 use super::source::Source;
 use super::{ClusterService, Error, Result, refused};
+use crate::metadata::config::schemas::SCHEMAS_TOPIC;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Message;
 use crate::service::command_checks::{CheckAccess, CheckDeletion};
@@ -25,6 +26,18 @@ impl ClusterService {
         self.ask_permission(CheckDeletion { topic: topic.to_owned() }, Resource::Topic(topic)).await
     }
 
+    /// Whether the schema registry protects this topic from a caller who may delete it.
+    pub(super) async fn is_registry_topic(&self, context: &RequestContext, topic: &str) -> bool {
+        let checked = match &self.source {
+            _ if topic != SCHEMAS_TOPIC => return false,
+            Source::Remote(_) => self.check_deletion(topic).await,
+            Source::Local { service, .. } => {
+                service.check_deletion(context, topic).map_err(Error::from)
+            }
+        };
+        checked.is_err_and(|it| it.code() == Some(ErrorCode::PolicyViolation))
+    }
+
     async fn ask_permission(&self, call: impl Message, resource: Resource<'_>) -> Result<()> {
         let Source::Remote(admin) = &self.source else { return Ok(()) };
         let answer: Result<()> = Box::pin(admin.call_enveloped(&call)).await;
@@ -35,7 +48,14 @@ impl ClusterService {
                 }
                 Err(denial.into())
             }
-            Err(error) if error.code() == Some(ErrorCode::TopicDeletionDisabled) => Err(error),
+            Err(error)
+                if matches!(
+                    error.code(),
+                    Some(ErrorCode::TopicDeletionDisabled | ErrorCode::PolicyViolation)
+                ) =>
+            {
+                Err(error)
+            }
             _ => Ok(()),
         }
     }

@@ -77,7 +77,7 @@ impl ClusterService {
         let scan = Scan {
             topic: &topic,
             filter,
-            decoder: request.decode.then(|| Decoder::new(self.policy.schema_registry.clone())),
+            decoder: request.decode.then(|| Decoder::new(self.registry())),
             limit: request.limit,
             batch_size_max: (is_search || request.decode)
                 .then_some(self.policy.workers.batch_size_max),

@@ -62,6 +62,11 @@ impl ClusterService {
         if dry_run {
             self.check_access(context, AclOperation::Delete, Resource::Topic(&topic)).await?;
         }
+        if dry_run && self.is_registry_topic(context, &topic).await {
+            let message =
+                format!("cannot delete records of {topic} while the schema registry is on");
+            return Err(refused(ErrorCode::PolicyViolation, message));
+        }
         let places = admin.find_places(&topic, &partitions, to).await?;
         if let StartAt::Offset(offset) = to
             && let Some((partition, place)) = places.iter().find(|(_, place)| place.end < offset)

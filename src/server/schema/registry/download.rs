@@ -6,11 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hyper::header::{ACCEPT, AUTHORIZATION, HOST, USER_AGENT};
-use hyper::{Request, StatusCode};
+use kontiki_schemas::registry::Call;
 use serde::Deserialize;
 
-use super::settings::{RegistrySettings, TOKEN, USER_INFO, tls_problem};
+use super::{Origin, RegistrySettings, rest};
 use crate::net::fetch::Fetch;
 use crate::net::tls::Tls;
 use crate::schema::compiled::Sources;
@@ -63,16 +62,15 @@ pub(super) fn subject_path(subject: &str, version: Option<u32>) -> Result<String
 }
 
 /// Starts with the server at index `server`, and leaves there the one that answered.
-pub(super) fn download(
-    settings: &RegistrySettings,
-    server: &mut usize,
-    path: &str,
-) -> Result<Downloaded> {
+pub(super) fn download(origin: &Origin, server: &mut usize, path: &str) -> Result<Downloaded> {
     let mut download = Download {
-        settings,
+        origin,
         server,
-        deadline: time::now() + settings.timeout,
-        tls: settings.load_tls().map_err(Error::unavailable)?,
+        deadline: time::now() + origin.timeout(),
+        tls: match origin {
+            Origin::Outside(settings) => settings.load_tls().map_err(Error::unavailable)?,
+            Origin::BuiltIn(_) => None,
+        },
         size: 0,
         names: Vec::new(),
         references: Vec::new(),
@@ -89,7 +87,7 @@ pub(super) fn download(
 }
 
 struct Download<'a> {
-    settings: &'a RegistrySettings,
+    origin: &'a Origin,
     server: &'a mut usize,
     deadline: Instant,
     tls: Option<Arc<Tls>>,
@@ -124,16 +122,30 @@ impl Download<'_> {
         Ok(response)
     }
 
-    /// Tries each server once, with an equal share of the time that is left.
     fn get(&mut self, path: &str) -> Result<Bytes> {
-        let count = self.settings.servers.len();
-        let mut outcome = Err(super::timed_out(self.settings));
+        match self.origin {
+            Origin::Outside(settings) => self.get_outside(settings, path),
+            Origin::BuiltIn(_) if time::now() >= self.deadline => Err(self.origin.timed_out()),
+            Origin::BuiltIn(ask) => {
+                ask(Call::get(path)).map(Bytes::from).map_err(|it| match it.http_status() {
+                    404 => Error::invalid("not found in the cluster's schema registry"),
+                    403 | 500.. => Error::unavailable(it),
+                    _ => Error::invalid(it),
+                })
+            }
+        }
+    }
+
+    /// Tries each server once, with an equal share of the time that is left.
+    fn get_outside(&mut self, settings: &RegistrySettings, path: &str) -> Result<Bytes> {
+        let count = settings.servers.len();
+        let mut outcome = Err(self.origin.timed_out());
         for left in (1..=u32::try_from(count).unwrap_or(u32::MAX)).rev() {
             let timeout = self.deadline.saturating_duration_since(time::now()) / left;
             if timeout.is_zero() {
                 break;
             }
-            outcome = self.send(path, timeout);
+            outcome = self.send(settings, path, timeout);
             if !outcome.as_ref().is_err_and(Error::is_unavailable) {
                 break;
             }
@@ -142,37 +154,16 @@ impl Download<'_> {
         outcome
     }
 
-    fn send(&self, path: &str, timeout: Duration) -> Result<Bytes> {
-        let (uri, address) = &self.settings.servers[*self.server];
-        let mut request = Request::get(format!("{}{path}", uri.path().trim_end_matches('/')))
-            .header(HOST, uri.authority().map_or("", |authority| authority.as_str()))
-            .header(ACCEPT, "application/vnd.schemaregistry.v1+json, application/json")
-            .header(USER_AGENT, "kontiki");
-        if let Some(authorization) = &self.settings.authorization {
-            request = request.header(AUTHORIZATION, authorization);
-        }
+    fn send(&self, settings: &RegistrySettings, path: &str, timeout: Duration) -> Result<Bytes> {
+        let (uri, address) = &settings.servers[*self.server];
         let fetch = Fetch {
             address: address.clone(),
             tls: self.tls.clone(),
-            proxy: self.settings.proxy.clone(),
+            proxy: settings.proxy.clone(),
             connect_timeout: timeout,
             read_timeout: timeout,
         };
-        // An error's body is not shown, because it may repeat the node's login.
-        let reason = match fetch.send(request.body(Bytes::new()).map_err(Error::invalid)?) {
-            Ok((StatusCode::OK, body)) => return Ok(body),
-            Ok((StatusCode::NOT_FOUND, _)) => {
-                return Err(Error::invalid("not found in the schema registry"));
-            }
-            Ok((status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN), _)) => {
-                format!("HTTP {status}; check {USER_INFO} or {TOKEN}")
-            }
-            Ok((status, _)) if status.is_redirection() => {
-                format!("HTTP {status}; redirects are not followed, so set the final URL")
-            }
-            Ok((status, _)) => format!("HTTP {status}"),
-            Err(reason) => tls_problem(reason),
-        };
-        Err(Error::unavailable(format!("schema registry {address}: {reason}")))
+        rest::body(address, fetch.send(rest::request(settings, uri, path)?))?
+            .ok_or_else(|| Error::invalid("not found in the schema registry"))
     }
 }

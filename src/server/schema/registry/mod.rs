@@ -1,4 +1,4 @@
-//! The read-only client of a schema registry with Confluent's REST API.
+//! The read-only client of a schema registry with Confluent's REST API: an outside one, or the cluster's own.
 //!
 //! One schema at a time is downloaded and compiled, on a thread that exists only for that long.
 
@@ -6,12 +6,15 @@ mod cache;
 mod download;
 #[cfg(test)]
 mod registry_test;
+mod rest;
 mod selector;
 mod settings;
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kontiki_schemas::registry::{Call, Failure};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -19,6 +22,7 @@ pub(super) use self::cache::Asker;
 use self::cache::{Cache, Outcome};
 pub(super) use self::download::Downloaded;
 use self::download::{download, id_path, subject_path};
+pub use self::rest::RestReader;
 pub use self::selector::Selector;
 pub use self::settings::RegistrySettings;
 use super::compiled::Compiled;
@@ -30,9 +34,43 @@ use crate::types::time;
 /// Without a further look-up, an outage is forgotten after this time.
 const OUTAGE_LIFETIME: Duration = Duration::from_mins(5);
 
+/// For a schema of the built-in registry, with its references. It outlasts a failover.
+const BUILT_IN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Blocks, on a thread without a runtime.
+type Ask = Box<dyn Fn(Call) -> Result<String, Failure> + Send + Sync>;
+
+enum Origin {
+    Outside(Box<RegistrySettings>),
+    BuiltIn(Ask),
+}
+
+impl Origin {
+    fn timeout(&self) -> Duration {
+        match self {
+            Self::Outside(settings) => settings.timeout,
+            Self::BuiltIn(_) => BUILT_IN_TIMEOUT,
+        }
+    }
+
+    fn timed_out(&self) -> Error {
+        let ms = self.timeout().as_millis();
+        Error::unavailable(format!("the schema registry timed out after {ms} ms"))
+    }
+}
+
+impl fmt::Debug for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Outside(settings) => settings.fmt(f),
+            Self::BuiltIn(_) => f.write_str("BuiltIn"),
+        }
+    }
+}
+
 #[derive(Debug)]
 pub struct Registry {
-    settings: RegistrySettings,
+    origin: Origin,
     cache: Mutex<Cache>,
     outage: Mutex<Option<(Error, Instant)>>,
     /// The index of the server to ask first. The thread holds this lock, so a cancelled caller cannot start another.
@@ -41,8 +79,16 @@ pub struct Registry {
 
 impl Registry {
     pub fn new(settings: RegistrySettings) -> Arc<Self> {
+        Self::of(Origin::Outside(settings.into()))
+    }
+
+    pub fn built_in(ask: Ask) -> Arc<Self> {
+        Self::of(Origin::BuiltIn(ask))
+    }
+
+    fn of(origin: Origin) -> Arc<Self> {
         Arc::new(Self {
-            settings,
+            origin,
             cache: Mutex::default(),
             outage: Mutex::default(),
             server: Arc::default(),
@@ -71,8 +117,7 @@ impl Registry {
             Selector::Id(id) => (Some(*id), id_path(SchemaId::Number(*id))),
             Selector::Subject { name, version } => (None, subject_path(name, *version)?),
         };
-        let found =
-            self.in_turn(move |this, server| download(&this.settings, server, &path)).await?;
+        let found = self.in_turn(move |this, server| download(&this.origin, server, &path)).await?;
         Ok((id.or(found.id).ok_or_else(|| Error::invalid("the response has no id"))?, found))
     }
 
@@ -82,12 +127,12 @@ impl Registry {
 
     fn load(&self, id: SchemaId, asker: Asker, server: &mut usize) -> Outcome {
         let (started, mut budget) = (time::now(), Budget::default());
-        let outcome = download(&self.settings, server, &id_path(id))
+        let outcome = download(&self.origin, server, &id_path(id))
             .and_then(|found| Compiled::new(found.format, &found.sources, &mut budget))
             .map(Arc::new);
         let (mut cache, now) = (self.cache.lock(), time::now());
         if let Err(error) = &outcome {
-            cache.on_failure(asker, error, started, now, self.settings.timeout);
+            cache.on_failure(asker, error, started, now, self.origin.timeout());
         }
         cache.insert(id, outcome.clone(), budget.spent, now);
         outcome
@@ -106,15 +151,10 @@ impl Registry {
             thread.stack_size(STACK_SIZE).spawn(run).map_err(Error::unavailable)?;
             receiver.await.map_err(Error::unavailable)?
         };
-        let outcome = tokio::time::timeout(self.settings.timeout, outcome).await;
-        let outcome = outcome.unwrap_or_else(|_| Err(timed_out(&self.settings)));
+        let outcome = tokio::time::timeout(self.origin.timeout(), outcome).await;
+        let outcome = outcome.unwrap_or_else(|_| Err(self.origin.timed_out()));
         let outage = outcome.as_ref().err().filter(|it| it.is_unavailable());
         *self.outage.lock() = outage.map(|it| (it.clone(), time::now()));
         outcome
     }
-}
-
-fn timed_out(settings: &RegistrySettings) -> Error {
-    let ms = settings.timeout.as_millis();
-    Error::unavailable(format!("the schema registry timed out after {ms} ms"))
 }

@@ -79,10 +79,15 @@ impl Service {
 
     /// The refusal that [`Service::delete_topic`] would get on this node.
     pub fn check_deletion(&self, context: &RequestContext, name: &str) -> Result<(), Refusal> {
-        self.policy.require_deletion_enabled()?;
+        // The dry run of a trim asks for this too, so `delete.topic.enable` must not hide it.
+        let spared = self.spare_schemas(name, "delete");
+        if spared.is_ok() {
+            self.policy.require_deletion_enabled()?;
+        }
         if !self.allows(context, AclOperation::Delete, Resource::Cluster) {
             self.authorize(context, AclOperation::Delete, Resource::Topic(name))?;
         }
+        spared?;
         match self.node.image().topic(name) {
             Some(_) => Ok(()),
             None => self.find_topic(context, name).map(drop),

@@ -1,0 +1,42 @@
+//! The verdict of validation on a record that is not produced.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kontiki_schemas::registry::{Code, Failure};
+
+use super::Validator;
+use crate::broker::Broker;
+use crate::metadata::config::schemas::Validation;
+use crate::record::schema_ids::{SchemaId, SchemaIds};
+use crate::types::time;
+
+impl Broker {
+    /// Why a record with these ids would be refused. Call it on any runtime.
+    #[doc(hidden)]
+    pub async fn check_schema_ids(
+        self: &Arc<Self>,
+        topic: &str,
+        rules: [Validation; 2],
+        ids: SchemaIds,
+    ) -> Result<Option<String>, Failure> {
+        let mut validator = Validator {
+            broker: self.clone(),
+            snapshot: self.schemas.snapshot(),
+            topic: topic.into(),
+            rules,
+            sequence: None,
+            deadline: time::now(),
+            accepted: [SchemaId::Null; 2],
+            refused: BTreeSet::from_iter(ids.into_iter().enumerate()),
+        };
+        if validator.check(&ids).is_none() {
+            return Ok(None);
+        }
+        self.on_data(move |_| async move {
+            validator.refresh().await.map_err(|it| Code::Unavailable.because(it))?;
+            Ok(validator.check(&ids))
+        })
+        .await
+    }
+}

@@ -1,0 +1,221 @@
+//! The calls that give the registry the subjects of a file, each tried on a copy of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kontiki_schemas::registry::{Call, Code, Failure};
+use serde_json::{Value, json};
+
+use super::{Subjects, Wanted};
+use crate::cli::apply::manifest::at;
+use crate::cli::apply::plan::{Action, Change, Plan};
+use crate::cli::apply::steps::Step;
+use crate::cli::schema::rehearsal::Rehearsal;
+use crate::cli::schema::remote::{LEVEL, Remote};
+use crate::cli::schema::version::{
+    LATEST, Reference, Version, Versions, deletion, in_order, path, setting,
+};
+use crate::client::Error;
+
+/// A subject, and an index of its versions in the file.
+pub(super) type Entry<'a> = (&'a str, usize);
+
+pub(super) struct Planner<'a> {
+    wanted: &'a Subjects,
+    rehearsal: Rehearsal,
+    pub(super) plan: Plan,
+    /// In the registry, once the plan is carried out.
+    numbers: BTreeMap<Entry<'a>, i32>,
+    /// Those that pass only because they are `unchecked`.
+    pub(super) incompatible: BTreeSet<Entry<'a>>,
+}
+
+pub(in crate::cli::apply) async fn plan(
+    remote: &Remote,
+    wanted: &Subjects,
+    prunes: bool,
+) -> Result<Plan, Error> {
+    if !remote.is_on().await? {
+        let line = wanted.values().map(|it| it.line).min();
+        let problem = line.map(|it| at(it, "subjects need the built-in schema registry, which is off; see schema.registry.listeners"));
+        return Ok(Plan { problems: Vec::from_iter(problem), ..Plan::default() });
+    }
+    let mut present = remote.versions("", true).await?;
+    let mut rehearsal = Rehearsal::of(remote, &present).await?;
+    present.retain(|(name, _), it| prunes && !it.deleted && !wanted.contains_key(name));
+    for name in BTreeSet::from_iter(wanted.keys().chain(present.keys().map(|it| &it.0))) {
+        rehearsal.load_settings(remote, Some(name)).await?;
+    }
+    let mut planner = Planner::run(wanted, rehearsal, prunes);
+    planner.prune(&present);
+    Ok(planner.plan)
+}
+
+fn set_level(subject: &str, level: Option<&str>) -> Call {
+    setting("config", Some(subject), level.map(|it| json!({ "compatibility": it })))
+}
+
+impl<'a> Planner<'a> {
+    pub(super) fn run(wanted: &'a Subjects, rehearsal: Rehearsal, prunes: bool) -> Self {
+        let mut this = Self {
+            wanted,
+            rehearsal,
+            plan: Plan::default(),
+            numbers: BTreeMap::new(),
+            incompatible: BTreeSet::new(),
+        };
+        for (name, it) in wanted {
+            this.level(name, it.line, it.value.level, prunes);
+        }
+        let entries = wanted
+            .iter()
+            .flat_map(|(name, it)| (0..it.value.versions.len()).map(move |it| (name.as_str(), it)));
+        let order = in_order(entries, |&(name, index)| {
+            let references = this.at((name, index)).schema.references.iter().flatten();
+            let before = index.checked_sub(1).map(|it| (name, it));
+            references.filter_map(|it| this.entry_of(it)).chain(before).collect()
+        });
+        let mut added = BTreeSet::new();
+        for entry in order {
+            match this.version(entry, &mut added) {
+                Ok(number) => _ = this.numbers.insert(entry, number),
+                Err(reason) => this.refuse(entry.0, this.at(entry).line, &reason),
+            }
+        }
+        this
+    }
+
+    fn at(&self, (name, index): Entry<'_>) -> &'a Wanted {
+        &self.wanted[name].value.versions[index]
+    }
+
+    /// The entry that is `referenced_as` this number, or else the last one that could get it.
+    fn entry_of(&self, reference: &Reference) -> Option<Entry<'a>> {
+        let (name, subject) = self.wanted.get_key_value(&reference.subject)?;
+        let versions = &subject.value.versions;
+        let labelled = versions.iter().position(|it| it.label == Some(reference.version));
+        let count = versions.len().min(reference.version.try_into().unwrap_or(usize::MAX));
+        Some((name, labelled.or(count.checked_sub(1))?))
+    }
+
+    /// Line 0 is none.
+    fn refuse(&mut self, name: &str, line: u64, reason: &Failure) {
+        let problem = format!("subject {name}: {reason}");
+        self.plan.problems.push(if line == 0 { problem } else { at(line, problem) });
+    }
+
+    fn add(
+        &mut self,
+        action: Action,
+        name: &str,
+        line: Option<u64>,
+        detail: String,
+        calls: Vec<Call>,
+    ) {
+        let (subject, step) = (format!("subject {name}"), Step::Registry(calls));
+        self.plan.changes.push(Change { action, subject, details: vec![detail], line, step });
+    }
+
+    fn own_level(&self, name: &str) -> Option<String> {
+        Some(self.rehearsal.setting("config", Some(name))?[LEVEL].as_str()?.to_owned())
+    }
+
+    fn level(&mut self, name: &str, line: u64, new: Option<&str>, prunes: bool) {
+        let (old, call) = (self.own_level(name), set_level(name, new));
+        let [from, to] = [old.as_deref(), new].map(|it| it.unwrap_or("inherited"));
+        if from == to {
+            return;
+        }
+        if new.is_none() && !prunes {
+            return self.plan.warnings.push(format!(
+                "subject {name} keeps compatibility {from}, which the file lacks; --prune resets it"
+            ));
+        }
+        match self.rehearsal.ask::<Value>(&call) {
+            Ok(_) => self.add(
+                Action::Change,
+                name,
+                Some(line),
+                format!("compatibility: {from} -> {to}"),
+                vec![call],
+            ),
+            Err(reason) => self.refuse(name, line, &reason),
+        }
+    }
+
+    /// Returns its number. `added` has the subjects that get a version.
+    fn version(&mut self, entry: Entry<'a>, added: &mut BTreeSet<&'a str>) -> Result<i32, Failure> {
+        let (name, wanted) = (entry.0, self.at(entry));
+        if self.numbers.contains_key(&(name, entry.1 + 1)) {
+            return Err(
+                Code::InvalidSchema.because("its references lead to a later entry of this subject")
+            );
+        }
+        let mut schema = wanted.schema.clone();
+        for it in schema.references.iter_mut().flatten() {
+            if let Some(target) = self.entry_of(it)
+                && (it.version == LATEST || self.at(target).label == Some(it.version))
+            {
+                it.version = *self.numbers.get(&target).ok_or_else(|| {
+                    Code::InvalidSchema.because(format!(
+                        "its reference {} cannot be registered before it",
+                        it.name
+                    ))
+                })?;
+            }
+        }
+        if let Ok(Version { version, .. }) = self.rehearsal.ask(&schema.post("")) {
+            let latest = Call::get(path("subjects", Some(name)) + "/versions/latest");
+            let latest = self.rehearsal.ask::<Version>(&latest)?.version;
+            if version < latest && added.contains(name) {
+                return Err(Code::InvalidVersion.because(format!("this is version {version}, so the new entry before it would become the latest; move or remove that")));
+            }
+            if version < latest && entry.1 + 1 == self.wanted[name].value.versions.len() {
+                self.plan.warnings.push(format!("subject {name} keeps version {latest} as its latest; the file ends with version {version}"));
+            }
+            return Ok(version);
+        }
+        let (call, mut around) = (schema.post("/versions"), Vec::new());
+        let mut registered = self.rehearsal.ask::<Version>(&call);
+        if wanted.is_unchecked && registered.as_ref().is_err_and(|it| it.is(Code::Incompatible)) {
+            around = vec![
+                set_level(name, Some("NONE")),
+                set_level(name, self.own_level(name).as_deref()),
+            ];
+            self.rehearsal.ask::<Value>(&around[0])?;
+            registered = self.rehearsal.ask(&call);
+            self.rehearsal.ask::<Value>(&around[1])?;
+            self.incompatible.insert(entry);
+        }
+        // The registry then refuses it if the subject has changed since the plan.
+        schema.version = registered?.version;
+        let remark = if around.is_empty() { "" } else { ", although it is incompatible" };
+        let detail = format!("version {}: {}{remark}", schema.version, schema.type_name());
+        around.insert(around.len() / 2, schema.post("/versions"));
+        self.add(Action::Create, name, Some(wanted.line), detail, around);
+        added.insert(name);
+        Ok(schema.version)
+    }
+
+    /// Referrers go first.
+    fn prune(&mut self, unwanted: &Versions) {
+        let mut needs = BTreeMap::<String, Vec<String>>::new();
+        for it in unwanted.values() {
+            needs.entry(it.subject.clone()).or_default().extend(it.referenced().map(|it| it.0));
+        }
+        let order =
+            in_order(needs.keys().cloned(), |it| needs.get(it).cloned().unwrap_or_default());
+        for name in order.iter().rev().filter(|it| needs.contains_key(*it)) {
+            let call = deletion(name, None, false);
+            match self.rehearsal.ask::<Value>(&call) {
+                Ok(_) => self.add(
+                    Action::Delete,
+                    name,
+                    None,
+                    "a soft deletion; records stay readable".to_owned(),
+                    vec![call],
+                ),
+                Err(reason) => self.refuse(name, 0, &reason),
+            }
+        }
+    }
+}

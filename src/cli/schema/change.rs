@@ -1,0 +1,267 @@
+//! `kontiki schema register`, `check`, `delete`, `compatibility` and `mode`.
+
+use std::path::PathBuf;
+
+use clap::{Args, value_parser};
+use kontiki_schemas::registry::Call;
+use kontiki_server::schema::Selector;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::rehearsal::Rehearsal;
+use super::remote::{LEVEL, Remote, refused};
+use super::version::{
+    LATEST, Reference, SchemaType, Version, deletion, parse_subject, path, setting,
+};
+use crate::cli::error::Failure;
+use crate::cli::output::{Output, escape};
+use crate::client::Error;
+
+async fn change<T: DeserializeOwned>(
+    remote: &Remote,
+    subject: Option<&str>,
+    call: Call,
+    dry_run: bool,
+) -> Result<T, Error> {
+    if !dry_run {
+        return remote.ask(call).await;
+    }
+    remote.authorize(&call).await?;
+    let mut rehearsal = Rehearsal::of(remote, &remote.versions("", true).await?).await?;
+    rehearsal.load_settings(remote, subject).await?;
+    rehearsal.ask(&call).map_err(refused)
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Candidate {
+    /// TOPIC-value or TOPIC-key for the records of a topic
+    #[arg(value_parser = parse_subject)]
+    subject: String,
+    /// An .avsc, .proto or .json file
+    file: PathBuf,
+    /// The language of the file [default: by its extension]
+    #[arg(long = "type", value_name = "TYPE", value_enum, ignore_case = true)]
+    schema_type: Option<SchemaType>,
+    /// The registered schema of an Avro type, a Protobuf import or a $ref; may be repeated
+    #[arg(long = "reference", value_name = "NAME=SUBJECT[:VERSION]", value_parser = parse_reference)]
+    references: Vec<Reference>,
+    /// Ignore differences of spelling, such as the order of properties
+    #[arg(long)]
+    normalize: bool,
+}
+
+fn parse_reference(text: &str) -> Result<Reference, String> {
+    match text.split_once('=').map(|(name, rest)| (name, rest.parse())) {
+        Some((name, Ok(Selector::Subject { name: subject, version }))) if !name.is_empty() => {
+            Ok(Reference {
+                name: name.to_owned(),
+                subject,
+                version: version.map_or(LATEST, u32::cast_signed),
+            })
+        }
+        _ => Err("expected NAME=SUBJECT or NAME=SUBJECT:VERSION".to_owned()),
+    }
+}
+
+#[derive(Deserialize)]
+struct Verdict {
+    is_compatible: bool,
+    messages: Vec<String>,
+}
+
+impl Candidate {
+    fn read(&self) -> Result<Version, Failure> {
+        let (schema, schema_type) = SchemaType::read(&self.file, self.schema_type)
+            .map_err(|it| Failure::usage(escape(&it)))?;
+        Ok(Version {
+            subject: self.subject.clone(),
+            schema_type: Some(schema_type.name().to_owned()),
+            schema,
+            references: Some(self.references.clone()),
+            ..Version::default()
+        })
+    }
+
+    pub(super) async fn register(
+        self,
+        remote: &Remote,
+        output: Output,
+        dry_run: bool,
+    ) -> Result<(), Failure> {
+        let (sent, query) = (self.read()?, format!("?normalize={}", self.normalize));
+        let is_new = remote.find::<Value>(sent.post(&query)).await?.is_none();
+        let Version { subject, version, id, .. } =
+            change(remote, Some(&self.subject), sent.post(&format!("/versions{query}")), dry_run)
+                .await?;
+        let view = json!({
+            "subject": subject,
+            "version": version,
+            "id": (!is_new || !dry_run).then_some(id),
+            "new": is_new,
+            "dry_run": dry_run,
+        });
+        let subject = escape(&subject);
+        output.print(&view, || match (is_new, dry_run) {
+            (false, _) => {
+                format!("subject {subject} already has this schema: version {version}, id {id}")
+            }
+            (true, true) => format!("would register version {version} of subject {subject}"),
+            (true, false) => {
+                format!("registered version {version} of subject {subject}, with id {id}")
+            }
+        })
+    }
+
+    pub(super) async fn check(self, remote: &Remote, output: Output) -> Result<(), Failure> {
+        let mut call =
+            self.read()?.post(&format!("/versions?verbose=true&normalize={}", self.normalize));
+        call.target.insert_str(0, "/compatibility");
+        let Verdict { is_compatible, messages } = remote.ask(call).await?;
+        let numbers = Call::get(path("subjects", Some(&self.subject)) + "/versions");
+        let exists = remote.find::<Value>(numbers).await?.is_some();
+        let (level, _) = Setting::Level.read(remote, Some(&self.subject)).await?;
+        let view = json!({
+            "subject": self.subject,
+            "subject_exists": exists,
+            "compatibility": level,
+            "compatible": is_compatible,
+            "problems": messages,
+        });
+        let (file, subject) = (escape(&self.file.to_string_lossy()), escape(&self.subject));
+        if is_compatible || output == Output::Json {
+            output.print(&view, || match exists {
+                true => format!("{file} is compatible with subject {subject} ({level})"),
+                false => {
+                    format!("{file} is valid; subject {subject} has no version to compare it with")
+                }
+            })?;
+        }
+        if is_compatible {
+            return Ok(());
+        }
+        let lines = String::from_iter(messages.iter().map(|it| format!("\n  {}", escape(it))));
+        Err(Failure::refused(format!("{file} is incompatible with subject {subject}:{lines}")))
+    }
+}
+
+#[derive(Debug, Args)]
+pub(super) struct DeleteArgs {
+    /// Subject name
+    #[arg(value_parser = parse_subject)]
+    subject: String,
+    /// Only this version [default: all, and the subject's level and mode]
+    #[arg(value_name = "VERSION", value_parser = value_parser!(i32).range(1..))]
+    number: Option<i32>,
+    /// Remove what has been deleted before; its records can no longer be decoded
+    #[arg(long)]
+    permanent: bool,
+    /// Show what would be deleted, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl DeleteArgs {
+    pub(super) async fn run(self, remote: &Remote, output: Output) -> Result<(), Failure> {
+        let Self { subject, number, permanent, dry_run } = self;
+        let versions =
+            match change(remote, Some(&subject), deletion(&subject, number, permanent), dry_run)
+                .await
+            {
+                Ok(Value::Array(all)) => all,
+                Ok(one) => vec![one],
+                Err(Error::Refused(mut it)) => {
+                    it.message = it
+                        .message
+                        .replace(".Set ", ". Set ")
+                        .replace("Set permanent=true", "Pass --permanent");
+                    return Err(Error::Refused(it).into());
+                }
+                Err(error) => return Err(error.into()),
+            };
+        let view = json!({ "subject": subject, "versions": versions, "permanent": permanent, "dry_run": dry_run });
+        output.print(&view, || {
+            format!(
+                "{} version{} {} of subject {}{}",
+                if dry_run { "would delete" } else { "deleted" },
+                if versions.len() == 1 { "" } else { "s" },
+                Vec::from_iter(versions.iter().map(Value::to_string)).join(", "),
+                escape(&subject),
+                if permanent { " permanently" } else { "; records stay readable" },
+            )
+        })
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Setting {
+    Level,
+    Mode,
+}
+
+impl Setting {
+    /// In the path, in a request and in an answer.
+    fn names(self) -> [&'static str; 3] {
+        match self {
+            Self::Level => ["config", "compatibility", LEVEL],
+            Self::Mode => ["mode"; 3],
+        }
+    }
+
+    /// The value in force, and whether it is inherited.
+    async fn read(self, remote: &Remote, subject: Option<&str>) -> Result<(String, bool), Error> {
+        let [root, _, field] = self.names();
+        let (value, is_inherited) = match remote.setting(root, subject).await? {
+            Some(own) => (own, false),
+            None => (remote.ask(Call::get(path(root, None))).await?, true),
+        };
+        Ok((value[field].as_str().unwrap_or_default().to_owned(), is_inherited))
+    }
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Scope {
+    /// Subject name [default: the whole registry]
+    #[arg(value_parser = parse_subject)]
+    subject: Option<String>,
+    /// Go back to the registry's value, or without a subject to the default
+    #[arg(long, group = "change")]
+    reset: bool,
+    /// Show what would happen, and change nothing
+    #[arg(long, requires = "change")]
+    dry_run: bool,
+}
+
+impl Scope {
+    pub(super) async fn run(
+        self,
+        remote: &Remote,
+        output: Output,
+        which: Setting,
+        new: Option<String>,
+    ) -> Result<(), Failure> {
+        let ([root, name, _], subject) = (which.names(), self.subject.as_deref());
+        let (old, is_inherited) = which.read(remote, subject).await?;
+        if new.is_none() && !self.reset {
+            let view = json!({ "subject": subject, name: old, "inherited": is_inherited });
+            return output.print(&view, || old + if is_inherited { " (inherited)" } else { "" });
+        }
+        let new = new.map(|it| it.to_uppercase());
+        if new.is_some() || !is_inherited {
+            let mut call = setting(root, subject, new.as_ref().map(|it| json!({ name: it })));
+            // Import mode deletes nothing here, so existing subjects are no obstacle.
+            call.target += if new.as_deref() == Some("IMPORT") { "?force=true" } else { "" };
+            change::<Value>(remote, subject, call, self.dry_run).await?;
+        }
+        let view =
+            json!({ "subject": subject, name: new, "previous": old, "dry_run": self.dry_run });
+        output.print(&view, || {
+            format!(
+                "{} the {name} of {}: {old} -> {}",
+                if self.dry_run { "would set" } else { "set" },
+                subject.map_or("the registry".to_owned(), |it| format!("subject {}", escape(it))),
+                new.as_deref().unwrap_or(if subject.is_some() { "inherited" } else { "default" }),
+            )
+        })
+    }
+}

@@ -1,0 +1,114 @@
+//! A copy of the registry in this process. Plans and dry runs make their calls on it, so they meet the broker's own rules,
+//! also where one change depends on another.
+
+use std::thread;
+
+use kontiki_schemas::language::common::STACK_SIZE;
+use kontiki_schemas::registry::{Call, Code, Context, Decision, Failure, Request, State};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::remote::{Remote, parse};
+use super::version::{Versions, path};
+use crate::client::Error;
+use crate::metadata::config::schemas::SCHEMAS_TOPIC;
+use crate::service::cluster::ClusterService;
+
+#[derive(Default)]
+pub(in crate::cli) struct Rehearsal {
+    state: State,
+    offset: i64,
+    is_mirror: bool,
+}
+
+impl Rehearsal {
+    /// With the registry's own settings, but not yet those of subjects.
+    pub(in crate::cli) async fn of(remote: &Remote, versions: &Versions) -> Result<Self, Error> {
+        let (service, context) = ClusterService::remote(remote.admin().clone());
+        // A user who may not see links learns this only from the real request.
+        let links = Box::pin(service.list_links(&context)).await.unwrap_or_default();
+        let is_mirror = links
+            .iter()
+            .flat_map(|it| &it.mirrors)
+            .any(|it| &*it.topic == SCHEMAS_TOPIC && it.cut_over_offset.is_none());
+        let mut this = Self { is_mirror, ..Self::default() };
+        for ((subject, number), version) in versions {
+            let mut value = json!(version);
+            if let Value::Object(fields) = &mut value {
+                fields.retain(|_, it| !it.is_null());
+            }
+            this.put(
+                &json!({ "keytype": "SCHEMA", "subject": subject, "version": number }),
+                &value,
+            );
+        }
+        this.load_settings(remote, None).await?;
+        Ok(this)
+    }
+
+    pub(in crate::cli) async fn load_settings(
+        &mut self,
+        remote: &Remote,
+        subject: Option<&str>,
+    ) -> Result<(), Error> {
+        for root in ["config", "mode"] {
+            if let Some(value) = remote.setting(root, subject).await? {
+                self.assume(root, subject, &value);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn assume(&mut self, root: &str, subject: Option<&str>, value: &Value) {
+        self.put(&json!({ "keytype": root.to_uppercase(), "subject": subject }), value);
+    }
+
+    fn put(&mut self, key: &Value, value: &Value) {
+        self.offset += 1;
+        self.state.replay(
+            self.offset,
+            key.to_string().as_bytes(),
+            Some(value.to_string().as_bytes()),
+        );
+    }
+
+    /// As [`Remote::setting`].
+    pub(in crate::cli) fn setting(&self, root: &str, subject: Option<&str>) -> Option<Value> {
+        parse(&self.decide(&Call::get(path(root, subject))).ok()?.body).ok()
+    }
+
+    /// Makes the change. The id of a new schema is not the one that the cluster would give.
+    pub(in crate::cli) fn ask<T: DeserializeOwned>(&mut self, call: &Call) -> Result<T, Failure> {
+        let Decision { body, records } = self.decide(call)?;
+        if self.is_mirror && !records.is_empty() {
+            return Err(Code::NotPermitted
+                .because(format!("The registry is read-only: {SCHEMAS_TOPIC} is a mirror")));
+        }
+        for record in records {
+            self.offset += 1;
+            self.state.replay(self.offset, &record.key, record.value.as_deref());
+        }
+        parse(&body)
+    }
+
+    /// Changes nothing.
+    pub(super) fn decide(&self, call: &Call) -> Result<Decision, Failure> {
+        let request = Request::route(call.clone())?;
+        let decide = || {
+            let context = Context {
+                default_level: "BACKWARD",
+                writer: "",
+                may_lack_ids: false,
+                size_max: usize::MAX,
+                is_visible: &|_| true,
+                is_cancelled: &|| false,
+            };
+            self.state.decide(&request, &context)
+        };
+        thread::scope(|scope| {
+            let thread = thread::Builder::new().stack_size(STACK_SIZE).spawn_scoped(scope, decide);
+            let joined = thread.map_err(|it| Code::Unavailable.because(it))?.join();
+            joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+}

@@ -1,0 +1,109 @@
+//! Typed requests to the registry of the cluster.
+
+use kontiki_schemas::registry::{self, Call, Code, Permission, Request, escape};
+use kontiki_tools::cli::cluster_registry::ClusterRegistry;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::version::{Version, Versions, path};
+use crate::client::{Admin, Error};
+use crate::controller::Refusal;
+use crate::protocol::ErrorCode;
+use crate::service::cluster::ClusterService;
+use crate::service::schemas::topic_of;
+use crate::service::{AclOperation, Resource};
+
+pub(in crate::cli) const LEVEL: &str = "compatibilityLevel";
+const PAGE_SIZE: usize = 256;
+
+pub(in crate::cli) struct Remote(ClusterRegistry);
+
+pub(super) fn refused(failure: registry::Failure) -> Error {
+    let code = match failure.http_status() {
+        500.. => ErrorCode::LeaderNotAvailable,
+        _ => ErrorCode::InvalidRequest,
+    };
+    Refusal::new(code, failure.message).into()
+}
+
+pub(super) fn parse<T: DeserializeOwned>(body: &str) -> Result<T, registry::Failure> {
+    serde_json::from_str(body)
+        .map_err(|it| Code::BadRequest.because(format!("unexpected answer: {it}")))
+}
+
+impl Remote {
+    pub(in crate::cli) fn new(admin: &Admin) -> Self {
+        Self(ClusterRegistry(admin.clone()))
+    }
+
+    pub(super) fn admin(&self) -> &Admin {
+        &self.0.0
+    }
+
+    pub(in crate::cli) async fn is_on(&self) -> Result<bool, Error> {
+        self.0.is_on().await
+    }
+
+    pub(in crate::cli) async fn ask<T: DeserializeOwned>(&self, call: Call) -> Result<T, Error> {
+        self.0.call(call).await?.and_then(|it| parse(&it)).map_err(refused)
+    }
+
+    /// `None` if there is no such subject, schema or setting.
+    pub(super) async fn find<T: DeserializeOwned>(&self, call: Call) -> Result<Option<T>, Error> {
+        match self.0.call(call).await? {
+            Err(it) if it.http_status() == 404 && !it.is(Code::NotFound) => Ok(None),
+            answer => answer.and_then(|it| parse(&it)).map(Some).map_err(refused),
+        }
+    }
+
+    /// The `config` or `mode` of the registry, or the one that a subject has of its own.
+    pub(in crate::cli) async fn setting(
+        &self,
+        root: &str,
+        subject: Option<&str>,
+    ) -> Result<Option<Value>, Error> {
+        self.find(Call::get(path(root, subject))).await
+    }
+
+    /// Of the subjects with this prefix that the user may describe.
+    pub(in crate::cli) async fn versions(
+        &self,
+        prefix: &str,
+        with_deleted: bool,
+    ) -> Result<Versions, Error> {
+        let list = format!("/schemas?subjectPrefix={}&deleted={with_deleted}", escape(prefix));
+        let (mut all, mut offset, mut limit) = (Versions::new(), 0, PAGE_SIZE);
+        loop {
+            match self.0.call(Call::get(format!("{list}&offset={offset}&limit={limit}"))).await? {
+                Err(too_large) if too_large.is(Code::Unprocessable) && limit > 1 => limit /= 4,
+                answer => {
+                    let page: Vec<Version> = answer.and_then(|it| parse(&it)).map_err(refused)?;
+                    let size = page.len();
+                    all.extend(page.into_iter().map(|it| (it.place(), it)));
+                    if size < limit {
+                        return Ok(all);
+                    }
+                    offset += size;
+                }
+            }
+        }
+    }
+
+    /// Requires the permission for a call, without making it.
+    pub(in crate::cli) async fn authorize(&self, call: &Call) -> Result<(), Error> {
+        let request = Request::route(Call::new(&call.method, &call.target, "")).map_err(refused)?;
+        let operation = match request.permission() {
+            Permission::Describe => AclOperation::Describe,
+            Permission::Write(_) => AclOperation::Write,
+            Permission::Alter(_) => AclOperation::Alter,
+        };
+        let (service, context) = ClusterService::remote(self.admin().clone());
+        service
+            .check_access(
+                &context,
+                operation,
+                request.subject().map_or(Resource::Cluster, topic_of),
+            )
+            .await
+    }
+}

@@ -1,0 +1,191 @@
+//! `kontiki schema`, subjects in `apply` and `export`, decoding without configuration, and dry runs.
+
+use serde_json::json;
+
+use crate::applications;
+use crate::harness::Cluster;
+use crate::mock_registry::MockRegistry;
+
+/// `v2` can read `v1`, and `bad` cannot. Functions are exported for the scripts of a second cluster.
+const FILES: &str = r#"
+record() { echo '{"type":"record","name":"Order","fields":[{"name":"n","type":"int"}'"$1]}"; }
+record '' >v1.avsc
+{ printf '\xef\xbb\xbf'; record ',{"name":"note","type":"string","default":""}'; } >v2.avsc
+record ',{"name":"email","type":"string"}' >bad.avsc
+echo 'syntax = "proto3"; message Money { int32 cents = 1; }' >money.proto
+echo 'syntax = "proto3"; import "money.proto"; message Bill { Money sum = 1; }' >bill.proto
+schema() { kontiki schema "$@"; }
+everything() { curl -sSf --noproxy '*' "$SCHEMA_REGISTRY_URL/schemas?deleted=true"; }
+elsewhere() { kontiki dev --nodes 1 -- bash -euxo pipefail -c "$1"; }
+export -f schema everything ends same
+"#;
+
+/// With a gap in its numbers, a reference across it, and a history that its level would refuse.
+const HISTORY: &str = "
+schema register money v1.avsc
+schema delete money 1
+schema register money money.proto
+schema register bills-value bill.proto --reference money.proto=money
+schema compatibility a/b --set none
+for file in v1.avsc bad.avsc; do schema register a/b $file; done
+schema compatibility a/b --set full
+";
+
+#[track_caller]
+fn scenario(parts: &[&str]) {
+    applications::scenario("--nodes 1", &format!("{FILES}{}", parts.concat()));
+}
+
+#[test]
+fn a_subject_is_checked_registered_and_deleted() {
+    scenario(&[r#"
+ends 0 'no version to compare' schema check s v1.avsc
+ends 0 'would register version 1' schema register s v1.avsc --dry-run
+ends 1 '' kontiki topic describe _schemas
+ends 0 'registered version 1' schema register s v1.avsc
+ends 0 'already has' schema register s v1.avsc
+for said in email READER_FIELD_MISSING_DEFAULT_VALUE; do ends 1 $said schema check s bad.avsc; done
+ends 1 '"compatible":false' schema check s bad.avsc --output json
+ends 1 email schema register s bad.avsc --dry-run
+ends 0 'is compatible' schema check s v2.avsc
+ends 0 'registered version 2' schema register s v2.avsc
+for name in s:1 1; do schema get $name | diff v1.avsc -; done
+ends 2 '' schema mode '' --set readonly
+schema mode s --set readonly
+ends 1 read-only schema delete s --dry-run
+schema mode s --reset
+schema compatibility s --set none --dry-run
+same "$(schema compatibility s)" 'BACKWARD (inherited)'
+ends 1 'not deleted first' schema delete s --permanent --dry-run
+ends 0 'would delete versions 1, 2' schema delete s --dry-run
+schema delete s 2
+ends 0 '"version":1' schema list --output json
+ends 0 '"deleted":true' schema list s --deleted --output json
+ends 1 --permanent schema delete s 2
+schema delete s 2 --permanent
+ends 1 'not found' schema get 2
+"#]);
+}
+
+#[test]
+fn records_use_the_clusters_registry_and_dry_runs_know_its_rules() {
+    scenario(&[
+        HISTORY,
+        r#"
+kontiki topic create bills --partitions 1 --config confluent.value.schema.validation=true
+kontiki produce bills --schema bills-value <<<'{"sum": {"cents": 5}}'
+same "$(values bills --decode)" '{"sum":{"cents":5}}'
+ends 0 cents http GET '/v1/topics/bills/records?decode=true&from=earliest'
+try() { http POST "/v1/topics/$1/records?dry_run=true" '{"records": [{"key": "k", "value": "{}"}]'"${2-}}"; }
+ends 0 '"error": null' try bills ', "value_schema": {"schema": "bills-value"}'
+ends 0 'not registered under' try bills ', "value_schema": {"schema": "money"}'
+ends 0 'has no schema id' try bills
+ends 0 'registry is on' try _schemas
+ends 0 'registry is on' http DELETE '/v1/topics/_schemas?dry_run=true'
+ends 1 'registry is on' kontiki topic delete _schemas --dry-run
+ends 1 'registry is on' kontiki topic trim _schemas --to end --dry-run
+"#,
+    ]);
+}
+
+#[test]
+fn subjects_are_planned_applied_and_exported() {
+    scenario(&[
+        HISTORY,
+        r#"
+kontiki export >all.yaml
+kontiki export --output json >all.json
+ends 1 '' grep _schemas all.yaml
+for file in all.yaml all.json; do kontiki apply $file --check --prune; done
+elsewhere 'kontiki apply all.yaml; kontiki apply all.yaml --check --prune; same "$(schema compatibility a/b)" FULL'
+apply() { printf 'topics: [name: t]\nsubjects:\n  - {name: s, %s}\n' "$1" >file.yaml; kontiki apply file.yaml "${@:2}"; }
+for said in 'line 3' email; do ends 1 "$said" apply 'versions: [file: v1.avsc, file: bad.avsc]'; done
+ends 1 '' kontiki topic describe t
+ends 1 'not found' schema list s
+ends 2 'line 3' apply 'versions: [file: absent.avsc]'
+apply 'compatibility: none, versions: [file: v1.avsc, file: bad.avsc]'
+ends 1 'would become the latest' apply 'versions: [file: v2.avsc, file: bad.avsc]'
+ends 0 '- subject money' apply 'versions: [file: bad.avsc]' --prune
+ends 1 'not found' schema get money
+same "$(schema compatibility s)" 'BACKWARD (inherited)'
+schema get s:1
+"#,
+    ]);
+}
+
+#[test]
+fn an_import_keeps_ids_finds_conflicts_and_continues() {
+    scenario(&[
+        HISTORY,
+        r#"
+schema delete bills-value
+schema delete money 2
+export FROM=$SCHEMA_REGISTRY_URL ALL=$(everything)
+elsewhere '
+schema import $FROM --dry-run
+ends 1 "" kontiki topic describe _schemas
+schema register own v2.avsc
+before=$(everything)
+ends 1 "with id 1" schema import $FROM
+same "$(everything)" "$before"'
+elsewhere '
+schema mode money --set readwrite
+schema import $FROM
+same "$(everything)" "$ALL"
+same "$(schema mode) $(schema mode money) $(schema compatibility a/b)" "READWRITE READWRITE FULL"
+schema mode --set import
+ends 0 "Applied 0 changes" schema import $FROM
+same "$(schema mode)" IMPORT
+# What a killed import leaves.
+schema mode __kontiki_import. --set readonly
+schema delete bills-value --permanent
+ends 0 "Applied 2 changes" schema import $FROM
+same "$(everything) $(schema mode)" "$ALL READWRITE"'
+"#,
+    ]);
+}
+
+#[test]
+fn an_import_names_what_it_leaves_out_and_keeps_its_ids_free() {
+    let other = MockRegistry::start();
+    other.respond("/subjects", 200, json!(["odd", "ruled", ":.test:s"]));
+    let rules = json!({ "domainRules": [{ "name": "encrypt" }] });
+    for (name, version) in [
+        ("odd", json!({ "id": 7, "schema": "no schema" })),
+        ("ruled", json!({ "id": 50, "schema": "\"int\"", "ruleSet": rules })),
+    ] {
+        other.respond(&format!("/subjects/{name}/versions"), 200, "[3]");
+        other.respond(&format!("/subjects/{name}/versions/3"), 200, version);
+    }
+    scenario(&[
+        "from=",
+        &other.url(),
+        r#"
+echo basic.auth.user.info=a:b >login
+for said in contexts 'rule sets'; do ends 10 "$said" schema import $from --command-config login; done
+ends 0 'Applied 0 changes' schema import $from --partial
+same "$(schema get odd:3)" 'no schema'
+ends 0 'with id 52' schema register s v1.avsc
+"#,
+    ]);
+    assert!(other.requests()[0].contains("authorization: Basic YTpi"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_the_registry_its_topic_is_an_ordinary_one() {
+    let cluster = Cluster::start().await;
+    cluster.create_topic("_schemas", 1).await;
+    scenario(&[
+        "export KONTIKI_BOOTSTRAP=",
+        &cluster.bootstrap().join(","),
+        r#"
+ends 1 schema.registry.listeners schema list
+ends 0 'name: _schemas' kontiki export
+ends 2 --schema-registry kontiki produce _schemas --schema s
+echo 'subjects: [{name: s, versions: [file: v1.avsc]}]' >file.yaml
+ends 1 'which is off' kontiki apply file.yaml
+kontiki topic delete _schemas --dry-run
+"#,
+    ]);
+    cluster.finish();
+}
