@@ -33,5 +33,6 @@ fn every_replica_serves_what_the_model_says() {
     assert!(report["seeds"][0]["replicas_read"].as_u64() >= Some(2), "{report}");
     let history = read("seed-0/history.txt");
     assert!(history.contains("FAULT") && history.contains("at offset"), "{history}");
+    assert!(history.contains("SCHEMA POST"), "{history}");
     assert!(read("coverage.txt").contains("never met"));
 }

@@ -59,6 +59,7 @@ impl ClusterService {
         let names: Vec<_> = names.filter(|name| InternalTopic::of_name(name).is_none()).collect();
         self.refuse_hidden_topics(context, admin, request).await?;
         let mut warnings = selection.check(&names, "the cluster")?;
+        warnings.extend(super::schemas::warn_if_left_out(selection, &names));
         let cluster_id = view.cluster_id.map(|id| id.to_string()).unwrap_or_default();
         request.location.create()?;
         let mut store = Store::open_to_write(&request.location, &cluster_id)?;

@@ -13,6 +13,7 @@ use super::manifest::{Group, GroupOffset, Manifest, Partition, Topic};
 use super::store::Store;
 use super::{Error, Observer, Part, Result, Selection, concurrently, settings, some_of};
 use crate::client::{Admin, LogReader, OffsetQuery};
+use crate::metadata::config::schemas::SCHEMAS_TOPIC;
 use crate::metadata::{InternalTopic, partition_of};
 use crate::protocol::native::TopicView;
 use crate::service::cluster::links::mirror_partitions;
@@ -185,8 +186,40 @@ impl<'a> Job<'a> {
 
     /// Of the partitions that are not left out afterwards.
     async fn offsets(&mut self, query: OffsetQuery) -> Result<Offsets> {
+        self.offsets_of(&self.readable(), query).await
+    }
+
+    /// `_schemas` is looked at last, even whether it exists, so that it has every id that the other records use.
+    async fn ends_at_cut(&mut self) -> Result<Offsets> {
+        let mut ends = self.offsets(OffsetQuery::Latest).await?;
+        if !self.order.selection.has_topic(SCHEMAS_TOPIC) {
+            return Ok(ends);
+        }
+        if !self.topics.contains_key(SCHEMAS_TOPIC)
+            && self.reader.refresh().await?.topics.contains_key(SCHEMAS_TOPIC)
+        {
+            self.follow_topics().await?;
+            ends = self.offsets(OffsetQuery::Latest).await?;
+        }
+        let id = self
+            .topics
+            .get(SCHEMAS_TOPIC)
+            .map(|it| TopicIdPartition { topic_id: it.topic_id, partition: 0 });
+        if let Some(id) = id
+            && ends.remove(&id).is_some()
+        {
+            ends.extend(self.offsets_of(&[id], OffsetQuery::Latest).await?);
+        }
+        Ok(ends)
+    }
+
+    async fn offsets_of(
+        &mut self,
+        ids: &[TopicIdPartition],
+        query: OffsetQuery,
+    ) -> Result<Offsets> {
         let mut offsets = Offsets::new();
-        for (id, found) in self.reader.each_offset(&self.readable(), query).await? {
+        for (id, found) in self.reader.each_offset(ids, query).await? {
             match (found, self.copies.get_mut(&id).filter(|_| self.order.allows_gaps)) {
                 (Err(error), Some(copy)) => copy.leave_out(error.into())?,
                 (found, _) => _ = offsets.insert(id, found?),
@@ -203,7 +236,10 @@ impl<'a> Job<'a> {
             None => self.offsets(OffsetQuery::Earliest).await?,
             Some(_) => BTreeMap::new(),
         };
-        let ends = self.offsets(OffsetQuery::Latest).await?;
+        let ends = match cut {
+            None => self.offsets(OffsetQuery::Latest).await?,
+            Some(_) => Box::pin(self.ends_at_cut()).await?,
+        };
         let Order { store, observer, allows_gaps, .. } = self.order;
         let pass = &Pass { reader: &self.reader, store, observer, cut };
         let copies = self.copies.iter_mut().filter_map(|(id, copy)| {

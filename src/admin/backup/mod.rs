@@ -32,6 +32,7 @@ mod restore;
 mod rollback;
 mod salvage;
 mod scheduled;
+mod schemas;
 mod selection;
 mod settings;
 mod store;

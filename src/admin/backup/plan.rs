@@ -13,9 +13,10 @@ use super::limits::{self, NEW_PARTITIONS_MAX, RequestLimit};
 use super::manifest::{Configs, Manifest, Settings, Summary, Topic};
 use super::medium::Location;
 use super::store::{PATIENCE, Store};
-use super::{Error, Observer, Part, Result, Selection, concurrently, settings, some_of};
+use super::{Error, Observer, Part, Result, Selection, concurrently, schemas, settings, some_of};
 use crate::client::{Admin, ClusterView, LogReader, NewTopic, OffsetQuery};
 use crate::metadata::config::group_def;
+use crate::metadata::config::schemas::{KEY_VALIDATION, SCHEMAS_TOPIC, VALUE_VALIDATION};
 use crate::metadata::tier;
 use crate::protocol::native::TopicView;
 use crate::service::cluster::ClusterService;
@@ -98,7 +99,12 @@ impl ClusterService {
         let reader = LogReader::new(admin);
         let view = reader.refresh().await?;
         let brokers = view.brokers.values().filter(|broker| !broker.fenced).count();
+        let is_origin = view.cluster_id.is_some_and(|id| id.to_string() == manifest.cluster_id);
+        if !request.resume && !is_origin {
+            Box::pin(schemas::check_unused(admin, &manifest, &view)).await?;
+        }
         check_topics(&manifest, &view, brokers, request)?;
+        Box::pin(schemas::check_policy(admin, &manifest, request)).await?;
         let groups = check_groups(admin, &manifest).await?;
         let target = Target::read(admin).await?;
         let limit = RequestLimit::of(&target.brokers);
@@ -132,6 +138,9 @@ impl ClusterService {
             }
         }
         let finished = keep_finished(&mut manifest, &view, &existing, request);
+        if !finished.contains(SCHEMAS_TOPIC) {
+            Box::pin(schemas::check_unused(admin, &manifest, &view)).await?;
+        }
         if !finished.is_empty() {
             let finished = some_of(&Vec::from_iter(&finished));
             warnings.push(format!("these topics are complete, and keep their configs: {finished}"));
@@ -251,6 +260,7 @@ fn narrow(manifest: &mut Manifest, request: &RestoreRequest) -> Result<Vec<Strin
     let selection = &request.selection;
     let names: Vec<_> = manifest.topics.iter().map(|topic| topic.name.as_str()).collect();
     let mut warnings = selection.check(&names, "the backup")?;
+    warnings.extend(schemas::warn_if_left_out(selection, &names));
     let absent = manifest.skipped.iter().filter(|part| selection.has(**part));
     warnings.extend(absent.map(|part| format!("the backup was taken with --skip {}", part.name())));
     manifest.topics.retain(|topic| selection.has_topic(&topic.name));
@@ -419,6 +429,13 @@ async fn validate(admin: &Admin, topic: &Topic, view: &ClusterView) -> Result<()
         admin.alter_configs(resource, settings::to_operations(&configs), true).await?;
     } else {
         admin.check_topic(new_topic(topic, configs)).await.map_err(|error| {
+            let is_named = |key: &&str| error.to_string().contains(&format!("{key} needs"));
+            if let Some(key) = [KEY_VALIDATION, VALUE_VALIDATION].into_iter().find(is_named) {
+                return Error::Refused(format!(
+                    "topic {}: {error}; to restore without validation, pass --config {key}=false",
+                    topic.name
+                ));
+            }
             match error.to_string().contains(tier::ENABLE) {
                 true => Error::Refused(format!(
                     "topic {}: {error}; to restore without tiering, pass --config {}=false",
@@ -475,7 +492,7 @@ async fn compare(
     Ok(ranges)
 }
 
-fn is_being_restored(found: &TopicView) -> bool {
+pub(super) fn is_being_restored(found: &TopicView) -> bool {
     let is_set =
         |(key, value): &(&str, &str)| found.configs.get(*key).is_some_and(|it| it == value);
     settings::KEEP_ALL.iter().all(is_set)

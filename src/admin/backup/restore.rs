@@ -14,6 +14,7 @@ use super::settings::{self, KEEP_ALL};
 use super::{Error, Observer, Result, concurrently, some_of};
 use crate::client::{Admin, OffsetQuery};
 use crate::controller::ConfigOperation;
+use crate::metadata::config::schemas::SCHEMAS_TOPIC;
 use crate::service::cluster::ClusterService;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{ConfigResource, Offset, TopicPartition};
@@ -32,8 +33,12 @@ impl ClusterService {
             existing.get(&topic.name).and_then(|it| it.get(index)).copied().unwrap_or((0, 0))
         };
         let topics = || manifest.topics.iter();
-        concurrently(topics().map(|topic| prepare(admin, limit, topic, existing.get(&topic.name))))
-            .await?;
+        // The registry is read-only from then on. If a registration has come first, nothing is restored.
+        for is_schemas in [true, false] {
+            let chosen = topics().filter(|it| (it.name == SCHEMAS_TOPIC) == is_schemas);
+            concurrently(chosen.map(|it| prepare(admin, limit, it, existing.get(&it.name))))
+                .await?;
+        }
         admin.follow_all_topics().await?;
 
         let borrowing = &plan.borrowing;

@@ -14,8 +14,7 @@ use crate::types::settings::is_listener_store;
 use crate::types::{ConfigResource, NodeId};
 
 /// The topic configs that delete records, with the values under which nothing is deleted but the log start can move.
-pub(super) const KEEP_ALL: [(&str, &str); 3] =
-    [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
+pub(super) use crate::metadata::config::schemas::KEEP_ALL;
 
 fn from_source<'a>(configs: impl IntoIterator<Item = &'a ConfigView>, source: &str) -> Configs {
     let set = configs.into_iter().filter(|config| config.source == source);

@@ -35,6 +35,7 @@ pub use facts::{Facts, PartitionFacts, Seen, Served};
 pub use finding::{Anomaly, Finding};
 pub use generator::Generator;
 pub use reference::Model;
+pub use reference::schemas::{Registrar, SchemaStep};
 pub use setup::{Capabilities, Setup, Shape};
 pub use step::{
     Ending, Fault, FaultKind, ID_HEADER, OLD_AGE_MS, Op, OpKind, Outcome, Partition, Policy,

@@ -3,10 +3,13 @@
 //! A new route or API fails this test until it has a row. "Drawn" means that the generator draws the operation behind it;
 //! a driver reaches that operation by one of its routes or APIs. Native calls have no rows: those of links (`ChangeLink`,
 //! `AwaitSync`, `AskSource`) are sent by the link's routes. No seed fences a source, which needs an authorizer.
+//! The registry's API, which `kontiki schema` and `apply` send as `CallRegistry`, has a test of its own.
 
 use std::collections::BTreeSet;
 
-use super::OpKind as O;
+use kontiki_schemas::registry::{Call, Permission, Request};
+
+use super::{Capabilities, Model, OpKind as O, Registrar, Setup, Shape};
 use crate::protocol::kafka::Api;
 
 #[derive(Debug, Clone, Copy)]
@@ -151,4 +154,30 @@ fn every_operation_has_a_route_and_every_excuse_a_reason() {
         }
     }
     assert_eq!(drawn, O::ALL.iter().copied().collect());
+}
+
+#[test]
+fn every_change_of_the_registry_is_drawn_or_excused() {
+    // They only decide which registrations are refused, as the topic configs of validation do for records.
+    let mut known = BTreeSet::from(["AlterSchemaConfig", "AlterSchemaMode"]);
+    let event = |call: Call| match Request::route(call).ok()?.permission() {
+        Permission::Write(event) | Permission::Alter(event) => Some(event),
+        Permission::Describe => None,
+    };
+    let shapes = vec![Shape { brokers: 3, dedicated_controllers: 0 }];
+    let capabilities = Capabilities { ops: Vec::new(), faults: Vec::new(), shapes };
+    let (mut model, mut registrar) =
+        (Model::new(&Setup::draw(0, &capabilities)), Registrar::new(0));
+    model.end_schema_step(&Registrar::new_subject(&model), Ok(r#"{"id":1,"version":1}"#));
+    known.extend((0..500).filter_map(|_| event(registrar.draw(&model)?.call)));
+
+    let mut served = BTreeSet::new();
+    for root in ["subjects", "schemas", "config", "mode", "compatibility/subjects"] {
+        for rest in ["", "/a", "/a/versions", "/a/versions/1"] {
+            let call = |method| Call::new(method, format!("/{root}{rest}"), "");
+            served
+                .extend(["POST", "PUT", "PATCH", "DELETE"].map(call).into_iter().filter_map(event));
+        }
+    }
+    assert_eq!(served, known);
 }

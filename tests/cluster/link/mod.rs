@@ -4,7 +4,7 @@
 
 mod batches;
 mod scripted;
-mod site;
+pub(crate) mod site;
 
 mod bad_input;
 mod bad_sources;
@@ -16,7 +16,7 @@ mod following;
 mod http;
 mod kills;
 mod procedures;
-mod secured;
+pub(crate) mod secured;
 mod selection;
 mod staged;
 mod staged_model;

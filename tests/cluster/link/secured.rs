@@ -11,7 +11,7 @@ use super::site::{OFTEN, Server, assert_names};
 use crate::harness::{eventually, request, request_with};
 
 /// Of the user `link` at the source, and part of a wrong one.
-const PASSWORD: &str = "pl4nted";
+pub(crate) const PASSWORD: &str = "pl4nted";
 const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
 fn login(user: &str, password: &str) -> String {
@@ -19,7 +19,7 @@ fn login(user: &str, password: &str) -> String {
 }
 
 /// Has a properties file for each user. `admin` is a super user.
-fn secured(more_users: &str) -> Server {
+pub(crate) fn secured(more_users: &str) -> Server {
     let users = format!(
         r#"{MODULE} username="admin" password="secret" user_admin="secret" user_viewer="secret" {more_users};"#
     );
@@ -53,7 +53,7 @@ fn secured(more_users: &str) -> Server {
 
 /// Runs a command as a user. Returns all that it prints, which must not have the password.
 #[track_caller]
-fn run(server: &Server, user: &str, line: &str, code: i32) -> String {
+pub(crate) fn run(server: &Server, user: &str, line: &str, code: i32) -> String {
     let (out, said) = server.run(&format!("{line} --command-config {user}"), code);
     assert_secret(line, out + &said)
 }

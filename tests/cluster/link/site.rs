@@ -25,17 +25,17 @@ use crate::harness::kafka::call;
 use crate::harness::{Cluster, DEADLINE, Node, Ports, eventually, kontiki, request};
 
 /// Commands come from a super user.
-pub(super) const AUTHORIZER: [(&str, &str); 3] = [
+pub(crate) const AUTHORIZER: [(&str, &str); 3] = [
     ("admin.metrics.anonymous", "true"),
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:ANONYMOUS"),
 ];
 /// Flags of `link create`.
-pub(super) const OFTEN: &str = "--config consumer.offset.sync.ms=100 --config acl.sync.ms=200 \
+pub(crate) const OFTEN: &str = "--config consumer.offset.sync.ms=100 --config acl.sync.ms=200 \
                                 --config topic.config.sync.ms=200";
 
 /// Waits until `ask` returns `expected`.
-pub(super) async fn becomes<T, E>(what: &str, expected: E, mut ask: impl AsyncFnMut() -> T)
+pub(crate) async fn becomes<T, E>(what: &str, expected: E, mut ask: impl AsyncFnMut() -> T)
 where
     T: PartialEq<E> + Debug,
     E: Debug,
@@ -53,7 +53,7 @@ where
 
 /// Asserts that the text, or the JSON text, has every part.
 #[track_caller]
-pub(super) fn assert_names(text: &impl ToString, parts: &[&str]) {
+pub(crate) fn assert_names(text: &impl ToString, parts: &[&str]) {
     let text = text.to_string();
     for part in parts {
         assert!(text.contains(part), "{part:?} is not in: {text}");
@@ -62,28 +62,28 @@ pub(super) fn assert_names(text: &impl ToString, parts: &[&str]) {
 
 /// The committed records of a partition between its start and its end.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Log {
-    pub(super) start: i64,
-    pub(super) end: i64,
+pub(crate) struct Log {
+    pub(crate) start: i64,
+    pub(crate) end: i64,
     /// As `OFFSET:VALUE`, separated by spaces.
-    pub(super) records: String,
+    pub(crate) records: String,
 }
 
-pub(super) fn log(offsets: std::ops::Range<i64>, records: &str) -> Log {
+pub(crate) fn log(offsets: std::ops::Range<i64>, records: &str) -> Log {
     Log { start: offsets.start, end: offsets.end, records: records.to_owned() }
 }
 
 /// A cluster as users reach it through one of its brokers.
 #[derive(Debug, Clone)]
-pub(super) struct Broker {
-    pub(super) address: String,
-    pub(super) admin_port: u16,
+pub(crate) struct Broker {
+    pub(crate) address: String,
+    pub(crate) admin_port: u16,
     /// Commands run in it.
-    pub(super) directory: PathBuf,
+    pub(crate) directory: PathBuf,
 }
 
 impl Broker {
-    pub(super) fn of(cluster: &Cluster, id: i32) -> Self {
+    pub(crate) fn of(cluster: &Cluster, id: i32) -> Self {
         Self {
             address: format!("127.0.0.1:{}", cluster.client_port(id)),
             admin_port: cluster.admin_port(id),
@@ -91,7 +91,7 @@ impl Broker {
         }
     }
 
-    pub(super) fn command(&self, line: &str) -> Command {
+    pub(crate) fn command(&self, line: &str) -> Command {
         let mut command = kontiki();
         command.args(line.split(' ')).current_dir(&self.directory);
         if !line.contains("--timeout") {
@@ -103,7 +103,7 @@ impl Broker {
 
     /// The standard output and the error output of a command that must end with `code`.
     #[track_caller]
-    pub(super) fn run(&self, line: &str, code: i32) -> (String, String) {
+    pub(crate) fn run(&self, line: &str, code: i32) -> (String, String) {
         let output = self.command(line).output().expect("it runs");
         let [out, said] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
         assert_eq!(output.status.code(), Some(code), "{line}: {out} {said}");
@@ -111,34 +111,34 @@ impl Broker {
     }
 
     #[track_caller]
-    pub(super) fn text(&self, line: &str) -> String {
+    pub(crate) fn text(&self, line: &str) -> String {
         self.run(line, 0).0
     }
 
     #[track_caller]
-    pub(super) fn json(&self, line: &str, code: i32) -> Value {
+    pub(crate) fn json(&self, line: &str, code: i32) -> Value {
         let (out, said) = self.run(&format!("{line} --output json"), code);
         serde_json::from_str(&out).unwrap_or_else(|error| panic!("{line}: {error}: {out} {said}"))
     }
 
     #[track_caller]
-    pub(super) fn ok(&self, line: &str) -> Value {
+    pub(crate) fn ok(&self, line: &str) -> Value {
         self.json(line, 0)
     }
 
     #[track_caller]
-    pub(super) fn refused(&self, line: &str, reasons: &[&str]) {
+    pub(crate) fn refused(&self, line: &str, reasons: &[&str]) {
         assert_names(&self.run(line, 1).1, reasons);
     }
 
     /// Creates a link with short intervals.
     #[track_caller]
-    pub(super) fn link(&self, name: &str, source: &str) -> Value {
+    pub(crate) fn link(&self, name: &str, source: &str) -> Value {
         self.ok(&format!("link create {name} --source {source} {OFTEN}"))
     }
 
     /// Null while the node cannot tell.
-    pub(super) fn view(&self, link: &str) -> Value {
+    pub(crate) fn view(&self, link: &str) -> Value {
         match request(self.admin_port, "GET", &format!("/v1/links/{link}"), None) {
             Ok(answer) if answer.status == 200 => answer.json(),
             // With an authorizer, the admin port needs a login.
@@ -151,14 +151,14 @@ impl Broker {
     }
 
     /// Partition 0 of a topic in the view of its link.
-    pub(super) fn mirror(&self, link: &str, topic: &str) -> Value {
+    pub(crate) fn mirror(&self, link: &str, topic: &str) -> Value {
         let view = self.view(link);
         let mut mirrors = view["mirrors"].as_array().into_iter().flatten();
         mirrors.find(|it| it["topic"] == topic).cloned().unwrap_or_default()
     }
 
     /// Waits until [`Self::mirror`] has these fields, and returns it.
-    pub(super) async fn mirror_has(&self, link: &str, topic: &str, fields: Value) -> Value {
+    pub(crate) async fn mirror_has(&self, link: &str, topic: &str, fields: Value) -> Value {
         eventually(&format!("mirror {topic} has {fields}"), || {
             let mirror = self.mirror(link, topic);
             let has = fields.as_object().unwrap().iter().all(|(key, value)| mirror[key] == *value);
@@ -168,7 +168,7 @@ impl Broker {
     }
 
     /// Waits until a field of the link's view has every part.
-    pub(super) async fn reports(&self, link: &str, field: &str, parts: &[&str]) {
+    pub(crate) async fn reports(&self, link: &str, field: &str, parts: &[&str]) {
         eventually(&format!("{field} of link {link} has {parts:?}"), || {
             let view = self.view(link);
             let has = parts.iter().all(|part| view[field].to_string().contains(part));
@@ -178,19 +178,19 @@ impl Broker {
     }
 
     /// The value of a series, which is named with its labels.
-    pub(super) fn metric(&self, series: &str) -> Option<f64> {
+    pub(crate) fn metric(&self, series: &str) -> Option<f64> {
         let metrics = request(self.admin_port, "GET", "/metrics", None).ok()?.body;
         metrics.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok())
     }
 
     /// A new one each time, because topics are replaced.
-    pub(super) async fn client(&self) -> Client {
+    pub(crate) async fn client(&self) -> Client {
         let config = ClientConfig::new(&[&self.address]).unwrap();
         Client::connect_with(ClientConfig { deadline: DEADLINE, ..config }).await.unwrap()
     }
 
     /// Into partition 0, one batch for each word.
-    pub(super) async fn write(&self, topic: &str, words: &str) {
+    pub(crate) async fn write(&self, topic: &str, words: &str) {
         let producer = self.client().await.producer(ProducerConfig::default());
         for word in words.split(' ') {
             let record = Record::to(topic).partition(0).key(word.to_owned());
@@ -199,14 +199,14 @@ impl Broker {
     }
 
     /// Begins a transaction with one record in partition 0.
-    pub(super) async fn begin(&self, id: &str, topic: &str, value: &str) -> TransactionalProducer {
+    pub(crate) async fn begin(&self, id: &str, topic: &str, value: &str) -> TransactionalProducer {
         let mut producer = self.client().await.transactional(id, 2 * DEADLINE).await.unwrap();
         producer.send(topic, 0, &[(None, Some(value.as_bytes()))]).await.unwrap();
         producer
     }
 
     /// One attempt at partition 0. Returns the batch's offset, or the error with its message.
-    pub(super) fn produce(&self, topic: &str, batch: &[u8]) -> Result<i64, (ErrorCode, String)> {
+    pub(crate) fn produce(&self, topic: &str, batch: &[u8]) -> Result<i64, (ErrorCode, String)> {
         let partition_data =
             vec![ProducePartition { index: 0, records: Records::Bytes(batch.into()) }];
         let topic =
@@ -226,7 +226,7 @@ impl Broker {
         }
     }
 
-    pub(super) fn fetch(&self, topic: &str, from: FetchPartition) -> FetchPartitionResponse {
+    pub(crate) fn fetch(&self, topic: &str, from: FetchPartition) -> FetchPartitionResponse {
         let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..from }];
         let topics =
             vec![FetchTopic { topic: topic.to_owned().into(), partitions, ..Default::default() }];
@@ -235,7 +235,7 @@ impl Broker {
     }
 
     /// The stored batches of partition 0, from offset 0.
-    pub(super) fn batches(&self, topic: &str) -> BytesMut {
+    pub(crate) fn batches(&self, topic: &str) -> BytesMut {
         match self.fetch(topic, FetchPartition::default()) {
             FetchPartitionResponse { error_code: 0, records: Records::Bytes(bytes), .. } => bytes,
             other => panic!("{topic}: {other:?}"),
@@ -243,7 +243,7 @@ impl Broker {
     }
 
     /// Partition 0 up to its last stable offset.
-    pub(super) async fn read(&self, topic: &str) -> Log {
+    pub(crate) async fn read(&self, topic: &str) -> Log {
         let client = self.client().await;
         let offset = async |query| client.offsets(topic, query).await.unwrap()[&0].offset;
         let (start, end) =
@@ -264,7 +264,7 @@ impl Broker {
     }
 
     /// Waits until the mirror has the offsets of `expected`, and compares its records.
-    pub(super) async fn mirrors(&self, link: &str, topic: &str, expected: Log) {
+    pub(crate) async fn mirrors(&self, link: &str, topic: &str, expected: Log) {
         let offsets =
             serde_json::json!({ "start_offset": expected.start, "end_offset": expected.end });
         self.mirror_has(link, topic, offsets).await;
@@ -272,19 +272,19 @@ impl Broker {
     }
 
     /// For partition 0.
-    pub(super) async fn commit(&self, group: &str, topic: &str, offset: i64) {
+    pub(crate) async fn commit(&self, group: &str, topic: &str, offset: i64) {
         let admin = self.client().await.admin();
         admin.reset_group_offsets(group, topic, &[(0, offset)].into()).await.unwrap();
     }
 
     /// In partition 0.
-    pub(super) async fn committed(&self, group: &str, topic: &str) -> Option<i64> {
+    pub(crate) async fn committed(&self, group: &str, topic: &str) -> Option<i64> {
         let offsets = self.client().await.admin().group_offsets(group).await.unwrap();
         offsets.iter().find(|(it, _)| &*it.topic == topic && it.partition == 0).map(|it| *it.1)
     }
 
     /// As `PERMISSION USER RESOURCE`, in order.
-    pub(super) fn acls(&self) -> Vec<String> {
+    pub(crate) fn acls(&self) -> Vec<String> {
         let text = |it: &Value| {
             ["permission", "principal", "resource_name"]
                 .map(|key| it[key].as_str().unwrap())
@@ -297,29 +297,29 @@ impl Broker {
     }
 
     /// The effective value.
-    pub(super) async fn config(&self, topic: &str, key: &str) -> String {
+    pub(crate) async fn config(&self, topic: &str, key: &str) -> String {
         let resource = kontiki::types::ConfigResource::Topic(topic.into());
         let all = self.client().await.admin().describe_configs(resource).await.unwrap();
         all.into_iter().find(|it| it.name == key).unwrap().value.unwrap()
     }
 
     /// Returns after a full pass of link `l`, whatever its verdict.
-    pub(super) fn pass(&self) {
+    pub(crate) fn pass(&self) {
         self.command("link verify l").output().unwrap();
     }
 
     /// Without internal ones.
-    pub(super) async fn topics(&self) -> Vec<String> {
+    pub(crate) async fn topics(&self) -> Vec<String> {
         let view = self.client().await.admin().describe_cluster().await.unwrap();
         view.topics.into_keys().filter(|name| !name.starts_with("__")).collect()
     }
 }
 
 /// A cluster of one node. Its log is printed if the test fails.
-pub(super) struct Server {
+pub(crate) struct Server {
     broker: Broker,
-    pub(super) node: Node,
-    _ports: Ports,
+    pub(crate) node: Node,
+    ports: Ports,
     _directory: TempDir,
 }
 
@@ -332,7 +332,7 @@ impl Deref for Server {
 }
 
 impl Server {
-    pub(super) fn prepare(extra: &[(&str, &str)]) -> Self {
+    pub(crate) fn prepare(extra: &[(&str, &str)]) -> Self {
         let (ports, directory) = (Ports::reserve(), tempfile::tempdir().unwrap());
         let [address, peer, admin] = [0, 1, 2].map(|it| format!("127.0.0.1:{}", ports.port(it)));
         let data = directory.path().join("data").display().to_string();
@@ -350,23 +350,27 @@ impl Server {
         let node = Node::new(settings.collect(), &directory.path().join("log"));
         let broker =
             Broker { address, admin_port: ports.port(2), directory: directory.path().to_owned() };
-        Self { broker, node, _ports: ports, _directory: directory }
+        Self { broker, node, ports, _directory: directory }
     }
 
-    pub(super) async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let mut server = Self::prepare(&[]);
         server.launch().await;
         server
     }
 
+    pub(crate) fn spare_port(&self) -> u16 {
+        self.ports.port(3)
+    }
+
     /// A source and a target.
-    pub(super) async fn pair(settings: &[(&str, &str)]) -> (Self, Self) {
+    pub(crate) async fn pair(settings: &[(&str, &str)]) -> (Self, Self) {
         let (mut source, mut target) = (Self::prepare(settings), Self::prepare(settings));
         tokio::join!(source.launch(), target.launch());
         (source, target)
     }
 
-    pub(super) async fn launch(&mut self) {
+    pub(crate) async fn launch(&mut self) {
         self.node.start();
         eventually("the node is ready", || {
             assert!(self.node.is_running(), "the node has ended");
@@ -377,13 +381,13 @@ impl Server {
     }
 
     /// `kill -9`, and a new start.
-    pub(super) async fn crash(&mut self) {
+    pub(crate) async fn crash(&mut self) {
         self.node.kill();
         self.launch().await;
     }
 
     /// Waits until a topic's partition 0 is set aside. Returns the directory.
-    pub(super) async fn stray(&self, topic: &str) -> String {
+    pub(crate) async fn stray(&self, topic: &str) -> String {
         let stray = eventually("the log is set aside", || {
             let entries = fs::read_dir(self.directory.join("data/logs")).unwrap();
             let mut names = entries.map(|it| it.unwrap().file_name().into_string().unwrap());
@@ -396,7 +400,7 @@ impl Server {
     }
 
     /// The values of the records there.
-    pub(super) async fn set_aside(&self, topic: &str) -> String {
+    pub(crate) async fn set_aside(&self, topic: &str) -> String {
         let stray = self.stray(topic).await;
         let dump = self.text(&format!("log dump {stray} --records --output json"));
         let lines = dump.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -404,7 +408,7 @@ impl Server {
     }
 
     /// The node still runs, and has logged no error but those about stopped mirrors.
-    pub(super) fn finish(mut self) {
+    pub(crate) fn finish(mut self) {
         assert!(self.node.is_running());
         for line in self.node.log().lines().filter(|it| !it.contains("mirror stopped")) {
             assert!(!line.contains(" ERROR ") && !line.contains("panicked at"), "{line}");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kontiki_admin::model::{
     Anomaly, Facts, FaultKind, Finding, Generator, Model, Op, Outcome, Partition, PartitionFacts,
-    Producer, Setup, Step, Write,
+    Producer, Registrar, Setup, Step, Write,
 };
 use kontiki_broker::broker::Broker;
 use kontiki_control::metadata::{InternalTopic, MetadataDelta, MetadataImage};
@@ -42,6 +42,7 @@ pub(super) struct Driver<'a> {
     pub(super) facts: Facts,
     pub(super) tails: Vec<super::tails::Tail>,
     pub(super) tiering: Option<Tiering>,
+    pub(super) registrar: Option<Registrar>,
     /// The image that `facts` are from.
     pub(super) image: Arc<MetadataImage>,
 }
@@ -63,12 +64,13 @@ impl<'a> Driver<'a> {
             facts: Facts::default(),
             tails: Vec::new(),
             tiering,
+            registrar: None,
             image: Arc::default(),
         }
     }
 
     /// Ends with the first round that has findings.
-    pub(super) async fn run(mut self, has_link: bool) -> Vec<Finding> {
+    pub(super) async fn run(mut self, has_link: bool, has_registry: bool) -> Vec<Finding> {
         let mut generator = Generator::new(self.setup);
         self.form().await;
         let is_only_partial = crate::text("PARTIAL").as_deref() == Some("only");
@@ -81,10 +83,14 @@ impl<'a> Driver<'a> {
             return self.findings;
         }
         let mut link = if has_link { Some(Link::create(&mut self).await) } else { None };
+        if has_registry {
+            self.open_registry().await;
+        }
         for round in 1..=ROUNDS {
             self.disturb(&mut generator, &mut link).await;
             self.wind_down(&mut generator).await;
             self.judge(&mut generator, &mut link, round == ROUNDS).await;
+            self.register_schema().await;
             self.judge_bucket().await;
             self.judge_tails();
             if self.has_failed() || self.model.is_rolled_back() {
@@ -168,6 +174,7 @@ impl<'a> Driver<'a> {
             }
             if !is_burst && !generator.is_urgent() {
                 self.change_tiers(&link.as_ref().map(Link::topics).unwrap_or_default()).await;
+                self.use_registry().await;
             }
         }
         self.tiering.iter().for_each(|it| it.bucket.heal());

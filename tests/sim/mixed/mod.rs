@@ -12,6 +12,7 @@ mod producers;
 mod progress;
 mod reads;
 mod requests;
+mod schemas;
 mod store;
 mod tails;
 mod tier;
@@ -26,7 +27,8 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use kontiki_admin::model::{
-    Anomaly, Capabilities, Coverage, FaultKind, Finding, Model, OpKind, Setup, Shape, Tiers,
+    Anomaly, Capabilities, Coverage, FaultKind, Finding, Model, OpKind, Registrar, Setup, Shape,
+    Tiers,
 };
 use kontiki_broker::broker::simulated_tier::check_evictions;
 use kontiki_broker::quorum::database;
@@ -105,11 +107,16 @@ impl Share {
 struct Extras {
     links: Share,
     tiers: Share,
+    schemas: Share,
 }
 
 impl Extras {
     fn from_environment() -> Self {
-        Self { links: Share::from_environment("LINKS"), tiers: Share::from_environment("TIERS") }
+        Self {
+            links: Share::from_environment("LINKS"),
+            tiers: Share::from_environment("TIERS"),
+            schemas: Share::from_environment("SCHEMAS"),
+        }
     }
 }
 
@@ -167,10 +174,15 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     // Older metadata would forget source epochs and cut-overs.
     let has_link =
         extras.links.includes(seed % 4 == 2 && !setup.faults.contains(&FaultKind::OldMetadata));
-    setup.faults.retain(|it| !has_link || *it != FaultKind::OldMetadata);
+    let has_registry = extras.schemas.includes(Registrar::suits(&setup));
+    setup.faults.retain(|it| !(has_link || has_registry) || *it != FaultKind::OldMetadata);
     let is_tiered = extras.tiers.includes(seed % 5 == 1);
     let mut tiers = is_tiered.then(|| Tiers::new(seed));
-    let settings = tiers.as_mut().map(|it| it.settings("file:///simulated")).unwrap_or_default();
+    let mut settings =
+        tiers.as_mut().map(|it| it.settings("file:///simulated")).unwrap_or_default();
+    settings.extend(
+        has_registry.then(|| ("schema.registry.listeners", "http://127.0.0.1:7001".to_owned())),
+    );
     let layout =
         Layout { shape: setup.shape, voters: 3, flush_pause_ms: 30, interrupts_truncations: false };
     let cluster = Cluster::new(layout, [setup.settings(), settings].concat(), root.clone());
@@ -182,7 +194,7 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         let findings = block_on(
             &cluster,
-            Driver::new(&cluster, &setup, &mut model, tiering).run(has_link),
+            Driver::new(&cluster, &setup, &mut model, tiering).run(has_link, has_registry),
             &mut steps,
         );
         let stray = cluster.idle.metrics().num_alive_tasks();
@@ -298,8 +310,8 @@ pub(crate) fn seeds(first: u64, count: u64) {
     );
     if let Some((seed, explanation)) = failed.first_key_value() {
         println!("{explanation}");
-        let given =
-            ["LINKS", "TIERS", "PARTIAL"].map(|name| text(name).map(|it| format!(" {name}={it}")));
+        let given = ["LINKS", "TIERS", "SCHEMAS", "PARTIAL"]
+            .map(|name| text(name).map(|it| format!(" {name}={it}")));
         let given = String::from_iter(given.into_iter().flatten());
         println!("again, with all that happened: make sim WORKLOAD=mixed{given} SEED={seed}");
         std::process::exit(1);
@@ -320,7 +332,7 @@ pub(crate) fn regressions() -> impl Iterator<Item = Regression> {
 pub(crate) fn finds(regression: Regression, count: u64) -> bool {
     let started = Instant::now();
     let share = |of: &[Regression]| if of.contains(&regression) { Share::All } else { Share::None };
-    let extras = Extras { links: share(&OF_LINKS), tiers: share(&OF_TIERS) };
+    let extras = Extras { links: share(&OF_LINKS), tiers: share(&OF_TIERS), schemas: Share::None };
     for seed in 1..=count {
         let Some(failure) = run(seed, extras, Some(regression), false).failure() else { continue };
         if let Some(other) = run(seed, extras, None, false).failure() {

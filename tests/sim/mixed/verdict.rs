@@ -51,6 +51,7 @@ impl Driver<'_> {
                 self.findings.extend(findings);
             }
             self.judge_offsets().await;
+            self.judge_schemas().await;
             if let Some(link) = link {
                 link.judge_leaders(self).await;
             }

@@ -238,6 +238,7 @@ impl Cluster {
             ),
         ]);
         if controllers.contains(&node) {
+            settings.retain(|(key, _)| *key != "schema.registry.listeners");
             settings.extend([
                 ("process.roles", "controller".to_owned()),
                 ("controller.listener.names", "CONTROLLER".to_owned()),

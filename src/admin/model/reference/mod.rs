@@ -11,6 +11,7 @@ mod mirror;
 #[cfg(test)]
 mod reference_test;
 mod replica;
+pub(super) mod schemas;
 mod topics;
 mod views;
 
@@ -51,6 +52,7 @@ pub struct Model {
     is_rolled_back: bool,
     /// What was found while steps were recorded.
     findings: Vec<Finding>,
+    schemas: schemas::Schemas,
     history: History,
     coverage: Coverage,
 }
@@ -128,6 +130,7 @@ impl Model {
             last_op: None,
             is_rolled_back: false,
             findings: Vec::new(),
+            schemas: schemas::Schemas::default(),
             history: History::default(),
             coverage: Coverage::default(),
         }

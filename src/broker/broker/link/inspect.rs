@@ -227,8 +227,14 @@ impl Broker {
                 }
             };
             let command = if taken_over.is_empty() { "" } else { " to `kontiki link alter` first" };
+            let remedy = match self.is_registry_topic(&topic.name) {
+                true => {
+                    "two registries can have given one id to different schemas, so use a cluster without schemas"
+                }
+                false => "delete it",
+            };
             let text =
-                format!("{problem}; delete it, or pass --exclude-topic {}{command}", topic.name);
+                format!("{problem}; {remedy}, or pass --exclude-topic {}{command}", topic.name);
             found.notes.push(Subject::Topic(topic.name.clone()).problem(text));
         }
         let added = found

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Request;
+use kontiki_schemas::registry::{Code, Failure};
 use serde_json::Value;
 use tokio::task::spawn_blocking;
 
@@ -179,6 +180,14 @@ pub(super) async fn request(
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
     if status.is_success() {
         return Ok(body);
+    }
+    if let Ok(failure) = serde_json::from_value::<Failure>(body.clone()) {
+        let text = format!("{}: {failure}", failure.error_code);
+        return Err(if failure.is(Code::TimedOut) {
+            Miss::unknown(text)
+        } else {
+            Miss::refused(text)
+        });
     }
     let part = |name: &str| body[name].as_str().unwrap_or_default();
     let outcome = if status.is_client_error() { Outcome::Refused } else { Outcome::Unknown };

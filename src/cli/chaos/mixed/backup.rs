@@ -74,6 +74,9 @@ impl Trial {
             Ok(()) => {
                 target.model = backed_up;
                 target.judge_only_replicas().await;
+                target.model.reserve_schema_ids(&self.model);
+                Box::pin(target.judge_schemas(false)).await;
+                Box::pin(target.register_schema()).await;
             }
             // A restore into a used cluster may be refused to protect what is there.
             Err(_) if used.is_some() => {}

@@ -54,6 +54,7 @@ impl Link {
             source.transact(&steps).await;
         }
         self.write_and_commit(source).await;
+        Box::pin(source.register_schema()).await;
         let report = self.stop_mirrors(source, "promote").await;
         if !self.collect(source).await || report.is_none() {
             return None;
@@ -102,6 +103,8 @@ impl Link {
         if !is_open || is_disaster || source.take(&commit).await.is_err() {
             source.fence(&commit).await;
         }
+        Box::pin(source.register_schema()).await;
+        model.reserve_schema_ids(&source.model);
         for row in items(&report["partitions"]) {
             let (partition, end) =
                 (partition_of(row), row["cut_over_offset"].as_i64().unwrap_or(-1));
@@ -184,6 +187,7 @@ impl Link {
             return;
         }
         self.target.model = model;
+        Box::pin(self.target.register_schema()).await;
         for partition in &partitions {
             let write = self.write(partition, Producer::ShortLived);
             self.target.insist(&write, Some(partition)).await;

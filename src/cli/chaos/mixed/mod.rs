@@ -17,6 +17,7 @@ mod mirrors;
 mod operations;
 mod producers;
 mod read;
+mod schemas;
 mod search;
 mod site;
 mod tier;
@@ -43,7 +44,7 @@ use super::replicas::Target;
 use super::volume::Volume;
 use crate::cli::error::Failure;
 use crate::cli::output::{count, say};
-use crate::model::{Capabilities, Coverage, FaultKind, OpKind, Setup, Shape};
+use crate::model::{Capabilities, Coverage, FaultKind, OpKind, Registrar, Setup, Shape};
 use crate::types::time;
 
 /// Brokers and dedicated controllers. The usual cluster is drawn more often.
@@ -77,6 +78,7 @@ pub(super) async fn run(args: &ChaosArgs, first_seed: u64, out: &Path) -> Result
             base_port: args.base_port,
             set: [set.unwrap_or_default(), args.set.clone()].concat(),
             heal_timeout: args.heal_timeout,
+            has_registry: Registrar::suits(&setup),
             abandon: abandon.clone(),
         };
         let mut trial = Box::pin(Trial::start(&setup, &directory, options)).await?;

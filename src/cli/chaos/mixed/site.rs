@@ -40,6 +40,7 @@ pub(super) struct Site {
     /// `None` if no fault of the seed needs them.
     pub(super) disks: Option<Arc<Disks>>,
     base_port: u16,
+    has_registry: bool,
     /// Of all nodes.
     settings: Vec<(String, String)>,
 }
@@ -108,6 +109,7 @@ impl Site {
             disks: disks.transpose().map_err(cannot)?.map(Arc::new),
             directory,
             base_port: options.base_port,
+            has_registry: options.has_registry,
             settings: Vec::new(),
         };
         let voters: Vec<String> =
@@ -141,6 +143,11 @@ impl Site {
 
     pub(super) fn admin_address(&self, id: NodeId) -> HostPort {
         self.address(id, 200)
+    }
+
+    /// Another loopback address, so that a run needs no more ports.
+    pub(super) fn registry_address(&self, id: NodeId) -> HostPort {
+        HostPort { host: apart::seen_at(1).to_string(), ..self.admin_address(id) }
     }
 
     pub(super) fn data(&self, id: NodeId) -> PathBuf {
@@ -200,6 +207,8 @@ impl Site {
         if !node.log_dirs.is_empty() {
             own.push(("listeners", self.client_address(id).to_string()));
             own.push(("log.dirs", self.log_dirs(id).join(",")));
+            let url = format!("http://{}", self.registry_address(id));
+            own.extend(self.has_registry.then_some(("schema.registry.listeners", url)));
         }
         if self.network.is_some() {
             own.push(("advertised.peer.listener", self.advertised_peer(node.number)));

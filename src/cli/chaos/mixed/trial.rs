@@ -43,6 +43,7 @@ pub(super) struct Options {
     pub(super) set: Vec<(String, String)>,
     /// For each thing that a healed cluster must do.
     pub(super) heal_timeout: Duration,
+    pub(super) has_registry: bool,
     /// Ends the run as inconclusive, with this cause.
     pub(super) abandon: mpsc::Sender<String>,
 }
@@ -162,6 +163,7 @@ impl Trial {
     /// Ends with the first round that has findings.
     pub(super) async fn run(&mut self, mut link: Option<&mut Link>) {
         let mut generator = Generator::new(&self.setup);
+        let mut registrar = Box::pin(self.open_registry(link.is_some())).await;
         for _ in 0..ROUNDS {
             let (mut end, mut looked, mut steps) = (time::now() + ROUND_MAX, time::now(), 0);
             let (mut is_outdated, mut writes) = (false, 0);
@@ -208,6 +210,12 @@ impl Trial {
                 }
                 if !is_burst && !generator.is_urgent() {
                     Box::pin(self.change_tiers(link.as_mut().map(|it| &mut it.target))).await;
+                    if let Some(step) = registrar.as_mut().and_then(|it| it.draw(&self.model)) {
+                        let began = time::now();
+                        self.allow_step();
+                        let _ = Box::pin(self.take_schema_step(&step)).await;
+                        end += began.elapsed();
+                    }
                 }
             }
             self.heal_bucket();
@@ -218,6 +226,7 @@ impl Trial {
                 self.insist(&step, None).await;
             }
             Box::pin(self.verify()).await;
+            Box::pin(self.register_schema()).await;
             Box::pin(self.judge_bucket()).await;
             Box::pin(self.judge_schedule()).await;
             for partition in self.led_partitions() {
@@ -317,7 +326,7 @@ impl Trial {
         self.model.note(None, text);
     }
 
-    fn tell_time(&mut self) {
+    pub(super) fn tell_time(&mut self) {
         self.model.set_time_ms(u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX));
     }
 

@@ -58,6 +58,7 @@ impl Trial {
             if with_offsets {
                 self.judge_offsets().await;
             }
+            Box::pin(self.judge_schemas(!with_offsets)).await;
             if self.findings.len() > earlier {
                 return None;
             }

@@ -41,6 +41,9 @@ impl Link {
             self.target.insist(&Step::Do(commit), None).await;
         }
         let Some(report) = Box::pin(self.stop_mirrors(source, "rollback")).await else { return };
+        source.model.take_over_schemas(&self.target.model);
+        Box::pin(source.register_schema()).await;
+        Box::pin(source.judge_schemas(false)).await;
         let rows: Vec<_> = items(&report["partitions"]).collect();
         for partition in source.model.partitions() {
             let row = rows.iter().find(|it| partition_of(it) == partition);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Note, Plan, Subject, listed};
 use crate::link::source::{GroupOffsets, Result, SourceTopic, needing};
+use crate::metadata::config::schemas::{self, SCHEMAS_TOPIC};
 use crate::metadata::link::{LinkOptions, Moved};
 use crate::protocol::ErrorCode;
 
@@ -56,6 +57,15 @@ impl<'a> Plan<'a> {
                 "not copied, unless --topic names them: the vendor's topics {names}"
             ))
         }));
+        if schemas::is_on(self.here)
+            && self.source.topics.contains_key(SCHEMAS_TOPIC)
+            && !link.options.has_topic(SCHEMAS_TOPIC)
+            && self.here.topic(SCHEMAS_TOPIC).is_none()
+        {
+            notes.push(Subject::Link.remark(format!(
+                "{SCHEMAS_TOPIC} is not selected, so the registry here would give the source's schema ids to other schemas; select it, or run `kontiki schema import`"
+            )));
+        }
         let fewer = found.iter().filter_map(|it| {
             let (here, there) = (self.factor(it.name), it.topic.replicas);
             (here < there).then(|| {

@@ -22,6 +22,7 @@ pub use self::layout::{Layout, Leader, SourceTopic};
 pub use self::records::{Bound, SourceRead};
 pub(crate) use self::settings::is_fence;
 pub use self::settings::{SourceAcls, SourceConfig, WriteLimit};
+pub use self::settings::{fence_of, rollback_needs_alter};
 use crate::metadata::link::SourceAccess;
 use crate::metadata::security::AclOperation;
 use crate::net::BoxFuture;
@@ -37,7 +38,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Requests of one kind that go to a broker side by side, and unused connections that are kept to it.
 pub const AT_ONCE: usize = 16;
-const CLIENT_ID: &str = "kontiki-link";
+pub const CLIENT_ID: &str = "kontiki-link";
 
 /// Makes the connector of a link. The error names the setting that is wrong.
 pub type MakeConnector = fn(&SourceAccess) -> std::result::Result<Arc<dyn Connector>, String>;

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{Layout, Result, Source, check};
+use crate::metadata::config::schemas::{KEY_VALIDATION, SCHEMAS_TOPIC, VALUE_VALIDATION};
 use crate::metadata::security::{
     AclBinding, AclOperation, AclPermission, PatternType, ResourceType,
 };
@@ -208,6 +209,11 @@ impl Source {
             let Ok(topic) = layout.topic(&name) else { continue };
             let is_denied = topic.is_denied(AclOperation::Write);
             let is_allowed = (!(is_denied && fenced.contains(&name))).then_some(!is_denied);
+            let config =
+                |key: &str| Some(&*configs.iter().flatten().find(|it| it.key == key)?.value);
+            let lacks_alter =
+                rollback_needs_alter(&name, config) && topic.is_denied(AclOperation::Alter);
+            let is_allowed = if lacks_alter { Some(false) } else { is_allowed };
             let size = configs.iter().flatten().find(|it| it.key == "max.message.bytes");
             let batch_size_max = size.and_then(|it| it.value.parse().ok());
             limits.insert(name, WriteLimit { is_allowed, batch_size_max });
@@ -256,6 +262,26 @@ impl Source {
             }
         }
         Ok(sizes)
+    }
+}
+
+/// Whether the source is a Kontiki whose schema registry can guard the topic.
+pub fn rollback_needs_alter<'a>(topic: &str, config: impl Fn(&str) -> Option<&'a str>) -> bool {
+    let is_guarded = |key| topic == SCHEMAS_TOPIC || config(key) == Some("true");
+    config("log.durability").is_some()
+        && [KEY_VALIDATION, VALUE_VALIDATION].into_iter().any(is_guarded)
+}
+
+/// The ACL that `--fence-source` adds.
+pub fn fence_of(topic: &str) -> AclBinding {
+    AclBinding {
+        resource_type: ResourceType::Topic,
+        resource_name: topic.to_owned(),
+        pattern_type: PatternType::Literal,
+        principal: "User:*".to_owned(),
+        host: AclBinding::WILDCARD.to_owned(),
+        operation: AclOperation::Write,
+        permission: AclPermission::Deny,
     }
 }
 

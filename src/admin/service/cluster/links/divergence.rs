@@ -11,6 +11,7 @@ use crate::broker::link::status::LinkStatus;
 use crate::client::share_groups::is_share;
 use crate::client::{Admin, LogReader, OffsetQuery};
 use crate::controller::link::AddedChange;
+use crate::metadata::config::schemas::SCHEMAS_TOPIC;
 use crate::metadata::link::Start;
 use crate::protocol::ErrorCode;
 use crate::service::cluster::Result;
@@ -142,6 +143,15 @@ impl Rejoining {
                     "{cause}; pass --truncate to save and cut off those records, or --set-aside \
                      to keep its logs as -stray directories and copy it again"
                 )),
+            }
+            if name == SCHEMAS_TOPIC && ends != *cuts {
+                let texts = match allowed {
+                    OnDivergence::Refuse => &mut plan.problems,
+                    _ => &mut plan.warnings,
+                };
+                texts.push(format!(
+                    "the schemas beyond the cut-over of {name} will no longer be served; if records use them, first copy them to the other cluster with `kontiki schema import`"
+                ));
             }
             let start = if continues {
                 Start::Adopt { topic_id, ends: cuts.clone(), since_ms: *cut_over_ms }

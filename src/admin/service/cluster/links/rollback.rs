@@ -24,6 +24,7 @@ use crate::client::{LogReader, OffsetQuery, unexpected};
 use crate::controller::link::{LinkChange, topic_flags};
 use crate::link::source::{AT_ONCE, WriteLimit};
 use crate::metadata::InternalTopic;
+use crate::metadata::config::schemas::SCHEMAS_TOPIC;
 use crate::metadata::link::MirrorState;
 use crate::protocol::ErrorCode;
 use crate::service::cluster::{ClusterService, Error, Result, refused};
@@ -226,7 +227,17 @@ async fn check_topics(
         count(others.len(), "topic"),
         others.join(", ")
     );
-    Ok(Vec::from_iter((!others.is_empty()).then_some(text)))
+    let mut warnings = Vec::from_iter((!others.is_empty()).then_some(text));
+    let schemas = status.mirrors.iter().find(|it| &*it.name.topic == SCHEMAS_TOPIC);
+    if view.topics.contains_key(SCHEMAS_TOPIC)
+        && !topics.iter().any(|it| it == SCHEMAS_TOPIC)
+        && schemas.is_none_or(|it| it.state == MirrorState::Stopped)
+    {
+        warnings.push(format!(
+            "{SCHEMAS_TOPIC} does not go back, so the source lacks the schemas that were registered here; import them there, as with `kontiki schema import`"
+        ));
+    }
+    Ok(warnings)
 }
 
 async fn read_groups(
@@ -319,10 +330,17 @@ impl Returning<'_> {
         report.groups = self.groups.keys().cloned().collect();
 
         let ends = self.calls.ends(self.topics).await?;
-        let each = Vec::from_iter(
-            self.mirrors.iter().map(|it| Box::pin(self.partition(it, bounds, &ends, mode))),
-        );
-        report.partitions = stream::iter(each).buffered(AT_ONCE).try_collect().await?;
+        report.partitions.clear();
+        // No record reaches the source before its schema.
+        for is_schemas in [true, false] {
+            let each = Vec::from_iter(
+                (self.mirrors.iter())
+                    .filter(|it| (&*it.name.topic == SCHEMAS_TOPIC) == is_schemas)
+                    .map(|it| Box::pin(self.partition(it, bounds, &ends, mode))),
+            );
+            let done: Vec<_> = stream::iter(each).buffered(AT_ONCE).try_collect().await?;
+            report.partitions.extend(done);
+        }
         Box::pin(self.commit_groups(report, matches!(mode, Mode::Check))).await
     }
 

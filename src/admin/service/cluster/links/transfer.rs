@@ -15,7 +15,8 @@ use super::merge::Merger;
 use super::rollback::ReturnedPartition;
 use crate::broker::link::questions::{Answer, Question, WriteRules};
 use crate::client::unexpected;
-use crate::link::source::WriteLimit;
+use crate::link::source::{WriteLimit, rollback_needs_alter};
+use crate::metadata::config::schemas::SCHEMAS_TOPIC;
 use crate::protocol::ErrorCode;
 use crate::record::{
     Batch, DECOMPRESSED_SIZE_MAX, as_produced, batches, end_marker, records, visit_timestamps,
@@ -84,9 +85,15 @@ impl Transfer<'_> {
 
     fn grown(&self, source_end: Offset) -> Error {
         let (name, cut_over) = (self.name, self.cut_over);
+        let remedy = match &*name.topic {
+            SCHEMAS_TOPIC => {
+                ". Import the new schemas at the source, as with `kontiki schema import`, and choose the other topics with --topic"
+            }
+            _ => "",
+        };
         let message = format!(
             "{name} was cut over at offset {cut_over} and ends at {source_end} at the source, \
-             with records that are not from here; the two logs cannot be merged"
+             with records that are not from here; the two logs cannot be merged{remedy}"
         );
         refused(ErrorCode::InvalidRequest, message)
     }
@@ -94,13 +101,16 @@ impl Transfer<'_> {
     fn check(&self, held: &Held, limit: WriteLimit) -> Result<()> {
         let (name, offset) = (self.name, held.header.base_offset);
         let size = as_produced(&held.batch(), (0, 0), 0).map_err(unreadable)?.len();
+        let config = |key: &str| self.rules.configs.get(key).map(String::as_str);
+        let rights =
+            if rollback_needs_alter(&name.topic, config) { "Write and Alter" } else { "Write" };
         let message = match limit.batch_size_max {
             _ if limit.is_allowed == Some(false) && self.rules.stays_fenced => format!(
                 "an ACL that the link did not set denies all users to write to {name} at the \
                  source; remove it"
             ),
             _ if limit.is_allowed == Some(false) => format!(
-                "the source would refuse the records of {name}; grant the link's user Write on \
+                "the source would refuse the records of {name}; grant the link's user {rights} on \
                  the topic"
             ),
             Some(max) if size as u64 > u64::from(max) => format!(

@@ -1,0 +1,118 @@
+//! Draws requests to the schema registry between the generator's steps, from a random stream of its own.
+
+use kontiki_schemas::registry::Call;
+use serde_json::json;
+
+use super::{Effect, Entry, SchemaStep, Stage};
+use crate::model::{FaultKind, Model, Setup};
+use crate::types::random::Seeded;
+
+/// The clients of the registry.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Registrar {
+    random: Seeded,
+    /// Those that get new versions. One is replaced when its deletion is drawn, which may arrive late.
+    subjects: [String; 3],
+}
+
+impl Registrar {
+    /// Configs of `_schemas` with which it is compacted during a run. The last one removes tombstones too.
+    pub const COMPACTION: [(&str, &str); 3] = [
+        ("segment.ms", "200"),
+        ("min.cleanable.dirty.ratio", "0"),
+        ("delete.retention.ms", "1000"),
+    ];
+
+    /// Whether the seed has a registry by default. Older metadata could forget `_schemas`.
+    pub fn suits(setup: &Setup) -> bool {
+        setup.seed % 11 < 4 && !setup.faults.contains(&FaultKind::OldMetadata)
+    }
+
+    /// At the start of a run.
+    pub fn new(seed: u64) -> Self {
+        Self { random: Seeded(seed ^ 0x7363_6865), subjects: ["a", "b", "c"].map(str::to_owned) }
+    }
+
+    /// All versions, also the deleted ones.
+    pub fn list() -> SchemaStep {
+        SchemaStep { call: Call::get("/schemas?deleted=true"), effect: Effect::List }
+    }
+
+    /// A registration that nothing forbids.
+    pub fn new_subject(model: &Model) -> SchemaStep {
+        register(model, &format!("new{}", model.schemas.entries.len()), "int", None)
+    }
+
+    /// Sometimes a step. The model must have the end of the one before.
+    pub fn draw(&mut self, model: &Model) -> Option<SchemaStep> {
+        let entries = &model.schemas.entries;
+        let is_there = |it: &Entry| it.most != Stage::Absent && it.least != Stage::Gone;
+        // The newest ones, because the highest id is the easiest to forget.
+        let known = (0..entries.len())
+            .rev()
+            .filter(|it| is_there(&entries[*it]) && !entries[*it].is_doubtful);
+        let known = Vec::from_iter(known.take(3));
+        let index = known.get(self.random.below(known.len())).copied();
+        let (path, mut indexes) = match self.random.below(20) {
+            0..5 => {
+                let subject = &self.subjects[self.random.below(self.subjects.len())];
+                let kind = ["int", "int", "string"][self.random.below(3)];
+                let target = index.map(|it| &entries[it]).filter(|it| {
+                    it.subject != *subject && !it.has_reference && self.random.below(2) == 0
+                });
+                return Some(register(model, subject, kind, target));
+            }
+            5..7 => return Some(Self::list()),
+            7..11 => {
+                let it = &entries[index?];
+                (format!("{}/versions/{}", it.subject, it.place?.1), vec![index?])
+            }
+            11 => {
+                let subject = &entries[index?].subject;
+                if entries.iter().any(|it| it.subject == *subject && it.is_doubtful) {
+                    return None;
+                }
+                self.subjects.iter_mut().filter(|it| *it == subject).for_each(|it| it.push('x'));
+                let all = (0..entries.len())
+                    .filter(|it| entries[*it].subject == *subject && is_there(&entries[*it]));
+                (subject.clone(), all.collect())
+            }
+            _ => return None,
+        };
+        let is_permanent = indexes.iter().all(|it| entries[*it].least == Stage::Deleted);
+        let stage = if is_permanent { Stage::Gone } else { Stage::Deleted };
+        indexes.retain(|it| entries[*it].least < stage);
+        let call = Call::new("DELETE", format!("/subjects/{path}?permanent={is_permanent}"), "");
+        Some(SchemaStep { call, effect: Effect::Delete(indexes, stage) })
+    }
+}
+
+/// Two schemas of a subject are compatible if they have the same `kind`.
+pub(super) fn register(
+    model: &Model,
+    subject: &str,
+    kind: &str,
+    target: Option<&Entry>,
+) -> SchemaStep {
+    let (name, other) =
+        (format!("f{}", model.schemas.entries.len()), target.map_or("int", |it| &it.subject));
+    let own = json!({ "name": name, "type": ["null", other], "default": null });
+    let fields = [json!({ "name": "kind", "type": kind }), own];
+    let schema = json!({ "type": "record", "name": subject, "fields": fields });
+    let version = target.and_then(|it| Some(it.place?.1));
+    let reference = version.map(|it| json!({ "name": other, "subject": other, "version": it }));
+    let body = json!({ "schema": schema.to_string(), "references": reference.as_slice() });
+    SchemaStep {
+        call: Call::new("POST", format!("/subjects/{subject}/versions"), body.to_string()),
+        effect: Effect::Register(Entry {
+            subject: subject.to_owned(),
+            schema,
+            has_reference: reference.is_some(),
+            place: None,
+            least: Stage::Absent,
+            most: Stage::Absent,
+            is_doubtful: false,
+        }),
+    }
+}

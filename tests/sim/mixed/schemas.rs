@@ -1,0 +1,96 @@
+//! Requests to the schema registry, in the seeds that have one.
+
+use std::sync::Arc;
+
+use kontiki_admin::model::{Anomaly, Outcome, Registrar, SchemaStep};
+use kontiki_broker::broker::Broker;
+use kontiki_control::metadata::config::schemas::SCHEMAS_TOPIC;
+use kontiki_protocol::types::tasks::sleep;
+use kontiki_protocol::types::{ConfigResource, NodeId};
+use kontiki_schemas::registry::{Code, Request};
+
+use super::driver::{Driver, HEALED_WITHIN, LOOK_EVERY};
+use super::operator::alter_configs;
+use super::{elapsed, note};
+
+impl Driver<'_> {
+    /// In most runs, `_schemas` is created at once and compacted eagerly. In the others, it is created under faults.
+    pub(super) async fn open_registry(&mut self) {
+        self.registrar = Some(Registrar::new(self.setup.seed));
+        if self.setup.seed % 13 < 10 {
+            self.register_schema().await;
+            let configs = Registrar::COMPACTION.map(|(key, value)| (key, Some(value.to_owned())));
+            let request = alter_configs(ConfigResource::Topic(SCHEMAS_TOPIC.into()), configs);
+            note(format!("compaction of schemas: {:?}", self.cluster.administer(request).await));
+        }
+    }
+
+    async fn ask_registry(&self, node: NodeId, step: &SchemaStep) -> Result<String, Outcome> {
+        let request = Request::route(step.call.clone()).expect("a known route");
+        let ask = move |broker: Arc<Broker>| async move {
+            Ok(broker.call_registry(request, Arc::new(|_| true)).await)
+        };
+        let answer = self.cluster.at(node, ask).await;
+        let (call, size) = (&step.call, answer.as_ref().map(|it| it.as_ref().map(String::len)));
+        note(format!("{} {} at {node}: {size:?}", call.method, call.target));
+        match answer {
+            Ok(Ok(body)) => Ok(body),
+            Ok(Err(failure)) if !failure.is(Code::TimedOut) => Err(Outcome::Refused),
+            _ => Err(Outcome::Unknown),
+        }
+    }
+
+    /// Returns whether it succeeded.
+    async fn take_schema_step(&mut self, step: &SchemaStep) -> bool {
+        let Ok(node) = self.cluster.any_broker() else { return false };
+        let answer = self.ask_registry(node, step).await;
+        self.model.end_schema_step(step, answer.as_deref().map_err(|it| *it));
+        answer.is_ok()
+    }
+
+    /// Between two of the generator's steps.
+    pub(super) async fn use_registry(&mut self) {
+        if let Some(step) = self.registrar.as_mut().and_then(|it| it.draw(self.model)) {
+            self.take_schema_step(&step).await;
+        }
+    }
+
+    /// A healed cluster must take a new schema.
+    pub(super) async fn register_schema(&mut self) {
+        let deadline = elapsed() + HEALED_WITHIN;
+        while self.registrar.is_some()
+            && !self.has_failed()
+            && !self.take_schema_step(&Registrar::new_subject(self.model)).await
+        {
+            if elapsed() > deadline {
+                self.report(Anomaly::Blocked, None, "no schema can be registered".to_owned());
+            }
+            sleep(5 * LOOK_EVERY).await;
+        }
+    }
+
+    /// Every broker must list what the model has.
+    pub(super) async fn judge_schemas(&mut self) {
+        let deadline = elapsed() + HEALED_WITHIN;
+        for node in self.cluster.running_brokers() {
+            while self.registrar.is_some()
+                && !self.has_failed()
+                && self.facts.brokers.contains(&node)
+            {
+                if let Ok(body) = self.ask_registry(node, &Registrar::list()).await {
+                    self.findings.extend(self.model.judge_schemas(&body));
+                    break;
+                }
+                if elapsed() > deadline {
+                    self.report(
+                        Anomaly::Unavailable,
+                        None,
+                        format!("broker {node} lists no schemas"),
+                    );
+                }
+                sleep(LOOK_EVERY).await;
+                self.look();
+            }
+        }
+    }
+}
