@@ -18,6 +18,6 @@ fuzz-security:
 	set -e; for name in $(or $(PARSER),$(filter-out schema-%,$(notdir $(wildcard fuzz/seeds/*)))); do mkdir -p fuzz/corpus/$$name; \
 	PARSER=$$name $(MAKE) fuzz-target TARGET=security_parser ARGS="-max_len=4096 $(ARGS) fuzz/corpus/$$name fuzz/seeds/$$name"; done
 
-# The same for each decoder of records, with its schema.
+# The same for each decoder of records, with its schema, and for each parser of the schema registry.
 fuzz-schemas:
 	$(MAKE) fuzz-security PARSER="$(notdir $(wildcard fuzz/seeds/schema-*))"

@@ -2,6 +2,8 @@
 //!
 //! Each function takes any bytes, and panics if its parser breaks a rule. `fuzz/seeds/NAME` has valid inputs for it.
 
+use kontiki_schemas::{fuzz as registry, language};
+
 use crate::net::tls;
 use crate::security::sasl::{gssapi, jaas, oauth, plain, scram};
 use crate::security::{acl, node_principals};
@@ -31,6 +33,10 @@ const PARSERS: &[(&str, Check)] = &[
     ("schema-internal", schema::fuzz::internal),
     ("schema-json", schema::fuzz::json),
     ("schema-protobuf", schema::fuzz::protobuf),
+    ("schema-registry-api", registry::api),
+    ("schema-registry-avro", |it| registry::language(language::AVRO, it)),
+    ("schema-registry-json", |it| registry::language(language::JSON, it)),
+    ("schema-registry-protobuf", |it| registry::language(language::PROTOBUF, it)),
     ("scram", scram::fuzz),
 ];
 

@@ -81,6 +81,7 @@ SUITES = [
     with_libraries("console", "tests/console/run", [NODE, *debian("chromium", "nginx")]),
     with_libraries("api", "tests/api/run", [VENV]),
     with_libraries("compat", "tests/compat/run", [VENV, *JAVA], '"$BIN"'),
+    with_libraries("registry", "tests/registry/run", [VENV, NODE, *JAVA, Need("go", conda="go")]),
     with_libraries("link", "tests/link/run", [*JAVA, *debian("openssl")]),
     with_libraries("bucket", "tests/bucket/run", [NODE, Need("micromamba"), *debian("openssl")]),
     with_libraries("tier", "tests/tier/run", [NODE, Need("micromamba"), *JAVA, *debian("openssl")]),

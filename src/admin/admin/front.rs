@@ -24,6 +24,8 @@ pub(crate) struct Front {
     /// Runs the `/v1` handlers. `None` runs them on the listener's runtime.
     pub(crate) api_runtime: Option<Handle>,
     pub(crate) memory: Memory,
+    /// The port serves the schema registry instead of the admin API.
+    pub(crate) is_registry: bool,
     pub(crate) link_tasks: Arc<super::links::tasks::Tasks>,
 }
 
@@ -53,6 +55,7 @@ impl From<&AdminApi> for Front {
             access: Arc::default(),
             brokers: None,
             host: None,
+            is_registry: false,
             api_runtime: None,
             link_tasks: Arc::default(),
             memory: Memory::default(),

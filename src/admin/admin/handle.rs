@@ -35,9 +35,12 @@ where
     B::Data: Send,
     B::Error: Into<Box<dyn StdError + Send + Sync>>,
 {
+    let front: Front = front.into();
+    if front.is_registry {
+        return Box::pin(super::registry::handle(front, request)).await;
+    }
     let is_from_console = console::is_sender_of(request.headers());
-    let mut response =
-        answer(front.into(), routes, request).await.unwrap_or_else(Problem::into_response);
+    let mut response = answer(front, routes, request).await.unwrap_or_else(Problem::into_response);
     if is_from_console {
         console::rename_challenge(response.headers_mut());
     }
@@ -119,7 +122,7 @@ where
 }
 
 /// `operation` is `None` for an unknown route.
-async fn admit(
+pub(super) async fn admit(
     front: &Front,
     head: &Parts,
     operation: Option<Operation>,

@@ -81,6 +81,19 @@ impl Memory {
         take(&self.views, least + service.metadata_rows() * ROW_SIZE).await
     }
 
+    /// Waits for room to run a request of the schema registry. Most need so little that slow ones cannot use it up.
+    pub(super) async fn reserve_for_schemas(&self, path: &str) -> Result<Grant, Problem> {
+        take(
+            &self.views,
+            if ["schemas", "subjects"].contains(&path.trim_matches('/')) {
+                GROUPS_SIZE
+            } else {
+                FREE_SIZE / 4
+            },
+        )
+        .await
+    }
+
     /// Completes when the connection must be closed, because its client does not read a response that others wait for.
     pub(super) async fn outwait(&self, unsent: &Unsent) {
         let (mut responses, pools) =

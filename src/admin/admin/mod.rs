@@ -35,8 +35,10 @@ mod output;
 mod problem;
 mod quotas;
 mod records;
+mod registry;
 mod route;
 mod scalars;
+mod subjects;
 mod topics;
 mod users;
 

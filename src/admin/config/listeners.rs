@@ -10,6 +10,7 @@ mod listeners_test;
 mod named;
 mod notes;
 mod quorum;
+mod registry;
 mod security;
 
 use self::address::{is_loopback, is_wildcard, overlap};
@@ -47,6 +48,8 @@ pub struct Topology {
     pub admin: Listener,
     /// `admin.listener` is unset in a configuration written for Kafka, so another port may replace the default.
     pub(crate) admin_may_move: bool,
+    /// Of the built-in schema registry.
+    pub(crate) registry: Option<Listener>,
     pub(crate) quorum: QuorumSettings,
     /// Warnings about settings that are valid but probably not intended.
     pub notes: Vec<String>,
@@ -180,6 +183,7 @@ impl<'a> Reader<'a> {
             plaintext: self.plaintext(named.controller.as_ref()),
             controller: named.controller,
             admin: self.single_listener(ADMIN_LISTENER, ADVERTISED_ADMIN_LISTENER, None),
+            registry: self.registry_listener(roles),
             admin_may_move: self.is_kafka_style()
                 && self.given(ADMIN_LISTENER).or(self.given(ADVERTISED_ADMIN_LISTENER)).is_none(),
             quorum,

@@ -7,7 +7,8 @@ use socket2::{Domain, SockRef, Socket, Type};
 
 use super::Error;
 use crate::config::{Config, Listener, NamedListener, Topology};
-use crate::types::log::warn;
+use crate::types::log::{info, warn};
+use crate::types::settings::keys::REGISTRY_LISTENERS;
 use crate::types::{Endpoints, HostPort};
 
 const ADMIN_KEY: &str = "admin.listener";
@@ -24,6 +25,7 @@ pub(super) struct Listeners {
     pub(super) shared: Option<Listening>,
     pub(super) peer: Vec<Listening>,
     pub(super) admin: TcpListener,
+    pub(super) registry: Option<TcpListener>,
 }
 
 impl Listeners {
@@ -34,6 +36,7 @@ impl Listeners {
             client: Ports(client),
             shared: Ports(shared).listen()?.pop(),
             peer: Ports::bind(&mut topology.peers)?.listen()?,
+            registry: topology.registry.as_ref().map(listen_for_registry).transpose()?,
             admin: listen_for_admin(&topology)?,
             topology,
         })
@@ -74,6 +77,12 @@ fn listen_for_admin(topology: &Topology) -> Result<TcpListener, Error> {
         address = %listener.local_addr()?,
         "the default admin port is taken; serving admin HTTP on a free port (set {ADMIN_KEY} for a fixed one)"
     );
+    Ok(listener)
+}
+
+fn listen_for_registry(listener: &Listener) -> Result<TcpListener, Error> {
+    let listener = Port::bind(REGISTRY_LISTENERS, listener)?.listen()?;
+    info!(address = %listener.local_addr()?, "schema registry listening");
     Ok(listener)
 }
 
@@ -132,6 +141,7 @@ impl Port {
 pub(super) fn advice(key: &str) -> &'static str {
     match key {
         ADMIN_KEY => "choose another address with that setting or --admin-listen",
+        REGISTRY_LISTENERS => "choose another address with that setting",
         "peer.listener" => "choose another address with that setting, --peer-listen or --peers",
         _ => "choose another address with that setting or --listen",
     }

@@ -198,7 +198,7 @@ impl Start<'_> {
     ) -> Result<bool, Error> {
         let metadata_at_start = parts.quorum.image();
         let peer_server = self.serve_peers(parts, listeners.peer, listeners.shared)?;
-        self.serve_admin(parts, listeners.admin)?;
+        self.serve_admin(parts, listeners.admin, listeners.registry)?;
         tokio::select! {
             biased; // A node that is told to stop opens no logs.
             _ = cancelled => return Ok(false),
@@ -305,7 +305,12 @@ impl Start<'_> {
         Ok(server)
     }
 
-    fn serve_admin(&self, parts: &Arc<Parts>, listener: TcpListener) -> io::Result<()> {
+    fn serve_admin(
+        &self,
+        parts: &Arc<Parts>,
+        listener: TcpListener,
+        for_schemas: Option<TcpListener>,
+    ) -> io::Result<()> {
         let (mut registry, listeners) = (telemetry::registry(), &self.settings.listeners);
         if listeners.tls.all().next().is_some() {
             listeners.tls.metrics.register(&mut registry);
@@ -354,16 +359,21 @@ impl Start<'_> {
             host: Some(self.endpoints.admin.host.as_str().into()),
             api_runtime: Some(self.control.admin_api().clone()),
             link_tasks: Arc::default(),
+            is_registry: false,
             memory: admin::Memory::new(server::http_memory(self.settings.sizing.requests_memory)),
         };
         let _entered = self.control.admin().enter();
-        let acceptor = Acceptor::new("ADMIN", tokio::net::TcpListener::from_std(listener)?);
-        tokio::spawn(boxed(admin::serve_at_most(
-            self.connections.admin,
-            acceptor.with_tls(listeners.tls.admin.clone()),
-            front,
-            self.stopped.clone(),
-        )));
+        for (listener, is_registry) in
+            [(listener, false)].into_iter().chain(for_schemas.zip(Some(true)))
+        {
+            let acceptor = Acceptor::new("ADMIN", tokio::net::TcpListener::from_std(listener)?);
+            tokio::spawn(boxed(admin::serve_at_most(
+                self.connections.admin,
+                acceptor.with_tls(listeners.tls.admin.clone()),
+                admin::Front { is_registry, ..front.clone() },
+                self.stopped.clone(),
+            )));
+        }
         Ok(())
     }
 

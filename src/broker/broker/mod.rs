@@ -44,6 +44,7 @@ mod quotas;
 mod reconciler;
 mod registry;
 mod salvage;
+pub mod schemas;
 mod serving;
 mod settings;
 pub mod share;
@@ -57,7 +58,7 @@ mod transactions;
 mod wiring;
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -111,6 +112,7 @@ const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
 
 /// This node's broker.
 pub struct Broker {
+    this: Weak<Self>,
     identity: Arc<Identity>,
     control: Arc<dyn ControlPlane>,
     publication: Arc<Publication>,
@@ -129,6 +131,7 @@ pub struct Broker {
     coordinators: Arc<Coordinators>,
     links: Arc<link::Links>,
     tiering: Arc<tier::Tiering>,
+    schemas: schemas::Schemas,
     marker_demands: Demands,
     completions: Completions,
     internal_topics: InternalTopicsConfig,

@@ -11,12 +11,14 @@ use tokio::time::{Instant, timeout_at};
 use super::metrics::topic_metrics::BatchSize;
 use super::partition::{FetchLimits, FetchedSlice, Partition, ProduceOutcome, TierQuery, TrimResult};
 use super::purgatory::FetchWaiter;
+use super::schemas::Validator;
 use super::tier::Waiting;
 use super::{Broker, Enlisting, FetchQuery, cold_read, disk_watch, producer_limit};
 use crate::coordinator::InternalTopic;
 use crate::metadata::BrokerImage;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{ListedOffset, OffsetQuery, PartitionError, Produced, ReplicaState};
+use crate::record::schema_ids::{IdCheck, SchemaIds};
 use crate::storage::Admission;
 use crate::storage::open_files::slices_per_fetch_max;
 #[cfg(feature = "simulation")]
@@ -26,6 +28,8 @@ use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition, time};
 /// Longest wait of a fetch: its memory is kept that long.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(60);
 
+/// An append, and the validator that refused it.
+type Attempt = (ProduceOutcome, Option<Box<Validator>>);
 type IsReachable<'a> = &'a (dyn Fn(&BrokerImage) -> bool + Sync);
 
 impl Broker {
@@ -37,8 +41,20 @@ impl Broker {
         acks: i16,
         timeout: Duration,
     ) -> impl Future<Output = Vec<Result<Produced, PartitionError>>> + Send + 'static + use<> {
+        self.produce_as(entries, acks, timeout, false)
+    }
+
+    /// As [`Broker::produce`]. What a link's rollback returns was accepted by the other cluster, and passes the registry's guards.
+    #[doc(hidden)]
+    pub fn produce_as(
+        &self,
+        entries: Vec<(TopicIdPartition, BytesMut)>,
+        acks: i16,
+        timeout: Duration,
+        is_rollback: bool,
+    ) -> impl Future<Output = Vec<Result<Produced, PartitionError>>> + Send + 'static + use<> {
         let admitted = |(id, batch)| (id, batch, Ok(Admission::default()));
-        counted(self.append_all(entries.into_iter().map(admitted), acks, timeout))
+        counted(self.append_all(entries.into_iter().map(admitted), acks, timeout, is_rollback))
     }
 
     /// As [`Broker::produce`], of batches that the coordinator of their transaction was asked about.
@@ -53,7 +69,7 @@ impl Broker {
             (id, batch, enlisted.map(|guard| Admission { guard, ..Admission::default() }))
         };
         let entries = entries.into_iter().zip(enlisting).map(admitted);
-        counted(self.append_all(entries, acks, timeout))
+        counted(self.append_all(entries, acks, timeout, false))
     }
 
     fn append_all(
@@ -61,21 +77,21 @@ impl Broker {
         entries: impl Iterator<Item = (TopicIdPartition, BytesMut, Result<Admission, PartitionError>)>,
         acks: i16,
         timeout: Duration,
-    ) -> Vec<ProduceOutcome> {
+        is_rollback: bool,
+    ) -> Vec<Attempt> {
         let deadline = time::now() + timeout;
         let outcomes = entries.map(|(id, batch, admission)| {
             let size = batch.len() as u64;
-            let outcome = match admission {
-                Ok(admission) => self.append(id, batch, acks, deadline, admission),
-                Err(error) => ProduceOutcome::Done(Err(error)),
-            };
+            let (outcome, validator) = admission
+                .and_then(|admission| self.append(id, batch, acks, deadline, admission, is_rollback))
+                .unwrap_or_else(|error| (ProduceOutcome::Done(Err(error)), None));
             if matches!(outcome, ProduceOutcome::Done(Err(_))) {
                 self.metrics.produce_refusals.inc();
             } else {
                 self.metrics.produced_batches.inc();
                 self.metrics.produced_bytes.inc_by(size);
             }
-            outcome
+            (outcome, validator)
         });
         disk_watch::append_together(|| outcomes.collect())
     }
@@ -146,33 +162,30 @@ impl Broker {
         acks: i16,
         deadline: std::time::Instant,
         admission: Admission,
-    ) -> ProduceOutcome {
+        is_rollback: bool,
+    ) -> Result<Attempt, PartitionError> {
         if !matches!(acks, -1..=1) {
             let message = format!("acks must be -1, 0 or 1, not {acks}");
-            return ProduceOutcome::Done(Err(PartitionError::new(
-                ErrorCode::InvalidRequiredAcks,
-                message,
-            )));
+            return Err(PartitionError::new(ErrorCode::InvalidRequiredAcks, message));
         }
-        let admitted = self.find_writable(id).and_then(|partition| {
-            if let Some(quotas) = &self.quotas {
-                producer_limit::admit(&quotas.producer_ids, &partition, &batch).map_err(
-                    |limit| PartitionError::new(ErrorCode::PolicyViolation, limit.to_string()),
-                )?;
-            }
-            Ok(partition)
-        });
-        match admitted {
-            Ok(partition) => {
-                let size = BatchSize::of(&batch);
-                let outcome = partition.produce(batch, acks, deadline, admission);
-                if !matches!(outcome, ProduceOutcome::Done(Err(_))) {
-                    self.metrics.workload.traffic(&partition).on_produced(size);
-                }
-                outcome
-            }
-            Err(error) => ProduceOutcome::Done(Err(error)),
+        let partition = self.find_writable(id)?;
+        if !is_rollback && self.is_registry_topic(&partition.name().topic) {
+            let message = "only the schema registry writes to this topic";
+            return Err(PartitionError::new(ErrorCode::InvalidTopicException, message));
         }
+        if let Some(quotas) = &self.quotas {
+            producer_limit::admit(&quotas.producer_ids, &partition, &batch)
+                .map_err(|it| PartitionError::new(ErrorCode::PolicyViolation, it.to_string()))?;
+        }
+        let size = BatchSize::of(&batch);
+        let mut validator = if is_rollback { None } else { Validator::of(self, &partition, &batch)? };
+        let mut check = validator.as_mut().map(|it| |ids: &SchemaIds| it.check(ids));
+        let check = check.as_mut().map(|it| it as IdCheck<'_>);
+        let outcome = partition.produce_with(batch, acks, deadline, admission, check);
+        if !matches!(outcome, ProduceOutcome::Done(Err(_))) {
+            self.metrics.workload.traffic(&partition).on_produced(size);
+        }
+        Ok((outcome, validator.and_then(Validator::finish)))
     }
 
     /// Reads all entries; waits while they are fewer than `bytes_min` bytes, no more could be read and none is refused,
@@ -414,12 +427,13 @@ fn searches_files(
 }
 
 /// Waits until all of them count, or have failed.
-async fn counted(outcomes: Vec<ProduceOutcome>) -> Vec<Result<Produced, PartitionError>> {
-    let mut results = Vec::with_capacity(outcomes.len());
-    for outcome in outcomes {
-        results.push(match outcome {
-            ProduceOutcome::Done(result) => result,
-            ProduceOutcome::Wait(waiter) => waiter.await,
+async fn counted(attempts: Vec<Attempt>) -> Vec<Result<Produced, PartitionError>> {
+    let mut results = Vec::with_capacity(attempts.len());
+    for attempt in attempts {
+        results.push(match attempt {
+            (ProduceOutcome::Done(Err(error)), Some(it)) => Err(Box::pin(it.confirm(error)).await),
+            (ProduceOutcome::Done(result), _) => result,
+            (ProduceOutcome::Wait(waiter), _) => waiter.await,
         });
     }
     results

@@ -16,7 +16,7 @@ use super::registry::Registry;
 use super::streams::alter_partition::AlterPartitionSender;
 use super::ticks::Ticks;
 use super::wiring::Wiring;
-use super::{Broker, BrokerConfig, BrokerSetup, ControlPlane, link};
+use super::{Broker, BrokerConfig, BrokerSetup, ControlPlane, link, schemas};
 use crate::metadata::MetadataImage;
 use crate::net::{BoxFuture, Identity, Peers};
 use crate::storage::{self, LogDirs};
@@ -65,7 +65,7 @@ impl Broker {
             let work = wiring.partition_work(recovered);
             let live_settings = work.reconciler.settings.subscribe();
             let thread = PartitionsThread::start(work, control.images())?;
-            let broker = Arc::new(wiring.broker(thread, live_settings));
+            let broker = Arc::new_cyclic(|it| wiring.broker(it.clone(), thread, live_settings));
             let control = &setup.config.control;
             broker.metrics.workload.start(&broker);
             broker.tiering.start();
@@ -74,6 +74,7 @@ impl Broker {
             spawn_on(control, boxed(keep_producer_ids(Arc::downgrade(&broker))));
             spawn_on(&broker.data, boxed(wiring.markers.run(Arc::downgrade(&broker))));
             spawn_on(&broker.data, boxed(link::supervise(Arc::downgrade(&broker))));
+            spawn_on(&broker.data, boxed(schemas::follow(Arc::downgrade(&broker))));
             spawn_on(control, boxed(keep_replicated(Arc::downgrade(&broker))));
             if let Some(quotas) = broker.quotas.clone() {
                 let (registry, metrics) = (Arc::downgrade(&broker.registry), broker.metrics.clone());

@@ -239,6 +239,7 @@ impl<'a> Wiring<'a> {
 
     pub(super) fn broker(
         &self,
+        this: std::sync::Weak<Broker>,
         thread: PartitionsThread,
         live_settings: watch::Receiver<LiveSettings>,
     ) -> Broker {
@@ -270,6 +271,8 @@ impl<'a> Wiring<'a> {
             coordinators: self.coordinators.clone(),
             links: self.links.clone(),
             tiering: self.tiering.clone(),
+            this,
+            schemas: super::schemas::Schemas::default(),
             marker_demands: Demands::default(),
             completions: Completions::default(),
             internal_topics: config.internal_topics.clone(),

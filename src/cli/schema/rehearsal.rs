@@ -99,6 +99,7 @@ impl Rehearsal {
                 default_level: "BACKWARD",
                 writer: "",
                 may_lack_ids: false,
+                wall_ms: 0,
                 size_max: usize::MAX,
                 is_visible: &|_| true,
                 is_cancelled: &|| false,

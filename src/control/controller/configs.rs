@@ -72,6 +72,7 @@ fn alter_resource(
             && current.get(key) != value.as_ref()
         {
             super::link::check_config(image, topic, key)?;
+            value.iter().try_for_each(|value| check_validation(image, key, value))?;
         }
         if wanted.insert(key, value).is_some() {
             return Err(Refusal::new(
@@ -103,6 +104,11 @@ fn alter_resource(
         })
         .chain(mark)
         .collect())
+}
+
+pub(super) fn check_validation(image: &MetadataImage, key: &str, value: &str) -> Result<(), Refusal> {
+    let obstacle = crate::metadata::config::schemas::obstacle(image, key, value);
+    obstacle.map_or(Ok(()), |it| Err(Refusal::new(ErrorCode::InvalidConfig, it)))
 }
 
 /// For subscriptions, Kafka calls an unknown key or an interval out of range an invalid request.

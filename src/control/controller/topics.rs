@@ -116,6 +116,9 @@ impl<'a> Creation<'a> {
             return refuse(ErrorCode::InvalidRequest, "the request carries no new topic id");
         }
         let configs = check_configs(&topic.configs)?;
+        for (key, value) in &configs {
+            super::configs::check_validation(self.image, key, value)?;
+        }
         super::tier::check_configs(self.image, &topic.name, &|_| true, &|key| configs.get(key))?;
         let assignments = if topic.assignments.is_empty() {
             self.place(topic, configs.len(), seed)?

@@ -19,6 +19,7 @@ mod legacy;
 mod marker;
 pub mod records;
 mod rewrite;
+pub mod schema_ids;
 mod selection;
 pub mod validate;
 mod varint;

@@ -61,10 +61,17 @@ impl Records<'_> {
 
 /// The parts of a record that rules look at.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Outline {
+pub(super) struct Outline<C = ()> {
     pub timestamp_delta: i64,
     pub offset_delta: i32,
     pub has_key: bool,
+    pub contents: C,
+}
+
+/// What an [`Outline`] keeps of the key, the value and the headers.
+pub(super) trait Contents: Sized {
+    /// Steps over them, and also says whether there is a key.
+    fn read(record: &mut impl BufRead) -> Option<(bool, Self)>;
 }
 
 /// What bounds the records of one batch.
@@ -81,11 +88,11 @@ impl SizeLimits {
 /// Steps over the records of a body that may be of any size: `visit` sees their outlines, by index. Each of them can be
 /// taken apart, to its last header. What follows the last one is left in `body`.
 #[inline]
-pub(super) fn visit_outlines(
+pub(super) fn visit_outlines<C: Contents>(
     header: &BatchHeader,
     body: &mut dyn BufRead,
     limits: SizeLimits,
-    mut visit: impl FnMut(i32, Outline),
+    mut visit: impl FnMut(i32, Outline<C>),
 ) -> Result<(), Refusal> {
     let mut left = limits.body;
     let mut index = 0;
@@ -129,7 +136,7 @@ fn refuse(index: i32, reason: &str) -> Refusal {
 
 /// The length and outline of the record at the front of `bytes`, and what follows it.
 #[inline]
-fn split_outline(mut bytes: &[u8]) -> Option<(usize, Outline, &[u8])> {
+fn split_outline<C: Contents>(mut bytes: &[u8]) -> Option<(usize, Outline<C>, &[u8])> {
     let length = usize::try_from(varint::read_int(&mut bytes)?).ok()?;
     let (mut record, rest) = bytes.split_at_checked(length)?;
     let outline = read_outline(&mut record).filter(|_| record.is_empty())?;
@@ -137,7 +144,7 @@ fn split_outline(mut bytes: &[u8]) -> Option<(usize, Outline, &[u8])> {
 }
 
 /// Steps over one record of which the length was read.
-fn next_outline(body: &mut dyn BufRead, length: usize) -> Option<Outline> {
+fn next_outline<C: Contents>(body: &mut dyn BufRead, length: usize) -> Option<Outline<C>> {
     if let Some(mut record) = body.fill_buf().ok()?.get(..length) {
         let outline = read_outline(&mut record).filter(|_| record.is_empty());
         body.consume(length);
@@ -148,18 +155,26 @@ fn next_outline(body: &mut dyn BufRead, length: usize) -> Option<Outline> {
 }
 
 #[inline]
-fn read_outline(record: &mut impl BufRead) -> Option<Outline> {
+fn read_outline<C: Contents>(record: &mut impl BufRead) -> Option<Outline<C>> {
     skip(record, 1)?;
     let timestamp_delta = varint::read_long(record)?;
     let offset_delta = varint::read_int(record)?;
-    let has_key = skip_bytes(record)?;
-    skip_bytes(record)?;
-    // A header takes two bytes at least, so a forged count ends with the record.
-    for _ in 0..usize::try_from(varint::read_int(record)?).ok()? {
-        skip_bytes(record)?.then_some(())?;
+    let (has_key, contents) = C::read(record)?;
+    Some(Outline { timestamp_delta, offset_delta, has_key, contents })
+}
+
+impl Contents for () {
+    #[inline]
+    fn read(record: &mut impl BufRead) -> Option<(bool, Self)> {
+        let has_key = skip_bytes(record)?;
         skip_bytes(record)?;
+        // A header takes two bytes at least, so a forged count ends with the record.
+        for _ in 0..usize::try_from(varint::read_int(record)?).ok()? {
+            skip_bytes(record)?.then_some(())?;
+            skip_bytes(record)?;
+        }
+        Some((has_key, ()))
     }
-    Some(Outline { timestamp_delta, offset_delta, has_key })
 }
 
 /// A length and that many bytes; whether there are any, and not null.
@@ -172,7 +187,7 @@ fn skip_bytes(record: &mut impl BufRead) -> Option<bool> {
 }
 
 #[inline]
-fn skip(bytes: &mut impl BufRead, mut size: usize) -> Option<()> {
+pub(super) fn skip(bytes: &mut impl BufRead, mut size: usize) -> Option<()> {
     while size > 0 {
         let step = bytes.fill_buf().ok()?.len().min(size);
         if step == 0 {
@@ -191,7 +206,7 @@ pub fn visit_timestamps(
 ) -> Result<(), Refusal> {
     let header = &batch.header;
     with_body(header.codec(), batch.body(), |body| {
-        visit_outlines(header, body, SizeLimits::NONE, |_, outline| {
+        visit_outlines(header, body, SizeLimits::NONE, |_, outline: Outline| {
             visit(
                 header.offset_of(outline.offset_delta),
                 header.timestamp_of(outline.timestamp_delta),

@@ -6,8 +6,9 @@
 //! another codec, its offsets have gaps, or only Java could decompress it.
 
 use super::decode::{inspect_body, is_ended};
-use super::records::{Outline, SizeLimits, visit_outlines};
+use super::records::{Contents, Outline, SizeLimits, visit_outlines};
 use super::rewrite::rewrite;
+use super::schema_ids::IdCheck;
 use super::{
     Batch, BatchHeader, Compression, DECOMPRESSED_SIZE_MAX, RecordError, Refusal, STORED_SIZE_MAX,
 };
@@ -44,6 +45,15 @@ const RECORD_ERRORS_MAX: usize = 1000;
 
 /// Checks the one batch in `bytes` and corrects its timestamp fields in place.
 pub fn validate(bytes: &mut [u8], rules: &ProduceRules) -> Result<Validated, Refusal> {
+    validate_with(bytes, rules, None)
+}
+
+/// As [`validate`], and checks schema ids in the same pass.
+pub fn validate_with(
+    bytes: &mut [u8],
+    rules: &ProduceRules,
+    ids: Option<IdCheck<'_>>,
+) -> Result<Validated, Refusal> {
     let (batch, rest) = Batch::split_first(bytes)?;
     let header = batch.header;
     if !rest.is_empty() {
@@ -56,7 +66,10 @@ pub fn validate(bytes: &mut [u8], rules: &ProduceRules) -> Result<Validated, Ref
     batch.check_crc()?;
     check_header(&header, rules.by_coordinator)?;
 
-    let findings = Findings::of(&batch, rules)?;
+    let findings = match ids {
+        None => Findings::of(&batch, rules, |(): &()| None)?,
+        Some(check) => Findings::of(&batch, rules, check)?,
+    };
     let mut header = header;
     let max_timestamp_ms =
         if rules.log_append_time { rules.now_ms } else { findings.max_timestamp_ms };
@@ -116,7 +129,11 @@ struct Findings {
 
 impl Findings {
     /// One bad record refuses the batch; a bad timestamp wins over whatever else is wrong with others.
-    fn of(batch: &Batch<'_>, rules: &ProduceRules) -> Result<Self, Refusal> {
+    fn of<C: Contents>(
+        batch: &Batch<'_>,
+        rules: &ProduceRules,
+        mut check: impl FnMut(&C) -> Option<String>,
+    ) -> Result<Self, Refusal> {
         let header = &batch.header;
         let limits = SizeLimits {
             record: if header.is_compressed() {
@@ -129,7 +146,7 @@ impl Findings {
         let mut findings = Self { max_timestamp_ms: -1, is_consecutive: true, is_java_only: false };
         let mut errors = Vec::new();
         let mut is_timestamp_bad = false;
-        let mut visit = |index: i32, outline: Outline| {
+        let mut visit = |index: i32, outline: Outline<C>| {
             let timestamp_ms = header.base_timestamp_ms.wrapping_add(outline.timestamp_delta);
             findings.max_timestamp_ms = findings.max_timestamp_ms.max(timestamp_ms);
             findings.is_consecutive &= outline.offset_delta == index;
@@ -137,6 +154,10 @@ impl Findings {
             if (is_bad || (rules.compacted && !outline.has_key)) && errors.len() < RECORD_ERRORS_MAX
             {
                 errors.push(RecordError { index, reason: rules.reason(timestamp_ms, is_bad) });
+            } else if errors.len() < RECORD_ERRORS_MAX
+                && let Some(reason) = check(&outline.contents)
+            {
+                errors.push(RecordError { index, reason });
             }
             is_timestamp_bad |= is_bad;
         };

@@ -131,7 +131,7 @@ fn the_limit_of_what_is_decompressed_counts_every_byte() {
     let batch = Batch::split_first(&bytes).unwrap().0;
     let visit = |body_size_max| {
         let limits = SizeLimits { record: usize::MAX, body: body_size_max };
-        visit_outlines(&batch.header, &mut batch.body(), limits, |_, _| ())
+        visit_outlines::<()>(&batch.header, &mut batch.body(), limits, |_, _| ())
     };
     assert_eq!(visit(batch.body().len()), Ok(()));
     let limit = batch.body().len() - 1;

@@ -49,6 +49,7 @@ impl Service {
         change: &mut ConfigChange,
     ) -> Result<(), Refusal> {
         self.authorize_config(context, AclOperation::AlterConfigs, &change.resource)?;
+        self.spare_schemas_from_loss(change)?;
         if change.resource.subscription_name().is_some() {
             // A controller of an older release would answer that there is no such topic.
             require_level(&self.node.image(), GROUP_TYPES_LEVEL)?;

@@ -131,14 +131,18 @@ impl Service {
             }
             ControllerRequest::DeleteTopics { topics } => {
                 self.policy.require_deletion_enabled()?;
-                if self.allows(context, Delete, Resource::Cluster) {
-                    return Ok(Denied::none());
-                }
-                Ok(Denied::remove(topics, |it| self.authorize_deletion(context, it)))
+                let deletes_any = self.allows(context, Delete, Resource::Cluster);
+                Ok(Denied::remove(topics, |it| {
+                    if !deletes_any {
+                        self.authorize_deletion(context, it)?;
+                    }
+                    self.spare_schemas_from_deletion(it)
+                }))
             }
             ControllerRequest::CreatePartitions { topics, .. } => {
                 Ok(Denied::remove(topics, |it| {
-                    self.authorize(context, Alter, Resource::Topic(&it.name))
+                    self.authorize(context, Alter, Resource::Topic(&it.name))?;
+                    self.spare_schemas(&it.name, "add partitions to")
                 }))
             }
             ControllerRequest::AlterConfigs { changes, .. } => {

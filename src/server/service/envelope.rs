@@ -18,6 +18,7 @@ use super::link_calls::added::{
     AskSourceV2, CheckTruncation, DescribeLinksV2, ReadWriteRules, ReleaseGroup,
 };
 use super::link_calls::{AskSource, DescribeLinks, ListMirrorTopics};
+use super::schemas::CallRegistry;
 use super::share_lag::MeasureShareLag;
 use super::streams_readiness::ExplainStreamsGroup;
 use super::tier_calls::{CheckTier, FindRoot, RepairTier, ReportTiers, RestoreTier};
@@ -67,6 +68,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<RestoreTier>(),
     call::<ListHanging>(),
     call::<AbortHanging>(),
+    call::<CallRegistry>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),
 ]);

@@ -43,6 +43,7 @@ mod operations;
 mod quorum_progress;
 mod records;
 mod replicas;
+pub mod schemas;
 pub mod search;
 mod security;
 pub(crate) mod share_fetch;
@@ -129,6 +130,7 @@ pub struct Policy {
     /// This node's SSL listeners, which must be able to load the stores that a request names.
     pub tls: Arc<[Arc<Tls>]>,
     pub schema_registry: Option<Arc<Registry>>,
+    pub own_registry: Arc<schemas::OwnRegistry>,
     pub workers: search::Workers,
 }
 
@@ -152,6 +154,7 @@ impl Default for Policy {
             partitions_per_page_max: 2000,
             tls: Arc::default(),
             schema_registry: None,
+            own_registry: Arc::default(),
             workers: search::Workers::default(),
         }
     }
@@ -189,6 +192,7 @@ pub struct BrokerService {
 
 impl BrokerService {
     pub fn new(broker: Arc<Broker>, policy: Policy) -> Arc<Self> {
+        policy.own_registry.attach(&broker);
         let node = Arc::new(node::BrokerNode(broker.clone()));
         Arc::new(Self { service: Service::new(node, policy), broker })
     }

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::FutureExt;
+use kontiki_client::link::source::CLIENT_ID as LINK_CLIENT_ID;
 use serde_json::json;
 
-use super::AclOperation::{self, ClusterAction, Delete, Describe, Read, Write};
+use super::AclOperation::{self, Alter, ClusterAction, Delete, Describe, Read, Write};
 use super::denied::Denied;
 use super::metadata_view::broker_address;
 use super::{BrokerService, RequestContext, Resource};
@@ -50,7 +51,11 @@ impl BrokerService {
         timeout: Duration,
     ) -> impl Acknowledgement + use<> {
         let denied = self.remove_denied_batches(context, None, &mut batches);
-        self.broker.produce(batches, acks, timeout).map(|results| denied.merge(results))
+        // The client id only states the intent. The authority is that of an import, which is not checked either.
+        let is_rollback = context.client_id().is_some_and(|it| it.as_str() == LINK_CLIENT_ID)
+            && batches.iter().all(|it| self.authorize_partition(context, Alter, it.0).is_ok());
+        let produced = self.broker.produce_as(batches, acks, timeout, is_rollback);
+        produced.map(|results| denied.merge(results))
     }
 
     /// As [`BrokerService::produce`], for a producer with a transactional id.
@@ -222,7 +227,9 @@ impl BrokerService {
                     let message = "cannot delete records of an internal topic";
                     Err(PartitionError::new(ErrorCode::InvalidTopicException, message))
                 }
-                None => Ok(()),
+                None => self
+                    .spare_schemas(&self.topic_label(id.topic_id), "delete records of")
+                    .map_err(|it| PartitionError::new(it.code, it.message)),
             }
         });
         trail.refuse(&denied, |error| error.code);

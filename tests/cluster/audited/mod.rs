@@ -4,5 +4,6 @@ mod admin_port;
 mod backups;
 mod events;
 mod reasons;
+mod registry;
 mod secrets;
 mod site;

@@ -211,6 +211,16 @@ impl Site {
         request: &str,
         body: &str,
     ) -> (u16, String) {
+        self.http_at(&self.address(id, 0), caller, request, body)
+    }
+
+    pub(super) fn http_at(
+        &self,
+        address: &str,
+        caller: &Caller,
+        request: &str,
+        body: &str,
+    ) -> (u16, String) {
         let login =
             caller.header.as_ref().map(|it| format!("Authorization: {it}\r\n")).unwrap_or_default();
         let request = format!(
@@ -219,11 +229,10 @@ impl Site {
             body.len()
         );
         let mut text = String::new();
-        let exchanged =
-            self.dial(&self.address(id, 0), caller.certificate).and_then(|mut stream| {
-                stream.write_all(request.as_bytes())?;
-                stream.read_to_string(&mut text)
-            });
+        let exchanged = self.dial(address, caller.certificate).and_then(|mut stream| {
+            stream.write_all(request.as_bytes())?;
+            stream.read_to_string(&mut text)
+        });
         match text.get(9..12).and_then(|status| status.parse().ok()) {
             Some(status) => (status, text),
             None => (0, format!("{exchanged:?}")),

@@ -100,8 +100,12 @@ impl Reader<'_> {
         let admin_authenticates = self.admin_rules(topology).anonymous != Anonymous::Everywhere
             || (strip_https(self.text(ADMIN_LISTENER)).is_some()
                 && self.requires_certificate(ADMIN));
-        if !is_loopback(&topology.admin.bind.host) && !admin_authenticates {
-            open.push(format!("{ADMIN_LISTENER}={}", topology.admin.bind));
+        for (key, it) in [
+            (ADMIN_LISTENER, Some(&topology.admin)),
+            (REGISTRY_LISTENERS, topology.registry.as_ref()),
+        ] {
+            let exposed = it.filter(|it| !is_loopback(&it.bind.host) && !admin_authenticates);
+            open.extend(exposed.map(|it| format!("{key}={}", it.bind)));
         }
         let is_allowed = self.given(ALLOW_UNAUTHENTICATED).is_some()
             && self.parsed(ALLOW_UNAUTHENTICATED, false);

@@ -1,11 +1,21 @@
-//! The schema registry that a node decodes records with.
+//! The schema registry that a node decodes records with, and checks of the settings of its own.
+
+use kontiki_schemas::registry::LEVELS;
 
 use crate::config::Reader;
-use crate::config::keys::{REGISTRY_TOKEN, REGISTRY_USER};
+use crate::config::keys::{REGISTRY_LEVEL, REGISTRY_TAKEOVER, REGISTRY_TOKEN, REGISTRY_USER};
 use crate::schema::RegistrySettings;
 use crate::types::settings::check_resolved;
 
 pub(super) fn read(reader: &mut Reader<'_>) -> Option<RegistrySettings> {
+    // These two take effect through the broker's registration.
+    reader.boolean(REGISTRY_TAKEOVER);
+    let level = reader.text(REGISTRY_LEVEL);
+    if !LEVELS.iter().any(|it| it.eq_ignore_ascii_case(level.trim())) {
+        reader
+            .problems
+            .push(format!("{REGISTRY_LEVEL}={level}: expected one of {}", LEVELS.join(", ")));
+    }
     let login = reader.text(REGISTRY_USER).trim();
     let password = login.split_once(':').unwrap_or_default().1;
     let token = reader.text(REGISTRY_TOKEN).trim();

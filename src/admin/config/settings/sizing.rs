@@ -15,7 +15,7 @@ const MIB: u64 = 1 << 20;
 const MEMORY_MIN: u64 = 32 * MIB;
 
 /// Setting, bytes of node memory per unit of it, lowest default, highest default.
-const BY_MEMORY: [(&str, u64, u64, u64); 15] = [
+const BY_MEMORY: [(&str, u64, u64, u64); 16] = [
     (MAX_PARTITIONS, 16 * KIB, 1, 1_000_000),
     (MAX_GROUPS, 32 * KIB, 1, u64::MAX),
     (MAX_OFFSETS, 4 * KIB, 1, u64::MAX),
@@ -29,6 +29,7 @@ const BY_MEMORY: [(&str, u64, u64, u64); 15] = [
     (REQUEST_SIZE, 5, MIB, 100 * MIB),
     (FETCH_BYTES, 8, MIB, 55 * MIB),
     (CLEANER_MEMORY, 16, 16 * MIB, 128 * MIB),
+    (REGISTRY_BYTES, 16, MIB, u64::MAX),
     (TIER_CACHE, 8, MIB, 256 * MIB),
     // A replay reads it into memory.
     (JOURNAL_BYTES, 8, 4 * MIB, journal::SIZE_DEFAULT),

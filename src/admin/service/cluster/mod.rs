@@ -39,6 +39,7 @@ pub(crate) mod records;
 pub mod recovery;
 mod source;
 mod space;
+pub(crate) mod subject_views;
 pub mod tiers;
 pub mod topics;
 pub mod transactions;

@@ -9,8 +9,8 @@ use serde_json::Value;
 use super::source::Source;
 use super::{ClusterService, Result, refused};
 use crate::protocol::ErrorCode;
-use crate::service::schemas::CallRegistry;
-use crate::service::{AclOperation, RequestContext, Resource};
+use crate::service::schemas::{CallRegistry, topic_of};
+use crate::service::{AclOperation, RequestContext};
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Subject {
@@ -117,12 +117,6 @@ impl ClusterService {
         }
         Box::pin(self.source.admin().await?.call_enveloped(&CallRegistry(Call::get(target)))).await
     }
-}
-
-fn topic_of(subject: &str) -> Resource<'_> {
-    Resource::Topic(
-        subject.strip_suffix("-key").or(subject.strip_suffix("-value")).unwrap_or(subject),
-    )
 }
 
 fn parsed<T: DeserializeOwned>(answer: Answer) -> Result<T> {

@@ -89,6 +89,8 @@ kinds! {
         "make room under the limit, or raise it";
     CERTIFICATE_EXPIRED = blocking_error "certificate-expired",
         "replace the key store; the node loads it without a restart";
+    SCHEMA_VALIDATION_BLOCKED = error "schema-validation-blocked",
+        "set schema.registry.listeners, or turn off the topic's confluent.*.schema.validation";
     PROBE_UNANSWERED = warning "probe-unanswered",
         "check the load of both ends, and the network between them";
     NOT_CHECKED = warning "not-checked",
@@ -141,6 +143,16 @@ kinds! {
         "check the source and the link's credentials; if the source is lost, run `kontiki link failover NAME`";
     LINK_INCOMPLETE = warning "link-incomplete",
         "`kontiki link describe NAME` lists all that is not copied";
+    SCHEMAS_UNAVAILABLE = warning "schemas-unavailable",
+        "remove the cause; `kontiki explain partition _schemas 0` shows the state of the registry's topic";
+    SCHEMAS_TOPIC_UNSAFE = warning "schemas-topic-unsafe",
+        "_schemas needs one partition and cleanup.policy=compact";
+    SCHEMAS_FULL = warning "schemas-full",
+        "delete unused subjects permanently, or raise schema.registry.max.bytes";
+    SCHEMAS_SKIPPED = warning "schemas-skipped",
+        "`kontiki consume _schemas` shows the records; register again the schemas that you need";
+    SCHEMA_ID_CONFLICT = warning "schema-id-conflict",
+        "permanently delete the version that no records use";
     SCHEMA_REGISTRY_DOWN = warning "schema-registry-down",
         "check the registry, and the node's schema.registry.* settings";
 }

@@ -101,7 +101,7 @@ impl Observations {
 }
 
 impl Broker {
-    /// Log directories, coordinators, tiers, backups, links and transactions. Call it on the data runtime.
+    /// Log directories, coordinators, tiers, backups, links, schemas and transactions. Call it on the data runtime.
     #[doc(hidden)]
     pub async fn observe(&self, found: &mut Observations) {
         let node = self.node_id();
@@ -121,6 +121,7 @@ impl Broker {
         self.coordinators.transactions.observe(found);
         self.observe_tiers(found);
         self.observe_links(found);
+        self.observe_schemas(found);
         for it in self.hanging_transactions().await.found {
             let cause = format!(
                 "no coordinator will end the transaction of producer {}, so read_committed consumers stop at offset {}",

@@ -10,6 +10,7 @@ use crate::controller::{
 };
 use crate::coordinator::{BATCH_SIZE_MAX, InternalTopic, partition_of};
 use crate::metadata::MetadataImage;
+use crate::metadata::config::schemas::SCHEMAS_TOPIC;
 use crate::protocol::ErrorCode;
 use crate::types::gather::Gather;
 use crate::types::log::{info, warn};
@@ -95,7 +96,24 @@ impl Broker {
         topic: InternalTopic,
         image: &MetadataImage,
     ) -> Result<(), Refusal> {
-        let config = self.internal_topics.of(topic);
+        let mut configs = Vec::new();
+        if topic == InternalTopic::TransactionState {
+            // A transaction may have been committed in a part of its partitions by what would be lost.
+            configs.push(("unclean.leader.election.enable", "false".to_owned()));
+            let min_isr = self.settings.transactions_min_isr;
+            configs.extend(min_isr.map(|count| ("min.insync.replicas", count.to_string())));
+        }
+        self.create_compacted(topic.name(), self.internal_topics.of(topic), configs, image).await
+    }
+
+    /// Succeeds too if the topic exists.
+    pub(in crate::broker) async fn create_compacted(
+        &self,
+        name: &str,
+        config: &InternalTopicConfig,
+        more: Vec<(&str, String)>,
+        image: &MetadataImage,
+    ) -> Result<(), Refusal> {
         let brokers = i16::try_from(image.placeable_brokers().count()).unwrap_or(i16::MAX);
         let mut configs = vec![
             ("cleanup.policy", "compact".to_owned()),
@@ -104,15 +122,10 @@ impl Broker {
             ("max.message.bytes", BATCH_SIZE_MAX.to_string()),
             ("segment.bytes", config.segment_bytes.to_string()),
         ];
-        if topic == InternalTopic::TransactionState {
-            // A transaction may have been committed in a part of its partitions by what would be lost.
-            configs.push(("unclean.leader.election.enable", "false".to_owned()));
-            let min_isr = self.settings.transactions_min_isr;
-            configs.extend(min_isr.map(|count| ("min.insync.replicas", count.to_string())));
-        }
+        configs.extend(more);
         let configs = configs.into_iter().map(|(key, value)| (key.to_owned(), Some(value)));
         let wanted = CreatableTopic {
-            name: topic.name().to_owned(),
+            name: name.to_owned(),
             topic_id: random::uuid(),
             partition_count: config.partition_count,
             replication_factor: config.replication_factor.min(brokers).max(1),
@@ -121,7 +134,7 @@ impl Broker {
         };
         let create = ControllerRequest::CreateTopics { topics: vec![wanted], validate_only: false };
         let unavailable = |refusal: &Refusal| {
-            let message = format!("cannot create {}: {refusal}", topic.name());
+            let message = format!("cannot create {name}: {refusal}");
             Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message))
         };
         match self.admin(PRINCIPAL, create, CREATE_TIMEOUT).await {
@@ -169,14 +182,16 @@ pub(in crate::broker) async fn keep_replicated(broker: Weak<Broker>) {
 impl Broker {
     /// The partitions to which replicas are to be added, if that is for this broker to see to.
     fn raised(&self, image: &MetadataImage) -> Vec<Reassignment> {
-        let leads_first = |topic: &InternalTopic| {
-            let first = image.topic(topic.name()).and_then(|topic| topic.partition(0));
+        let leads_first = |topic: &str| {
+            let first = image.topic(topic).and_then(|topic| topic.partition(0));
             first.is_some_and(|first| first.leader == self.node_id())
         };
-        let raise = |topic: InternalTopic| {
-            raise(image, topic.name(), self.internal_topics.of(topic).replication_factor)
-        };
-        InternalTopic::ALL.into_iter().filter(leads_first).flat_map(raise).collect()
+        let internal = InternalTopic::ALL.map(|it| (it.name(), self.internal_topics.of(it)));
+        let schemas = self
+            .is_registry_topic(SCHEMAS_TOPIC)
+            .then_some((SCHEMAS_TOPIC, &self.internal_topics.offsets));
+        let led = internal.into_iter().chain(schemas).filter(|(topic, _)| leads_first(topic));
+        led.flat_map(|(topic, config)| raise(image, topic, config.replication_factor)).collect()
     }
 }
 

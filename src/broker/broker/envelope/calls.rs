@@ -11,6 +11,7 @@ use crate::broker::link::status::ReportLink;
 use crate::broker::link::sync::{AwaitSync, CopyOffsets, EditOffsets, ListOffsetsIn};
 use crate::broker::metrics::space::ListFullDirectories;
 use crate::broker::metrics::traffic::ReadTraffic;
+use crate::broker::schemas::peer_calls::{AwaitSchemas, FindSchemasEnd, ReadSchemas, WriteSchemas};
 use crate::broker::transactions::FindOwners;
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
@@ -29,6 +30,10 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<EditOffsets>(),
     call::<AwaitSync>(),
     call::<FindOwners>(),
+    call::<FindSchemasEnd>(),
+    call::<ReadSchemas>(),
+    call::<WriteSchemas>(),
+    call::<AwaitSchemas>(),
     #[cfg(test)]
     call::<super::envelope_test::AskNodeId>(),
 ]);

@@ -46,6 +46,7 @@ pub struct Metrics {
     produce_latency: Vec<Arc<Latency>>,
     observed: Arc<OnceLock<Observed>>,
     compaction: CompactionMetrics,
+    pub(super) schemas: super::schemas::SchemaMetrics,
     pub(super) journal: super::metrics::journal_metrics::JournalMetrics,
     pub(super) workload: super::metrics::workload_metrics::WorkloadMetrics,
 }
@@ -54,6 +55,7 @@ impl Metrics {
     /// Adds all of them to the registry of the process.
     pub fn register(&self, registry: &mut Registry) {
         registry.register_collector(Box::new(self.workload.clone()));
+        self.schemas.register(registry.sub_registry_with_prefix("kontiki"));
         let registry = registry.sub_registry_with_prefix("kontiki_broker");
         let mut count = |name: &str, help: &str, counter: &Counter| {
             registry.register(name, help, counter.clone());

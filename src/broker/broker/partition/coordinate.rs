@@ -34,6 +34,37 @@ impl Partition {
         self.write_under(epochs, deadline, |epoch| self.log().append_valid(batch, epoch))
     }
 
+    /// Appends only if the log ends at `end`, and is no mirror.
+    pub(in crate::broker) fn append_at(
+        &self,
+        epoch: LeaderEpoch,
+        end: Offset,
+        mut batch: BytesMut,
+        deadline: Instant,
+    ) -> Result<ProduceOutcome, PartitionError> {
+        let admission = Admission { by_coordinator: true, guard: None };
+        let batch =
+            self.log().validate(&mut batch, time::wall_ms(), admission).map_err(refused_batch)?;
+        self.update(|state, context, after| {
+            leader_under(state, self.me, &(epoch..=epoch))?;
+            self.check_not_mirror()?;
+            if self.log().end_offset() != end {
+                return Err(PartitionError::new(
+                    ErrorCode::OffsetNotAvailable,
+                    "an earlier write is not committed yet",
+                ));
+            }
+            self.append(
+                state,
+                |epoch| self.log().append_valid(batch, epoch),
+                -1,
+                deadline,
+                context,
+                after,
+            )
+        })
+    }
+
     /// As `write_marker`.
     pub fn write_marker_under(
         &self,

@@ -69,7 +69,7 @@ impl Partition {
     }
 
     /// Refuses a client's write or trim. Call it under the lock, as leader.
-    pub(super) fn check_not_mirror(&self) -> Result<(), PartitionError> {
+    pub(in crate::broker) fn check_not_mirror(&self) -> Result<(), PartitionError> {
         let role = self.mirror.load();
         let Some(role) = &*role else { return Ok(()) };
         let (topic, link) = (&self.name().topic, role.topic.link.as_deref().unwrap_or_default());

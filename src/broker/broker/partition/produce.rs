@@ -10,6 +10,7 @@ use super::{Partition, stage};
 use crate::broker::purgatory::{ProduceResult, ProduceWaiter};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{PartitionError, Produced};
+use crate::record::schema_ids::IdCheck;
 use crate::replication::{Context, Leader, Role};
 use crate::storage::{Admission, AppendError, Appended};
 use crate::types::{LeaderEpoch, Offset, time};
@@ -29,15 +30,28 @@ impl Partition {
     /// when the high watermark has passed it. A duplicate counts when its first copy does.
     pub fn produce(
         &self,
-        mut batch: BytesMut,
+        batch: BytesMut,
         acks: i16,
         deadline: Instant,
         admission: Admission,
     ) -> ProduceOutcome {
+        self.produce_with(batch, acks, deadline, admission, None)
+    }
+
+    pub(in crate::broker) fn produce_with(
+        &self,
+        mut batch: BytesMut,
+        acks: i16,
+        deadline: Instant,
+        admission: Admission,
+        ids: Option<IdCheck<'_>>,
+    ) -> ProduceOutcome {
         // Only a leader has an opinion on a batch. Opening it may take long, so nobody waits for the lock meanwhile.
         let may_append = may_append(self.state.lock().leader(self.me), acks);
         let valid = may_append.and_then(|()| {
-            self.log.validate(&mut batch, time::wall_ms(), admission).map_err(refused_batch)
+            self.log
+                .validate_with(&mut batch, time::wall_ms(), admission, ids)
+                .map_err(refused_batch)
         });
         match valid {
             Ok(batch) => self.update(|state, context, after| {

@@ -79,6 +79,7 @@ pub struct BrokerSettings {
     pub(crate) creates_topics: bool,
     /// To each other broker.
     pub(crate) replica_streams: u32,
+    pub(crate) schemas_size_max: usize,
     pub(crate) tier: TierSettings,
 }
 
@@ -98,6 +99,7 @@ impl BrokerSettings {
                 .filter(|factor| *factor > 0),
             creates_topics: reader.text(AUTO_CREATE).trim() == "true",
             replica_streams: reader.optional(REPLICA_STREAMS, 0..=INT_MAX).unwrap_or(1),
+            schemas_size_max: reader.optional(REGISTRY_BYTES, 1..=i64::MAX).unwrap_or(64 << 20),
             tier: TierSettings::read(reader),
         };
         check_kafka_settings(reader);
@@ -162,6 +164,7 @@ mod tests {
             replication_factor: None,
             creates_topics: false,
             replica_streams: 1,
+            schemas_size_max: 64 << 20,
             tier: TierSettings::read(&mut Reader::new(&Default::default())),
         };
         assert_eq!(*nodes.broker(NodeId(1)).settings(), expected);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Note, Plan, Selected, Subject, listed};
 use crate::link::source::SourceConfig;
-use crate::metadata::config::{topic_def, validate_topic};
+use crate::metadata::config::{schemas, topic_def, validate_topic};
 use crate::metadata::link::{ADDITIONS_LEVEL, LinkOptions, Start};
 
 /// These decide which records a topic keeps and takes, so a new mirror must not follow later changes of its brokers' defaults.
@@ -38,7 +38,9 @@ impl Plan<'_> {
         for SourceConfig { key, value, is_own, is_built_in } in of_source {
             // Redpanda's "never".
             let never = (key == TOMBSTONES && value == "-1").then(|| i64::MAX.to_string());
-            let Some(value) = never.or_else(|| validate_topic(key, value).ok()) else {
+            let valid = never.or_else(|| validate_topic(key, value).ok());
+            let Some(value) = valid.filter(|it| schemas::obstacle(self.here, key, it).is_none())
+            else {
                 let matters =
                     topic_def(key).map_or(*is_own, |it| it.default != value && !is_built_in);
                 left_out.extend(matters.then(|| format!("{key}={value:.100}")));

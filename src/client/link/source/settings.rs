@@ -267,7 +267,7 @@ impl Source {
 
 /// Whether the source is a Kontiki whose schema registry can guard the topic.
 pub fn rollback_needs_alter<'a>(topic: &str, config: impl Fn(&str) -> Option<&'a str>) -> bool {
-    let is_guarded = |key| topic == SCHEMAS_TOPIC || config(key) == Some("true");
+    let is_guarded = |key| config(key).is_some_and(|it| it == "true" || topic == SCHEMAS_TOPIC);
     config("log.durability").is_some()
         && [KEY_VALIDATION, VALUE_VALIDATION].into_iter().any(is_guarded)
 }

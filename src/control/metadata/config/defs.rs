@@ -3,6 +3,7 @@
 use std::fmt;
 
 use self::ConfigKind::{Boolean, Choice, Int, List, Long, Ratio, Replicas};
+use super::schemas::{self, STRATEGIES};
 use super::throttle::MOVE_RATE;
 use crate::metadata::demotion::AUTO_DEMOTION;
 use crate::metadata::recovery::{RECOVERY_TIMEOUT, RECOVERY_TIMEOUT_DEFAULT};
@@ -161,6 +162,14 @@ const TOPIC_DEFS: &[ConfigDef] = &[
     config("compression.zstd.level", Int { min: -131_072, max: 22 }, "3")
         .on_brokers("compression.zstd.level")
         .doc("Level at which the broker compresses with zstd."),
+    config(schemas::KEY_VALIDATION, Boolean, "false")
+        .doc("Whether a produced key needs the id of a schema in its subject."),
+    config(schemas::KEY_STRATEGY, Choice(&STRATEGIES), STRATEGIES[0])
+        .doc("How validation finds the subject of a key."),
+    config(schemas::VALUE_VALIDATION, Boolean, "false")
+        .doc("Whether a produced value needs the id of a schema in its subject."),
+    config(schemas::VALUE_STRATEGY, Choice(&STRATEGIES), STRATEGIES[0])
+        .doc("How validation finds the subject of a value."),
     config("delete.retention.ms", Long { min: 0 }, "86400000")
         .on_brokers("log.cleaner.delete.retention.ms")
         .doc(

@@ -3,6 +3,7 @@
 use super::defs::{ConfigDef, cluster_defs, topic_defs};
 use super::group_defs::{group_defs, is_internal};
 use super::static_defaults::{ELECTION_KEYS, MIN_ISR, RETENTION_KEYS, is_inherited};
+use super::schemas::{self, SCHEMAS_TOPIC, VALIDATION_CONFIGS};
 use crate::metadata::MetadataImage;
 use crate::types::{ConfigResource, NodeId};
 
@@ -104,7 +105,16 @@ impl MetadataImage {
             DescribedConfig { name, value, source, def, synonyms }
         };
         let mut described: Vec<DescribedConfig> = match resource {
-            ConfigResource::Topic(_) => topic_defs().iter().map(describe).collect(),
+            // By these a link knows that the registry guards the topic.
+            ConfigResource::Topic(name) if &**name == SCHEMAS_TOPIC && schemas::is_on(self) => {
+                topic_defs().iter().map(describe).collect()
+            }
+            ConfigResource::Topic(_) => {
+                // Tools copy what they are shown, and Kafka does not know the configs of validation.
+                let is_kafkas = |it: &DescribedConfig| !VALIDATION_CONFIGS.contains(&it.def.name);
+                let all = topic_defs().iter().map(describe);
+                all.filter(|it| it.source != ConfigSource::Default || is_kafkas(it)).collect()
+            }
             ConfigResource::Group(_) => {
                 let all = group_defs().iter().map(describe);
                 all.filter(|it| it.source != ConfigSource::Default || !is_internal(it.def)).collect()
@@ -157,7 +167,7 @@ mod tests {
         );
         let of_node = |name: &str| (name == "log.durability").then(|| "page-cache".to_owned());
         let all = image.describe_configs(&ConfigResource::Topic("a".into()), NodeId(1), of_node);
-        assert_eq!(all.len(), topic_defs().len());
+        assert_eq!(all.len(), topic_defs().len() - VALIDATION_CONFIGS.len());
         let found = all.iter().find(|config| config.name == "log.durability").unwrap();
         let sources: Vec<_> = found.synonyms.iter().map(|s| (s.source, s.value.as_str())).collect();
         assert_eq!(

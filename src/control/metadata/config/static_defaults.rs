@@ -34,14 +34,15 @@ pub(super) const RETENTION_KEYS: [&str; 5] = [
 ];
 
 impl StaticConfig {
-    /// Adds the topic defaults, and the defaults and bounds of groups, to the features of a registration.
+    /// Adds the topic defaults, and the settings of groups and of the schema registry, to the features of a registration.
     pub fn advertise(&self, features: &mut BTreeMap<String, (i16, i16)>) {
         let names = cluster_defs().filter_map(|def| def.cluster_name);
         let defaults = names
             .filter_map(|name| Some((name, validate_cluster(name, self.explicit(name)?).ok()?)));
-        let of_groups = super::group_defs::broker_settings()
+        let others = super::group_defs::broker_settings()
+            .chain(super::schemas::ADVERTISED)
             .filter_map(|name| Some((name, self.explicit(name)?.to_owned())));
-        for (name, value) in defaults.chain(of_groups) {
+        for (name, value) in defaults.chain(others) {
             features.insert(format!("{PREFIX}{name}={value}"), (0, 0));
         }
     }

@@ -6,6 +6,7 @@ use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
 
 use super::defs::topic_defs;
+use super::schemas::{self, Validation};
 use super::static_defaults::is_inherited;
 use super::topic::{TopicConfig, assign};
 use crate::metadata::MetadataImage;
@@ -23,6 +24,8 @@ pub struct TopicSettings {
     /// The topic was cut over and can still be rolled back, which must take its tombstones to the source.
     pub keeps_own_tombstones: bool,
     pub tier: TopicTiering,
+    /// Of the schema ids of keys and of values.
+    pub validation: [Validation; 2],
     /// Stored values that this release cannot parse, as `key=value`. The built-in default applies in their place,
     /// because committed metadata must not stop a broker. The broker logs them.
     pub invalid: Vec<String>,
@@ -42,6 +45,10 @@ impl TopicSettings {
     fn set(&mut self, key: &str, value: &str) {
         let is_valid = match key {
             ACCEPTS_DEAD_LETTERS => assign(&mut self.accepts_dead_letters, value),
+            schemas::KEY_VALIDATION => assign(&mut self.validation[0].is_on, value),
+            schemas::KEY_STRATEGY => assign(&mut self.validation[0].strategy, value),
+            schemas::VALUE_VALIDATION => assign(&mut self.validation[1].is_on, value),
+            schemas::VALUE_STRATEGY => assign(&mut self.validation[1].strategy, value),
             tier::ENABLE => assign(&mut self.tier.is_enabled, value),
             tier::COPY_DISABLE => assign(&mut self.tier.is_copy_disabled, value),
             tier::LOCAL_MS => assign(&mut self.tier.local.ms, value),
@@ -185,6 +192,10 @@ mod tests {
             ("leader.replication.throttled.replicas", "0:1"),
             ("follower.replication.throttled.replicas", "*"),
             (ACCEPTS_DEAD_LETTERS, "true"),
+            (schemas::KEY_VALIDATION, "true"),
+            (schemas::KEY_STRATEGY, schemas::STRATEGIES[1]),
+            (schemas::VALUE_VALIDATION, "true"),
+            (schemas::VALUE_STRATEGY, schemas::STRATEGIES[2]),
             (tier::ENABLE, "true"),
             (tier::COPY_DISABLE, "true"),
             (tier::LOCAL_MS, "5"),

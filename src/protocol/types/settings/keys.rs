@@ -101,6 +101,14 @@ keys! {
     DELETE_TOPICS "delete.topic.enable" = "true", "Allow clients to delete topics.";
     INITIAL_USERS "sasl.scram.initial.users" = "",
         "SCRAM users to create once, separated by commas: `SCRAM-SHA-512=[name=admin,password=secret]`.";
+    REGISTRY_LISTENERS "schema.registry.listeners" = "",
+        "Address of the built-in schema registry: `http://HOST:PORT`, or `https://` if admin.listener has it. Empty turns it off.";
+    REGISTRY_LEVEL "schema.compatibility.level" = "BACKWARD",
+        "Compatibility level of the built-in schema registry, until one is set through its API.";
+    REGISTRY_BYTES "schema.registry.max.bytes" = "",
+        "Memory for the schemas of the built-in registry, above which it refuses new ones. Default: node.memory.bytes / 16.";
+    REGISTRY_TAKEOVER "schema.registry.takeover.enable" = "true",
+        "If false, another registry may use the topic `_schemas` first, and the built-in one is then read-only.";
     REGISTRY_URL "schema.registry.url" = "",
         "Schema registry that the HTTP API and the console decode records with: `http[s]://HOST[:PORT][/PATH]`, or several separated by commas.";
     REGISTRY_USER "schema.registry.basic.auth.user.info" = "",

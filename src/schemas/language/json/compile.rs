@@ -106,7 +106,7 @@ impl<'a> Compiler<'a> {
 
     fn document(&mut self, name: &'a str, json: &'a Json, base: &Url) -> Result<Id, Invalid> {
         self.origin = name;
-        let address = base.join(name).unwrap_or_else(|_| base.clone());
+        let address = base.join(&plain(name)).unwrap_or_else(|_| base.clone());
         let scope = self.add_resource(address, json, EVERY);
         self.scopes.entry(split_fragment(name).0.to_owned()).or_insert(scope);
         self.schema(json, scope)
@@ -158,7 +158,7 @@ impl<'a> Compiler<'a> {
             )));
         }
         self.spend(size / 8)?;
-        Ok(self.resources[scope.resource].address.join(address).ok())
+        Ok(self.resources[scope.resource].address.join(&plain(address)).ok())
     }
 
     fn resolve(&mut self, target: &'a str, mut scope: Scope) -> Result<Option<Id>, Invalid> {
@@ -186,4 +186,14 @@ fn split_fragment(uri: &str) -> (&str, &str) {
 fn percent_decode(text: &str) -> String {
     let field = format!("={}", text.replace('+', "%2B").replace('&', "%26"));
     form_urlencoded::parse(field.as_bytes()).map(|(_, value)| value).collect()
+}
+
+/// An address only serves as a key. Its escapes get another mark, because `url` is built without international host names.
+fn plain(address: &str) -> String {
+    let escape = |byte: u8| match byte {
+        b'%' => "~".to_owned(),
+        b' ' | 0x80.. => format!("~{byte:02X}"),
+        _ => char::from(byte).to_string(),
+    };
+    address.bytes().map(escape).collect()
 }

@@ -81,3 +81,9 @@ fn invalid_schemas_say_why() {
         assert_eq!(parse(text, &[]).unwrap_err(), expected);
     }
 }
+
+#[test]
+fn an_address_may_have_an_international_host() {
+    let text = r#"{"$id":"http://Bücher.example/a","items":{"$ref":"b"}}"#;
+    assert_eq!(parse(text, &[("http://B%C3%BCcher.example/b", "{}")]).unwrap().canonical(), text);
+}

@@ -12,6 +12,7 @@ use hyper::header::HeaderValue;
 
 use crate::net::http::{Proxy, parse_http};
 use crate::net::tls::{self, Tls};
+use crate::types::settings::keys::{REGISTRY_BYTES, REGISTRY_LISTENERS, REGISTRY_TAKEOVER};
 use crate::types::{HostPort, nearest};
 
 const PREFIX: &str = "schema.registry.";
@@ -19,7 +20,9 @@ const URL: &str = "schema.registry.url";
 pub(super) const USER_INFO: &str = "schema.registry.basic.auth.user.info";
 pub(super) const TOKEN: &str = "schema.registry.bearer.auth.token";
 const TIMEOUT: &str = "schema.registry.timeout.ms";
-const KEYS: [&str; 4] = [URL, USER_INFO, TOKEN, TIMEOUT];
+/// With those of the built-in registry, which are read elsewhere.
+const KEYS: [&str; 7] =
+    [URL, USER_INFO, TOKEN, TIMEOUT, REGISTRY_LISTENERS, REGISTRY_BYTES, REGISTRY_TAKEOVER];
 
 const TIMEOUT_MS: u64 = 5000;
 const TIMEOUT_MS_MAX: u64 = 60_000;

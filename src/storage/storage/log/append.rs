@@ -12,7 +12,9 @@ use super::super::transactions::Admission;
 use super::super::{AppendError, Result, ownership};
 use super::copied::{ProducerAges, age_ms};
 use super::{EPOCHS, PARTITION_METADATA, PartitionLog, Writer};
+use crate::metadata::config::schemas::Validation;
 use crate::metadata::config::{TimestampType, TopicSettings};
+use crate::record::schema_ids::IdCheck;
 use crate::record::{
     self, Batch, BatchHeader, ProduceRules, Refusal, STORED_SIZE_MAX, Validated, batches,
     end_marker,
@@ -46,6 +48,7 @@ pub fn check_batch(
     batch: &mut [u8],
     now_ms: TimestampMs,
     by_coordinator: bool,
+    ids: Option<IdCheck<'_>>,
 ) -> Result<Validated, AppendError> {
     let log_append_time = config.message_timestamp_type == TimestampType::LogAppendTime;
     let rules = ProduceRules {
@@ -59,7 +62,7 @@ pub fn check_batch(
         timestamp_after_max_ms: config.message_timestamp_after_max_ms,
         compression: config.compression(),
     };
-    let validated = record::validate(batch, &rules)?;
+    let validated = record::validate::validate_with(batch, &rules, ids)?;
     let (size, limit) = (validated.header.size as u64, u64::from(config.segment_bytes));
     if size > limit {
         return Err(AppendError::LargerThanSegment { size, limit });
@@ -68,6 +71,12 @@ pub fn check_batch(
 }
 
 impl PartitionLog {
+    /// Of the schema ids of keys and values. Takes no share of the settings, which all threads would contend for.
+    #[doc(hidden)]
+    pub fn validation(&self) -> [Validation; 2] {
+        self.config.load().validation
+    }
+
     /// Validates one batch (kafka-protocol.md 3.4). Takes no lock: opening a batch, and compressing it anew where the
     /// topic wants that, is the long part of an append.
     pub fn validate<'a>(
@@ -76,7 +85,20 @@ impl PartitionLog {
         now_ms: TimestampMs,
         admission: Admission,
     ) -> Result<ValidBatch<'a>, AppendError> {
-        let validated = check_batch(&self.config.load(), batch, now_ms, admission.by_coordinator)?;
+        self.validate_with(batch, now_ms, admission, None)
+    }
+
+    /// As [`PartitionLog::validate`], with a check of schema ids.
+    #[doc(hidden)]
+    pub fn validate_with<'a>(
+        &self,
+        batch: &'a mut [u8],
+        now_ms: TimestampMs,
+        admission: Admission,
+        ids: Option<IdCheck<'_>>,
+    ) -> Result<ValidBatch<'a>, AppendError> {
+        let validated =
+            check_batch(&self.config.load(), batch, now_ms, admission.by_coordinator, ids)?;
         Ok(ValidBatch { bytes: batch, validated, now_ms, admission })
     }
 

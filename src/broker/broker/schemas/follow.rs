@@ -1,0 +1,132 @@
+//! The task that keeps this broker's copy of `_schemas` current. During a reload, the previous copy is served.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use kontiki_schemas::registry::State;
+
+use super::peer_calls::{Batches, Leader, ReadSchemas};
+use super::{PATIENCE, RETRY, Snapshot};
+use crate::broker::Broker;
+use crate::record::{self, DECOMPRESSED_SIZE_MAX};
+use crate::types::settings::keys::REGISTRY_BYTES;
+use crate::types::tasks::{sleep, spawn_blocking, timeout};
+use crate::types::{LeaderEpoch, Offset, time};
+
+const POLL_MS: u32 = 10_000;
+/// A mirror or a restore can bring more than `schema.registry.max.bytes`. So many times that is still loaded.
+const OVERDRAFT: usize = 4;
+
+#[derive(Debug, Clone, Default)]
+struct Progress {
+    state: State,
+    start: Offset,
+    next: Offset,
+    last_epoch: Option<LeaderEpoch>,
+    /// The last one whose end was reached; `None` during a load.
+    leader: Option<Leader>,
+    /// During its load, so that a tombstone may have expired unseen.
+    has_stalled: bool,
+}
+
+pub(in crate::broker) async fn follow(broker: Weak<Broker>) {
+    let Some(mut applied) = broker.upgrade().map(|it| it.publication.applied()) else { return };
+    let (mut progress, mut followed) = (Progress::default(), None);
+    while let Some(broker) = broker.upgrade() {
+        applied.mark_unchanged();
+        let leader = broker.publication.with_image(Leader::of);
+        if followed != leader.map(|it| it.partition) {
+            (progress, followed) = (Progress::default(), leader.map(|it| it.partition));
+            broker.publish_schemas(Snapshot::default());
+        }
+        let Some(leader) = leader else {
+            drop(broker);
+            if applied.changed().await.is_err() {
+                return;
+            }
+            continue;
+        };
+        match progress.clone().advance(&broker, leader).await {
+            Ok(advanced) => progress = advanced,
+            Err(cause) => {
+                let since = broker.schemas.fault.lock().as_ref().map_or_else(time::now, |it| it.0);
+                *broker.schemas.fault.lock() = Some((since, cause));
+                drop(broker);
+                progress.has_stalled |= progress.leader.is_none()
+                    && progress.next > 0
+                    && time::now() > since + PATIENCE;
+                let pause = ((time::now() - since) / 8).clamp(RETRY, Duration::from_secs(1));
+                let _ = timeout(pause, applied.changed()).await;
+            }
+        }
+    }
+}
+
+impl Progress {
+    async fn advance(self, broker: &Broker, leader: Leader) -> Result<Self, String> {
+        let is_current = self.leader == Some(leader) && broker.schemas.fault.lock().is_none();
+        let wait_ms = if is_current { POLL_MS } else { 0 };
+        let (from, last_epoch) = (self.next, self.last_epoch.unwrap_or(LeaderEpoch::NONE));
+        let within = PATIENCE + Duration::from_millis(wait_ms.into());
+        let Some(batches) = broker
+            .ask_writer(leader, ReadSchemas { leader, from, last_epoch, wait_ms }, within)
+            .await?
+        else {
+            sleep(RETRY).await;
+            return Ok(Self::default());
+        };
+        let (end, size_max) = (batches.high_watermark, broker.settings.schemas_size_max);
+        if batches.next <= from && from < end {
+            return Err(format!("the records at offset {from} cannot be read yet"));
+        }
+        let mut this = spawn_blocking(move || self.replay(&batches, size_max))
+            .await
+            .map_err(|it| it.to_string())??;
+        if this.next >= end {
+            this.leader = Some(leader);
+            broker.publish_schemas(Snapshot {
+                state: this.state.clone(),
+                end: Some(leader.at(this.next)),
+            });
+        }
+        Ok(this)
+    }
+
+    fn replay(mut self, batches: &Batches, size_max: usize) -> Result<Self, String> {
+        let (from, mut count) = (self.next.max(batches.start), 0);
+        let damaged =
+            |error: record::Refusal| format!("damaged records after offset {from}: {error}");
+        for batch in record::batches(&batches.bytes) {
+            let batch = batch.map_err(damaged)?;
+            batch.check_crc().map_err(damaged)?;
+            self.last_epoch = Some(batch.header.leader_epoch);
+            for record in record::records(&batch, DECOMPRESSED_SIZE_MAX).map_err(damaged)?.iter() {
+                let record = record.map_err(damaged)?;
+                count += i64::from(record.offset >= from);
+                if record.offset >= from && !batch.header.is_control() {
+                    self.state.replay(record.offset, record.key.unwrap_or_default(), record.value);
+                }
+                if self.state.size() / OVERDRAFT > size_max {
+                    return Err(format!(
+                        "the schemas need more than {OVERDRAFT} times {REGISTRY_BYTES}={size_max}; raise that"
+                    ));
+                }
+            }
+        }
+        // Compaction or a trim has removed records since the load, perhaps a tombstone that this copy needed.
+        if (self.leader.is_some() || self.has_stalled)
+            && (from + count != batches.next || self.start != batches.start)
+        {
+            return Ok(Self::default());
+        }
+        Ok(Self { start: batches.start, next: batches.next, ..self })
+    }
+}
+
+impl Broker {
+    fn publish_schemas(&self, snapshot: Snapshot) {
+        self.metrics.schemas.measure(&snapshot.state);
+        self.schemas.snapshot.send_replace(Arc::new(snapshot));
+        *self.schemas.fault.lock() = None;
+    }
+}

@@ -1,0 +1,269 @@
+//! The schema registry on a broker: a copy of `_schemas` in memory, and requests that are decided on it.
+//!
+//! Every broker follows the partition's leader (`follow`). A request first waits until the copy has all that is committed.
+//! If it needs a change, the leader decides it again and appends the records (`write`).
+//!
+//! Invariant: records are appended only directly after those that their decision has seen.
+
+mod follow;
+mod observe;
+pub(super) mod peer_calls;
+mod validation;
+mod worker;
+mod write;
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kontiki_schemas::registry::{Code, Failure, Request, State};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Semaphore, watch};
+
+pub(super) use self::follow::follow;
+pub(super) use self::observe::SchemaMetrics;
+use self::peer_calls::{FindSchemasEnd, Leader};
+pub(super) use self::validation::Validator;
+use super::Broker;
+use crate::controller::formats::require_level;
+use crate::metadata::config::schemas::{self, SCHEMAS_LEVEL, SCHEMAS_TOPIC};
+use crate::net::BoxFuture;
+use crate::types::tasks::{boxed, sleep, spawn_on, timeout};
+use crate::types::{LeaderEpoch, Offset, TopicId, time};
+
+/// For a whole request.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a request looks for a leader that can serve it; long enough for a failover.
+const PATIENCE: Duration = Duration::from_secs(4);
+/// The same, for a request that an old copy may answer.
+const SHORT_PATIENCE: Duration = Duration::from_secs(1);
+const RETRY: Duration = Duration::from_millis(50);
+const RESTORING: &str = "the restore of _schemas is unfinished";
+
+/// Whether the caller may see a subject in a list.
+pub type Visibility = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+
+/// An offset of `_schemas`, as the leader of that epoch has it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Position {
+    topic_id: TopicId,
+    leader_epoch: LeaderEpoch,
+    offset: Offset,
+}
+
+/// The committed records up to a position; none while the topic is absent or not loaded.
+#[derive(Debug, Default)]
+struct Snapshot {
+    state: State,
+    end: Option<Position>,
+}
+
+#[derive(Debug)]
+pub(super) struct Schemas {
+    snapshot: watch::Sender<Arc<Snapshot>>,
+    /// Since when the copy has not advanced, and why.
+    fault: Mutex<Option<(Instant, String)>>,
+    writing: tokio::sync::Mutex<()>,
+    worker: Arc<Semaphore>,
+    retries: validation::retries::Retries,
+}
+
+impl Default for Schemas {
+    fn default() -> Self {
+        Self {
+            snapshot: watch::Sender::default(),
+            fault: Mutex::default(),
+            writing: tokio::sync::Mutex::default(),
+            worker: Arc::new(Semaphore::new(1)),
+            retries: Default::default(),
+        }
+    }
+}
+
+impl Schemas {
+    fn snapshot(&self) -> Arc<Snapshot> {
+        self.snapshot.borrow().clone()
+    }
+
+    async fn reach(&self, wanted: Position) -> Result<Arc<Snapshot>, Failure> {
+        let covers = |it: Position| {
+            it.topic_id == wanted.topic_id
+                && it.leader_epoch >= wanted.leader_epoch
+                && it.offset >= wanted.offset
+        };
+        let mut snapshots = self.snapshot.subscribe();
+        match timeout(SHORT_PATIENCE, snapshots.wait_for(|it| it.end.is_some_and(covers))).await {
+            Ok(Ok(snapshot)) => Ok(snapshot.clone()),
+            _ => Err(unavailable(
+                self.fault.lock().as_ref().map_or("it is loading", |(_, cause)| cause),
+            )),
+        }
+    }
+}
+
+fn unavailable(cause: impl Display) -> Failure {
+    Code::Unavailable.because(format!("The schema registry is unavailable: {cause}"))
+}
+
+fn unconfirmed(cause: impl Display) -> Failure {
+    Code::TimedOut
+        .because(format!("The request is not confirmed, and a change may have been made: {cause}"))
+}
+
+/// Repeats `attempt` while it has changed nothing or, if `is_repeatable`, may have.
+async fn persist<T, F: Future<Output = Result<T, Failure>>>(
+    patience: Duration,
+    is_repeatable: bool,
+    attempt: impl Fn() -> F,
+) -> Result<T, Failure> {
+    let (deadline, mut doubt) = (time::now() + patience, None);
+    loop {
+        let failure = match attempt().await {
+            Ok(done) => return Ok(done),
+            Err(failure) => failure,
+        };
+        let may_repeat =
+            failure.is(Code::Unavailable) || is_repeatable && failure.is(Code::TimedOut);
+        if !may_repeat || time::now() >= deadline {
+            return Err(doubt.unwrap_or(failure));
+        }
+        doubt = doubt.or(failure.is(Code::TimedOut).then_some(failure));
+        sleep(RETRY).await;
+    }
+}
+
+impl Broker {
+    /// The body of the answer to an authorized request. Call it on any runtime.
+    #[doc(hidden)]
+    pub fn call_registry(
+        self: &Arc<Self>,
+        request: Request,
+        is_visible: Visibility,
+    ) -> BoxFuture<'static, Result<String, Failure>> {
+        let (broker, request) = (self.clone(), Arc::new(request));
+        Box::pin(async move {
+            let answer = timeout(TIMEOUT, broker.answer(&request, &is_visible)).await;
+            let answer = answer.unwrap_or_else(|_| Err(unconfirmed("it timed out")));
+            broker.metrics.schemas.count(&answer);
+            answer
+        })
+    }
+
+    async fn answer(
+        self: &Arc<Self>,
+        request: &Arc<Request>,
+        is_visible: &Visibility,
+    ) -> Result<String, Failure> {
+        if request.is_timeless()
+            && self.publication.with_image(schemas::is_on)
+            && let Ok(known) = self.decide(self.schemas.snapshot(), request, is_visible).await
+        {
+            return Ok(known.body);
+        }
+        let patience = if request.accepts_old_state() { SHORT_PATIENCE } else { PATIENCE };
+        let decision = match self
+            .on_data(move |it| async move { it.current_snapshot(patience).await })
+            .await
+        {
+            Ok(current) => match self.decide(current, request, is_visible).await {
+                Err(it)
+                    if it.is(Code::NoSchema)
+                        && self.publication.with_image(schemas::is_being_restored) =>
+                {
+                    return Err(unavailable(RESTORING));
+                }
+                decided => decided?,
+            },
+            Err(outage) if request.accepts_old_state() => self
+                .decide(self.schemas.snapshot(), request, is_visible)
+                .await
+                .map_err(|_| outage)?,
+            Err(outage) => return Err(outage),
+        };
+        if decision.records.is_empty() {
+            return Ok(decision.body);
+        }
+        let request = request.clone();
+        self.on_data(|it| async move {
+            persist(PATIENCE, request.is_repeatable(), || it.forward(&request)).await
+        })
+        .await
+    }
+
+    /// Only the data runtime may wait for a partition's lock.
+    async fn on_data<T: Send + 'static, F>(
+        self: &Arc<Self>,
+        work: impl FnOnce(Arc<Self>) -> F,
+    ) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<T, Failure>> + Send + 'static,
+    {
+        spawn_on(&self.data, boxed(work(self.clone())))
+            .await
+            .map_err(|_| unconfirmed("the broker is stopping"))?
+    }
+
+    /// Has every change that was acknowledged before the call.
+    async fn current_snapshot(&self, patience: Duration) -> Result<Arc<Snapshot>, Failure> {
+        persist(patience, true, || async {
+            let image = self.image();
+            let Some(leader) = Leader::of(&image) else {
+                // Only current metadata proves that there is no topic.
+                self.readiness().map_err(unavailable)?;
+                if self.may_be_outdated() || self.isolation.is_undecided() {
+                    return Err(unavailable("this broker has no contact with the controller"));
+                }
+                if !schemas::has_listener(&image) {
+                    return Err(Code::NotFound.because(
+                        "The schema registry is off; set schema.registry.listeners on the brokers",
+                    ));
+                }
+                return require_level(&image, SCHEMAS_LEVEL)
+                    .map(|()| Arc::default())
+                    .map_err(|it| unavailable(it.message));
+            };
+            let end = self
+                .ask_writer(leader, FindSchemasEnd(leader), SHORT_PATIENCE)
+                .await
+                .map_err(unavailable)?;
+            self.schemas.reach(end).await
+        })
+        .await
+    }
+
+    /// Whether clients may only read this topic.
+    #[doc(hidden)]
+    pub fn is_registry_topic(&self, topic: &str) -> bool {
+        topic == SCHEMAS_TOPIC
+            && self.publication.with_image(|image| {
+                schemas::is_on(image)
+                    && (schemas::takes_over(image)
+                        || self.schemas.snapshot().state.writer().is_some())
+            })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_schemas::registry::Call;
+
+    use super::peer_calls::*;
+    use super::*;
+    use crate::codec::testing::Golden;
+
+    #[test]
+    fn the_calls_match_their_golden_bytes() {
+        Golden::new("schema-registry")
+            .with::<Call>("Call")
+            .with::<Failure>("Failure")
+            .with::<Position>("Position")
+            .with::<Leader>("Leader")
+            .with::<FindSchemasEnd>("FindSchemasEnd")
+            .with::<ReadSchemas>("ReadSchemas")
+            .with::<Batches>("Batches")
+            .with::<WriteSchemas>("WriteSchemas")
+            .with::<AwaitSchemas>("AwaitSchemas")
+            .check();
+    }
+}

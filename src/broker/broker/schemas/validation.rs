@@ -1,0 +1,191 @@
+//! Validation of schema ids on produce.
+//!
+//! A batch is checked against this broker's copy while it is opened, so appends keep their order. The copy may be behind,
+//! so a refusal becomes final only after a look at the current one; otherwise the producer is told to retry.
+
+mod dry_run;
+pub(super) mod retries;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Instant;
+
+use kontiki_schemas::registry::{State, Version};
+
+use self::retries::Sequence;
+use super::{RESTORING, SHORT_PATIENCE, Snapshot};
+use crate::broker::{Broker, Partition};
+use crate::metadata::config::schemas::{self, SubjectStrategy, Validation};
+use crate::protocol::ErrorCode;
+use crate::protocol::native::PartitionError;
+use crate::record::schema_ids::{SchemaId, SchemaIds};
+use crate::types::tasks::timeout_at;
+use crate::types::time;
+
+const PARTS: [&str; 2] = ["key", "value"];
+
+/// Of one batch.
+pub(in crate::broker) struct Validator {
+    broker: Arc<Broker>,
+    snapshot: Arc<Snapshot>,
+    topic: Arc<str>,
+    rules: [Validation; 2],
+    sequence: Option<Sequence>,
+    /// Of the confirmation. It runs from the append, so that the batches of a request share it.
+    deadline: Instant,
+    /// The last ones, which most records repeat.
+    accepted: SchemaIds,
+    /// By part.
+    refused: BTreeSet<(usize, SchemaId)>,
+}
+
+impl Validator {
+    /// `None` if the topic has no validation.
+    pub(in crate::broker) fn of(
+        broker: &Broker,
+        partition: &Partition,
+        batch: &[u8],
+    ) -> Result<Option<Box<Self>>, PartitionError> {
+        let rules = partition.log().validation();
+        if !rules.iter().any(|it| it.is_on) {
+            return Ok(None);
+        }
+        let Some(broker) =
+            broker.this.upgrade().filter(|it| it.publication.with_image(schemas::is_on))
+        else {
+            let message = "the topic validates schema ids, but the schema registry is off";
+            return Err(PartitionError::new(ErrorCode::PolicyViolation, message));
+        };
+        let sequence = Sequence::of(partition.id(), batch);
+        if sequence.is_some_and(|it| broker.schemas.retries.holds_back(it)) {
+            return Err(retry("an earlier batch has to be sent again"));
+        }
+        let (snapshot, topic) = (broker.schemas.snapshot(), partition.name().topic.clone());
+        Ok(Some(Box::new(Self {
+            broker,
+            snapshot,
+            topic,
+            rules,
+            sequence,
+            deadline: time::now() + 2 * SHORT_PATIENCE,
+            accepted: [SchemaId::Null; 2],
+            refused: BTreeSet::new(),
+        })))
+    }
+
+    /// Why a record is refused.
+    pub(in crate::broker) fn check(&mut self, ids: &SchemaIds) -> Option<String> {
+        for (part, id) in ids.iter().enumerate() {
+            if !self.rules[part].is_on || *id == self.accepted[part] || *id == SchemaId::Null {
+                continue;
+            }
+            if !self.accepts(part, *id) {
+                self.refused.insert((part, *id));
+                return Some(self.reason(part, *id));
+            }
+            self.accepted[part] = *id;
+        }
+        None
+    }
+
+    /// Ends the check of the batch. Returns itself if a refusal has to be confirmed.
+    pub(in crate::broker) fn finish(self: Box<Self>) -> Option<Box<Self>> {
+        self.refused.first()?;
+        self.sequence.inspect(|it| self.broker.schemas.retries.expect(*it));
+        Some(self)
+    }
+
+    fn accepts(&self, part: usize, id: SchemaId) -> bool {
+        versions(&self.snapshot.state, id).any(|it| {
+            let is_record = |name: &str| {
+                it.record_names().is_some_and(|names| names.iter().any(|it| it == name))
+            };
+            let after_topic =
+                it.subject.strip_prefix(&*self.topic).and_then(|it| it.strip_prefix('-'));
+            match self.rules[part].strategy {
+                SubjectStrategy::Topic => after_topic == Some(PARTS[part]),
+                SubjectStrategy::Record => is_record(&it.subject),
+                SubjectStrategy::TopicAndRecord => after_topic.is_some_and(is_record),
+            }
+        })
+    }
+
+    fn reason(&self, part: usize, id: SchemaId) -> String {
+        let (topic, name) = (&self.topic, PARTS[part]);
+        let schema = match id {
+            SchemaId::Number(number) => format!("schema id {number}"),
+            SchemaId::Guid(guid) => format!("schema GUID {:032x}", u128::from_be_bytes(guid)),
+            SchemaId::Null | SchemaId::Missing => return format!("the {name} has no schema id"),
+        };
+        let subject = match self.rules[part].strategy {
+            SubjectStrategy::Topic => format!("the subject {topic}-{name}"),
+            SubjectStrategy::Record => "its record name".to_owned(),
+            SubjectStrategy::TopicAndRecord => format!("{topic}- and its record name"),
+        };
+        format!("the {name}'s {schema} is not registered under {subject}")
+    }
+
+    /// What the producer is told of a batch that has been refused with `error`.
+    pub(in crate::broker) async fn confirm(
+        mut self: Box<Self>,
+        error: PartitionError,
+    ) -> PartitionError {
+        if self.refused.iter().any(|(_, id)| *id != SchemaId::Missing) {
+            let refreshed = timeout_at(self.deadline, self.refresh()).await;
+            let doubt = match refreshed {
+                Err(_) => Some("the schema registry is too slow".to_owned()),
+                Ok(Err(cause)) => Some(cause),
+                Ok(Ok(())) => self
+                    .refused
+                    .iter()
+                    .any(|(part, id)| self.accepts(*part, *id))
+                    .then(|| "the schema has just been loaded".to_owned()),
+            };
+            if let Some(doubt) = doubt {
+                return retry(&doubt);
+            }
+        }
+        self.sequence.inspect(|it| self.broker.schemas.retries.forget(*it));
+        self.broker.metrics.schemas.invalid_batches.inc();
+        error
+    }
+
+    async fn refresh(&mut self) -> Result<(), String> {
+        self.snapshot =
+            self.broker.current_snapshot(SHORT_PATIENCE).await.map_err(|it| it.message)?;
+        for (part, id) in self.refused.clone() {
+            let snapshot = self.snapshot.clone();
+            if self.rules[part].strategy != SubjectStrategy::Topic
+                && versions(&snapshot.state, id).any(|it| it.record_names().is_none())
+            {
+                let parse = move || {
+                    versions(&snapshot.state, id)
+                        .for_each(|it| snapshot.state.find_record_names(it))
+                };
+                self.broker.schemas.work(parse).await.map_err(|it| it.message)?;
+            }
+        }
+        if self.broker.publication.with_image(schemas::is_being_restored) {
+            return Err(RESTORING.to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// Producers retry this error, and know that nothing was written.
+fn retry(cause: &str) -> PartitionError {
+    PartitionError::new(
+        ErrorCode::NotEnoughReplicas,
+        format!("cannot validate a schema id yet: {cause}"),
+    )
+}
+
+/// Those that are not deleted.
+fn versions(state: &State, id: SchemaId) -> impl Iterator<Item = &Version> {
+    let (by_number, by_guid) = match id {
+        SchemaId::Number(number) => (Some(state.with_id(number)), None),
+        SchemaId::Guid(guid) => (None, Some(state.with_guid(u128::from_be_bytes(guid)))),
+        SchemaId::Null | SchemaId::Missing => (None, None),
+    };
+    by_number.into_iter().flatten().chain(by_guid.into_iter().flatten()).filter(|it| !it.deleted)
+}

@@ -1,0 +1,71 @@
+//! Runs decisions. Those that parse schemas take turns on a thread with a large stack, which bounds their CPU and memory.
+
+use std::sync::Arc;
+use std::thread;
+
+use kontiki_schemas::language::common::STACK_SIZE;
+use kontiki_schemas::registry::{Context, Decision, Failure, Request};
+
+use super::peer_calls::Leader;
+use super::{Schemas, Snapshot, Visibility, unavailable};
+use crate::broker::Broker;
+use crate::metadata::config::schemas;
+use crate::metadata::link::Mirror;
+use crate::types::tasks::spawn_blocking;
+use crate::types::{LeaderEpoch, Uuid, time};
+
+impl Schemas {
+    pub(super) async fn work<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Failure> {
+        let turn = self.worker.clone().acquire_owned().await.map_err(unavailable)?;
+        let run = move || {
+            let (_turn, thread) =
+                (turn, thread::Builder::new().name("schemas".to_owned()).stack_size(STACK_SIZE));
+            thread
+                .spawn(job)
+                .map_err(unavailable)?
+                .join()
+                .map_err(|_| unavailable("its thread has panicked"))
+        };
+        spawn_blocking(run).await.map_err(unavailable)?
+    }
+}
+
+impl Broker {
+    pub(super) async fn decide(
+        &self,
+        snapshot: Arc<Snapshot>,
+        request: &Arc<Request>,
+        is_visible: &Visibility,
+    ) -> Result<Decision, Failure> {
+        let image = self.image();
+        let partition = Leader::of(&image).map(|it| it.partition);
+        let cut_over =
+            partition.and_then(|it| Some(image.rows::<Mirror>().get(&it)?.cut_over?.leader_epoch));
+        let loss = cut_over.max(partition.and_then(|it| image.unclean.get(&it).copied()));
+        let [cluster, topic] = [self.identity.cluster_id(), partition.map(|it| it.topic_id)]
+            .map(|it| it.unwrap_or(Uuid::ZERO));
+        let writer = format!("{cluster}/{topic}/{}", loss.unwrap_or(LeaderEpoch::NONE));
+        let (level, size_max) = (schemas::default_level(&image), self.settings.schemas_size_max);
+        let (is_quick, request, is_visible) =
+            (request.is_quick(), request.clone(), is_visible.clone());
+        let wall_ms = time::wall_ms();
+        let waiting = Arc::new(());
+        let caller = Arc::downgrade(&waiting);
+        let decide = move || {
+            let context = Context {
+                default_level: &level,
+                writer: &writer,
+                may_lack_ids: loss.is_some(),
+                wall_ms,
+                size_max,
+                is_visible: &*is_visible,
+                is_cancelled: &|| caller.strong_count() == 0,
+            };
+            snapshot.state.decide(&request, &context)
+        };
+        if is_quick { decide() } else { self.schemas.work(decide).await? }
+    }
+}

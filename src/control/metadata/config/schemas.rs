@@ -1,0 +1,105 @@
+//! The schema registry in the metadata: the settings that brokers register, and the topic configs of validation.
+
+use crate::metadata::MetadataImage;
+use crate::types::ConfigResource;
+use crate::types::settings::keys::{REGISTRY_LEVEL, REGISTRY_LISTENERS, REGISTRY_TAKEOVER};
+
+pub const SCHEMAS_TOPIC: &str = "_schemas";
+pub const SCHEMAS_LEVEL: i16 = 7;
+
+pub(super) const ADVERTISED: [&str; 3] = [REGISTRY_LISTENERS, REGISTRY_LEVEL, REGISTRY_TAKEOVER];
+
+pub const KEY_VALIDATION: &str = "confluent.key.schema.validation";
+pub const VALUE_VALIDATION: &str = "confluent.value.schema.validation";
+pub(super) const KEY_STRATEGY: &str = "confluent.key.subject.name.strategy";
+pub(super) const VALUE_STRATEGY: &str = "confluent.value.subject.name.strategy";
+pub const VALIDATION_CONFIGS: [&str; 4] =
+    [KEY_VALIDATION, KEY_STRATEGY, VALUE_VALIDATION, VALUE_STRATEGY];
+
+pub(super) const STRATEGIES: [&str; 3] = [
+    "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+    "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+];
+
+/// Of a topic's keys, or of its values.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Validation {
+    pub is_on: bool,
+    pub strategy: SubjectStrategy,
+}
+
+/// What a subject is named after.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum SubjectStrategy {
+    #[default]
+    Topic,
+    Record,
+    TopicAndRecord,
+}
+
+impl std::str::FromStr for SubjectStrategy {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        let index = STRATEGIES.iter().position(|it| *it == text).ok_or(())?;
+        Ok([Self::Topic, Self::Record, Self::TopicAndRecord][index])
+    }
+}
+
+/// One listener turns the registry on for the cluster. Fenced brokers count, so that a failure changes no rule.
+pub fn has_listener(image: &MetadataImage) -> bool {
+    image.static_values(REGISTRY_LISTENERS).any(|it| !it.trim().is_empty())
+}
+
+pub fn has_live_listener(image: &MetadataImage) -> bool {
+    let live = image.brokers.values().filter(|it| !it.fenced);
+    live.filter_map(|it| it.registration.static_default(REGISTRY_LISTENERS))
+        .any(|it| !it.trim().is_empty())
+}
+
+pub fn is_on(image: &MetadataImage) -> bool {
+    image.format_level() >= SCHEMAS_LEVEL && has_listener(image)
+}
+
+/// Whether the registry owns its topic even if another has written to it first.
+pub fn takes_over(image: &MetadataImage) -> bool {
+    !image.static_values(REGISTRY_TAKEOVER).any(|it| it.trim().eq_ignore_ascii_case("false"))
+}
+
+/// The configs that a topic has until its restore is complete.
+pub const KEEP_ALL: [(&str, &str); 3] =
+    [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
+
+/// The topic then belongs to the restore, and may lack ids.
+pub fn is_being_restored(image: &MetadataImage) -> bool {
+    let own = |key: &str| image.topic_configs(SCHEMAS_TOPIC)?.get(key);
+    KEEP_ALL.iter().all(|(key, value)| own(key).is_some_and(|it| it == value))
+}
+
+/// That of the broker with the lowest id that sets one, so that it does not depend on the leader.
+pub fn default_level(image: &MetadataImage) -> String {
+    image.static_values(REGISTRY_LEVEL).next().unwrap_or("BACKWARD").trim().to_ascii_uppercase()
+}
+
+pub fn validating_topics(image: &MetadataImage) -> impl Iterator<Item = &str> {
+    image.configs.iter().filter_map(|(resource, configs)| {
+        let ConfigResource::Topic(topic) = resource else { return None };
+        let is_on = |key: &str| configs.get(key).is_some_and(|it| it == "true");
+        (is_on(KEY_VALIDATION) || is_on(VALUE_VALIDATION)).then_some(&**topic)
+    })
+}
+
+/// Why a topic of this cluster cannot have this config.
+pub fn obstacle(image: &MetadataImage, key: &str, value: &str) -> Option<String> {
+    let remedy = match VALIDATION_CONFIGS.contains(&key) {
+        true if image.format_level() < SCHEMAS_LEVEL => {
+            "run `kontiki cluster upgrade finalize`".to_owned()
+        }
+        true if value == "true" && !has_listener(image) => {
+            format!("set {REGISTRY_LISTENERS} on the brokers")
+        }
+        _ => return None,
+    };
+    Some(format!("{key} needs the built-in schema registry; {remedy}"))
+}

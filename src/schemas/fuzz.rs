@@ -1,0 +1,70 @@
+//! The checks of `make fuzz-schemas` for the registry. The parts of an input are separated by lines `--`.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use crate::language::common::Source;
+use crate::language::{PROTOBUF, Parsed};
+use crate::registry::{Call, Context, Request, State};
+
+/// Each part is a schema that may refer to the one before it as `ref`. A Protobuf descriptor is the whole input.
+pub fn language(schema_type: &str, input: &[u8]) {
+    let texts = match input {
+        [0x0a, ..] if schema_type == PROTOBUF => STANDARD.encode(input),
+        _ => String::from_utf8_lossy(input).into_owned(),
+    };
+    let (mut earlier, mut references) = (None::<Parsed>, Vec::new());
+    for text in texts.split("\n--\n") {
+        if !text.contains("ref") {
+            references.clear();
+        }
+        let parse = |text: &str| Parsed::new(schema_type, Source { text, references: &references });
+        let Ok(schema) = parse(text) else { continue };
+        for normalize in [false, true] {
+            let stored = parse(&schema.text(normalize)).expect("a stored text is valid");
+            assert_eq!(stored.text(normalize), schema.text(normalize));
+            assert_eq!(stored.identity(normalize), schema.identity(normalize));
+        }
+        if let Parsed::Protobuf(file) = &schema {
+            parse(&file.serialized()).expect("a served descriptor is valid");
+        }
+        assert_eq!(schema.incompatibilities(&schema), []);
+        if let Some(earlier) = &earlier {
+            schema.incompatibilities(earlier);
+            earlier.incompatibilities(&schema);
+        }
+        (earlier, references) = (Some(schema), vec![("ref".to_owned(), text.to_owned())]);
+    }
+}
+
+/// Each part is `METHOD TARGET BODY`, or `RECORD KEY VALUE` for what another registry has written.
+pub fn api(input: &[u8]) {
+    let context = Context {
+        default_level: "FULL",
+        writer: "",
+        may_lack_ids: false,
+        wall_ms: 0,
+        size_max: 1 << 20,
+        is_visible: &|_| true,
+        is_cancelled: &|| false,
+    };
+    let (mut state, mut offsets) = (State::default(), 0..);
+    for part in String::from_utf8_lossy(input).split("\n--\n") {
+        let mut words = part.splitn(3, ' ');
+        let (Some(method), Some(target), body) = (words.next(), words.next(), words.next()) else {
+            continue;
+        };
+        if method == "RECORD"
+            && let Some(offset) = offsets.next()
+        {
+            state.replay(offset, target.as_bytes(), body.map(str::as_bytes));
+            state.skipped = None;
+        }
+        let decision = Request::route(Call::new(method, target, body.unwrap_or_default()))
+            .and_then(|it| state.decide(&it, &context));
+        for (record, offset) in decision.iter().flat_map(|it| &it.records).zip(&mut offsets) {
+            state.replay(offset, &record.key, record.value.as_deref());
+            assert_eq!(state.skipped, None, "the registry reads its own records");
+        }
+    }
+}

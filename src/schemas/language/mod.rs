@@ -1,0 +1,78 @@
+//! Avro, Protobuf and JSON Schema: validity, canonical text and compatibility.
+//!
+//! Invariant: depth, memory and work are bounded for every input, and nothing is fetched.
+
+pub mod avro;
+pub mod common;
+pub mod json;
+pub mod protobuf;
+
+use self::common::{Incompatibility, Invalid, Source};
+
+pub const AVRO: &str = "AVRO";
+pub const JSON: &str = "JSON";
+pub const PROTOBUF: &str = "PROTOBUF";
+
+#[derive(Debug)]
+pub enum Parsed {
+    Avro(Box<avro::Schema>),
+    Json(Box<json::Schema>),
+    Protobuf(Box<protobuf::Schema>),
+}
+
+impl Parsed {
+    pub fn new(schema_type: &str, source: Source<'_>) -> Result<Self, Invalid> {
+        Ok(match schema_type {
+            AVRO => Self::Avro(avro::Schema::parse(source)?.into()),
+            JSON => Self::Json(json::Schema::parse(source)?.into()),
+            PROTOBUF => Self::Protobuf(protobuf::Schema::parse(source)?.into()),
+            other => {
+                return Err(Invalid::new(format!(
+                    "schemaType must be {AVRO}, {JSON} or {PROTOBUF}, not {other:?}"
+                )));
+            }
+        })
+    }
+
+    /// What the registry stores and serves.
+    pub fn text(&self, normalize: bool) -> String {
+        match (self, normalize) {
+            (Self::Avro(it), false) => it.canonical(),
+            (Self::Avro(it), true) => it.normalized(),
+            (Self::Json(it), false) => it.canonical(),
+            (Self::Json(it), true) => it.normalized(),
+            (Self::Protobuf(it), false) => it.canonical(),
+            (Self::Protobuf(it), true) => it.normalized(),
+        }
+    }
+
+    /// Equal for all spellings that share an id.
+    pub fn identity(&self, normalize: bool) -> String {
+        match self {
+            Self::Protobuf(it) if !normalize => it.identity(),
+            _ => self.text(normalize),
+        }
+    }
+
+    pub fn record_names(&self) -> Vec<String> {
+        match self {
+            Self::Avro(it) => it.record_names(),
+            Self::Json(it) => it.record_names(),
+            Self::Protobuf(it) => it.record_names(),
+        }
+    }
+
+    /// Why this schema cannot read all that `writer` writes.
+    pub fn incompatibilities(&self, writer: &Self) -> Vec<Incompatibility> {
+        match (self, writer) {
+            (Self::Avro(reader), Self::Avro(writer)) => reader.incompatibilities(writer),
+            (Self::Json(reader), Self::Json(writer)) => reader.incompatibilities(writer),
+            (Self::Protobuf(reader), Self::Protobuf(writer)) => reader.incompatibilities(writer),
+            _ => vec![Incompatibility::new(
+                "schemaType",
+                "SCHEMA_TYPE_CHANGED",
+                "the schemas have different types",
+            )],
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! The routes of the REST API, and the permission that each needs.
+
+use serde::{Deserialize, Serialize};
+use url::form_urlencoded;
+
+use super::failure::unsupported;
+use super::version::parse_guid;
+use super::{Code, Result};
+
+/// Leaves room for the escapes in a schema of the largest size.
+pub const BODY_SIZE_MAX: usize = 2 << 20;
+const TARGET_SIZE_MAX: usize = 32 << 10;
+const SUBJECT_SIZE_MAX: usize = 1024;
+pub(super) const LATEST: i32 = -1;
+
+/// An HTTP request. Commands and brokers send it in this form too.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Call {
+    pub method: String,
+    /// The path and the query, escaped.
+    pub target: String,
+    pub body: String,
+}
+
+impl Call {
+    pub fn new(method: &str, target: impl Into<String>, body: impl Into<String>) -> Self {
+        Self { method: method.to_owned(), target: target.into(), body: body.into() }
+    }
+
+    pub fn get(target: impl Into<String>) -> Self {
+        Self::new("GET", target, "")
+    }
+}
+
+/// A subject as one segment of a path, or as a value in a query.
+pub fn escape(subject: &str) -> String {
+    String::from_iter(form_urlencoded::byte_serialize(subject.as_bytes())).replace('+', "%20")
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Id {
+    Number(i32),
+    Guid(u128),
+}
+
+/// What is shown of a schema.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum View {
+    Whole,
+    Text,
+    Subjects,
+    Versions,
+    Referrers,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Operation {
+    Root,
+    Types,
+    Schemas,
+    Subjects,
+    Versions,
+    ById(Id, View),
+    ByVersion(i32, View),
+    ByMetadata,
+    LookUp,
+    Check(Option<i32>),
+    Register,
+    DeleteSubject,
+    DeleteVersion(i32),
+    GetConfig,
+    SetConfig,
+    DeleteConfig,
+    GetMode,
+    SetMode,
+    DeleteMode,
+}
+
+/// On the request's subject. A change has its name in the audit log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Permission {
+    Describe,
+    Write(&'static str),
+    Alter(&'static str),
+}
+
+/// A call whose route is known. Its body is read when it is decided.
+#[derive(Debug)]
+pub struct Request {
+    pub call: Call,
+    pub(super) operation: Operation,
+    subject: Option<String>,
+    query: Vec<(String, String)>,
+}
+
+impl Request {
+    pub fn route(call: Call) -> Result<Self> {
+        if call.body.len() > BODY_SIZE_MAX || call.target.len() > TARGET_SIZE_MAX {
+            return Err(Code::InvalidSchema.because("Invalid schema: the request is too large"));
+        }
+        let (path, query) = call.target.split_once('?').unwrap_or((&call.target, ""));
+        let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
+        let Some(operation) = operation(&call.method, &segments)? else {
+            let is_served = |method: &&str| !matches!(operation(method, &segments), Ok(None));
+            return Err(match ["GET", "POST", "PUT", "DELETE"].iter().any(is_served) {
+                true => Code::MethodNotAllowed.because("HTTP 405 Method Not Allowed"),
+                false => Code::NotFound.because("HTTP 404 Not Found"),
+            });
+        };
+        let subject = match segments[..] {
+            ["subjects" | "config" | "mode", subject, ..] | ["compatibility", _, subject, ..] => {
+                Some(read_subject(subject)?)
+            }
+            _ => None,
+        };
+        let query = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
+        Ok(Self { call, operation, subject, query })
+    }
+
+    pub fn subject(&self) -> Option<&str> {
+        self.subject.as_deref()
+    }
+
+    pub fn permission(&self) -> Permission {
+        use Operation::*;
+        match self.operation {
+            Root | Types | Schemas | Subjects | Versions | ById(..) | ByVersion(..)
+            | ByMetadata | LookUp | Check(_) | GetConfig | GetMode => Permission::Describe,
+            Register => Permission::Write("RegisterSchema"),
+            DeleteSubject => Permission::Alter("DeleteSubject"),
+            DeleteVersion(_) => Permission::Alter("DeleteSchemaVersion"),
+            SetConfig | DeleteConfig => Permission::Alter("AlterSchemaConfig"),
+            SetMode | DeleteMode => Permission::Alter("AlterSchemaMode"),
+        }
+    }
+
+    /// It parses no schema and builds no long list.
+    pub fn is_quick(&self) -> bool {
+        use Operation::*;
+        matches!(
+            self.operation,
+            Root | Types | Versions | ById(..) | ByVersion(..) | GetConfig | GetMode
+        ) && self.text("format").is_none()
+    }
+
+    /// Any state that has an answer has the right one, because an id names one schema for ever.
+    pub fn is_timeless(&self) -> bool {
+        matches!(
+            self.operation,
+            Operation::Root | Operation::Types | Operation::ById(_, View::Whole | View::Text)
+        )
+    }
+
+    /// Only a deletion changes its answer, and serializers need it to go on during an outage.
+    pub fn accepts_old_state(&self) -> bool {
+        matches!(
+            self.operation,
+            Operation::LookUp | Operation::ByVersion(1.., View::Whole | View::Text)
+        )
+    }
+
+    /// A second attempt gives the answer of the first, whether or not that made its change.
+    pub fn is_repeatable(&self) -> bool {
+        matches!(self.operation, Operation::Register | Operation::SetConfig | Operation::SetMode)
+    }
+
+    pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.query.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn text<'a>(&'a self, name: &'a str) -> Option<&'a str> {
+        self.all(name).find(|it| !it.is_empty())
+    }
+
+    pub(super) fn flag(&self, name: &str) -> Result<bool> {
+        let value = self.text(name).map_or(Ok(false), |it| it.to_ascii_lowercase().parse());
+        value.map_err(|_| Code::BadRequest.because(format!("{name} must be true or false")))
+    }
+
+    /// Applies `offset` and `limit`. A negative one counts as absent.
+    pub(super) fn page<I: Iterator>(
+        &self,
+        items: I,
+    ) -> Result<impl Iterator<Item = I::Item> + use<I>> {
+        let number = |name: &str| {
+            let number = self.text(name).map_or(Ok(-1), str::parse::<i64>);
+            number
+                .map(|it| usize::try_from(it).ok())
+                .map_err(|_| Code::BadRequest.because(format!("{name} must be a number")))
+        };
+        Ok(items.skip(number("offset")?.unwrap_or(0)).take(number("limit")?.unwrap_or(usize::MAX)))
+    }
+}
+
+fn operation(method: &str, path: &[&str]) -> Result<Option<Operation>> {
+    use Operation::*;
+    Ok(Some(match (method, path) {
+        ("GET" | "POST", [""]) => Root,
+        ("GET", ["schemas"]) => Schemas,
+        ("GET", ["schemas", "types"]) => Types,
+        ("GET", ["schemas", "guids", guid]) => {
+            return Ok(parse_guid(guid).map(|it| ById(Id::Guid(it), View::Whole)));
+        }
+        ("GET", ["schemas", "ids", id, rest @ ..]) => {
+            let view = match rest {
+                [] => View::Whole,
+                ["schema"] => View::Text,
+                ["subjects"] => View::Subjects,
+                ["versions"] => View::Versions,
+                _ => return Ok(None),
+            };
+            return Ok(id.parse().ok().map(|it| ById(Id::Number(it), view)));
+        }
+        ("GET", ["subjects"]) => Subjects,
+        ("POST", ["subjects", _]) => LookUp,
+        ("DELETE", ["subjects", _]) => DeleteSubject,
+        ("GET", ["subjects", _, "metadata"]) => ByMetadata,
+        ("GET", ["subjects", _, "versions"]) => Versions,
+        ("POST", ["subjects", _, "versions"]) => Register,
+        ("GET", ["subjects", _, "versions", it]) => ByVersion(version(it)?, View::Whole),
+        ("GET", ["subjects", _, "versions", it, "schema"]) => ByVersion(version(it)?, View::Text),
+        ("GET", ["subjects", _, "versions", it, "referencedby"]) => {
+            ByVersion(version(it)?, View::Referrers)
+        }
+        ("DELETE", ["subjects", _, "versions", it]) => DeleteVersion(version(it)?),
+        ("POST", ["compatibility", "subjects", _, "versions"]) => Check(None),
+        ("POST", ["compatibility", "subjects", _, "versions", it]) => Check(Some(version(it)?)),
+        ("GET", ["config"] | ["config", _]) => GetConfig,
+        ("PUT", ["config"] | ["config", _]) => SetConfig,
+        ("DELETE", ["config"] | ["config", _]) => DeleteConfig,
+        ("GET", ["mode"] | ["mode", _]) => GetMode,
+        ("PUT", ["mode"] | ["mode", _]) => SetMode,
+        ("DELETE", ["mode"] | ["mode", _]) => DeleteMode,
+        (_, ["contexts", ..]) => return Err(unsupported("contexts")),
+        (_, ["exporters", ..]) => return Err(unsupported("exporters")),
+        (_, ["dek-registry", ..]) => return Err(unsupported("field encryption")),
+        _ => return Ok(None),
+    }))
+}
+
+fn version(text: &str) -> Result<i32> {
+    match text.parse() {
+        _ if text.eq_ignore_ascii_case("latest") => Ok(LATEST),
+        Ok(number @ (LATEST | 1..)) => Ok(number),
+        _ => Err(Code::InvalidVersion.because(format!(
+            "The specified version '{text}' is not a valid version id. Allowed values are between [1, 2^31-1] and the string \"latest\""
+        ))),
+    }
+}
+
+fn read_subject(segment: &str) -> Result<String> {
+    let pair = format!("={}", segment.replace('+', "%2B").replace('&', "%26"));
+    let (_, name) = form_urlencoded::parse(pair.as_bytes()).next().unwrap_or_default();
+    let name = without_context(&name)?;
+    if !(1..=SUBJECT_SIZE_MAX).contains(&name.len())
+        || name.contains(|it: char| it.is_control() || it == char::REPLACEMENT_CHARACTER)
+    {
+        return Err(Code::InvalidSubject.because(format!(
+            "A subject has 1 to {SUBJECT_SIZE_MAX} bytes of UTF-8, without control characters"
+        )));
+    }
+    Ok(name.to_owned())
+}
+
+/// Accepts the names of the default context and of all contexts.
+pub(super) fn without_context(subject: &str) -> Result<&str> {
+    let name = subject.strip_prefix(":.:").or(subject.strip_prefix(":*:")).unwrap_or(subject);
+    if name.starts_with(":.") { Err(unsupported("contexts")) } else { Ok(name) }
+}

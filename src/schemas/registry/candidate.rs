@@ -1,0 +1,186 @@
+//! The schema in a request: its limits, its references, and the stored version that equals it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::body::{Metadata, SchemaBody};
+use super::call::without_context;
+use super::failure::{invalid_schema, unsupported};
+use super::version::Reference;
+use super::{Code, Result, State, Turn, Version};
+use crate::language::common::Source;
+use crate::language::{AVRO, Parsed};
+
+const TEXT_SIZE_MAX: usize = 1 << 20;
+/// With all references.
+const TOTAL_SIZE_MAX: usize = 4 << 20;
+const REFERENCES_MAX: usize = 100;
+/// Of the metadata and the references as JSON, which take far more in memory.
+const ATTRIBUTES_SIZE_MAX: usize = 32 << 10;
+
+pub(super) struct Candidate {
+    /// With the text to store. Its id and number are 0 unless the request gave them.
+    pub(super) version: Version,
+    pub(super) parsed: Parsed,
+    identity: u128,
+    normalize: bool,
+}
+
+impl State {
+    pub(super) fn parse(&self, version: &Version) -> Result<Parsed> {
+        check_size(&version.schema)?;
+        let mut references = Vec::new();
+        self.gather(version, &mut (BTreeSet::new(), version.schema.len()), &mut references)?;
+        Parsed::new(
+            version.schema_type(),
+            Source { text: &version.schema, references: &references },
+        )
+        .map_err(invalid_schema)
+    }
+
+    /// `seen` has the names and the size so far.
+    fn gather<'a>(
+        &'a self,
+        version: &'a Version,
+        seen: &mut (BTreeSet<&'a str>, usize),
+        texts: &mut Vec<(String, String)>,
+    ) -> Result<()> {
+        for reference in version.references() {
+            if !seen.0.insert(&reference.name) {
+                continue;
+            }
+            let found = self.referenced(reference, true)?;
+            seen.1 += found.schema.len();
+            if seen.0.len() > REFERENCES_MAX || seen.1 > TOTAL_SIZE_MAX {
+                return Err(invalid_schema(format!(
+                    "it has more than {REFERENCES_MAX} references, or more than {TOTAL_SIZE_MAX} bytes with them"
+                )));
+            }
+            check_size(&found.schema)?;
+            self.gather(found, seen, texts)?;
+            texts.push((reference.name.clone(), found.schema.to_string()));
+        }
+        Ok(())
+    }
+
+    fn referenced(&self, reference: &Reference, with_deleted: bool) -> Result<&Version> {
+        let Reference { name, subject, version } = reference;
+        self.version(without_context(subject)?, *version, with_deleted).ok_or_else(|| {
+            invalid_schema(format!(
+                "reference '{name}': subject '{subject}' has no version {version}"
+            ))
+        })
+    }
+
+    /// Parses the schema, once.
+    pub fn find_record_names(&self, version: &Version) {
+        version
+            .record_names
+            .get_or_init(|| self.parse(version).map(|it| it.record_names()).unwrap_or_default());
+    }
+
+    pub(super) fn identity(&self, version: &Version, normalize: bool) -> Option<u128> {
+        let known = &version.identities[usize::from(normalize)];
+        known.get().copied().or_else(|| {
+            let identity = version.digest(&self.parse(version).ok()?.identity(normalize));
+            Some(*known.get_or_init(|| identity))
+        })
+    }
+}
+
+fn check_size(text: &str) -> Result<()> {
+    if text.len() > TEXT_SIZE_MAX {
+        return Err(invalid_schema(format!(
+            "its {} bytes are over the limit of {TEXT_SIZE_MAX}",
+            text.len()
+        )));
+    }
+    Ok(())
+}
+
+impl Turn<'_> {
+    /// As it was sent. A reference to the latest version gets that version's number.
+    pub(super) fn sent_version(&self, subject: &str, refers_to_deleted: bool) -> Result<Version> {
+        let body: SchemaBody = self.request.body()?;
+        if body.rule_set.is_some_and(|it| it.has_rules()) {
+            return Err(unsupported("rule sets (ruleSet) or field encryption"));
+        }
+        if [body.schema_tags_to_add, body.schema_tags_to_remove]
+            .iter()
+            .flatten()
+            .any(|it| !it.is_empty())
+        {
+            return Err(unsupported("schemaTagsToAdd or schemaTagsToRemove"));
+        }
+        let schema = body.schema.filter(|it| !it.trim().is_empty());
+        let schema = schema.ok_or_else(|| Code::InvalidSchema.because("Empty schema"))?;
+        check_size(&schema)?;
+        let mut references = body.references.filter(|it| !it.is_empty());
+        if !serde_json::to_vec(&(&references, &body.metadata))
+            .is_ok_and(|it| it.len() <= ATTRIBUTES_SIZE_MAX)
+        {
+            return Err(invalid_schema(format!(
+                "its references and metadata are over the limit of {ATTRIBUTES_SIZE_MAX} bytes"
+            )));
+        }
+        let mut named = BTreeMap::new();
+        for reference in references.iter_mut().flatten() {
+            let found = self
+                .state
+                .referenced(reference, false)
+                .or_else(|_| self.state.referenced(reference, refers_to_deleted))?;
+            (reference.subject, reference.version) = (found.subject.clone(), found.version);
+            if *named.entry(reference.name.clone()).or_insert(found.id) != found.id {
+                return Err(invalid_schema(format!(
+                    "two references have the name '{}'",
+                    reference.name
+                )));
+            }
+        }
+        Ok(Version {
+            subject: subject.into(),
+            version: body.version.unwrap_or(0).max(0),
+            id: body.id.unwrap_or(0).max(0),
+            guid: body.guid.filter(|it| !it.is_empty()),
+            schema_type: body.schema_type.filter(|it| !it.is_empty() && it != AVRO),
+            references,
+            metadata: body.metadata.and_then(Metadata::without_empty_parts),
+            schema: schema.into(),
+            ..Version::default()
+        })
+    }
+
+    pub(super) fn candidate(&self, mut version: Version) -> Result<Candidate> {
+        let normalize = self.request.flag("normalize")? || self.normalizes(&version.subject);
+        let parsed = self.state.parse(&version)?;
+        version.schema = parsed.text(normalize).into();
+        check_size(&version.schema)?;
+        let identity = version.digest(&parsed.identity(normalize));
+        Ok(Candidate { version, parsed, identity, normalize })
+    }
+
+    /// The first of `versions` that is the same schema, and that its id still names.
+    pub(super) fn find_equal<'v>(
+        &self,
+        candidate: &Candidate,
+        versions: impl Iterator<Item = &'v Version>,
+    ) -> Result<Option<&'v Version>> {
+        let is_equal =
+            |it: &Version| self.state.identity(it, candidate.normalize) == Some(candidate.identity);
+        for version in versions {
+            self.go_on()?;
+            if is_equal(version) && self.state.with_id(version.id).next_back().is_some_and(is_equal)
+            {
+                return Ok(Some(version));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The version with exactly this text. It is found even if another registry stored it and we cannot parse it.
+    pub(super) fn find_verbatim(&self, sent: &Version, with_deleted: bool) -> Option<&Version> {
+        let is_equal = |it: &Version| it.schema == sent.schema && it.digest("") == sent.digest("");
+        let mut versions = self.state.of_subject(&sent.subject, with_deleted).rev();
+        versions
+            .find(|it| is_equal(it) && self.state.with_id(it.id).next_back().is_some_and(is_equal))
+    }
+}

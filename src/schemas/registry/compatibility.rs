@@ -1,0 +1,81 @@
+//! Which earlier versions a schema is compared with, and in which direction.
+
+use serde_json::json;
+
+use super::call::LATEST;
+use super::candidate::Candidate;
+use super::failure::no_version;
+use super::{Decision, Result, Turn, Version};
+
+impl Turn<'_> {
+    /// Without a number, the verdict is that of a registration.
+    pub(super) fn check(&self, subject: &str, number: Option<i32>) -> Result<Decision> {
+        let named = number.and_then(|it| self.state.version(subject, it, false));
+        if let Some(number) = number.filter(|it| *it != LATEST && named.is_none()) {
+            return Err(no_version(number));
+        }
+        let candidate = self.candidate(self.sent_version(subject, false)?)?;
+        let messages = match named {
+            Some(version) => self.objections_of(&candidate, version),
+            None if self
+                .find_equal(&candidate, self.state.of_subject(subject, false))?
+                .is_some() =>
+            {
+                Vec::new()
+            }
+            None => self.objections(&candidate)?,
+        };
+        let mut verdict = json!({ "is_compatible": messages.is_empty() });
+        if self.request.flag("verbose")? {
+            verdict["messages"] = messages.into();
+        }
+        Ok(verdict.into())
+    }
+
+    /// Those of the newest version that has any.
+    pub(super) fn objections(&self, candidate: &Candidate) -> Result<Vec<String>> {
+        let subject = &candidate.version.subject;
+        let count = if self.level(Some(subject)).ends_with("_TRANSITIVE") { usize::MAX } else { 1 };
+        for version in self.state.of_subject(subject, false).rev().take(count) {
+            self.go_on()?;
+            let objections = self.objections_of(candidate, version);
+            if !objections.is_empty() {
+                return Ok(objections);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    fn objections_of(&self, candidate: &Candidate, version: &Version) -> Vec<String> {
+        let (level, number) = (self.level(Some(&version.subject)), version.version);
+        if level == "NONE" {
+            return Vec::new();
+        }
+        let (new, old) = match self.state.parse(version) {
+            Ok(old) => (&candidate.parsed, old),
+            Err(reason) => {
+                return vec![format!(
+                    "{level}: version {number} cannot be compared; delete it, or set the level NONE. {reason}"
+                )];
+            }
+        };
+        let mut objections = Vec::new();
+        if !level.starts_with("FORWARD") {
+            let found = new.incompatibilities(&old).into_iter();
+            objections.extend(
+                found.map(|it| {
+                    format!("{level}: the new schema cannot read version {number}: {it}")
+                }),
+            );
+        }
+        if !level.starts_with("BACKWARD") {
+            let found = old.incompatibilities(new).into_iter();
+            objections.extend(
+                found.map(|it| {
+                    format!("{level}: version {number} cannot read the new schema: {it}")
+                }),
+            );
+        }
+        objections
+    }
+}

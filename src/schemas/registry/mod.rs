@@ -1,0 +1,152 @@
+//! Confluent's REST API as a function: a [`Call`] and the [`State`] of `_schemas` give an answer and records to append.
+//!
+//! Invariant: the state changes only by replay, and compaction of the replayed records does not change it.
+
+mod body;
+mod call;
+mod candidate;
+mod compatibility;
+mod delete;
+mod failure;
+mod read;
+mod record;
+mod register;
+#[cfg(test)]
+mod registry_test;
+mod settings;
+mod state;
+mod version;
+
+use serde_json::{Value, json};
+
+use self::call::Operation;
+pub use self::call::{BODY_SIZE_MAX, Call, Permission, Request, escape};
+pub use self::failure::{Code, Failure};
+use self::record::Key;
+pub use self::record::Record;
+pub use self::settings::LEVELS;
+pub use self::state::State;
+pub use self::version::Version;
+
+type Result<T, E = Failure> = std::result::Result<T, E>;
+
+/// A copy of `_schemas` can lack the last ids of its origin, which records and clients still hold.
+const IDS_SKIPPED: i32 = 10_000;
+/// 2027-01-01. Two copies of the same records know nothing of each other, so each also skips to the seconds since then.
+const CLOCK_START_MS: i64 = 1_798_761_600_000;
+/// A wrong clock must not use up the ids.
+const CLOCK_ID_MAX: i64 = 1 << 30;
+
+/// What a request depends on, besides the state.
+pub struct Context<'a> {
+    /// `schema.compatibility.level`
+    pub default_level: &'a str,
+    /// Differs after a restore, a cut-over or an unclean election.
+    pub writer: &'a str,
+    /// The topic has had one of the last two.
+    pub may_lack_ids: bool,
+    pub wall_ms: i64,
+    /// Of the state, in bytes.
+    pub size_max: usize,
+    /// Whether the caller may see a subject in a list.
+    pub is_visible: &'a dyn Fn(&str) -> bool,
+    /// Asked between schemas, so that long work ends with its request.
+    pub is_cancelled: &'a dyn Fn() -> bool,
+}
+
+/// The body may be sent once the records are committed, as one batch directly after those of the state.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Decision {
+    pub body: String,
+    pub records: Vec<Record>,
+}
+
+impl From<Value> for Decision {
+    fn from(body: Value) -> Self {
+        Self { body: body.to_string(), records: Vec::new() }
+    }
+}
+
+/// One request on one state.
+struct Turn<'a> {
+    state: &'a State,
+    request: &'a Request,
+    context: &'a Context<'a>,
+}
+
+impl State {
+    /// Needs a stack of [`crate::language::common::STACK_SIZE`], unless the request [`Request::is_quick`].
+    pub fn decide(&self, request: &Request, context: &Context<'_>) -> Result<Decision> {
+        let turn = Turn { state: self, request, context };
+        let mut decision = turn.decide()?;
+        if decision.records.is_empty() {
+            return Ok(decision);
+        }
+        let is_new_writer = self.writer() != Some(context.writer);
+        if is_new_writer || decision.records.iter().any(|it| it.value.is_none()) {
+            let mark = json!({ "highestId": turn.highest_id(), "writer": context.writer });
+            decision.records.insert(0, Key::Ids.record(&mark));
+        }
+        if is_new_writer {
+            decision.records.splice(0..0, self.missing_tombstones());
+        }
+        Ok(decision)
+    }
+}
+
+impl Turn<'_> {
+    fn decide(&self) -> Result<Decision> {
+        let subject = self.request.subject();
+        let name = subject.unwrap_or_default();
+        match self.request.operation {
+            Operation::Root => Ok(json!({}).into()),
+            Operation::Types => Ok(json!(["JSON", "PROTOBUF", "AVRO"]).into()),
+            Operation::Schemas => self.list_schemas(),
+            Operation::Subjects => self.list_subjects(),
+            Operation::Versions => self.list_versions(name),
+            Operation::ById(id, view) => self.by_id(id, view),
+            Operation::ByVersion(number, view) => self.by_version(name, number, view),
+            Operation::ByMetadata => self.by_metadata(name),
+            Operation::LookUp => self.look_up(name),
+            Operation::Check(number) => self.check(name, number),
+            Operation::Register => self.register(name),
+            Operation::DeleteSubject => self.delete_subject(name),
+            Operation::DeleteVersion(number) => self.delete_version(name, number),
+            Operation::GetConfig => self.get_config(subject),
+            Operation::SetConfig => self.set_config(subject),
+            Operation::DeleteConfig => self.delete_config(subject),
+            Operation::GetMode => self.get_mode(subject),
+            Operation::SetMode => self.set_mode(subject),
+            Operation::DeleteMode => self.delete_mode(subject),
+        }
+    }
+
+    /// No id up to this one may be given to a new schema.
+    fn highest_id(&self) -> i32 {
+        let is_copy =
+            self.state.writer().map_or(self.context.may_lack_ids, |it| it != self.context.writer);
+        if !is_copy {
+            return self.state.highest_id;
+        }
+        let seconds = ((self.context.wall_ms - CLOCK_START_MS) / 1000).min(CLOCK_ID_MAX);
+        self.state.highest_id.saturating_add(IDS_SKIPPED).max(seconds.try_into().unwrap_or(0))
+    }
+
+    fn go_on(&self) -> Result<()> {
+        if (self.context.is_cancelled)() {
+            Err(Code::TimedOut.because("The request timed out"))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn check_room(&self, record: &Record) -> Result<()> {
+        let size_max = self.context.size_max;
+        if self.state.size() + record.size() > size_max {
+            return Err(Code::NotPermitted.because(format!(
+                "The registry is full; delete schemas permanently, or raise schema.registry.max.bytes={size_max}"
+            )));
+        }
+        Ok(())
+    }
+}

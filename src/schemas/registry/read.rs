@@ -1,0 +1,178 @@
+//! Lists and look-ups.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::call::{Id, LATEST, View, without_context};
+use super::failure::{no_subject, no_version, unsupported};
+use super::version::format_guid;
+use super::{Code, Decision, Result, Turn, Version};
+use crate::language::{PROTOBUF, Parsed};
+
+const LIST_SIZE_MAX: usize = 32 << 20;
+
+impl Turn<'_> {
+    pub(super) fn list_subjects(&self) -> Result<Decision> {
+        let only_deleted = self.request.flag("deletedOnly")?;
+        let subjects = BTreeSet::from_iter(self.selected()?.map(|it| &*it.subject)).into_iter();
+        self.list(
+            subjects.filter(|it| !only_deleted || self.state.version(it, LATEST, false).is_none()),
+        )
+    }
+
+    pub(super) fn list_schemas(&self) -> Result<Decision> {
+        let (only_latest, with_deleted) = (self.request.flag("latestOnly")?, self.with_deleted()?);
+        let is_latest = |it: &Version| {
+            self.state
+                .version(&it.subject, LATEST, with_deleted)
+                .is_some_and(|last| last.version == it.version)
+        };
+        let versions = self.selected()?.filter(|it| !only_latest || is_latest(it));
+        array(self.request.page(versions)?.map(|it| it.view(&it.schema)))
+    }
+
+    pub(super) fn list_versions(&self, subject: &str) -> Result<Decision> {
+        let (only_deleted, with_deleted) =
+            (self.request.flag("deletedOnly")?, self.with_deleted()?);
+        self.find_version(subject, LATEST, with_deleted)?;
+        let versions = self.state.of_subject(subject, with_deleted);
+        self.list(versions.filter(|it| it.deleted || !only_deleted).map(|it| it.version))
+    }
+
+    /// `subject` in the query only selects a context, so the schema need not be registered under it.
+    pub(super) fn by_id(&self, id: Id, view: View) -> Result<Decision> {
+        without_context(self.request.text("subject").unwrap_or_default())?;
+        let found = match id {
+            Id::Number(number) => {
+                self.state.with_id(number).next_back().ok_or_else(|| number.to_string())
+            }
+            Id::Guid(guid) => {
+                self.state.with_guid(guid).next_back().ok_or_else(|| format_guid(guid))
+            }
+        };
+        let version =
+            found.map_err(|id| Code::NoSchema.because(format!("Schema {id} not found")))?;
+        if !matches!(view, View::Whole) {
+            return self.show(version, view);
+        }
+        let mut view = version.schema_view(&self.text(version)?);
+        if self.request.flag("fetchMaxId")? {
+            view["maxId"] = self.state.highest_id.into();
+        }
+        Ok(view.into())
+    }
+
+    pub(super) fn by_version(&self, subject: &str, number: i32, view: View) -> Result<Decision> {
+        let with_deleted =
+            self.with_deleted()? || matches!(view, View::Referrers) && number != LATEST;
+        self.show(self.find_version(subject, number, with_deleted)?, view)
+    }
+
+    /// The latest version whose metadata has each `key` with its `value`.
+    pub(super) fn by_metadata(&self, subject: &str) -> Result<Decision> {
+        self.find_version(subject, LATEST, self.with_deleted()?)?;
+        let found = self.state.of_subject(subject, self.with_deleted()?).rfind(|it| {
+            let property =
+                |key: &str| Some(it.metadata.as_ref()?.properties.as_ref()?.get(key)?.as_str());
+            self.request.all("key").map(property).eq(self.request.all("value").map(Some))
+        });
+        self.show_found(found)
+    }
+
+    pub(super) fn look_up(&self, subject: &str) -> Result<Decision> {
+        let with_deleted = self.with_deleted()?;
+        self.find_version(subject, LATEST, with_deleted)?;
+        let sent = self.sent_version(subject, true)?;
+        self.show_found(match self.find_verbatim(&sent, with_deleted) {
+            None => self.find_equal(
+                &self.candidate(sent)?,
+                self.state.of_subject(subject, with_deleted).rev(),
+            )?,
+            found => found,
+        })
+    }
+
+    pub(super) fn find_version(
+        &self,
+        subject: &str,
+        number: i32,
+        with_deleted: bool,
+    ) -> Result<&Version> {
+        self.state.version(subject, LATEST, with_deleted).ok_or_else(|| no_subject(subject))?;
+        self.state.version(subject, number, with_deleted).ok_or_else(|| no_version(number))
+    }
+
+    pub(super) fn view(&self, version: &Version) -> Result<Value> {
+        Ok(version.view(&self.text(version)?))
+    }
+
+    fn show_found(&self, version: Option<&Version>) -> Result<Decision> {
+        self.show(version.ok_or_else(|| Code::NoSchema.because("Schema not found"))?, View::Whole)
+    }
+
+    fn show(&self, version: &Version, view: View) -> Result<Decision> {
+        let with_deleted = self.with_deleted()?;
+        let counts = |it: &&Version| with_deleted || !it.deleted;
+        let uses = self
+            .state
+            .with_id(version.id)
+            .filter(counts)
+            .filter(|it| (self.context.is_visible)(&it.subject));
+        match view {
+            View::Whole => Ok(self.view(version)?.into()),
+            View::Text => Ok(Decision { body: self.text(version)?, records: Vec::new() }),
+            View::Subjects => self.list(BTreeSet::from_iter(uses.map(|it| &it.subject))),
+            View::Versions => {
+                self.list(uses.map(|it| json!({ "subject": it.subject, "version": it.version })))
+            }
+            View::Referrers => self.list(BTreeSet::from_iter(
+                self.state.referrers(version).filter(counts).map(|it| it.id),
+            )),
+        }
+    }
+
+    fn text(&self, version: &Version) -> Result<String> {
+        match self.request.text("format") {
+            Some("serialized")
+                if version.schema_type() == PROTOBUF
+                    && let Parsed::Protobuf(file) = self.state.parse(version)? =>
+            {
+                Ok(file.serialized())
+            }
+            Some("resolved") if version.references().is_empty() => Ok(version.schema.to_string()),
+            None | Some("default" | "serialized") => Ok(version.schema.to_string()),
+            Some(other) => Err(unsupported(&format!("format={other}"))),
+        }
+    }
+
+    fn with_deleted(&self) -> Result<bool> {
+        Ok(self.request.flag("deleted")? || self.request.flag("deletedOnly")?)
+    }
+
+    fn selected(&self) -> Result<impl Iterator<Item = &Version>> {
+        let prefix = without_context(self.request.text("subjectPrefix").unwrap_or_default())?;
+        let with_deleted = self.with_deleted()?;
+        Ok(self.state.with_prefix(prefix).filter(move |it| {
+            (with_deleted || !it.deleted) && (self.context.is_visible)(&it.subject)
+        }))
+    }
+
+    fn list(&self, items: impl IntoIterator<Item = impl Serialize>) -> Result<Decision> {
+        array(self.request.page(items.into_iter())?.map(|it| json!(it)))
+    }
+}
+
+fn array(items: impl Iterator<Item = Value>) -> Result<Decision> {
+    let mut body = "[".to_owned();
+    for item in items {
+        body += if body.len() > 1 { "," } else { "" };
+        body += &item.to_string();
+        if body.len() > LIST_SIZE_MAX {
+            return Err(Code::Unprocessable
+                .because("The list is too large; read it in parts with offset and limit"));
+        }
+    }
+    Ok(Decision { body: body + "]", records: Vec::new() })
+}

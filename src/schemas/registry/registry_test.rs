@@ -1,0 +1,399 @@
+//! The REST API on a log in memory, with compaction and reloads.
+
+use super::*;
+
+const INT: &str = r#"{"schema":"\"int\""}"#;
+const LONG: &str = r#"{"schema":"\"long\""}"#;
+
+#[derive(Default)]
+struct Log {
+    records: Vec<Record>,
+    state: State,
+    writer: &'static str,
+    wall_ms: i64,
+}
+
+impl Log {
+    fn append(&mut self, record: Record) {
+        self.state.replay(self.records.len() as i64, &record.key, record.value.as_deref());
+        self.records.push(record);
+    }
+
+    fn foreign(&mut self, key: Value, value: Value) {
+        self.append(Record {
+            key: key.to_string().into(),
+            value: (!value.is_null()).then(|| value.to_string().into()),
+        });
+    }
+
+    fn foreign_schema(&mut self, subject: &str, id: i32, schema: &str) {
+        let key = json!({"keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 0});
+        self.foreign(
+            key,
+            json!({"subject": subject, "version": 1, "id": id, "schema": schema, "future": 7}),
+        );
+    }
+
+    fn compacted(&self) -> Self {
+        let mut log = Self { writer: self.writer, ..Self::default() };
+        for (index, record) in self.records.iter().enumerate() {
+            if record.value.is_some()
+                && self.records[index + 1..].iter().all(|it| it.key != record.key)
+            {
+                log.append(record.clone());
+            }
+        }
+        log
+    }
+
+    /// The body, also that of a failure.
+    fn send(&mut self, line: &str, body: impl ToString) -> Value {
+        let (method, target) = line.split_once(' ').unwrap();
+        let context = Context {
+            default_level: "BACKWARD",
+            writer: self.writer,
+            may_lack_ids: false,
+            wall_ms: self.wall_ms,
+            size_max: 400_000,
+            is_visible: &|it| it != "secret",
+            is_cancelled: &|| false,
+        };
+        match Request::route(Call::new(method, target, body.to_string()))
+            .and_then(|it| self.state.decide(&it, &context))
+        {
+            Ok(decision) => {
+                decision.records.into_iter().for_each(|it| self.append(it));
+                serde_json::from_str(&decision.body).unwrap()
+            }
+            Err(failure) => json!(failure),
+        }
+    }
+
+    /// Each answer is compared by its error code, its id, or as a whole.
+    #[track_caller]
+    fn expect(&mut self, steps: &[(&str, &str, &str)]) {
+        for (line, body, expected) in steps {
+            let answer = self.send(line, body);
+            let essence = answer.get("error_code").or(answer.get("id")).unwrap_or(&answer);
+            assert_eq!(essence.to_string(), *expected, "{line}: {answer}");
+        }
+    }
+}
+
+fn record(fields: Value) -> Value {
+    json!({"schema": json!({"type": "record", "name": "R", "fields": fields}).to_string()})
+}
+
+#[test]
+fn versions_are_registered_listed_and_deleted_in_two_steps() {
+    Log::default().expect(&[
+        ("POST /subjects/a%2Fb+c/versions", INT, "1"),
+        ("POST /subjects/s/versions", INT, "1"),
+        ("POST /subjects/secret/versions", INT, "1"),
+        ("POST /subjects/s/versions", LONG, "2"),
+        ("POST /subjects/s/versions", INT, "1"),
+        ("GET /subjects", "", r#"["a/b+c","s"]"#),
+        ("GET /subjects?offset=1&limit=-1", "", r#"["s"]"#),
+        ("GET /schemas/ids/1/subjects", "", r#"["a/b+c","s"]"#),
+        ("DELETE /subjects/s/versions/2?permanent=true", "", "40407"),
+        ("DELETE /subjects/s/versions/latest", "", "2"),
+        ("DELETE /subjects/s/versions/2", "", "40406"),
+        ("GET /subjects/s/versions/2", "", "40402"),
+        ("GET /subjects/s/versions/2?deleted=True", "", "2"),
+        ("GET /schemas/ids/2/schema", "", r#""long""#),
+        ("POST /subjects/s", LONG, "40403"),
+        ("POST /subjects/s/versions", LONG, "2"),
+        ("DELETE /subjects/s?permanent=true", "", "40405"),
+        ("DELETE /subjects/s", "", "[1,3]"),
+        ("DELETE /subjects/s", "", "40404"),
+        ("GET /subjects/s/versions", "", "40401"),
+        ("GET /subjects?deletedOnly=true", "", r#"["s"]"#),
+        ("DELETE /subjects/s?permanent=true", "", "[1,2,3]"),
+        ("GET /schemas/ids/2", "", "40403"),
+    ]);
+}
+
+#[test]
+fn bad_requests_write_nothing() {
+    let text = |size| {
+        json!({"schema": json!({"type": "int", "x": "x".repeat(size)}).to_string()}).to_string()
+    };
+    let mut log = Log::default();
+    log.expect(&[
+        ("GET /associations/resources/-/t", "", "404"),
+        ("PUT /subjects", "", "405"),
+        ("GET /subjects?deleted=yes", "", "400"),
+        ("GET /subjects/s/versions/0", "", "42202"),
+        ("POST /subjects/s/versions", "{", "400"),
+        ("POST /subjects/s/versions", r#"{"schema":"x"}"#, "42201"),
+        ("POST /subjects/s/versions", &text(1 << 20), "42201"),
+        ("POST /subjects/s/versions", &text(400_000), "42205"),
+        (
+            "POST /subjects/s/versions",
+            r#"{"schema":"\"int\"","ruleSet":{"domainRules":[{}]}}"#,
+            "42205",
+        ),
+        ("POST /subjects/:.other:s/versions", INT, "42205"),
+        ("POST /subjects/a%0A/versions", INT, "42208"),
+        ("POST /subjects/%ff/versions", INT, "42208"),
+        ("PUT /config", r#"{"compatibility":"SOME"}"#, "42203"),
+        ("PUT /config/s", r#"{"alias":"t"}"#, "42205"),
+        ("PUT /mode", r#"{"mode":"SOME"}"#, "42204"),
+    ]);
+    assert_eq!(log.records, []);
+}
+
+#[test]
+fn each_level_compares_its_versions_in_its_directions() {
+    let field = |name| json!({"name": name, "type": "int"});
+    let optional = |name| json!({"name": name, "type": "int", "default": 0});
+    // Against version 2: not backward, not forward. Against only version 1: the same.
+    let candidates = [
+        json!([field("a"), field("k"), field("new")]),
+        json!([field("a")]),
+        json!([field("a"), field("b"), field("k")]),
+        json!([field("k")]),
+    ];
+    let refused: [&[usize]; 7] = [&[], &[0], &[0, 2], &[1], &[1, 3], &[0, 1], &[0, 1, 2, 3]];
+    for (level, refused) in LEVELS.iter().zip(refused) {
+        for (index, fields) in candidates.iter().enumerate() {
+            let mut log = Log::default();
+            log.send("POST /subjects/s/versions", record(json!([field("a"), field("k")])));
+            log.send(
+                "POST /subjects/s/versions",
+                record(json!([optional("a"), optional("b"), field("k")])),
+            );
+            log.send("PUT /config/s", json!({"compatibility": level}));
+            let (body, fits) = (record(fields.clone()).to_string(), !refused.contains(&index));
+            log.expect(&[
+                (
+                    "POST /compatibility/subjects/s/versions",
+                    &body,
+                    &json!({"is_compatible": fits}).to_string(),
+                ),
+                ("POST /subjects/s/versions", &body, if fits { "3" } else { "409" }),
+            ]);
+        }
+    }
+}
+
+#[test]
+fn what_was_served_has_the_same_id_in_every_format_and_subject() {
+    let proto = r#"syntax = "proto3"; package p; import "google/protobuf/struct.proto";
+        message M { map<string, N> m = 1; google.protobuf.Struct s = 2; N n = 3; } message N {}"#;
+    let mut log = Log::default();
+    for (id, (kind, text)) in (1..).zip([
+        ("AVRO", r#"{"type": "string"}"#),
+        ("JSON", r#"{ "type": "object" }"#),
+        ("PROTOBUF", proto),
+    ]) {
+        log.send(
+            &format!("POST /subjects/{kind}/versions"),
+            json!({"schemaType": kind, "schema": text}),
+        );
+        for format in ["default", "serialized"] {
+            let served = log.send(&format!("GET /schemas/ids/{id}?format={format}"), "");
+            for path in
+                [kind.to_owned(), format!("{kind}/versions"), format!("{kind}{format}/versions")]
+            {
+                assert_eq!(
+                    log.send(&format!("POST /subjects/{path}"), &served)["id"],
+                    id,
+                    "{path}"
+                );
+            }
+            assert_eq!(
+                log.send(
+                    &format!(
+                        "GET /schemas/guids/{}?format={format}",
+                        served["guid"].as_str().unwrap()
+                    ),
+                    ""
+                ),
+                served
+            );
+        }
+    }
+    assert_eq!(
+        log.send("GET /schemas/ids/1", ""),
+        json!({"schema": "\"string\"", "guid": "6a8beed8-2c9e-25e8-fbf9-6800751bdd03"})
+    );
+}
+
+#[test]
+fn a_referenced_version_outlives_its_referrers() {
+    let mut log = Log::default();
+    let referrer = json!({
+        "schemaType": "PROTOBUF",
+        "schema": r#"syntax = "proto3"; import "n.proto"; message M { N n = 1; }"#,
+        "references": [{"name": "n.proto", "subject": "n", "version": -1}],
+    })
+    .to_string();
+    log.expect(&[
+        ("POST /subjects/m/versions", &referrer, "42201"),
+        (
+            "POST /subjects/n/versions",
+            r#"{"schemaType":"PROTOBUF","schema":"syntax='proto3'; message N {}"}"#,
+            "1",
+        ),
+        ("POST /subjects/m/versions", &referrer, "2"),
+        ("GET /subjects/n/versions/1/referencedby", "", "[2]"),
+        ("DELETE /subjects/n", "", "42206"),
+        ("DELETE /subjects/n/versions/1", "", "42206"),
+        ("DELETE /subjects/m", "", "[1]"),
+        ("DELETE /subjects/n", "", "[1]"),
+        ("DELETE /subjects/n?permanent=true", "", "42206"),
+    ]);
+    let served = log.send("GET /schemas/ids/2?format=serialized", "");
+    assert_eq!(served["references"], json!([{"name": "n.proto", "subject": "n", "version": 1}]));
+}
+
+#[test]
+fn a_deleted_key_of_an_old_spelling_stays_deleted_and_its_id_unused() {
+    let mut log = Log::default();
+    log.foreign_schema("s", 7, "\"int\"");
+    log.foreign_schema("half", 3, "\"long\"");
+    log.foreign(
+        json!({"keytype": "SCHEMA", "subject": "half", "version": 1, "magic": 1}),
+        Value::Null,
+    );
+    log.expect(&[("DELETE /subjects/s/versions/1", "", "1")]);
+    assert!(
+        log.records
+            .last()
+            .unwrap()
+            .value
+            .as_ref()
+            .unwrap()
+            .ends_with(br#""deleted":true,"future":7}"#)
+    );
+    log.expect(&[("DELETE /subjects/s/versions/1?permanent=true", "", "1")]);
+    log.compacted().expect(&[
+        ("GET /subjects?deleted=true", "", "[]"),
+        ("POST /subjects/s/versions", LONG, "8"),
+    ]);
+}
+
+#[test]
+fn a_copy_skips_the_ids_that_its_origin_may_have_given() {
+    let mut log = Log::default();
+    log.expect(&[("POST /subjects/s/versions", INT, "1")]);
+    log.writer = "restored";
+    log.send("PUT /config", json!({"compatibility": "none"}));
+    log.compacted().expect(&[
+        ("POST /subjects/s/versions", LONG, "10002"),
+        ("POST /subjects/s/versions", r#"{"schema":"\"null\""}"#, "10003"),
+    ]);
+}
+
+#[test]
+fn faults_of_an_imported_topic_are_served_and_reported() {
+    let mut log = Log::default();
+    log.foreign_schema("a", 1, "\"int\"");
+    log.foreign_schema("b", 1, "\"long\"");
+    log.foreign_schema("c", 2, "\"nonsense\"");
+    log.foreign_schema(":.context:d", 1, "\"null\"");
+    assert_eq!(
+        Vec::from_iter(log.state.id_conflicts().flatten().map(|it| &*it.subject)),
+        ["a", "b"]
+    );
+    assert_eq!(log.state.skipped, Some((3, "contexts are not supported")));
+    log.expect(&[
+        ("POST /subjects/a/versions", INT, "3"),
+        ("DELETE /subjects/a/versions/1", "", "1"),
+        ("GET /schemas/ids/1/schema", "", r#""long""#),
+        ("POST /subjects/c/versions", r#"{"schema":"\"nonsense\""}"#, "2"),
+        ("POST /subjects/c/versions", INT, "409"),
+    ]);
+}
+
+#[test]
+fn modes_guard_changes_and_an_import_changes_no_id() {
+    let (import, five) = (r#"{"mode":"IMPORT"}"#, r#"{"schema":"\"null\"","id":5,"version":3}"#);
+    let read_only = r#"{"mode":"READONLY"}"#;
+    Log::default().expect(&[
+        ("POST /subjects/s/versions", INT, "1"),
+        ("POST /subjects/s/versions", five, "42205"),
+        ("PUT /mode/s", import, "42205"),
+        ("PUT /mode/s?force=true", import, import),
+        ("POST /subjects/s/versions", LONG, "42205"),
+        ("POST /subjects/s/versions", r#"{"schema":"\"null\"","id":1}"#, "42205"),
+        ("POST /subjects/s/versions", r#"{"schema":"\"null\"","id":5,"version":1}"#, "42205"),
+        ("POST /subjects/s/versions", five, "5"),
+        ("POST /subjects/s/versions", five, "5"),
+        ("GET /subjects/s/versions", "", "[1,3]"),
+        ("POST /subjects/t/versions", LONG, "6"),
+        ("PUT /mode", read_only, read_only),
+        ("POST /subjects/t/versions", LONG, "6"),
+        ("POST /subjects/u/versions", LONG, "42205"),
+        ("DELETE /subjects/t", "", "42205"),
+    ]);
+}
+
+#[test]
+fn compaction_never_changes_an_answer() {
+    let (mut whole, mut compacted, mut seed) = (Log::default(), Log::default(), 1_u64);
+    let mut ids = std::collections::BTreeMap::new();
+    for _ in 0..2000 {
+        let mut draw = |count: u64| {
+            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (seed >> 33) % count
+        };
+        let (subject, permanent) = (draw(3), draw(2) == 0);
+        let schema = record(json!([{"name": format!("f{}", draw(9)), "type": "int"}]));
+        let (line, body) = match draw(7) {
+            0 => (format!("DELETE /subjects/{subject}?permanent={permanent}"), Value::Null),
+            1 | 2 => (
+                format!(
+                    "DELETE /subjects/{subject}/versions/{}?permanent={permanent}",
+                    1 + draw(4)
+                ),
+                Value::Null,
+            ),
+            3 => (format!("PUT /config/{subject}"), json!({"compatibility": "NONE"})),
+            4 => ("GET /schemas?deleted=true".to_owned(), Value::Null),
+            _ => (format!("POST /subjects/{subject}/versions"), schema),
+        };
+        let answer = whole.send(&line, &body);
+        assert_eq!(compacted.send(&line, &body), answer, "{line}");
+        if let Some(id) = answer["id"].as_i64() {
+            assert_eq!(ids.entry(id).or_insert(body.clone()), &body);
+        }
+        if draw(10) == 0 {
+            compacted = compacted.compacted();
+        }
+    }
+    assert!(ids.len() > 20, "{}", ids.len());
+}
+
+#[test]
+fn a_subject_that_is_named_after_its_record_needs_no_parsing_after_a_load() {
+    let mut log = Log::default();
+    log.send("POST /subjects/t-R/versions", record(json!([])));
+    assert_eq!(log.compacted().state.with_id(1).next().unwrap().record_names().unwrap(), ["R"]);
+}
+
+#[test]
+fn one_name_cannot_refer_to_two_schemas() {
+    let references = [1, 2].map(|it| json!({"name": "n", "subject": "s", "version": it}));
+    let both = json!({"schema": "\"null\"", "references": references}).to_string();
+    Log::default().expect(&[
+        ("POST /subjects/s/versions", INT, "1"),
+        ("POST /subjects/s/versions", LONG, "2"),
+        ("POST /subjects/t/versions", &both, "42201"),
+    ]);
+}
+
+#[test]
+fn a_later_copy_of_the_same_records_starts_at_other_ids() {
+    let mut origin = Log::default();
+    origin.expect(&[("POST /subjects/s/versions", INT, "1")]);
+    for (days, id) in [(1, "86401"), (2, "172801"), (100_000, "1073741825")] {
+        let wall_ms = CLOCK_START_MS + days * 86_400_000;
+        Log { writer: "restored", wall_ms, ..origin.compacted() }.expect(&[(
+            "POST /subjects/s/versions",
+            LONG,
+            id,
+        )]);
+    }
+}

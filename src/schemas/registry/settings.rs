@@ -1,0 +1,208 @@
+//! Configs and modes, of a subject or, with `None`, of the whole registry.
+
+use serde_json::{Map, Value, json};
+
+use super::call::LATEST;
+use super::failure::{no_subject, unsupported};
+use super::record::Key;
+use super::{Code, Decision, Result, Turn};
+
+pub const LEVELS: [&str; 7] = [
+    "NONE",
+    "BACKWARD",
+    "BACKWARD_TRANSITIVE",
+    "FORWARD",
+    "FORWARD_TRANSITIVE",
+    "FULL",
+    "FULL_TRANSITIVE",
+];
+pub(super) const IMPORT: &str = "IMPORT";
+/// As the global mode, it overrules those of subjects.
+const OVERRIDE: &str = "READONLY_OVERRIDE";
+const MODES: [&str; 4] = ["READWRITE", "READONLY", OVERRIDE, IMPORT];
+const LEVEL: &str = "compatibilityLevel";
+const BODY_SIZE_MAX: usize = 32 << 10;
+
+fn config_key(subject: Option<&str>) -> Key {
+    Key::Config(subject.map(Into::into))
+}
+
+fn mode_key(subject: Option<&str>) -> Key {
+    Key::Mode(subject.map(Into::into))
+}
+
+fn choice(choices: &[&'static str], value: Option<&Value>) -> Option<&'static str> {
+    let value = value?.as_str()?;
+    choices.iter().copied().find(|it| it.eq_ignore_ascii_case(value))
+}
+
+impl Turn<'_> {
+    fn field(&self, key: &Key, name: &str) -> Option<&Value> {
+        self.state.settings.get(key)?.get(name).filter(|it| !it.is_null())
+    }
+
+    fn config(&self, subject: Option<&str>, name: &str) -> Option<&Value> {
+        self.field(&config_key(subject), name).or_else(|| self.field(&config_key(None), name))
+    }
+
+    pub(super) fn level(&self, subject: Option<&str>) -> &str {
+        choice(&LEVELS, self.config(subject, LEVEL)).unwrap_or(self.context.default_level)
+    }
+
+    pub(super) fn normalizes(&self, subject: &str) -> bool {
+        self.config(Some(subject), "normalize") == Some(&Value::Bool(true))
+    }
+
+    pub(super) fn mode(&self, subject: Option<&str>) -> &str {
+        let [own, global] =
+            [subject, None].map(|it| choice(&MODES, self.field(&mode_key(it), "mode")));
+        own.filter(|_| global != Some(OVERRIDE)).or(global).unwrap_or(MODES[0])
+    }
+
+    pub(super) fn check_writable(&self, subject: Option<&str>) -> Result<()> {
+        if self.mode(subject).starts_with("READONLY") {
+            let what = subject.map_or("The registry".to_owned(), |it| format!("Subject {it}"));
+            return Err(Code::NotPermitted.because(format!("{what} is in read-only mode")));
+        }
+        Ok(())
+    }
+
+    pub(super) fn get_config(&self, subject: Option<&str>) -> Result<Decision> {
+        if let Some(name) = self.lacking(subject, config_key)
+            && !self.request.flag("defaultToGlobal")?
+        {
+            return Err(Code::NoConfig.because(format!(
+                "Subject '{name}' does not have subject-level compatibility configured"
+            )));
+        }
+        Ok(self.config_view(subject).into())
+    }
+
+    /// The subject, if it has no such setting of its own.
+    fn lacking<'s>(
+        &self,
+        subject: Option<&'s str>,
+        key: fn(Option<&str>) -> Key,
+    ) -> Option<&'s str> {
+        subject.filter(|_| !self.state.settings.contains_key(&key(subject)))
+    }
+
+    fn config_view(&self, subject: Option<&str>) -> Value {
+        let mut view = json!({ LEVEL: self.level(subject) });
+        if let Some(normalize) = self.config(subject, "normalize") {
+            view["normalize"] = normalize.clone();
+        }
+        view
+    }
+
+    pub(super) fn set_config(&self, subject: Option<&str>) -> Result<Decision> {
+        let invalid = || {
+            Code::InvalidLevel.because("Invalid compatibility level. Valid values are none, backward, forward, full, backward_transitive, forward_transitive, and full_transitive")
+        };
+        let (mut changes, mut answer) = (Map::new(), Map::new());
+        for (name, value) in self.fields()? {
+            match (name.as_str(), &value) {
+                (_, Value::Null) => {}
+                ("compatibility" | LEVEL, _) => {
+                    let level = choice(&LEVELS, Some(&value)).ok_or_else(invalid)?;
+                    // A client that changes what it has read sends both, and means the first.
+                    changes.entry(LEVEL).or_insert(level.into());
+                    answer.entry("compatibility").or_insert(level.into());
+                }
+                ("normalize", Value::Bool(_)) => {
+                    changes.insert(name.clone(), value.clone());
+                    answer.insert(name, value);
+                }
+                (_, Value::Bool(false)) => {}
+                ("defaultRuleSet" | "overrideRuleSet", _) => {
+                    return Err(unsupported(&format!("rule sets ({name})")));
+                }
+                _ => return Err(unsupported(&format!("the config {name}={value}"))),
+            }
+        }
+        if changes.is_empty() {
+            return Err(invalid());
+        }
+        self.check_writable(subject)?;
+        self.update(&config_key(subject), changes, answer.into())
+    }
+
+    pub(super) fn delete_config(&self, subject: Option<&str>) -> Result<Decision> {
+        if let Some(name) = self.lacking(subject, config_key) {
+            return Err(no_subject(name));
+        }
+        self.check_writable(subject)?;
+        Ok(Decision {
+            records: self.state.tombstones(&config_key(subject)),
+            ..self.config_view(subject).into()
+        })
+    }
+
+    pub(super) fn get_mode(&self, subject: Option<&str>) -> Result<Decision> {
+        if let Some(name) = self.lacking(subject, mode_key)
+            && !self.request.flag("defaultToGlobal")?
+        {
+            return Err(Code::NoMode
+                .because(format!("Subject '{name}' does not have subject-level mode configured")));
+        }
+        Ok(json!({ "mode": self.mode(subject) }).into())
+    }
+
+    pub(super) fn set_mode(&self, subject: Option<&str>) -> Result<Decision> {
+        let mode = choice(&MODES, self.fields()?.get("mode"));
+        let mode = mode.ok_or_else(|| {
+            Code::InvalidMode
+                .because(format!("Invalid mode. Valid values are {}", MODES.join(", ")))
+        })?;
+        let has_schemas = match subject {
+            Some(name) => self.state.version(name, LATEST, false).is_some(),
+            None => self.state.with_prefix("").any(|it| !it.deleted),
+        };
+        if mode == IMPORT
+            && self.mode(subject) != IMPORT
+            && has_schemas
+            && !self.request.flag("force")?
+        {
+            return Err(Code::NotPermitted.because("Cannot import since found existing subjects; pass force=true to import beside them"));
+        }
+        let changes = Map::from_iter([("mode".to_owned(), mode.into())]);
+        self.update(&mode_key(subject), changes.clone(), changes.into())
+    }
+
+    pub(super) fn delete_mode(&self, subject: Option<&str>) -> Result<Decision> {
+        if let Some(name) = self.lacking(subject, mode_key) {
+            return Err(no_subject(name));
+        }
+        Ok(Decision {
+            records: self.state.tombstones(&mode_key(subject)),
+            ..json!({ "mode": self.mode(subject) }).into()
+        })
+    }
+
+    fn fields(&self) -> Result<Map<String, Value>> {
+        if self.request.call.body.len() > BODY_SIZE_MAX {
+            return Err(Code::Unprocessable
+                .because(format!("The body is over the limit of {BODY_SIZE_MAX} bytes")));
+        }
+        self.request.body()
+    }
+
+    /// Keeps the other fields of the stored value.
+    fn update(&self, key: &Key, changes: Map<String, Value>, answer: Value) -> Result<Decision> {
+        let stored = self.state.settings.get(key);
+        let mut value = stored.cloned().unwrap_or_default();
+        value.extend(changes);
+        if stored == Some(&value) {
+            return Ok(answer.into());
+        }
+        // Other registries expect a level in every config.
+        if matches!(key, Key::Config(_)) {
+            value.entry(LEVEL).or_insert_with(|| self.level(None).into());
+        }
+        let record = key.record(&value);
+        if stored.is_none() {
+            self.check_room(&record)?;
+        }
+        Ok(Decision { records: vec![record], ..answer.into() })
+    }
+}

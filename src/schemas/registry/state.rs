@@ -1,0 +1,234 @@
+//! What the records of `_schemas` add up to. Replay parses no schema, and a clone is cheap.
+
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use serde_json::{Map, Value};
+
+use super::call::LATEST;
+use super::record::{Key, size_in_memory};
+use super::{Record, Version};
+
+/// Keeps a batch within the default `max.message.bytes`.
+const MISSING_TOMBSTONES_MAX: usize = 5000;
+
+/// Versions by a property, in the order of their offsets.
+type Index<K> = OrdMap<(K, i64), Arc<Version>>;
+
+/// The keys that compaction keeps for one [`Key`]: registries differ in the order of fields and in `magic`.
+#[derive(Debug, Clone, Default)]
+struct Spellings {
+    keys: Vec<Arc<[u8]>>,
+    size: usize,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct State {
+    versions: OrdMap<(Arc<str>, i32), Arc<Version>>,
+    by_id: Index<i32>,
+    by_guid: Index<u128>,
+    by_family: Index<u64>,
+    by_referenced_subject: Index<Arc<str>>,
+    /// The values of all other records.
+    pub(super) settings: OrdMap<Key, Map<String, Value>>,
+    spellings: OrdMap<Key, Spellings>,
+    /// Ids that have had two texts.
+    doubtful_ids: OrdSet<i32>,
+    pub(super) highest_id: i32,
+    size: usize,
+    /// The offset of the first record that was skipped, and why.
+    pub skipped: Option<(i64, &'static str)>,
+}
+
+fn find<K: Ord + Clone>(index: &Index<K>, key: K) -> impl DoubleEndedIterator<Item = &Version> {
+    index.range((key.clone(), i64::MIN)..=(key, i64::MAX)).map(|(_, it)| &**it)
+}
+
+impl State {
+    pub fn replay(&mut self, offset: i64, key: &[u8], value: Option<&[u8]>) {
+        if let Err(reason) = self.apply(offset, key, value) {
+            self.skipped.get_or_insert((offset, reason));
+        }
+    }
+
+    fn apply(
+        &mut self,
+        offset: i64,
+        spelling: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), &'static str> {
+        let Some(key) = Key::parse(spelling)? else { return Ok(()) };
+        self.note_spelling(&key, spelling, value);
+        // Also if the value is malformed: compaction will keep only that.
+        match &key {
+            Key::Schema(subject, number) => self.remove(subject, *number),
+            _ => _ = self.settings.remove(&key),
+        }
+        let Some(value) = value else { return Ok(()) };
+        if let Key::Schema(subject, version) = &key
+            && let Ok(read) = serde_json::from_slice(value)
+        {
+            self.insert(Version { subject: subject.clone(), version: *version, offset, ..read });
+            return Ok(());
+        }
+        let malformed = "its value is malformed";
+        let fields: Map<String, Value> = serde_json::from_slice(value).map_err(|_| malformed)?;
+        let number = |name: &str| {
+            fields.get(name).and_then(|it| i32::try_from(it.as_i64()?).ok()).ok_or(malformed)
+        };
+        let before = self.clone();
+        match &key {
+            Key::Schema(..) => {
+                self.highest_id = self.highest_id.max(number("id")?);
+                return Err(malformed);
+            }
+            Key::Ids => self.highest_id = self.highest_id.max(number("highestId")?),
+            Key::DeleteSubject(subject) => {
+                let last = number("version")?;
+                for it in before.of_subject(subject, false).filter(|it| it.version <= last) {
+                    self.insert(Version { deleted: true, ..it.clone() });
+                }
+            }
+            Key::ClearSubject(subject) => {
+                let cleared = before
+                    .with_prefix(subject.as_deref().unwrap_or_default())
+                    .filter(|it| subject.as_ref().is_none_or(|name| *name == it.subject));
+                for it in cleared.filter(|it| it.deleted) {
+                    self.remove(&it.subject, it.version);
+                    self.note_spelling(&it.key(), spelling, None);
+                }
+            }
+            Key::Config(_) | Key::Mode(_) => {}
+        }
+        self.settings.insert(key, fields);
+        Ok(())
+    }
+
+    fn note_spelling(&mut self, key: &Key, spelling: &[u8], value: Option<&[u8]>) {
+        let spellings = self.spellings.entry(key.clone()).or_default();
+        spellings.keys.retain(|it| **it != *spelling);
+        spellings.keys.extend(value.map(|_| spelling.into()));
+        self.size -= spellings.size;
+        spellings.size = value.map_or(0, |value| size_in_memory(spelling, value));
+        self.size += spellings.size;
+        if spellings.keys.is_empty() {
+            self.spellings.remove(key);
+        }
+    }
+
+    fn insert(&mut self, version: Version) {
+        let (offset, it) = (version.offset, Arc::new(version));
+        if self.with_id(it.id).next_back().is_some_and(|other| other.schema != it.schema) {
+            self.doubtful_ids.insert(it.id);
+        }
+        self.highest_id = self.highest_id.max(it.id);
+        self.by_id.insert((it.id, offset), it.clone());
+        self.by_guid.insert((it.guid(), offset), it.clone());
+        self.by_family.insert((it.family(), offset), it.clone());
+        for reference in it.references() {
+            self.by_referenced_subject.insert((reference.subject.clone(), offset), it.clone());
+        }
+        self.versions.insert((it.subject.clone(), it.version), it);
+    }
+
+    fn remove(&mut self, subject: &Arc<str>, number: i32) {
+        let Some(it) = self.versions.remove(&(subject.clone(), number)) else { return };
+        self.by_id.remove(&(it.id, it.offset));
+        self.by_guid.remove(&(it.guid(), it.offset));
+        self.by_family.remove(&(it.family(), it.offset));
+        for reference in it.references() {
+            self.by_referenced_subject.remove(&(reference.subject.clone(), it.offset));
+        }
+    }
+
+    /// The last is the one that is served.
+    pub fn with_id(&self, id: i32) -> impl DoubleEndedIterator<Item = &Version> {
+        find(&self.by_id, id)
+    }
+
+    pub fn with_guid(&self, guid: u128) -> impl DoubleEndedIterator<Item = &Version> {
+        find(&self.by_guid, guid)
+    }
+
+    pub(super) fn of_family(&self, family: u64) -> impl Iterator<Item = &Version> {
+        find(&self.by_family, family)
+    }
+
+    pub(super) fn referrers<'a>(&'a self, to: &'a Version) -> impl Iterator<Item = &'a Version> {
+        // Other registries have stored references to the latest version.
+        let is_latest =
+            self.version(&to.subject, LATEST, true).is_some_and(|it| it.version == to.version);
+        find(&self.by_referenced_subject, to.subject.clone()).filter(move |it| {
+            it.references().iter().any(|it| {
+                it.subject == to.subject
+                    && (it.version == to.version || it.version == LATEST && is_latest)
+            })
+        })
+    }
+
+    /// Oldest first.
+    pub(super) fn of_subject<'a>(
+        &'a self,
+        subject: &str,
+        with_deleted: bool,
+    ) -> impl DoubleEndedIterator<Item = &'a Version> + use<'a> {
+        let subject = Arc::<str>::from(subject);
+        let all = self.versions.range((subject.clone(), 0)..=(subject, i32::MAX));
+        all.map(|(_, it)| &**it).filter(move |it| with_deleted || !it.deleted)
+    }
+
+    /// By subject and number, deleted ones included.
+    pub(super) fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Version> {
+        let rest = self.versions.range((Arc::from(prefix), 0)..).map(|(_, it)| &**it);
+        rest.take_while(move |it| it.subject.starts_with(prefix))
+    }
+
+    pub(super) fn version(
+        &self,
+        subject: &str,
+        number: i32,
+        with_deleted: bool,
+    ) -> Option<&Version> {
+        if number == LATEST {
+            return self.of_subject(subject, with_deleted).next_back();
+        }
+        self.versions
+            .get(&(subject.into(), number))
+            .map(|it| &**it)
+            .filter(|it| with_deleted || !it.deleted)
+    }
+
+    /// One for each spelling, or compaction would bring back the value of another.
+    pub(super) fn tombstones(&self, key: &Key) -> Vec<Record> {
+        let keys = self.spellings.get(key).into_iter().flat_map(|it| &it.keys);
+        keys.map(|key| Record { key: key.to_vec(), value: None }).collect()
+    }
+
+    /// For what another registry has cleared, or deleted under only one of its spellings.
+    pub(super) fn missing_tombstones(&self) -> impl Iterator<Item = Record> {
+        let deleted = self.spellings.iter().filter(|(_, it)| it.size == 0);
+        deleted.flat_map(|(key, _)| self.tombstones(key)).take(MISSING_TOMBSTONES_MAX)
+    }
+
+    /// `None` if only other registries have written.
+    pub fn writer(&self) -> Option<&str> {
+        self.settings.get(&Key::Ids)?.get("writer")?.as_str()
+    }
+
+    /// For each id with several schemas: one that is hidden, and the one that is served.
+    pub fn id_conflicts(&self) -> impl Iterator<Item = [&Version; 2]> {
+        self.doubtful_ids.iter().filter_map(|id| {
+            let served = self.with_id(*id).next_back()?;
+            Some([self.with_id(*id).find(|it| it.schema != served.schema)?, served])
+        })
+    }
+
+    pub fn version_count(&self) -> usize {
+        self.versions.len()
+    }
+
+    /// An estimate of its memory.
+    pub fn size(&self) -> usize {
+        self.size
+    }
+}

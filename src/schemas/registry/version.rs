@@ -1,0 +1,143 @@
+//! One version of a subject: the value of a `SCHEMA` record, and what is derived from it.
+
+use std::sync::{Arc, OnceLock};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256};
+
+use super::Record;
+use super::body::Metadata;
+use super::record::Key;
+use crate::language::{AVRO, PROTOBUF};
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Reference {
+    pub(super) name: String,
+    pub(super) subject: Arc<str>,
+    pub(super) version: i32,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Version {
+    #[serde(default)]
+    pub subject: Arc<str>,
+    #[serde(default)]
+    pub version: i32,
+    pub id: i32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) guid: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) schema_type: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) references: Option<Vec<Reference>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) metadata: Option<Metadata>,
+    pub(super) schema: Arc<str>,
+    #[serde(default)]
+    pub deleted: bool,
+    /// The record names that the subject ends with, so that validation need not parse the schema.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) subject_record_names: Vec<String>,
+    /// Fields of other registries, which a soft deletion writes again.
+    #[serde(flatten)]
+    pub(super) others: Map<String, Value>,
+    #[serde(skip)]
+    pub(super) offset: i64,
+    /// Without and with normalization. Like the names, they are known once the schema has been parsed.
+    #[serde(skip)]
+    pub(super) identities: [OnceLock<u128>; 2],
+    #[serde(skip)]
+    pub(super) record_names: OnceLock<Vec<String>>,
+}
+
+impl Version {
+    /// At least those that the subject ends with. May be `None` before [`super::State::find_record_names`].
+    pub fn record_names(&self) -> Option<&[String]> {
+        Some(&self.subject_record_names)
+            .filter(|it| !it.is_empty())
+            .or(self.record_names.get())
+            .map(Vec::as_slice)
+    }
+
+    pub(super) fn schema_type(&self) -> &str {
+        self.schema_type.as_deref().unwrap_or(AVRO)
+    }
+
+    pub(super) fn references(&self) -> &[Reference] {
+        self.references.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn key(&self) -> Key {
+        Key::Schema(self.subject.clone(), self.version)
+    }
+
+    pub(super) fn record(&self) -> Record {
+        self.key().record(self)
+    }
+
+    /// Of `text` with all else that decides an id. Records hold GUIDs that are derived from it, so it never changes.
+    pub(super) fn digest(&self, text: &str) -> u128 {
+        let references = Vec::from_iter(std::collections::BTreeSet::from_iter(self.references()));
+        let metadata = self.metadata.clone().and_then(Metadata::without_empty_parts);
+        let rest = json!([self.schema_type(), references, metadata, self.others.get("ruleSet")]);
+        let digest = Sha256::new().chain_update(rest.to_string()).chain_update(text).finalize();
+        u128::from_be_bytes(*digest.first_chunk().expect("SHA-256 has 32 bytes"))
+    }
+
+    pub(super) fn guid(&self) -> u128 {
+        self.guid.as_deref().and_then(parse_guid).unwrap_or_else(|| self.digest(&self.schema))
+    }
+
+    /// Equal for canonical texts of one identity, and found without parsing. Protobuf's may qualify type names or not.
+    pub(super) fn family(&self) -> u64 {
+        use std::hash::{DefaultHasher, Hash, Hasher};
+        let mut hasher = DefaultHasher::new();
+        if self.schema_type() == PROTOBUF {
+            let lines = self
+                .schema
+                .lines()
+                .filter(|it| it.starts_with("package ") || it.starts_with("message "));
+            lines.for_each(|it| it.hash(&mut hasher));
+        } else {
+            self.schema.hash(&mut hasher);
+        }
+        hasher.finish()
+    }
+
+    /// As the API shows a schema, with `text` in the format that was asked for.
+    pub(super) fn schema_view(&self, text: &str) -> Value {
+        let mut view = json!({ "schema": text, "guid": format_guid(self.guid()) });
+        let optional = [
+            ("schemaType", json!(self.schema_type.as_ref().filter(|it| *it != AVRO))),
+            ("references", json!(self.references.as_ref().filter(|it| !it.is_empty()))),
+            ("metadata", json!(self.metadata)),
+            ("ruleSet", json!(self.others.get("ruleSet"))),
+        ];
+        for (name, value) in optional.into_iter().filter(|(_, it)| !it.is_null()) {
+            view[name] = value;
+        }
+        view
+    }
+
+    pub(super) fn view(&self, text: &str) -> Value {
+        let mut view = self.schema_view(text);
+        view["subject"] = json!(self.subject);
+        view["version"] = self.version.into();
+        view["id"] = self.id.into();
+        if self.deleted {
+            view["deleted"] = true.into();
+        }
+        view
+    }
+}
+
+pub(super) fn parse_guid(text: &str) -> Option<u128> {
+    u128::from_str_radix(&text.replace('-', ""), 16).ok().filter(|_| text.len() == 36)
+}
+
+pub(super) fn format_guid(guid: u128) -> String {
+    let hex = format!("{guid:032x}");
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
+}

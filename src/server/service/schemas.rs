@@ -1,0 +1,171 @@
+//! The built-in schema registry: permissions, audit, and the protection of its topic.
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use kontiki_schemas::registry::{Call, Code, Failure, Permission, Request};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::AclOperation::{Alter, Describe, Write};
+use super::envelope::ClientCall;
+use super::{BrokerService, RequestContext, Resource, Service};
+use crate::broker::Broker;
+use crate::controller::envelope::Access;
+use crate::controller::{ConfigChange, ConfigOperation, Refusal, TopicSelector};
+use crate::metadata::config::schemas::{self, SCHEMAS_LEVEL, SCHEMAS_TOPIC};
+use crate::protocol::ErrorCode;
+use crate::protocol::envelope::{Message, Schema};
+use crate::schema::Registry;
+use crate::security::audit::Change;
+use crate::types::ConfigResource;
+
+/// The registry of this node's broker, once that has started.
+#[derive(Debug, Default)]
+pub struct OwnRegistry(OnceLock<Weak<Broker>>, OnceLock<Arc<Registry>>);
+
+impl OwnRegistry {
+    pub(super) fn attach(&self, broker: &Arc<Broker>) {
+        self.0.get_or_init(|| Arc::downgrade(broker));
+    }
+
+    pub(super) fn broker(&self) -> Option<Arc<Broker>> {
+        self.0.get()?.upgrade()
+    }
+
+    /// For decoding and encoding, while it is on. It checks no permission.
+    pub fn source(&self) -> Option<Arc<Registry>> {
+        let broker = Arc::downgrade(&self.broker().filter(|it| schemas::is_on(&it.image()))?);
+        let ask = move |call| {
+            let broker = broker.upgrade().ok_or(Code::Unavailable.because("The broker stops"))?;
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+            let runtime = runtime.map_err(|it| Code::Unavailable.because(it))?;
+            runtime.block_on(broker.call_registry(Request::route(call)?, Arc::new(|_| true)))
+        };
+        Some(self.1.get_or_init(|| Registry::built_in(Box::new(ask))).clone())
+    }
+}
+
+/// `T-key` and `T-value` follow the ACLs of topic `T`. Any other subject counts as a topic of its own name.
+pub fn topic_of(subject: &str) -> Resource<'_> {
+    Resource::Topic(
+        subject.strip_suffix("-key").or(subject.strip_suffix("-value")).unwrap_or(subject),
+    )
+}
+
+impl Service {
+    /// One request of Confluent's REST API; returns the body of its answer.
+    pub async fn call_registry(
+        &self,
+        context: &RequestContext,
+        call: Call,
+    ) -> Result<String, Failure> {
+        let request = Request::route(call)?;
+        let (operation, event) = match request.permission() {
+            Permission::Describe => (Describe, None),
+            Permission::Write(event) => (Write, Some(event)),
+            Permission::Alter(event) => (Alter, Some(event)),
+        };
+        let mut trail = self.trail(context, || event.map(|it| change(it, &request)));
+        let resource = request.subject().map(topic_of).or(event.map(|_| Resource::Cluster));
+        if let Some(Err(denial)) = resource.map(|it| self.authorize(context, operation, it)) {
+            trail.finish(Some(denial.code));
+            return Err(Code::Forbidden.because(denial.message));
+        }
+        let (service, caller) = (self.clone(), context.clone());
+        let is_visible = move |subject: &str| service.allows(&caller, Describe, topic_of(subject));
+        let answer = match self.policy.own_registry.broker() {
+            Some(broker) => broker.call_registry(request, Arc::new(is_visible)).await,
+            None => Err(Code::Unavailable
+                .because("Only a broker that has started serves the schema registry")),
+        };
+        trail.finish(answer.as_ref().err().map(|it| match it {
+            _ if it.is(Code::TimedOut) => ErrorCode::RequestTimedOut,
+            _ if it.is(Code::Unavailable) => ErrorCode::LeaderNotAvailable,
+            _ => ErrorCode::InvalidRequest,
+        }));
+        answer
+    }
+
+    /// Refuses to `act` on the registry's topic.
+    pub(super) fn spare_schemas(&self, topic: &str, act: &str) -> Result<(), Refusal> {
+        let image = self.node.image();
+        let is_protected = match self.policy.own_registry.broker() {
+            Some(broker) => broker.is_registry_topic(topic),
+            None => topic == SCHEMAS_TOPIC && schemas::is_on(&image),
+        };
+        let is_protected = is_protected && !schemas::is_being_restored(&image);
+        // A mirror is a copy, and has the rules of its link.
+        if is_protected && image.topic(topic).is_some() && image.following_mirror(topic).is_none() {
+            let message = format!(
+                "cannot {act} {topic} while the schema registry is on; unset schema.registry.listeners first"
+            );
+            return Err(Refusal::new(ErrorCode::PolicyViolation, message));
+        }
+        Ok(())
+    }
+
+    pub(super) fn spare_schemas_from_deletion(&self, topic: &TopicSelector) -> Result<(), Refusal> {
+        match topic {
+            TopicSelector::Id(id) => self.spare_schemas(&self.topic_label(*id), "delete"),
+            TopicSelector::Name(name) => self.spare_schemas(name, "delete"),
+        }
+    }
+
+    pub(super) fn spare_schemas_from_loss(&self, change: &ConfigChange) -> Result<(), Refusal> {
+        let ConfigResource::Topic(topic) = &change.resource else { return Ok(()) };
+        for (key, operation) in &change.operations {
+            let sets = |to: &str| matches!(operation, ConfigOperation::Set(it) if it.trim() == to);
+            if key == "cleanup.policy" && !sets("compact") {
+                self.spare_schemas(topic, "change the cleanup policy of")?;
+            }
+            if key == "log.durability" && sets("page-cache") {
+                self.spare_schemas(topic, "lower the durability of")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A schema is left out: its metadata may be secret, and `_schemas` has it.
+fn change(event: &'static str, request: &Request) -> Change {
+    let Call { method, target, body } = &request.call;
+    let body = if method == "PUT" { json!(body) } else { Value::Null };
+    Change::new(event, "Subject", request.subject().unwrap_or("*"))
+        .with(json!({ "method": method, "path": target, "body": body }))
+}
+
+/// The REST API on a client listener, so that commands need no second address or login.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CallRegistry(pub Call);
+
+impl Message for CallRegistry {
+    const SCHEMA: Schema =
+        Schema { name: "CallRegistry", number: 94, version: 1, level: SCHEMAS_LEVEL };
+}
+
+impl ClientCall for CallRegistry {
+    type Reply = Result<String, Failure>;
+
+    fn access(&self) -> Access {
+        Access::AnyClient
+    }
+
+    async fn serve(
+        self,
+        service: &BrokerService,
+        context: &RequestContext,
+    ) -> Result<Self::Reply, Refusal> {
+        Ok(service.call_registry(context, self.0).await)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::testing::Golden;
+
+    #[test]
+    fn the_call_matches_its_golden_bytes() {
+        Golden::new("schema-calls").with::<CallRegistry>("CallRegistry").check();
+    }
+}

@@ -1,0 +1,180 @@
+//! Ids through failures of the leader, and the topic `_schemas`.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::sync::Arc;
+
+use kontiki::protocol::ErrorCode;
+use kontiki::record::{BatchBuilder, Compression};
+use kontiki::types::time;
+use parking_lot::Mutex;
+use serde_json::Value::Null;
+use serde_json::json;
+
+use super::validation::produce;
+use super::{avro, call, port, register, start};
+use crate::harness::{Cluster, eventually, request};
+
+fn batch(key: &str, value: &str) -> BatchBuilder {
+    let mut batch = BatchBuilder::new(Compression::None);
+    batch.push(time::wall_ms(), Some(key.as_bytes()), Some(value.as_bytes()), &[]);
+    batch
+}
+
+async fn reports(cluster: &Cluster, code: &str) {
+    let health = || {
+        cluster
+            .get(cluster.any(), "/v1/health")
+            .and_then(|it| it.body.contains(code).then_some(()).ok_or(it.body))
+    };
+    eventually(code, || ready(health())).await;
+}
+
+#[tokio::test]
+async fn no_id_is_given_twice_while_leaders_are_paused_and_killed() {
+    let mut cluster = start(&[]).await;
+    let acknowledged = Arc::new(Mutex::new(Vec::new()));
+    let writers = [1, 2, 3].map(|node| {
+        let (port, acknowledged) = (port(&cluster, node), Arc::downgrade(&acknowledged));
+        std::thread::spawn(move || {
+            for number in 0.. {
+                let schema = avro(&format!("f{node}_{number}"));
+                let answer = request(
+                    port,
+                    "POST",
+                    &format!("/subjects/s{}/versions", number / 5),
+                    Some(&json!({ "schema": schema })),
+                );
+                let Some(acknowledged) = acknowledged.upgrade() else { return };
+                match answer.ok().filter(|it| it.status < 500) {
+                    Some(it) => acknowledged
+                        .lock()
+                        .push((it.json()["id"].as_i64().expect(&it.body), schema)),
+                    None => std::thread::sleep(std::time::Duration::from_millis(20)),
+                }
+            }
+        })
+    });
+    let progress = async || {
+        let goal = acknowledged.lock().len() + 10;
+        eventually("registrations", || {
+            ready((acknowledged.lock().len() >= goal).then_some(()).ok_or(String::new()))
+        })
+        .await;
+    };
+    for (fault, repair) in [
+        (Cluster::pause as fn(&mut Cluster, i32), Cluster::resume as fn(&mut Cluster, i32)),
+        (Cluster::kill, Cluster::launch),
+    ] {
+        progress().await;
+        let leader = cluster.leader("_schemas", 0).await;
+        fault(&mut cluster, leader);
+        progress().await;
+        repair(&mut cluster, leader);
+        cluster.ready().await;
+    }
+    let all = acknowledged.lock().clone();
+    drop(acknowledged);
+    writers.into_iter().for_each(|it| it.join().unwrap());
+    for node in cluster.ids() {
+        let listed = call(port(&cluster, node), "GET /schemas", Null).await;
+        let listed = listed.as_array().unwrap();
+        let texts = BTreeMap::from_iter(
+            listed.iter().map(|it| (it["id"].as_i64().unwrap(), &it["schema"])),
+        );
+        assert_eq!(texts.len(), listed.len());
+        all.iter().for_each(|(id, schema)| assert_eq!(texts[id], schema));
+    }
+
+    // Without a quorum, a known id is still served, and an unknown one is not declared missing.
+    let alone = cluster.leader("_schemas", 0).await % 3 + 1;
+    cluster.ids().into_iter().filter(|it| *it != alone).for_each(|it| cluster.kill(it));
+    cluster.node_not_ready(alone).await;
+    let get = |id| {
+        request(port(&cluster, alone), "GET", &format!("/schemas/ids/{id}"), None).unwrap().json()
+    };
+    assert_eq!(get(all[0].0)["schema"], all[0].1);
+    let unknown = || Some(get(999_999)).filter(|it| it["error_code"] == 50001).ok_or(String::new());
+    eventually("an outage", || ready(unknown())).await;
+}
+
+#[tokio::test]
+async fn clients_cannot_change_the_topic() {
+    let cluster = start(&[]).await;
+    assert_eq!(register(port(&cluster, 1), "s", &avro("a")).await, 1);
+    assert_eq!(
+        produce(&cluster, "_schemas", batch("k", "v")).await.error_code,
+        ErrorCode::InvalidTopicException.code()
+    );
+    for (method, body) in [
+        ("DELETE", None),
+        ("PATCH", Some(json!({"configs": {"log.durability": "page-cache"}}))),
+        ("PATCH", Some(json!({"configs": {"cleanup.policy": "delete"}}))),
+    ] {
+        let answer =
+            request(cluster.admin_port(1), method, "/v1/topics/_schemas", body.as_ref()).unwrap();
+        assert!(answer.body.contains("while the schema registry is on"), "{answer:?}");
+    }
+    for schema in ["[".repeat(500_000), "x".repeat(3 << 20)] {
+        let answer =
+            call(port(&cluster, 2), "POST /subjects/s/versions", json!({ "schema": schema })).await;
+        assert_eq!(answer["error_code"], 42201);
+    }
+}
+
+#[tokio::test]
+async fn the_topic_of_another_registry_is_followed_and_then_taken_over() {
+    let mut cluster = start(&[("schema.registry.takeover.enable", "false")]).await;
+    let port = port(&cluster, 1);
+    cluster.create_topic("_schemas", 1).await;
+    for subject in ["a", "b", ":.context:c"] {
+        let key = json!({"keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 0});
+        let value = json!({"id": 7, "schema": avro(subject)});
+        assert_eq!(
+            produce(&cluster, "_schemas", batch(&key.to_string(), &value.to_string()))
+                .await
+                .error_code,
+            0
+        );
+    }
+    assert_eq!(call(port, "GET /subjects", Null).await, json!(["a", "b"]));
+    let refusal = async || {
+        call(port, "POST /subjects/s/versions", json!({"schema": avro("s")})).await.to_string()
+    };
+    assert!(refusal().await.contains("another registry"));
+
+    for id in cluster.ids() {
+        cluster.stop(id).await;
+        cluster.node(id).set("schema.registry.takeover.enable", "true");
+        cluster.launch(id);
+        cluster.ready().await;
+    }
+    for code in ["schemas-topic-unsafe", "schema-id-conflict", "schemas-skipped"] {
+        reports(&cluster, code).await;
+    }
+    assert!(refusal().await.contains("cleanup.policy=compact"));
+    call(
+        cluster.admin_port(1),
+        "PATCH /v1/topics/_schemas",
+        json!({"configs": {"cleanup.policy": "compact"}}),
+    )
+    .await;
+    assert_eq!(register(port, "s", &avro("s")).await, 8);
+}
+
+#[tokio::test]
+async fn a_deposed_leader_does_not_deny_what_it_has_missed() {
+    use std::io::{Read, Write};
+    let mut cluster = start(&[]).await;
+    register(port(&cluster, 1), "s", &avro("a")).await;
+    cluster.in_sync().await;
+    let leader = cluster.leader("_schemas", 0).await;
+    cluster.pause(leader);
+    let id = register(port(&cluster, leader % 3 + 1), "s", &avro("b")).await;
+    let mut queued = std::net::TcpStream::connect(("127.0.0.1", port(&cluster, leader))).unwrap();
+    write!(queued, "GET /schemas/ids/{id} HTTP/1.0\r\n\r\n").unwrap();
+    cluster.resume(leader);
+    let mut answer = String::new();
+    queued.read_to_string(&mut answer).unwrap();
+    assert!(["200", "500"].contains(&&answer[9..12]), "{answer}");
+}
