@@ -65,18 +65,13 @@ async fn all_gone(pids: &[Pid]) {
     .await;
 }
 
-/// Nine ports: three nodes at base+N, base+100+N and base+200+N.
+/// Holds the ports of nodes at base+N, base+100+N and base+200+N, also while no node listens on them.
 pub(crate) fn base_port() -> (Vec<Ports>, u16) {
-    let mut held = Vec::new();
     loop {
         let ports = Ports::reserve();
         let base = ports.port(0);
-        let free = |offset: u16| {
-            (1..=3).all(|id| std::net::TcpListener::bind(("127.0.0.1", base + offset + id)).is_ok())
-        };
-        let fits = [0, 100, 200].into_iter().all(free);
-        held.push(ports);
-        if fits {
+        let others = [100, 200, 208].map(|offset| Ports::containing(base + offset));
+        if let Some(held) = [Some(ports)].into_iter().chain(others).collect() {
             return (held, base);
         }
     }

@@ -21,13 +21,18 @@ impl Ports {
         let start = u16::try_from(std::process::id() % u32::from(BLOCKS)).expect("below BLOCKS");
         for _ in 0..BLOCKS {
             let block = (start + NEXT.fetch_add(1, Ordering::Relaxed)) % BLOCKS;
-            let base = FIRST + block * BLOCK;
-            let Ok(guard) = TcpListener::bind(("127.0.0.1", base)) else { continue };
-            if (1..BLOCK).all(|i| is_free(base + i)) {
-                return Self { base, _guard: guard };
+            if let Some(ports) = Self::containing(FIRST + block * BLOCK) {
+                return ports;
             }
         }
         panic!("no free block of ports");
+    }
+
+    /// The block that has this port, if it is free.
+    pub(crate) fn containing(port: u16) -> Option<Self> {
+        let base = port - (port - FIRST) % BLOCK;
+        let guard = TcpListener::bind(("127.0.0.1", base)).ok()?;
+        (1..BLOCK).all(|i| is_free(base + i)).then_some(Self { base, _guard: guard })
     }
 
     /// The `i`th port of the block, from 0.
