@@ -1,6 +1,6 @@
 # Benchmarks.
 
-.PHONY: bench-registry bench-dev start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-streams bench-link bench-fail-back bench-tier bench-faults bench-kills bench-devices bench-restart churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
+.PHONY: bench-counts bench-registry bench-dev start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-streams bench-link bench-fail-back bench-tier bench-faults bench-kills bench-devices bench-restart churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
 
 # How long a log directory takes to open: 10,000 partitions, and 3 GiB in one.
 start-time:
@@ -79,6 +79,11 @@ bench-kills:
 bench-devices:
 	$(if $(BIN),,cargo build --release --locked)
 	$(COMPARISON) benches/comparison/devices.py $(ARGS)
+
+# Instructions and system calls per produce, fetch and transaction. Needs Python and Valgrind. BIN skips the build.
+bench-counts:
+	$(if $(BIN),,cargo build --release --locked)
+	$(COMPARISON) benches/comparison/counts.py $(ARGS)
 
 # The restart of a node that is killed just after large writes. Needs Python. BIN skips the build.
 bench-restart:

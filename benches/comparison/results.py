@@ -21,6 +21,8 @@ COLUMNS = {
     "unsent": "Unsent",
     "cpu_us_record": "CPU µs/record",
     "cpu_s_gb": "CPU s/GB",
+    "instructions": "Instructions",
+    "syscalls": "System calls",
     "disk_p99_ms": "Bare sync p99 ms",
     "disk_max_ms": "Bare sync max ms",
     "relay_cores": "Relay cores",

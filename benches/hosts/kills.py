@@ -52,6 +52,11 @@ def pause_ms(brokers: Brokers, topic: str, client: list[str]) -> float:
     raise AssertionError(f"the client ended or hung\n{Path(log.name).read_text()[-3000:]}")
 
 
+def leads(brokers: Brokers, node: int) -> None:
+    (partition,) = brokers.ask("topic describe t")[0]["partitions"]
+    assert (partition["leader"], len(partition["isr"])) == (node, brokers.count), partition
+
+
 def trial(controller: int, client: list[str]) -> float:
     with TemporaryDirectory() as root, Brokers(Path(root), 3) as brokers:
         for node in brokers.voters:
@@ -59,6 +64,7 @@ def trial(controller: int, client: list[str]) -> float:
         brokers.wait_until_ready()
         brokers.eventually(brokers.ask, f"quorum transfer {controller}")
         brokers.ask("topic create t --assign 0=2,3,1")
+        brokers.eventually(leads, brokers, 2)
         return pause_ms(brokers, "t", client)
 
 
