@@ -43,6 +43,7 @@ pub fn api(input: &[u8]) {
         default_level: "FULL",
         writer: "",
         may_lack_ids: false,
+        read_only: &|| None,
         wall_ms: 0,
         size_max: 1 << 20,
         is_visible: &|_| true,

@@ -8,13 +8,14 @@ use regex::Regex;
 use crate::{files_under, repository};
 
 /// These modules write JSON, which names its fields.
-const JSON_MODULES: [&str; 14] = [
+const JSON_MODULES: [&str; 15] = [
     "src/admin/admin",
     "src/admin/backup",
     "src/admin/service/cluster",
     "src/cli",
     "src/client/security/audit",
     "src/schemas/registry/body.rs",
+    "src/schemas/registry/constraints.rs",
     "src/schemas/registry/version.rs",
     "src/server/schema",
     "src/server/server/faults.rs",

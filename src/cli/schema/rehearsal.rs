@@ -4,34 +4,27 @@
 use std::thread;
 
 use kontiki_schemas::language::common::STACK_SIZE;
-use kontiki_schemas::registry::{Call, Code, Context, Decision, Failure, Request, State};
+use kontiki_schemas::registry::{
+    Call, Code, Constraints, Context, Decision, Failure, Request, State,
+};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::remote::{Remote, parse};
 use super::version::{Versions, path};
 use crate::client::Error;
-use crate::metadata::config::schemas::SCHEMAS_TOPIC;
-use crate::service::cluster::ClusterService;
 
 #[derive(Default)]
 pub(in crate::cli) struct Rehearsal {
     state: State,
     offset: i64,
-    is_mirror: bool,
+    constraints: Option<Constraints>,
 }
 
 impl Rehearsal {
     /// With the registry's own settings, but not yet those of subjects.
     pub(in crate::cli) async fn of(remote: &Remote, versions: &Versions) -> Result<Self, Error> {
-        let (service, context) = ClusterService::remote(remote.admin().clone());
-        // A user who may not see links learns this only from the real request.
-        let links = Box::pin(service.list_links(&context)).await.unwrap_or_default();
-        let is_mirror = links
-            .iter()
-            .flat_map(|it| &it.mirrors)
-            .any(|it| &*it.topic == SCHEMAS_TOPIC && it.cut_over_offset.is_none());
-        let mut this = Self { is_mirror, ..Self::default() };
+        let mut this = Self::default();
         for ((subject, number), version) in versions {
             let mut value = json!(version);
             if let Value::Object(fields) = &mut value {
@@ -43,7 +36,9 @@ impl Rehearsal {
             );
         }
         this.load_settings(remote, None).await?;
-        Ok(this)
+        let constraints = remote.ask(Call::get("/kontiki/constraints")).await?;
+        this.state.adopt(&constraints);
+        Ok(Self { constraints: Some(constraints), ..this })
     }
 
     pub(in crate::cli) async fn load_settings(
@@ -80,9 +75,10 @@ impl Rehearsal {
     /// Makes the change. The id of a new schema is not the one that the cluster would give.
     pub(in crate::cli) fn ask<T: DeserializeOwned>(&mut self, call: &Call) -> Result<T, Failure> {
         let Decision { body, records } = self.decide(call)?;
-        if self.is_mirror && !records.is_empty() {
-            return Err(Code::NotPermitted
-                .because(format!("The registry is read-only: {SCHEMAS_TOPIC} is a mirror")));
+        if let Some(Constraints { read_only: Some(cause), .. }) = &self.constraints
+            && !records.is_empty()
+        {
+            return Err(Code::NotPermitted.because(format!("The registry is read-only: {cause}")));
         }
         for record in records {
             self.offset += 1;
@@ -99,8 +95,9 @@ impl Rehearsal {
                 default_level: "BACKWARD",
                 writer: "",
                 may_lack_ids: false,
+                read_only: &|| None,
                 wall_ms: 0,
-                size_max: usize::MAX,
+                size_max: self.constraints.as_ref().map_or(usize::MAX, |it| it.size_max),
                 is_visible: &|_| true,
                 is_cancelled: &|| false,
             };

@@ -1,6 +1,6 @@
 //! Typed requests to the registry of the cluster.
 
-use kontiki_schemas::registry::{self, Call, Code, Permission, Request, escape};
+use kontiki_schemas::registry::{self, Call, Code, Request, escape};
 use kontiki_tools::cli::cluster_registry::ClusterRegistry;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -9,9 +9,9 @@ use super::version::{Version, Versions, path};
 use crate::client::{Admin, Error};
 use crate::controller::Refusal;
 use crate::protocol::ErrorCode;
+use crate::service::Resource;
 use crate::service::cluster::ClusterService;
-use crate::service::schemas::topic_of;
-use crate::service::{AclOperation, Resource};
+use crate::service::schemas::{operation_of, topic_of};
 
 pub(in crate::cli) const LEVEL: &str = "compatibilityLevel";
 const PAGE_SIZE: usize = 256;
@@ -72,9 +72,12 @@ impl Remote {
         with_deleted: bool,
     ) -> Result<Versions, Error> {
         let list = format!("/schemas?subjectPrefix={}&deleted={with_deleted}", escape(prefix));
-        let (mut all, mut offset, mut limit) = (Versions::new(), 0, PAGE_SIZE);
+        let (mut all, mut limit) = (Versions::new(), PAGE_SIZE);
         loop {
-            match self.0.call(Call::get(format!("{list}&offset={offset}&limit={limit}"))).await? {
+            let last = all.keys().next_back();
+            let after =
+                last.map_or_else(String::new, |(it, number)| format!("{number}:{}", escape(it)));
+            match self.0.call(Call::get(format!("{list}&after={after}&limit={limit}"))).await? {
                 Err(too_large) if too_large.is(Code::Unprocessable) && limit > 1 => limit /= 4,
                 answer => {
                     let page: Vec<Version> = answer.and_then(|it| parse(&it)).map_err(refused)?;
@@ -83,7 +86,6 @@ impl Remote {
                     if size < limit {
                         return Ok(all);
                     }
-                    offset += size;
                 }
             }
         }
@@ -92,11 +94,7 @@ impl Remote {
     /// Requires the permission for a call, without making it.
     pub(in crate::cli) async fn authorize(&self, call: &Call) -> Result<(), Error> {
         let request = Request::route(Call::new(&call.method, &call.target, "")).map_err(refused)?;
-        let operation = match request.permission() {
-            Permission::Describe => AclOperation::Describe,
-            Permission::Write(_) => AclOperation::Write,
-            Permission::Alter(_) => AclOperation::Alter,
-        };
+        let (operation, _) = operation_of(&request);
         let (service, context) = ClusterService::remote(self.admin().clone());
         service
             .check_access(

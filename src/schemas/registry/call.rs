@@ -57,6 +57,7 @@ pub(super) enum View {
 pub(super) enum Operation {
     Root,
     Types,
+    Constraints,
     Schemas,
     Subjects,
     Versions,
@@ -124,8 +125,10 @@ impl Request {
     pub fn permission(&self) -> Permission {
         use Operation::*;
         match self.operation {
-            Root | Types | Schemas | Subjects | Versions | ById(..) | ByVersion(..)
-            | ByMetadata | LookUp | Check(_) | GetConfig | GetMode => Permission::Describe,
+            Root | Types | Constraints | Schemas | Subjects | Versions | ById(..)
+            | ByVersion(..) | ByMetadata | LookUp | Check(_) | GetConfig | GetMode => {
+                Permission::Describe
+            }
             Register => Permission::Write("RegisterSchema"),
             DeleteSubject => Permission::Alter("DeleteSubject"),
             DeleteVersion(_) => Permission::Alter("DeleteSchemaVersion"),
@@ -177,6 +180,14 @@ impl Request {
         value.map_err(|_| Code::BadRequest.because(format!("{name} must be true or false")))
     }
 
+    /// `after=VERSION:SUBJECT`. Unlike `offset`, it skips nothing if the list changes between two pages.
+    pub(super) fn after(&self) -> Result<(&str, i32)> {
+        let parts = self.text("after").unwrap_or("0:").split_once(':');
+        parts
+            .and_then(|(version, subject)| Some((subject, version.parse().ok()?)))
+            .ok_or_else(|| Code::BadRequest.because("after must be VERSION:SUBJECT"))
+    }
+
     /// Applies `offset` and `limit`. A negative one counts as absent.
     pub(super) fn page<I: Iterator>(
         &self,
@@ -196,6 +207,7 @@ fn operation(method: &str, path: &[&str]) -> Result<Option<Operation>> {
     use Operation::*;
     Ok(Some(match (method, path) {
         ("GET" | "POST", [""]) => Root,
+        ("GET", ["kontiki", "constraints"]) => Constraints,
         ("GET", ["schemas"]) => Schemas,
         ("GET", ["schemas", "types"]) => Types,
         ("GET", ["schemas", "guids", guid]) => {

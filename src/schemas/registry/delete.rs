@@ -33,6 +33,7 @@ impl Turn<'_> {
         let mut gone = vec![Key::Config(Some(subject.into())), Key::Mode(Some(subject.into()))];
         let (mark, mut records) = (Key::DeleteSubject(subject.into()), Vec::new());
         if is_permanent {
+            records.extend(self.retire(&versions));
             gone.extend(versions.iter().map(|it| it.key()).chain([mark]));
         } else {
             records.push(mark.record(&json!({ "subject": subject, "version": last.version })));
@@ -63,7 +64,7 @@ impl Turn<'_> {
         }
         self.check_unreferenced(version, |it| is_permanent || !it.deleted)?;
         let records = if is_permanent {
-            self.state.tombstones(&version.key())
+            [self.retire(&[version]), self.state.tombstones(&version.key())].concat()
         } else {
             // Of two imported schemas with one id, the served one must stay the later.
             let served =

@@ -6,6 +6,7 @@ mod body;
 mod call;
 mod candidate;
 mod compatibility;
+mod constraints;
 mod delete;
 mod failure;
 mod read;
@@ -13,6 +14,7 @@ mod record;
 mod register;
 #[cfg(test)]
 mod registry_test;
+mod retired;
 mod settings;
 mod state;
 mod version;
@@ -21,9 +23,11 @@ use serde_json::{Value, json};
 
 use self::call::Operation;
 pub use self::call::{BODY_SIZE_MAX, Call, Permission, Request, escape};
+pub use self::constraints::Constraints;
 pub use self::failure::{Code, Failure};
 use self::record::Key;
 pub use self::record::Record;
+pub use self::retired::RESERVATION;
 pub use self::settings::LEVELS;
 pub use self::state::State;
 pub use self::version::Version;
@@ -48,6 +52,8 @@ pub struct Context<'a> {
     pub wall_ms: i64,
     /// Of the state, in bytes.
     pub size_max: usize,
+    /// Why the topic takes no changes. It is only reported; the writer enforces it.
+    pub read_only: &'a dyn Fn() -> Option<String>,
     /// Whether the caller may see a subject in a list.
     pub is_visible: &'a dyn Fn(&str) -> bool,
     /// Asked between schemas, so that long work ends with its request.
@@ -101,6 +107,7 @@ impl Turn<'_> {
         match self.request.operation {
             Operation::Root => Ok(json!({}).into()),
             Operation::Types => Ok(json!(["JSON", "PROTOBUF", "AVRO"]).into()),
+            Operation::Constraints => Ok(self.constraints()),
             Operation::Schemas => self.list_schemas(),
             Operation::Subjects => self.list_subjects(),
             Operation::Versions => self.list_versions(name),
@@ -123,8 +130,9 @@ impl Turn<'_> {
 
     /// No id up to this one may be given to a new schema.
     fn highest_id(&self) -> i32 {
-        let is_copy =
-            self.state.writer().map_or(self.context.may_lack_ids, |it| it != self.context.writer);
+        // Another registry leaves no trace of a restore, or of the ids that it has permanently deleted.
+        let may_lack_ids = self.context.may_lack_ids || self.state.highest_id > 0;
+        let is_copy = self.state.writer().map_or(may_lack_ids, |it| it != self.context.writer);
         if !is_copy {
             return self.state.highest_id;
         }

@@ -29,7 +29,9 @@ impl Turn<'_> {
                 .version(&it.subject, LATEST, with_deleted)
                 .is_some_and(|last| last.version == it.version)
         };
-        let versions = self.selected()?.filter(|it| !only_latest || is_latest(it));
+        let after = self.request.after()?;
+        let rest = self.selected()?.skip_while(|it| (&*it.subject, it.version) <= after);
+        let versions = rest.filter(|it| !only_latest || is_latest(it));
         array(self.request.page(versions)?.map(|it| it.view(&it.schema)))
     }
 

@@ -7,6 +7,8 @@ use serde_json::json;
 
 /// The subject of the `NOOP` record that keeps the highest id through deletions.
 const IDS: &str = "__kontiki_ids";
+/// With an id, the subject of the `NOOP` record that remembers a permanently deleted schema.
+const RETIRED: &str = "__kontiki_id_";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
@@ -34,6 +36,7 @@ pub(super) enum Key {
     DeleteSubject(Arc<str>),
     ClearSubject(Option<Arc<str>>),
     Ids,
+    Retired(i32),
 }
 
 #[derive(Deserialize)]
@@ -60,6 +63,12 @@ impl Key {
             ("DELETE_SUBJECT", Some(subject), _) => Self::DeleteSubject(subject),
             ("CLEAR_SUBJECT", subject, _) => Self::ClearSubject(subject),
             ("NOOP", Some(subject), _) if &*subject == IDS => Self::Ids,
+            ("NOOP", Some(subject), _) => {
+                return Ok(subject
+                    .strip_prefix(RETIRED)
+                    .and_then(|it| it.parse().ok())
+                    .map(Self::Retired));
+            }
             _ => return Ok(None),
         }))
     }
@@ -73,6 +82,7 @@ impl Key {
             Self::DeleteSubject(subject) => ("DELETE_SUBJECT", json!(subject)),
             Self::ClearSubject(subject) => ("CLEAR_SUBJECT", json!(subject)),
             Self::Ids => ("NOOP", json!(IDS)),
+            Self::Retired(id) => ("NOOP", json!(format!("{RETIRED}{id}"))),
         };
         let rest = match self {
             Self::Schema(_, version) => format!(r#""version":{version},"magic":1"#),

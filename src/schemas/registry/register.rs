@@ -80,6 +80,9 @@ impl Turn<'_> {
             return Err(Code::NotPermitted
                 .because(format!("Overwrite new schema with id {id} is not permitted.")));
         }
+        if holder.is_none() {
+            self.check_not_retired(&sent, parsed.as_ref())?;
+        }
         if let Some(guid) = &sent.guid {
             let parsed = parse_guid(guid).ok_or_else(|| invalid_schema("its guid is no UUID"))?;
             if self.state.with_guid(parsed).next_back().is_some_and(differs) {

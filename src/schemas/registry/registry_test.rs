@@ -53,6 +53,7 @@ impl Log {
             default_level: "BACKWARD",
             writer: self.writer,
             may_lack_ids: false,
+            read_only: &|| None,
             wall_ms: self.wall_ms,
             size_max: 400_000,
             is_visible: &|it| it != "secret",
@@ -270,7 +271,7 @@ fn a_deleted_key_of_an_old_spelling_stays_deleted_and_its_id_unused() {
     log.expect(&[("DELETE /subjects/s/versions/1?permanent=true", "", "1")]);
     log.compacted().expect(&[
         ("GET /subjects?deleted=true", "", "[]"),
-        ("POST /subjects/s/versions", LONG, "8"),
+        ("POST /subjects/s/versions", LONG, "10008"),
     ]);
 }
 
@@ -299,7 +300,7 @@ fn faults_of_an_imported_topic_are_served_and_reported() {
     );
     assert_eq!(log.state.skipped, Some((3, "contexts are not supported")));
     log.expect(&[
-        ("POST /subjects/a/versions", INT, "3"),
+        ("POST /subjects/a/versions", INT, "10003"),
         ("DELETE /subjects/a/versions/1", "", "1"),
         ("GET /schemas/ids/1/schema", "", r#""long""#),
         ("POST /subjects/c/versions", r#"{"schema":"\"nonsense\""}"#, "2"),
@@ -396,4 +397,69 @@ fn a_later_copy_of_the_same_records_starts_at_other_ids() {
             id,
         )]);
     }
+}
+
+#[test]
+fn a_permanently_deleted_id_is_imported_only_with_its_own_schema() {
+    let import = r#"{"mode":"IMPORT"}"#;
+    for target in ["/subjects/s", "/subjects/s/versions/1"] {
+        let mut log = Log::default();
+        log.expect(&[("POST /subjects/s/versions", INT, "1")]);
+        for is_permanent in [false, true] {
+            log.send(&format!("DELETE {target}?permanent={is_permanent}"), "");
+        }
+        log.compacted().expect(&[
+            ("PUT /mode", import, import),
+            ("POST /subjects/s/versions?force=true", r#"{"schema":"\"long\"","id":1}"#, "42205"),
+            ("POST /subjects/s/versions", r#"{"schema":"{\"type\": \"int\"}","id":1}"#, "1"),
+        ]);
+    }
+}
+
+#[test]
+fn a_list_continues_after_a_version_that_is_deleted_meanwhile() {
+    let mut log = Log::default();
+    for (subject, schema) in [("a", INT), ("a", LONG), ("b", INT)] {
+        log.send(&format!("POST /subjects/{subject}/versions"), schema);
+    }
+    let rest = log.send("GET /schemas?offset=1", "");
+    assert_eq!(log.send("GET /schemas?after=1:a", ""), rest);
+    log.expect(&[("DELETE /subjects/a/versions/1", "", "1"), ("GET /schemas?after=a", "", "400")]);
+    assert_eq!(log.send("GET /schemas?after=1:a", ""), rest);
+}
+
+/// Later releases must read these records, and compaction needs the same bytes in their keys.
+#[test]
+fn the_records_of_level_7_are_written_and_read() {
+    let mut log = Log { writer: "w", ..Log::default() };
+    let referrer = json!({
+        "schemaType": "JSON",
+        "schema": r#"{"$ref":"n"}"#,
+        "references": [{"name": "n", "subject": "n", "version": 1}],
+        "metadata": {"properties": {"owner": "a"}},
+    });
+    for (line, body) in [
+        ("POST /subjects/t-R/versions", record(json!([]))),
+        ("POST /subjects/n/versions", json!({"schemaType": "JSON", "schema": "{}"})),
+        ("POST /subjects/m/versions", referrer),
+        ("DELETE /subjects/m/versions/1", Value::Null),
+        ("DELETE /subjects/t-R", Value::Null),
+        ("DELETE /subjects/t-R?permanent=true", Value::Null),
+        ("PUT /config", json!({"compatibility": "FULL", "normalize": true})),
+        ("PUT /mode/n", json!({"mode": "READONLY"})),
+    ] {
+        assert_eq!(log.send(line, body).get("error_code"), None, "{line}");
+    }
+    let written = String::from_iter(log.records.iter().map(|it| {
+        let parts = [&it.key[..], b"|", it.value.as_deref().unwrap_or_default(), b"\n"];
+        String::from_utf8(parts.concat()).unwrap()
+    }));
+    assert!(written == include_str!("records-7.txt"), "\n{written}");
+    log.compacted().expect(&[
+        ("GET /subjects", "", r#"["n"]"#),
+        ("GET /subjects/n/versions/1/referencedby?deleted=true", "", "[3]"),
+        ("GET /config", "", r#"{"compatibilityLevel":"FULL","normalize":true}"#),
+        ("DELETE /subjects/n", "", "42205"),
+        ("POST /subjects/s/versions", INT, "4"),
+    ]);
 }

@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use super::call::LATEST;
 use super::record::{Key, size_in_memory};
+use super::version::parse_guid;
 use super::{Record, Version};
 
 /// Keeps a batch within the default `max.message.bytes`.
@@ -35,7 +36,9 @@ pub struct State {
     /// Ids that have had two texts.
     doubtful_ids: OrdSet<i32>,
     pub(super) highest_id: i32,
-    size: usize,
+    /// The digest of the schema that each id had at its last permanent deletion.
+    pub(super) retired: OrdMap<i32, u128>,
+    pub(super) size: usize,
     /// The offset of the first record that was skipped, and why.
     pub skipped: Option<(i64, &'static str)>,
 }
@@ -58,10 +61,14 @@ impl State {
         value: Option<&[u8]>,
     ) -> Result<(), &'static str> {
         let Some(key) = Key::parse(spelling)? else { return Ok(()) };
-        self.note_spelling(&key, spelling, value);
+        // These are never deleted, so they must not count against the limit.
+        if !matches!(key, Key::Retired(_)) {
+            self.note_spelling(&key, spelling, value);
+        }
         // Also if the value is malformed: compaction will keep only that.
         match &key {
             Key::Schema(subject, number) => self.remove(subject, *number),
+            Key::Retired(id) => _ = self.retired.remove(id),
             _ => _ = self.settings.remove(&key),
         }
         let Some(value) = value else { return Ok(()) };
@@ -83,6 +90,11 @@ impl State {
                 return Err(malformed);
             }
             Key::Ids => self.highest_id = self.highest_id.max(number("highestId")?),
+            Key::Retired(id) => {
+                let digest = fields.get("digest").and_then(|it| parse_guid(it.as_str()?));
+                self.retired.insert(*id, digest.ok_or(malformed)?);
+                return Ok(());
+            }
             Key::DeleteSubject(subject) => {
                 let last = number("version")?;
                 for it in before.of_subject(subject, false).filter(|it| it.version <= last) {

@@ -43,7 +43,7 @@ pub use self::registry::{Registry, RegistrySettings, RestReader, Selector};
 pub use self::wire::looks_framed;
 
 /// For a thread that compiles, decodes or encodes. In a debug build, the deepest Avro record takes 3.5 MiB.
-pub(crate) const STACK_SIZE: usize = 16 << 20;
+pub(crate) const STACK_SIZE: usize = kontiki_schemas::language::common::STACK_SIZE;
 
 type Result<T, E = Error> = std::result::Result<T, E>;
 

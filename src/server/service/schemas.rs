@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::AclOperation::{Alter, Describe, Write};
 use super::envelope::ClientCall;
-use super::{BrokerService, RequestContext, Resource, Service};
+use super::{AclOperation, BrokerService, RequestContext, Resource, Service};
 use crate::broker::Broker;
 use crate::controller::envelope::Access;
 use crate::controller::{ConfigChange, ConfigOperation, Refusal, TopicSelector};
@@ -52,6 +52,15 @@ pub fn topic_of(subject: &str) -> Resource<'_> {
     )
 }
 
+/// With the name that a change has in the audit log.
+pub fn operation_of(request: &Request) -> (AclOperation, Option<&'static str>) {
+    match request.permission() {
+        Permission::Describe => (Describe, None),
+        Permission::Write(event) => (Write, Some(event)),
+        Permission::Alter(event) => (Alter, Some(event)),
+    }
+}
+
 impl Service {
     /// One request of Confluent's REST API; returns the body of its answer.
     pub async fn call_registry(
@@ -60,11 +69,7 @@ impl Service {
         call: Call,
     ) -> Result<String, Failure> {
         let request = Request::route(call)?;
-        let (operation, event) = match request.permission() {
-            Permission::Describe => (Describe, None),
-            Permission::Write(event) => (Write, Some(event)),
-            Permission::Alter(event) => (Alter, Some(event)),
-        };
+        let (operation, event) = operation_of(&request);
         let mut trail = self.trail(context, || event.map(|it| change(it, &request)));
         let resource = request.subject().map(topic_of).or(event.map(|_| Resource::Cluster));
         if let Some(Err(denial)) = resource.map(|it| self.authorize(context, operation, it)) {

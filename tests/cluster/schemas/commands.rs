@@ -127,7 +127,10 @@ ends 1 "" kontiki topic describe _schemas
 schema register own v2.avsc
 before=$(everything)
 ends 1 "with id 1" schema import $FROM
-same "$(everything)" "$before"'
+same "$(everything)" "$before"
+for flag in "" --permanent; do schema delete own $flag; done
+ends 1 "permanently deleted" schema import $FROM
+same "$(everything)" "[]"'
 elsewhere '
 schema mode money --set readwrite
 schema import $FROM

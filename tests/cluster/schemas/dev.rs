@@ -65,6 +65,8 @@ write() { kontiki produce _schemas --key-separator '|' <<<'{"keytype":"CONFIG","
 write FULL
 await ends 0 FULL sr /config
 ends 0 error_code sr /subjects/s/versions -d '{"schema": "\"int\""}'
+echo '"int"' >int.avsc
+ends 1 'another registry' kontiki schema register s int.avsc --dry-run
 write NONE
 "#,
     );
@@ -94,6 +96,21 @@ await ends 0 '"subjects":[{"name":"orders-value"}],"total":1' v1 subjects -u bob
 ends 0 '"compatibility":"BACKWARD","mode":"READWRITE","versions":[1,2]' v1 subjects/orders-value -u bob:p
 ends 0 '"version":2,"id":2' v1 subjects/orders-value/versions/latest -u bob:p
 ends 0 '"status":403' v1 subjects/a%2Fb.proto -u bob:p
+"#,
+    );
+}
+
+#[test]
+fn status_and_dry_runs_know_a_full_registry() {
+    with_registry(
+        "--nodes 1 --set schema.registry.max.bytes=100000",
+        r#"
+printf '{"type": "int", "x": "%092000d"}' 0 >large.avsc
+kontiki schema register a large.avsc
+await ends 0 schemas-full v1 health
+for flag in --dry-run ''; do ends 1 max.bytes=100000 kontiki schema register b large.avsc $flag; done
+for flag in '' --permanent; do kontiki schema delete a $flag; done
+kontiki schema register b large.avsc
 "#,
     );
 }

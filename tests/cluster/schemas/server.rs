@@ -159,7 +159,7 @@ async fn the_topic_of_another_registry_is_followed_and_then_taken_over() {
         json!({"configs": {"cleanup.policy": "compact"}}),
     )
     .await;
-    assert_eq!(register(port, "s", &avro("s")).await, 8);
+    assert!(register(port, "s", &avro("s")).await > 10_007);
 }
 
 #[tokio::test]
@@ -177,4 +177,21 @@ async fn a_deposed_leader_does_not_deny_what_it_has_missed() {
     let mut answer = String::new();
     queued.read_to_string(&mut answer).unwrap();
     assert!(["200", "500"].contains(&&answer[9..12]), "{answer}");
+}
+
+#[tokio::test]
+async fn status_names_a_registry_that_is_down_and_the_topics_that_need_it() {
+    let mut cluster = Cluster::prepare(&[], |_| Vec::new()).await;
+    let url = format!("http://127.0.0.1:{}", port(&cluster, 3));
+    cluster.node(3).set("schema.registry.listeners", &url);
+    cluster.ids().into_iter().for_each(|it| cluster.launch(it));
+    cluster.ready().await;
+    cluster.create_topic("t", 1).await;
+    let validated = json!({"configs": {"confluent.value.schema.validation": "true"}});
+    call(cluster.admin_port(1), "PATCH /v1/topics/t", validated).await;
+    cluster.stop(3).await;
+    reports(&cluster, "schemas-unavailable").await;
+    cluster.node(3).set("schema.registry.listeners", "");
+    cluster.launch(3);
+    reports(&cluster, "schema-validation-blocked").await;
 }

@@ -7,9 +7,10 @@ use kontiki_schemas::language::common::STACK_SIZE;
 use kontiki_schemas::registry::{Context, Decision, Failure, Request};
 
 use super::peer_calls::Leader;
+use super::write::obstacle;
 use super::{Schemas, Snapshot, Visibility, unavailable};
 use crate::broker::Broker;
-use crate::metadata::config::schemas;
+use crate::metadata::config::schemas::{self, SCHEMAS_TOPIC};
 use crate::metadata::link::Mirror;
 use crate::types::tasks::spawn_blocking;
 use crate::types::{LeaderEpoch, Uuid, time};
@@ -61,6 +62,10 @@ impl Broker {
                 may_lack_ids: loss.is_some(),
                 wall_ms,
                 size_max,
+                read_only: &|| match image.following_mirror(SCHEMAS_TOPIC) {
+                    Some(_) => Some(format!("{SCHEMAS_TOPIC} is a mirror")),
+                    None => obstacle(&image, &snapshot),
+                },
                 is_visible: &*is_visible,
                 is_cancelled: &|| caller.strong_count() == 0,
             };

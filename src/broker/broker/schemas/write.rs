@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use kontiki_schemas::registry::{Call, Code, Failure, Record, Request};
 
 use super::peer_calls::{AwaitSchemas, Leader, WriteSchemas};
-use super::{PATIENCE, Position, TIMEOUT, Visibility, unavailable, unconfirmed};
+use super::{PATIENCE, Position, Snapshot, TIMEOUT, Visibility, unavailable, unconfirmed};
 use crate::broker::{Broker, InternalTopicConfig, Partition, ProduceOutcome};
 use crate::link::source::fence_of;
 use crate::metadata::MetadataImage;
@@ -53,21 +53,8 @@ impl Broker {
         let (snapshot, image) = (self.schemas.reach(end).await?, self.image());
         // Before the decision too, which must know of a cut-over.
         partition.check_not_mirror().map_err(|it| refused(it.code, it.message))?;
-        let is_foreign = end.offset > 0
-            && snapshot.state.writer().is_none()
-            && image.mirror_topic(SCHEMAS_TOPIC).is_none();
-        if is_foreign && !schemas::takes_over(&image) {
-            return Err(read_only(&format!(
-                "another registry has written {SCHEMAS_TOPIC}; stop it, and set {REGISTRY_TAKEOVER}=true"
-            )));
-        }
-        if let Some(problem) = topic_problem(&image, leader.node) {
-            return Err(read_only(&problem));
-        }
-        if image.acls().get(&fence_of(SCHEMAS_TOPIC)).is_some() {
-            return Err(read_only(&format!(
-                "an ACL denies all users to write to {SCHEMAS_TOPIC}; use the cluster that was promoted, or run `kontiki link unfence` there"
-            )));
+        if let Some(cause) = obstacle(&image, &snapshot) {
+            return Err(read_only(&cause));
         }
         if snapshot.end != Some(end) {
             return Err(unavailable(format!("{SCHEMAS_TOPIC} is being written")));
@@ -118,6 +105,24 @@ fn refused(code: ErrorCode, message: String) -> Failure {
 
 fn read_only(cause: &str) -> Failure {
     Code::NotPermitted.because(format!("The registry is read-only: {cause}"))
+}
+
+/// Why the registry makes no changes, even if its partition takes them.
+pub(super) fn obstacle(image: &MetadataImage, snapshot: &Snapshot) -> Option<String> {
+    let is_foreign = snapshot.end.is_some_and(|it| it.offset > 0)
+        && snapshot.state.writer().is_none()
+        && image.mirror_topic(SCHEMAS_TOPIC).is_none();
+    if is_foreign && !schemas::takes_over(image) {
+        return Some(format!(
+            "another registry has written {SCHEMAS_TOPIC}; stop it, and set {REGISTRY_TAKEOVER}=true"
+        ));
+    }
+    if image.acls().get(&fence_of(SCHEMAS_TOPIC)).is_some() {
+        return Some(format!(
+            "an ACL denies all users to write to {SCHEMAS_TOPIC}; use the cluster that was promoted, or run `kontiki link unfence` there"
+        ));
+    }
+    topic_problem(image, Leader::of(image)?.node)
 }
 
 /// Why a topic that the registry has not created cannot keep schemas.

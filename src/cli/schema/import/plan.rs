@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kontiki_schemas::registry::{Call, Code, Failure};
+use kontiki_schemas::registry::{Call, Code, Failure, RESERVATION};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
@@ -12,9 +12,6 @@ use crate::cli::schema::rehearsal::Rehearsal;
 use crate::cli::schema::remote::{LEVEL, Remote};
 use crate::cli::schema::version::{Place, Version, Versions, deletion, in_order, setting};
 use crate::client::Error;
-
-/// Has a schema for a moment, which raises the highest id.
-const RESERVATION: &str = "__kontiki_import_ids";
 
 #[derive(Serialize)]
 pub(super) struct Change {

@@ -24,6 +24,7 @@ impl Registry {
             default_level: "BACKWARD",
             writer: "test",
             may_lack_ids: false,
+            read_only: &|| None,
             wall_ms: 0,
             size_max: usize::MAX,
             is_visible: &|_| true,

@@ -1,0 +1,47 @@
+//! What can refuse a change, but is shown by no route of Confluent's API. Dry runs need it.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::version::{format_guid, parse_guid};
+use super::{Decision, State, Turn};
+
+/// The answer to `GET /kontiki/constraints`.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Constraints {
+    /// Why the topic takes no changes.
+    pub read_only: Option<String>,
+    pub size_max: usize,
+    size: usize,
+    retired_ids: BTreeMap<i32, String>,
+}
+
+impl Turn<'_> {
+    pub(super) fn constraints(&self) -> Decision {
+        json!(Constraints {
+            read_only: (self.context.read_only)(),
+            size_max: self.context.size_max,
+            size: self.state.size,
+            retired_ids: self
+                .state
+                .retired
+                .iter()
+                .map(|(id, it)| (*id, format_guid(*it)))
+                .collect(),
+        })
+        .into()
+    }
+}
+
+impl State {
+    /// Completes a state that was rebuilt from the API's answers.
+    pub fn adopt(&mut self, constraints: &Constraints) {
+        self.size = self.size.max(constraints.size);
+        self.retired.extend(
+            constraints.retired_ids.iter().filter_map(|(id, it)| Some((*id, parse_guid(it)?))),
+        );
+    }
+}
