@@ -24,6 +24,17 @@ pub(in crate::cli) struct Rehearsal {
 impl Rehearsal {
     /// With the registry's own settings, but not yet those of subjects.
     pub(in crate::cli) async fn of(remote: &Remote, versions: &Versions) -> Result<Self, Error> {
+        Self::load(remote, versions, "/kontiki/constraints").await
+    }
+
+    /// In `IMPORT` mode, which also needs the permanently deleted ids.
+    pub(super) async fn of_import(remote: &Remote, versions: &Versions) -> Result<Self, Error> {
+        let mut this = Self::load(remote, versions, "/kontiki/constraints?import=true").await?;
+        this.assume("mode", None, &json!({ "mode": "IMPORT" }));
+        Ok(this)
+    }
+
+    async fn load(remote: &Remote, versions: &Versions, target: &str) -> Result<Self, Error> {
         let mut this = Self::default();
         for ((subject, number), version) in versions {
             let mut value = json!(version);
@@ -36,7 +47,7 @@ impl Rehearsal {
             );
         }
         this.load_settings(remote, None).await?;
-        let constraints = remote.ask(Call::get("/kontiki/constraints")).await?;
+        let constraints = remote.ask(Call::get(target)).await?;
         this.state.adopt(&constraints);
         Ok(Self { constraints: Some(constraints), ..this })
     }

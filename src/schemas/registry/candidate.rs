@@ -168,8 +168,7 @@ impl Turn<'_> {
             |it: &Version| self.state.identity(it, candidate.normalize) == Some(candidate.identity);
         for version in versions {
             self.go_on()?;
-            if is_equal(version) && self.state.with_id(version.id).next_back().is_some_and(is_equal)
-            {
+            if is_equal(version) && self.state.served(version.id).is_some_and(is_equal) {
                 return Ok(Some(version));
             }
         }
@@ -180,7 +179,6 @@ impl Turn<'_> {
     pub(super) fn find_verbatim(&self, sent: &Version, with_deleted: bool) -> Option<&Version> {
         let is_equal = |it: &Version| it.schema == sent.schema && it.digest("") == sent.digest("");
         let mut versions = self.state.of_subject(&sent.subject, with_deleted).rev();
-        versions
-            .find(|it| is_equal(it) && self.state.with_id(it.id).next_back().is_some_and(is_equal))
+        versions.find(|it| is_equal(it) && self.state.served(it.id).is_some_and(is_equal))
     }
 }

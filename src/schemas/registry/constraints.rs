@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::version::{format_guid, parse_guid};
-use super::{Decision, State, Turn};
+use super::{Decision, Result, State, Turn};
 
 /// The answer to `GET /kontiki/constraints`.
 #[derive(Debug, Serialize, Deserialize)]
@@ -16,23 +16,21 @@ pub struct Constraints {
     pub read_only: Option<String>,
     pub size_max: usize,
     size: usize,
+    /// Only with `?import=true`.
     retired_ids: BTreeMap<i32, String>,
 }
 
 impl Turn<'_> {
-    pub(super) fn constraints(&self) -> Decision {
-        json!(Constraints {
+    pub(super) fn constraints(&self) -> Result<Decision> {
+        let retired =
+            self.request.flag("import")?.then_some(&self.state.retired).into_iter().flatten();
+        let constraints = Constraints {
             read_only: (self.context.read_only)(),
             size_max: self.context.size_max,
             size: self.state.size,
-            retired_ids: self
-                .state
-                .retired
-                .iter()
-                .map(|(id, it)| (*id, format_guid(*it)))
-                .collect(),
-        })
-        .into()
+            retired_ids: retired.map(|(id, it)| (*id, format_guid(*it))).collect(),
+        };
+        Ok(json!(constraints).into())
     }
 }
 

@@ -67,8 +67,7 @@ impl Turn<'_> {
             [self.retire(&[version]), self.state.tombstones(&version.key())].concat()
         } else {
             // Of two imported schemas with one id, the served one must stay the later.
-            let served =
-                self.state.with_id(version.id).next_back().filter(|it| it.schema != version.schema);
+            let served = self.state.served(version.id).filter(|it| it.schema != version.schema);
             [&Version { deleted: true, ..version.clone() }]
                 .into_iter()
                 .chain(served)

@@ -107,7 +107,7 @@ impl Turn<'_> {
         match self.request.operation {
             Operation::Root => Ok(json!({}).into()),
             Operation::Types => Ok(json!(["JSON", "PROTOBUF", "AVRO"]).into()),
-            Operation::Constraints => Ok(self.constraints()),
+            Operation::Constraints => self.constraints(),
             Operation::Schemas => self.list_schemas(),
             Operation::Subjects => self.list_subjects(),
             Operation::Versions => self.list_versions(name),
@@ -131,7 +131,7 @@ impl Turn<'_> {
     /// No id up to this one may be given to a new schema.
     fn highest_id(&self) -> i32 {
         // Another registry leaves no trace of a restore, or of the ids that it has permanently deleted.
-        let may_lack_ids = self.context.may_lack_ids || self.state.highest_id > 0;
+        let may_lack_ids = self.context.may_lack_ids || self.state.has_records;
         let is_copy = self.state.writer().map_or(may_lack_ids, |it| it != self.context.writer);
         if !is_copy {
             return self.state.highest_id;

@@ -29,9 +29,7 @@ impl Turn<'_> {
                 .version(&it.subject, LATEST, with_deleted)
                 .is_some_and(|last| last.version == it.version)
         };
-        let after = self.request.after()?;
-        let rest = self.selected()?.skip_while(|it| (&*it.subject, it.version) <= after);
-        let versions = rest.filter(|it| !only_latest || is_latest(it));
+        let versions = self.selected()?.filter(|it| !only_latest || is_latest(it));
         array(self.request.page(versions)?.map(|it| it.view(&it.schema)))
     }
 
@@ -47,9 +45,7 @@ impl Turn<'_> {
     pub(super) fn by_id(&self, id: Id, view: View) -> Result<Decision> {
         without_context(self.request.text("subject").unwrap_or_default())?;
         let found = match id {
-            Id::Number(number) => {
-                self.state.with_id(number).next_back().ok_or_else(|| number.to_string())
-            }
+            Id::Number(number) => self.state.served(number).ok_or_else(|| number.to_string()),
             Id::Guid(guid) => {
                 self.state.with_guid(guid).next_back().ok_or_else(|| format_guid(guid))
             }
@@ -156,7 +152,7 @@ impl Turn<'_> {
     fn selected(&self) -> Result<impl Iterator<Item = &Version>> {
         let prefix = without_context(self.request.text("subjectPrefix").unwrap_or_default())?;
         let with_deleted = self.with_deleted()?;
-        Ok(self.state.with_prefix(prefix).filter(move |it| {
+        Ok(self.state.with_prefix_after(prefix, self.request.after()?).filter(move |it| {
             (with_deleted || !it.deleted) && (self.context.is_visible)(&it.subject)
         }))
     }

@@ -75,7 +75,7 @@ impl Turn<'_> {
                     .identity(it, false)
                     .is_none_or(|it| Some(it) != self.state.identity(&sent, false))
         };
-        let holder = self.state.with_id(id).next_back();
+        let holder = self.state.served(id);
         if holder.is_some_and(differs) {
             return Err(Code::NotPermitted
                 .because(format!("Overwrite new schema with id {id} is not permitted.")));

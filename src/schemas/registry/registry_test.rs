@@ -417,6 +417,46 @@ fn a_permanently_deleted_id_is_imported_only_with_its_own_schema() {
 }
 
 #[test]
+fn a_second_deletion_of_an_id_still_admits_its_first_text() {
+    let (mut log, import) = (Log::default(), r#"{"mode":"IMPORT"}"#);
+    log.expect(&[("PUT /mode", import, import)]);
+    for text in [r#""int""#, r#"{"type": "int"}"#, r#""int""#] {
+        log.expect(&[
+            ("POST /subjects/s/versions", &json!({"schema": text, "id": 1}).to_string(), "1"),
+            ("DELETE /subjects/s", "", "[1]"),
+            ("DELETE /subjects/s?permanent=true", "", "[1]"),
+        ]);
+    }
+}
+
+#[test]
+fn a_reservation_neither_retires_its_id_nor_frees_a_retired_one() {
+    let (mut log, import) = (Log::default(), r#"{"mode":"IMPORT"}"#);
+    let [null, int] =
+        ["null", "int"].map(|it| json!({"schema": json!(it).to_string(), "id": 5}).to_string());
+    log.expect(&[("PUT /mode", import, import)]);
+    for (subject, body) in [(RESERVATION, &null), ("s", &int), (RESERVATION, &null)] {
+        log.expect(&[
+            (&format!("POST /subjects/{subject}/versions"), body, "5"),
+            (&format!("DELETE /subjects/{subject}"), "", "[1]"),
+            (&format!("DELETE /subjects/{subject}?permanent=true"), "", "[1]"),
+        ]);
+    }
+    log.expect(&[("POST /subjects/s/versions", &null, "42205")]);
+}
+
+#[test]
+fn ids_jump_after_another_registry_that_has_no_schema_left() {
+    for key in
+        [json!({"keytype": "NOOP"}), json!({"keytype": "SCHEMA", "subject": "s", "version": 1})]
+    {
+        let mut log = Log::default();
+        log.foreign(key, Value::Null);
+        log.expect(&[("POST /subjects/s/versions", INT, "10001")]);
+    }
+}
+
+#[test]
 fn a_list_continues_after_a_version_that_is_deleted_meanwhile() {
     let mut log = Log::default();
     for (subject, schema) in [("a", INT), ("a", LONG), ("b", INT)] {
@@ -424,6 +464,8 @@ fn a_list_continues_after_a_version_that_is_deleted_meanwhile() {
     }
     let rest = log.send("GET /schemas?offset=1", "");
     assert_eq!(log.send("GET /schemas?after=1:a", ""), rest);
+    assert_eq!(log.send("GET /schemas?after=1:a&subjectPrefix=a", ""), json!([rest[0]]));
+    assert_eq!(log.send("GET /schemas?after=1:a&subjectPrefix=b", ""), json!([rest[1]]));
     log.expect(&[("DELETE /subjects/a/versions/1", "", "1"), ("GET /schemas?after=a", "", "400")]);
     assert_eq!(log.send("GET /schemas?after=1:a", ""), rest);
 }

@@ -14,11 +14,11 @@ pub const RESERVATION: &str = "__kontiki_import_ids";
 impl Turn<'_> {
     /// The records that go with the tombstones of `versions`, one for each id.
     pub(super) fn retire(&self, versions: &[&Version]) -> Vec<Record> {
-        let is_served = |it: &Version| {
-            self.state.with_id(it.id).next_back().is_some_and(|last| last.offset == it.offset)
-        };
+        let is_served =
+            |it: &Version| self.state.served(it.id).is_some_and(|last| last.offset == it.offset);
         let retired = versions.iter().filter(|it| &*it.subject != RESERVATION && is_served(it));
         retired
+            .filter(|it| !self.state.retired.contains_key(&it.id))
             .map(|it| {
                 Key::Retired(it.id).record(&json!({ "digest": format_guid(it.digest(&it.schema)) }))
             })

@@ -1,5 +1,6 @@
 //! What the records of `_schemas` add up to. Replay parses no schema, and a clone is cheap.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -36,9 +37,10 @@ pub struct State {
     /// Ids that have had two texts.
     doubtful_ids: OrdSet<i32>,
     pub(super) highest_id: i32,
-    /// The digest of the schema that each id had at its last permanent deletion.
+    /// The digest of the schema that each id had at its first permanent deletion.
     pub(super) retired: OrdMap<i32, u128>,
     pub(super) size: usize,
+    pub(super) has_records: bool,
     /// The offset of the first record that was skipped, and why.
     pub skipped: Option<(i64, &'static str)>,
 }
@@ -49,6 +51,7 @@ fn find<K: Ord + Clone>(index: &Index<K>, key: K) -> impl DoubleEndedIterator<It
 
 impl State {
     pub fn replay(&mut self, offset: i64, key: &[u8], value: Option<&[u8]>) {
+        self.has_records = true;
         if let Err(reason) = self.apply(offset, key, value) {
             self.skipped.get_or_insert((offset, reason));
         }
@@ -83,7 +86,6 @@ impl State {
         let number = |name: &str| {
             fields.get(name).and_then(|it| i32::try_from(it.as_i64()?).ok()).ok_or(malformed)
         };
-        let before = self.clone();
         match &key {
             Key::Schema(..) => {
                 self.highest_id = self.highest_id.max(number("id")?);
@@ -96,12 +98,13 @@ impl State {
                 return Ok(());
             }
             Key::DeleteSubject(subject) => {
-                let last = number("version")?;
+                let (last, before) = (number("version")?, self.clone());
                 for it in before.of_subject(subject, false).filter(|it| it.version <= last) {
                     self.insert(Version { deleted: true, ..it.clone() });
                 }
             }
             Key::ClearSubject(subject) => {
+                let before = self.clone();
                 let cleared = before
                     .with_prefix(subject.as_deref().unwrap_or_default())
                     .filter(|it| subject.as_ref().is_none_or(|name| *name == it.subject));
@@ -130,7 +133,7 @@ impl State {
 
     fn insert(&mut self, version: Version) {
         let (offset, it) = (version.offset, Arc::new(version));
-        if self.with_id(it.id).next_back().is_some_and(|other| other.schema != it.schema) {
+        if self.served(it.id).is_some_and(|other| other.schema != it.schema) {
             self.doubtful_ids.insert(it.id);
         }
         self.highest_id = self.highest_id.max(it.id);
@@ -151,6 +154,11 @@ impl State {
         for reference in it.references() {
             self.by_referenced_subject.remove(&(reference.subject.clone(), it.offset));
         }
+    }
+
+    /// Of several schemas with one id, the latest.
+    pub(super) fn served(&self, id: i32) -> Option<&Version> {
+        self.with_id(id).next_back()
     }
 
     /// The last is the one that is served.
@@ -191,7 +199,17 @@ impl State {
 
     /// By subject and number, deleted ones included.
     pub(super) fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Version> {
-        let rest = self.versions.range((Arc::from(prefix), 0)..).map(|(_, it)| &**it);
+        self.with_prefix_after(prefix, ("", 0))
+    }
+
+    pub(super) fn with_prefix_after<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: (&'a str, i32),
+    ) -> impl Iterator<Item = &'a Version> {
+        let (subject, number) = after.max((prefix, 0));
+        let start = Bound::Excluded((Arc::from(subject), number));
+        let rest = self.versions.range((start, Bound::Unbounded)).map(|(_, it)| &**it);
         rest.take_while(move |it| it.subject.starts_with(prefix))
     }
 
@@ -230,7 +248,7 @@ impl State {
     /// For each id with several schemas: one that is hidden, and the one that is served.
     pub fn id_conflicts(&self) -> impl Iterator<Item = [&Version; 2]> {
         self.doubtful_ids.iter().filter_map(|id| {
-            let served = self.with_id(*id).next_back()?;
+            let served = self.served(*id)?;
             Some([self.with_id(*id).find(|it| it.schema != served.schema)?, served])
         })
     }

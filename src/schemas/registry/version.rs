@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, OnceLock};
 
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use sha2::{Digest, Sha256};
 
 use super::Record;
 use super::body::Metadata;
@@ -82,8 +82,8 @@ impl Version {
         let references = Vec::from_iter(std::collections::BTreeSet::from_iter(self.references()));
         let metadata = self.metadata.clone().and_then(Metadata::without_empty_parts);
         let rest = json!([self.schema_type(), references, metadata, self.others.get("ruleSet")]);
-        let digest = Sha256::new().chain_update(rest.to_string()).chain_update(text).finalize();
-        u128::from_be_bytes(*digest.first_chunk().expect("SHA-256 has 32 bytes"))
+        let digest = digest(&SHA256, (rest.to_string() + text).as_bytes());
+        u128::from_be_bytes(*digest.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
     }
 
     pub(super) fn guid(&self) -> u128 {

@@ -114,6 +114,14 @@ schema get s:1
 }
 
 #[test]
+fn a_list_has_the_versions_of_every_page() {
+    scenario(&[r#"
+curl -sSf --noproxy '*' -H 'Content-Type: application/json' -d '{"schema":"\"int\""}' "$SCHEMA_REGISTRY_URL/subjects/page[1-300]/versions" >/dev/null
+same "$(schema list | grep -c page)" 300
+"#]);
+}
+
+#[test]
 fn an_import_keeps_ids_finds_conflicts_and_continues() {
     scenario(&[
         HISTORY,

@@ -142,6 +142,7 @@ async fn a_fence_stops_registrations_and_a_rollback_returns_schemas_and_their_re
     );
     serves(&target, &[(a, "a")]).await;
     is_read_only(&target, "mirror").await;
+    assert_names(&run(&target, "admin", "schema delete t-value --dry-run", 1), &["is a mirror"]);
 
     admin(&target, "link promote l --fence-source");
     is_read_only(&source, "kontiki link unfence").await;

@@ -20,7 +20,8 @@ use crate::types::simulation::tokio;
 use crate::types::tasks::timeout;
 use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
-const CHUNK_SIZE: usize = 256 << 10;
+/// Each chunk of a load makes the reader copy much of its indexes.
+const CHUNK_SIZE: usize = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Leader {
@@ -125,6 +126,7 @@ pub(in crate::broker) struct ReadSchemas {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker) struct Batches {
+    #[serde(with = "crate::codec::byte_string")]
     pub(super) bytes: Vec<u8>,
     pub(super) start: Offset,
     pub(super) next: Offset,

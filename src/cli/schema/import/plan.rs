@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kontiki_schemas::registry::{Call, Code, Failure, RESERVATION};
 use serde::Serialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use super::modes::{self, Modes};
 use super::source::{Source, max_id};
@@ -57,8 +57,7 @@ impl Plan {
         modes: &Modes,
     ) -> Result<Self, Error> {
         let here = &remote.versions("", true).await?;
-        let mut rehearsal = Rehearsal::of(remote, here).await?;
-        rehearsal.assume("mode", None, &json!({ "mode": "IMPORT" }));
+        let rehearsal = Rehearsal::of_import(remote, here).await?;
         let plan = Self { left_out: source.left_out.clone(), ..Self::default() };
         let mut planner = Planner { remote, source, here, rehearsal, plan };
         planner.clear_reservation();
