@@ -16,7 +16,7 @@ use super::error::Failure;
 use super::log::refuse_many_nodes;
 use super::output::{Output, Progress, count, table};
 use crate::broker::membership::previous_life::kept_page_cache;
-use crate::quorum::{check, peek};
+use crate::quorum::{check, directory, peek};
 use crate::storage::inspect::{Fault, Finding, Verified, is_partition, read};
 use crate::storage::repair::{self, Repair, leftovers, repair_of};
 use crate::storage::survey::{self, Restore, Survey};
@@ -93,7 +93,7 @@ pub(super) fn run(args: &FsckArgs) -> Result<(), Failure> {
     }
 
     report.replays = args.repair && !args.dry_run;
-    report.metadata(&meta);
+    report.metadata(&meta).map_err(refused)?;
     for dir in &log_dirs {
         report.log_dir(dir)?;
     }
@@ -208,22 +208,29 @@ impl Issue {
 }
 
 impl Report {
-    fn metadata(&mut self, meta: &Path) {
+    fn metadata(&mut self, meta: &Path) -> Result<(), String> {
         if !meta.exists() {
             let reason = "there is no metadata directory";
             self.issues.push(Issue::new("metadata", meta, reason, Plan::Advice(RESTORE)));
-            return;
+            return Ok(());
         }
         let scratch = std::env::temp_dir().join(format!("kontiki-fsck-{}", random::uuid()));
         let checked = check::check(meta, &scratch);
         let _ = fs::remove_dir_all(&scratch);
         match checked {
             Ok(checked) => self.metadata = Some(checked),
+            Err(directory::Error::Io { path, source }) if path.starts_with(&scratch) => {
+                return Err(format!(
+                    "cannot copy the metadata to {}: {source}; set TMPDIR to a writable directory with free space",
+                    scratch.display()
+                ));
+            }
             Err(error) => {
                 let reason = error.to_string();
                 self.issues.push(Issue::new("metadata", meta, reason, Plan::Advice(RESTORE)));
             }
         }
+        Ok(())
     }
 
     fn log_dir(&mut self, dir: &Path) -> Result<(), Failure> {

@@ -62,7 +62,7 @@ pub fn check(path: &Path, scratch: &Path) -> Result<Checked, Error> {
     }
     let copies = (scratch.join(LOG_DIRECTORY), scratch.join(SNAPSHOT_DIRECTORY));
     for (from, to) in [(&log, &copies.0), (&snapshots, &copies.1)] {
-        copy(from, to).map_err(|source| Error::Io { path: from.clone(), source })?;
+        copy(from, to)?;
     }
     // What is wrong with the copy is wrong with the original, and that is the one to name.
     let original = |error: Error| match error {
@@ -102,20 +102,25 @@ pub(super) fn check_parts_match(
     Ok(())
 }
 
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
+/// An error names the side that has failed.
+fn copy(from: &Path, to: &Path) -> Result<(), Error> {
+    let unreadable = |source| Error::Io { path: from.to_owned(), source };
+    let unwritable = |source| Error::Io { path: to.to_owned(), source };
     // The copy holds credentials, and is usually in a shared temporary directory.
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(to)?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(to).map_err(unwritable)?;
     let entries = match fs::read_dir(from) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        entries => entries?,
+        entries => entries.map_err(unreadable)?,
     };
     for entry in entries {
-        let entry = entry?;
+        let entry = entry.map_err(unreadable)?;
         let target = to.join(entry.file_name());
-        if entry.file_type()?.is_dir() {
+        if entry.file_type().map_err(unreadable)?.is_dir() {
             copy(&entry.path(), &target)?;
-        } else {
-            fs::copy(entry.path(), target)?;
+        } else if let Err(error) = fs::copy(entry.path(), target) {
+            let read =
+                File::open(entry.path()).and_then(|mut it| io::copy(&mut it, &mut io::sink()));
+            return Err(read.map_or_else(unreadable, |_| unwritable(error)));
         }
     }
     Ok(())

@@ -126,3 +126,16 @@ async fn the_log_of_another_cluster_is_set_aside() {
     assert!(has_topic(&cluster, 1, TOPIC) && !has_topic(&cluster, 1, "foreign"));
     cluster.finish();
 }
+
+#[test]
+fn fsck_does_not_blame_the_metadata_for_its_temporary_directory() {
+    crate::applications::scenario(
+        "--nodes 1",
+        r#"
+node=$(kontiki dev stop 1 --output json | jq -r .data)/node-1
+touch file
+ends 1 "set TMPDIR" env TMPDIR="$PWD/file" kontiki fsck "$node"
+kontiki fsck "$node"
+"#,
+    );
+}
