@@ -213,6 +213,6 @@ fn status_text(status: &Value) -> String {
     let login = login.map(|file| format!("\nlogin --command-config {}", shell_quote(file)));
     let login = login.unwrap_or_default();
     let console = status["console"].as_str().map(|url| format!("\nweb   {url}")).unwrap_or_default();
-    let registry = status["schema_registry"].as_str().map(|url| format!("\nschema {url}")).unwrap_or_default();
+    let registry = status["schema_registry"].as_str().map(|url| format!("\nschemas {url}")).unwrap_or_default();
     format!("{}\n{console}\ndata  {data}{login}{registry}", columns(&status["nodes"], shown))
 }

@@ -21,7 +21,7 @@ pub(super) struct Candidate {
     /// With the text to store. Its id and number are 0 unless the request gave them.
     pub(super) version: Version,
     pub(super) parsed: Parsed,
-    identity: u128,
+    identities: [u128; 2],
     normalize: bool,
 }
 
@@ -79,12 +79,15 @@ impl State {
     }
 
     pub(super) fn identity(&self, version: &Version, normalize: bool) -> Option<u128> {
-        let known = &version.identities[usize::from(normalize)];
-        known.get().copied().or_else(|| {
-            let identity = version.digest(&self.parse(version).ok()?.identity(normalize));
-            Some(*known.get_or_init(|| identity))
-        })
+        if version.identities.get().is_none() {
+            _ = version.identities.set(identities(version, &self.parse(version).ok()?));
+        }
+        Some(version.identities.get()?[usize::from(normalize)])
     }
+}
+
+fn identities(version: &Version, parsed: &Parsed) -> [u128; 2] {
+    [false, true].map(|normalize| version.digest(&parsed.identity(normalize)))
 }
 
 fn check_size(text: &str) -> Result<()> {
@@ -154,25 +157,34 @@ impl Turn<'_> {
         let parsed = self.state.parse(&version)?;
         version.schema = parsed.text(normalize).into();
         check_size(&version.schema)?;
-        let identity = version.digest(&parsed.identity(normalize));
-        Ok(Candidate { version, parsed, identity, normalize })
+        let identities = identities(&version, &parsed);
+        Ok(Candidate { version, parsed, identities, normalize })
     }
 
     /// The first of `versions` that is the same schema, and that its id still names.
+    ///
+    /// Failing that, a version from another registry may differ in the order of its keys, because Karapace sorts them.
     pub(super) fn find_equal<'v>(
         &self,
         candidate: &Candidate,
         versions: impl Iterator<Item = &'v Version>,
     ) -> Result<Option<&'v Version>> {
-        let is_equal =
-            |it: &Version| self.state.identity(it, candidate.normalize) == Some(candidate.identity);
+        let mut reordered = None;
         for version in versions {
             self.go_on()?;
-            if is_equal(version) && self.state.served(version.id).is_some_and(is_equal) {
+            let matches = |normalize: bool| {
+                let identity = candidate.identities[usize::from(normalize)];
+                let is_equal = |it: &Version| self.state.identity(it, normalize) == Some(identity);
+                is_equal(version) && self.state.served(version.id).is_some_and(is_equal)
+            };
+            if matches(candidate.normalize) {
                 return Ok(Some(version));
             }
+            if version.guid.is_none() && matches(true) {
+                reordered.get_or_insert(version);
+            }
         }
-        Ok(None)
+        Ok(reordered)
     }
 
     /// The version with exactly this text. It is found even if another registry stored it and we cannot parse it.

@@ -47,7 +47,7 @@ pub struct Context<'a> {
     pub default_level: &'a str,
     /// Differs after a restore, a cut-over or an unclean election.
     pub writer: &'a str,
-    /// The topic has had one of the last two.
+    /// The topic has had one of the last two, or any record. It counts if no record names a writer.
     pub may_lack_ids: bool,
     pub wall_ms: i64,
     /// Of the state, in bytes.
@@ -88,14 +88,11 @@ impl State {
         if decision.records.is_empty() {
             return Ok(decision);
         }
-        let is_new_writer = self.writer() != Some(context.writer);
-        if is_new_writer || decision.records.iter().any(|it| it.value.is_none()) {
-            let mark = json!({ "highestId": turn.highest_id(), "writer": context.writer });
-            decision.records.insert(0, Key::Ids.record(&mark));
-        }
-        if is_new_writer {
+        if turn.takes_over() {
             decision.records.splice(0..0, self.missing_tombstones());
         }
+        let mark = json!({ "highestId": turn.highest_id(), "writer": context.writer });
+        decision.records.push(Key::Ids.record(&mark));
         Ok(decision)
     }
 }
@@ -128,12 +125,15 @@ impl Turn<'_> {
         }
     }
 
+    /// Whether the last records are from another writer, which may have given ids that left no trace.
+    fn takes_over(&self) -> bool {
+        self.state.has_foreign_end
+            || self.state.writer().map_or(self.context.may_lack_ids, |it| it != self.context.writer)
+    }
+
     /// No id up to this one may be given to a new schema.
     fn highest_id(&self) -> i32 {
-        // Another registry leaves no trace of a restore, or of the ids that it has permanently deleted.
-        let may_lack_ids = self.context.may_lack_ids || self.state.has_records;
-        let is_copy = self.state.writer().map_or(may_lack_ids, |it| it != self.context.writer);
-        if !is_copy {
+        if !self.takes_over() {
             return self.state.highest_id;
         }
         let seconds = ((self.context.wall_ms - CLOCK_START_MS) / 1000).min(CLOCK_ID_MAX);

@@ -54,7 +54,8 @@ impl Turn<'_> {
             None => {
                 let id = self.highest_id().checked_add(1);
                 let id = id.ok_or_else(|| Code::NotPermitted.because("All schema ids are used"))?;
-                Version { id, guid: None, ..candidate.version }
+                let guid = format_guid(candidate.version.digest(&candidate.version.schema));
+                Version { id, guid: Some(guid), ..candidate.version }
             }
         };
         self.add(
@@ -110,7 +111,7 @@ impl Turn<'_> {
         }
         if let Some(holder) = holder {
             sent.schema = holder.schema.clone();
-            sent.guid.get_or_insert_with(|| format_guid(holder.guid()));
+            sent.guid = sent.guid.or_else(|| holder.guid.clone());
         }
         self.add(sent, parsed.as_ref())
     }
@@ -124,7 +125,7 @@ impl Turn<'_> {
     fn add(&self, mut version: Version, parsed: Option<&Parsed>) -> Result<Decision> {
         version.subject_record_names = parsed.map(Parsed::record_names).unwrap_or_default();
         version.subject_record_names.retain(|it| version.subject.ends_with(it));
-        version.guid = Some(format_guid(version.guid()));
+        version.guid = version.guid.as_ref().map(|_| format_guid(version.guid()));
         let record = version.record();
         self.check_room(&record)?;
         Ok(Decision { records: vec![record], ..self.view(&version)?.into() })

@@ -261,7 +261,8 @@ fn a_deleted_key_of_an_old_spelling_stays_deleted_and_its_id_unused() {
     log.expect(&[("DELETE /subjects/s/versions/1", "", "1")]);
     assert!(
         log.records
-            .last()
+            .iter()
+            .nth_back(1)
             .unwrap()
             .value
             .as_ref()
@@ -454,6 +455,47 @@ fn ids_jump_after_another_registry_that_has_no_schema_left() {
         log.foreign(key, Value::Null);
         log.expect(&[("POST /subjects/s/versions", INT, "10001")]);
     }
+}
+
+#[test]
+fn a_second_takeover_skips_the_ids_that_were_given_and_deleted_meanwhile() {
+    let mut log = Log::default();
+    log.expect(&[("POST /subjects/s/versions", INT, "1")]);
+    log.foreign_schema("t", 2, "\"null\"");
+    // Karapace's tombstone.
+    log.append(Record { value: Some(Vec::new()), ..log.records.last().unwrap().clone() });
+    log.compacted().expect(&[
+        ("GET /subjects?deleted=true", "", r#"["s"]"#),
+        ("POST /subjects/s/versions", LONG, "10002"),
+        ("POST /subjects/u/versions", r#"{"schema":"\"null\""}"#, "10003"),
+    ]);
+    assert_eq!(log.state.skipped, None);
+}
+
+#[test]
+fn a_schema_is_found_although_another_registry_has_sorted_its_keys() {
+    let (sorted, written) = (r#"{"a":1,"b":2,"type":"int"}"#, r#"{"type":"int","b":2,"a":1}"#);
+    let body = |text| json!({"schema": text}).to_string();
+    let [mut taken_over, mut imported, mut own] = [(); 3].map(|()| Log::default());
+    taken_over.foreign_schema("s", 7, sorted);
+    imported.send("PUT /mode", json!({"mode": "IMPORT"}));
+    for subject in ["r", "s"] {
+        imported.send(
+            &format!("POST /subjects/{subject}/versions"),
+            json!({"schema": sorted, "id": 7}),
+        );
+    }
+    imported.send("DELETE /mode", "");
+    for log in [&mut taken_over, &mut imported] {
+        log.expect(&[
+            ("POST /subjects/s", &body(written), "7"),
+            ("POST /subjects/s/versions", &body(written), "7"),
+        ]);
+    }
+    own.expect(&[
+        ("POST /subjects/s/versions", &body(sorted), "1"),
+        ("POST /subjects/s", &body(written), "40403"),
+    ]);
 }
 
 #[test]

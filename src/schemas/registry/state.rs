@@ -40,7 +40,8 @@ pub struct State {
     /// The digest of the schema that each id had at its first permanent deletion.
     pub(super) retired: OrdMap<i32, u128>,
     pub(super) size: usize,
-    pub(super) has_records: bool,
+    /// Each of our batches ends with [`Key::Ids`], so any other last record is from another registry.
+    pub(super) has_foreign_end: bool,
     /// The offset of the first record that was skipped, and why.
     pub skipped: Option<(i64, &'static str)>,
 }
@@ -51,7 +52,9 @@ fn find<K: Ord + Clone>(index: &Index<K>, key: K) -> impl DoubleEndedIterator<It
 
 impl State {
     pub fn replay(&mut self, offset: i64, key: &[u8], value: Option<&[u8]>) {
-        self.has_records = true;
+        self.has_foreign_end = true;
+        // Karapace deletes with an empty value.
+        let value = value.filter(|it| !it.is_empty());
         if let Err(reason) = self.apply(offset, key, value) {
             self.skipped.get_or_insert((offset, reason));
         }
@@ -91,7 +94,10 @@ impl State {
                 self.highest_id = self.highest_id.max(number("id")?);
                 return Err(malformed);
             }
-            Key::Ids => self.highest_id = self.highest_id.max(number("highestId")?),
+            Key::Ids => {
+                self.highest_id = self.highest_id.max(number("highestId")?);
+                self.has_foreign_end = false;
+            }
             Key::Retired(id) => {
                 let digest = fields.get("digest").and_then(|it| parse_guid(it.as_str()?));
                 self.retired.insert(*id, digest.ok_or(malformed)?);

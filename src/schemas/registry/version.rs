@@ -26,6 +26,7 @@ pub struct Version {
     #[serde(default)]
     pub version: i32,
     pub id: i32,
+    /// Only a schema from another registry can lack it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) guid: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,7 +48,7 @@ pub struct Version {
     pub(super) offset: i64,
     /// Without and with normalization. Like the names, they are known once the schema has been parsed.
     #[serde(skip)]
-    pub(super) identities: [OnceLock<u128>; 2],
+    pub(super) identities: OnceLock<[u128; 2]>,
     #[serde(skip)]
     pub(super) record_names: OnceLock<Vec<String>>,
 }

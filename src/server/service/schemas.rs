@@ -119,7 +119,12 @@ impl Service {
     pub(super) fn spare_schemas_from_loss(&self, change: &ConfigChange) -> Result<(), Refusal> {
         let ConfigResource::Topic(topic) = &change.resource else { return Ok(()) };
         for (key, operation) in &change.operations {
-            let sets = |to: &str| matches!(operation, ConfigOperation::Set(it) if it.trim() == to);
+            let sets = |to: &str| matches!(operation, ConfigOperation::Set(it) if it.trim().eq_ignore_ascii_case(to));
+            // Turning it on makes a start depend on the bucket, and turning it off deletes the evicted records.
+            if key == "remote.storage.enable" && sets("true") != self.node.image().is_tiered(topic)
+            {
+                self.spare_schemas(topic, "change the tiering of")?;
+            }
             if key == "cleanup.policy" && !sets("compact") {
                 self.spare_schemas(topic, "change the cleanup policy of")?;
             }

@@ -114,3 +114,17 @@ kontiki schema register b large.avsc
 "#,
     );
 }
+
+#[test]
+fn a_broker_that_cannot_load_the_schemas_is_unhealthy() {
+    with_registry(
+        "--nodes 1 --set schema.registry.max.bytes=100000",
+        r#"
+kontiki topic create _schemas --partitions 1 --config cleanup.policy=compact
+printf '{"keytype":"SCHEMA","subject":"s","version":1}|{"id":1,"schema":"%0500000d"}' 0 | kontiki produce _schemas --key-separator '|'
+kontiki dev stop 1
+kontiki dev start 1
+await ends 10 schemas-not-loaded kontiki cluster status --output json
+"#,
+    );
+}

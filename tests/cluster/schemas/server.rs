@@ -108,6 +108,7 @@ async fn clients_cannot_change_the_topic() {
     );
     for (method, body) in [
         ("DELETE", None),
+        ("PATCH", Some(json!({"configs": {"remote.storage.enable": "true"}}))),
         ("PATCH", Some(json!({"configs": {"log.durability": "page-cache"}}))),
         ("PATCH", Some(json!({"configs": {"cleanup.policy": "delete"}}))),
     ] {
@@ -194,4 +195,35 @@ async fn status_names_a_registry_that_is_down_and_the_topics_that_need_it() {
     cluster.node(3).set("schema.registry.listeners", "");
     cluster.launch(3);
     reports(&cluster, "schema-validation-blocked").await;
+}
+
+#[tokio::test]
+async fn a_trimmed_topic_gives_no_id_again_and_a_tiered_one_keeps_its_objects() {
+    let bucket = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", bucket.path().display());
+    let mut cluster =
+        start(&[("schema.registry.takeover.enable", "false"), ("remote.storage.url", &url)]).await;
+    cluster.create_topic("_schemas", 1).await;
+    assert_eq!(produce(&cluster, "_schemas", batch("k", "v")).await.error_code, 0);
+    let bootstrap = cluster.bootstrap().join(",");
+    let run = |line: &str| {
+        crate::tools::run(&Vec::from_iter(line.split(' ').chain(["--bootstrap", &bootstrap])))
+    };
+    for line in [
+        "topic trim _schemas --to end",
+        "topic config _schemas --set cleanup.policy=compact --set remote.storage.enable=true",
+    ] {
+        let (code, answer) = run(line);
+        assert_eq!(code, 0, "{answer}");
+    }
+    for id in cluster.ids() {
+        cluster.stop(id).await;
+        cluster.node(id).set("schema.registry.takeover.enable", "true");
+        cluster.launch(id);
+        cluster.ready().await;
+    }
+    assert!(register(port(&cluster, 1), "s", &avro("s")).await > 10_000);
+    let off = json!({"configs": {"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"}});
+    let answer = call(cluster.admin_port(1), "PATCH /v1/topics/_schemas", off).await;
+    assert!(answer.to_string().contains("while the schema registry is on"), "{answer}");
 }

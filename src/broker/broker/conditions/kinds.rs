@@ -143,6 +143,8 @@ kinds! {
         "check the source and the link's credentials; if the source is lost, run `kontiki link failover NAME`";
     LINK_INCOMPLETE = warning "link-incomplete",
         "`kontiki link describe NAME` lists all that is not copied";
+    SCHEMAS_NOT_LOADED = error "schemas-not-loaded",
+        "remove the cause; `kontiki explain partition _schemas 0` shows the state of the registry's topic";
     SCHEMAS_UNAVAILABLE = warning "schemas-unavailable",
         "remove the cause; `kontiki explain partition _schemas 0` shows the state of the registry's topic";
     SCHEMAS_TOPIC_UNSAFE = warning "schemas-topic-unsafe",

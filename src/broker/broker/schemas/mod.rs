@@ -39,6 +39,8 @@ const PATIENCE: Duration = Duration::from_secs(4);
 /// The same, for a request that an old copy may answer.
 const SHORT_PATIENCE: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(50);
+/// So that one slow request does not hold up all others.
+const WORKER_COUNT: usize = 2;
 const RESTORING: &str = "the restore of _schemas is unfinished";
 
 /// Whether the caller may see a subject in a list.
@@ -75,7 +77,7 @@ impl Default for Schemas {
             snapshot: watch::Sender::default(),
             fault: Mutex::default(),
             writing: tokio::sync::Mutex::default(),
-            worker: Arc::new(Semaphore::new(1)),
+            worker: Arc::new(Semaphore::new(WORKER_COUNT)),
             retries: Default::default(),
         }
     }

@@ -81,13 +81,20 @@ impl Broker {
                 "all brokers with schema.registry.listeners are down".to_owned(),
             );
         }
+        let is_loaded = self.schemas.snapshot().end.is_some();
         if let Some((since, cause)) = &*self.schemas.fault.lock()
             && time::now() > *since + PATIENCE
         {
-            add(
-                &kinds::SCHEMAS_UNAVAILABLE,
-                format!("broker {node} cannot read new schemas: {cause}"),
-            );
+            match is_loaded {
+                true => add(
+                    &kinds::SCHEMAS_UNAVAILABLE,
+                    format!("broker {node} cannot read new schemas: {cause}"),
+                ),
+                false => add(
+                    &kinds::SCHEMAS_NOT_LOADED,
+                    format!("broker {node} serves no schemas: {cause}"),
+                ),
+            }
         }
         if Leader::of(&image).is_none_or(|it| it.node != node)
             || !self.is_registry_topic(SCHEMAS_TOPIC)

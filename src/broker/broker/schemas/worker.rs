@@ -1,4 +1,4 @@
-//! Runs decisions. Those that parse schemas take turns on a thread with a large stack, which bounds their CPU and memory.
+//! Runs decisions. Those that parse schemas take turns on threads with a large stack, which bounds their CPU and memory.
 
 use std::sync::Arc;
 use std::thread;
@@ -59,7 +59,7 @@ impl Broker {
             let context = Context {
                 default_level: &level,
                 writer: &writer,
-                may_lack_ids: loss.is_some(),
+                may_lack_ids: loss.is_some() || snapshot.end.is_some_and(|it| it.offset > 0),
                 wall_ms,
                 size_max,
                 read_only: &|| match image.following_mirror(SCHEMAS_TOPIC) {
