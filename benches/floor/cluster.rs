@@ -13,10 +13,11 @@ use crate::system::in_directory;
 use crate::wire::{Links, frames, header, pair};
 
 /// Name, partitions, producers, consumers and load. A single producer sends once per millisecond.
-const WORKLOADS: [(&str, usize, usize, usize, Load); 6] = [
+const WORKLOADS: [(&str, usize, usize, usize, Load); 7] = [
     ("5MBs-100p", 100, 1, 0, Load::Rate(5000, 5)),
     ("200-producers", 24, 200, 0, Load::Rate(2000, 1)),
     ("tail-3groups", 24, 1, 3, Load::Rate(2000, 2)),
+    ("20MBs-12p", 12, 1, 1, Load::Rate(20_000, 20)),
     ("sync-1", 1, 1, 0, Load::OneAtATime),
     ("txn-1", 6, 1, 0, Load::Transactions),
     ("txn-16", 24, 16, 0, Load::Transactions),

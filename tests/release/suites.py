@@ -94,7 +94,12 @@ SUITES = [
     ),
     Suite("namespaces", "make test-namespaces", [*CARGO, *NAMESPACES]),
     Suite("upgrade", "make upgrade-test", CARGO),
-    Suite("install", "BIN= make install-test", [*CARGO, ROOT, VENV, Need("micromamba"), *debian("jq", "ps:procps")]),
+    Suite(
+        "install",
+        "BIN= PGO=1 make install-test",
+        [*CARGO, ROOT, VENV, Need("micromamba"), *debian("jq", "ps:procps")],
+        seconds_max=3 * 3600,
+    ),
     Suite("macos", "make macos-check", [*CARGO, Need("micromamba"), *debian("jq")]),
     Suite("workflow", "make workflow-check", [Need("micromamba")]),
     Suite("arm", "make arm-test", ARM),
