@@ -1,4 +1,4 @@
-# For a tag such as v0.2.0: builds and tests the packages and images, and attaches them to a draft release.
+# For a tag such as v0.3.0: builds and tests the packages and images, and attaches them to a draft release.
 name: release
 
 on:
@@ -30,7 +30,7 @@ jobs:
       - name: Install Rust
         run: |
           rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-          rustup toolchain install "$rust" --profile minimal
+          rustup toolchain install "$rust" --profile minimal --component llvm-tools
           rustup default "$rust"
 
       - name: Compare the tag with the version
