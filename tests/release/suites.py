@@ -18,7 +18,7 @@ def pip(requirement: str) -> str:
 
 ROOT = Need("root", probe='[ "$EUID" = 0 ]')
 CARGO = [Need("cargo"), Need("cc", apt="build-essential")]
-# The first of these suites also builds the simulator, which takes 45 minutes on two slow cores.
+# The first of these suites also builds the simulator, which takes 25 minutes on two slow cores.
 SIMULATOR_SECONDS = 3 * 3600
 VENV = Need("Python's venv", probe="python3 -c 'import ensurepip'", apt="python3-venv")
 JAVA = debian("javac:default-jdk-headless", "mvn:maven")

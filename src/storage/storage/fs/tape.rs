@@ -31,6 +31,8 @@ struct Shared {
 #[derive(Default)]
 struct Reel {
     steps: Vec<Step>,
+    /// The disk at the last restore. The next one usually continues from there.
+    disk: Model,
     /// Which file an inode is: the number is used again after a removal.
     by_inode: BTreeMap<u64, usize>,
     files: usize,
@@ -160,26 +162,17 @@ impl Tape {
 
     /// Writes the directory as it is after a crash after `len` operations into `target`, which is empty.
     pub fn restore(&self, len: usize, crash: Crash, target: &Path) {
-        let reel = self.shared.reel.lock();
-        let mut disk = Model::default();
-        for (index, step) in reel.steps[..len].iter().enumerate() {
-            match (crash, step) {
-                (Crash::Torn(missing), Step::Content { file, change }) if index + 1 == len => {
-                    disk.apply(&Step::Content { file: *file, change: change.torn(missing) });
-                }
-                _ => disk.apply(step),
-            }
-        }
-        disk.write(0, crash, &mut Seeded(crash.seed()), target);
+        self.shared.reel.lock().disk_after(len).write(0, crash, &mut Seeded(crash.seed()), target);
     }
 
     /// Restores a kill after `len` operations into `target`, and records there. What was not synced by then still is not.
     #[doc(hidden)]
     pub fn resume(&self, len: usize, target: &Path) -> Self {
         self.restore(len, Crash::Killed, target);
-        let steps = self.shared.reel.lock().steps[..len].to_vec();
-        let mut disk = Model::default();
-        steps.iter().for_each(|step| disk.apply(step));
+        let (steps, disk) = {
+            let mut reel = self.shared.reel.lock();
+            (reel.steps[..len].to_vec(), std::mem::take(reel.disk_after(len)))
+        };
         let mut by_inode = BTreeMap::new();
         let mut left = vec![(0, target.to_owned())];
         while let Some((node, path)) = left.pop() {
@@ -190,7 +183,8 @@ impl Tape {
                 by_inode.insert(path.metadata().unwrap().ino(), file);
             }
         }
-        let reel = Mutex::new(Reel { steps, by_inode, files: disk.files.len(), ..Reel::default() });
+        let files = disk.files.len();
+        let reel = Mutex::new(Reel { steps, disk, by_inode, files, ..Reel::default() });
         let shared = Arc::new(Shared { root: target.to_owned(), reel });
         TAPES.lock().push(shared.clone());
         Self { shared }
@@ -293,6 +287,16 @@ impl Op<'_> {
 }
 
 impl Reel {
+    fn disk_after(&mut self, len: usize) -> &mut Model {
+        if len < self.disk.steps {
+            self.disk = Model::default();
+        }
+        for step in &self.steps[self.disk.steps..len] {
+            self.disk.apply(step);
+        }
+        &mut self.disk
+    }
+
     fn import(&mut self, root: &Path, below: &Path) {
         let mut names: Vec<_> =
             std::fs::read_dir(root.join(below)).unwrap().map(|entry| entry.unwrap()).collect();
@@ -365,6 +369,10 @@ struct Model {
     nodes: Vec<Node>,
     /// Nodes of the tape's files.
     files: Vec<usize>,
+    /// How many steps were applied.
+    steps: usize,
+    /// The node whose content the last step changed.
+    last_changed: Option<usize>,
 }
 
 enum Node {
@@ -384,7 +392,7 @@ enum Node {
 
 impl Default for Model {
     fn default() -> Self {
-        Self { nodes: vec![Node::new_dir()], files: Vec::new() }
+        Self { nodes: vec![Node::new_dir()], files: Vec::new(), steps: 0, last_changed: None }
     }
 }
 
@@ -465,6 +473,8 @@ impl Model {
     }
 
     fn apply(&mut self, step: &Step) {
+        self.steps += 1;
+        self.last_changed = None;
         match step {
             Step::CreateDir(path) => self.link(path, Node::new_dir()),
             Step::Link { path, file } => {
@@ -477,6 +487,7 @@ impl Model {
             Step::Content { file, change } => {
                 if let Node::File { pending, .. } = &mut self.nodes[self.files[*file]] {
                     pending.push(change.clone());
+                    self.last_changed = Some(self.files[*file]);
                 }
             }
             Step::Sync { file } => self.nodes[self.files[*file]].sync(),
@@ -536,6 +547,12 @@ impl Model {
                 let mut content = durable.clone();
                 match crash {
                     Crash::PowerLost => {}
+                    Crash::Torn(missing) if self.last_changed == Some(node) => {
+                        let (last, earlier) = pending.split_last().unwrap();
+                        let torn = last.torn(missing);
+                        let all = lost.iter().chain(earlier).chain([&torn]);
+                        all.for_each(|change| change.apply(&mut content, usize::MAX));
+                    }
                     Crash::Killed | Crash::Torn(_) => {
                         let all = lost.iter().chain(pending);
                         all.for_each(|change| change.apply(&mut content, usize::MAX));
@@ -631,6 +648,8 @@ mod tests {
         assert_eq!(restored(&tape, tape.len(), Crash::Killed), is("d/g", b"abcdX"));
         assert_eq!(restored(&tape, tape.len(), Crash::PowerLost), is("d/f", b"abcd"));
         assert_eq!(restored(&tape, synced + 1, Crash::Torn(500)), is("d/f", b"abcdX"));
+        assert_eq!(restored(&tape, synced + 1, Crash::Killed), is("d/f", b"abcdXY"));
+        assert_eq!(restored(&tape, written + 1, Crash::Torn(500)), is("d/f", b"abcd"));
         assert_eq!(restored(&tape, written, Crash::Killed), is("d/f", b"abcd"));
         replace(&root.join("d/g"), b"new", Durable::Now).unwrap();
         assert_eq!(restored(&tape, tape.len(), Crash::PowerLost), is("d/g", b"new"));
