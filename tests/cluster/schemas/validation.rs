@@ -12,22 +12,25 @@ use serde_json::json;
 use super::{avro, call, port, register, start};
 use crate::harness::{Cluster, eventually, kafka};
 
+async fn attempt(cluster: &Cluster, topic: &'static str, batch: &[u8]) -> ProducePartitionResponse {
+    let partition_data = vec![ProducePartition { index: 0, records: Records::Bytes(batch.into()) }];
+    let topic_data =
+        vec![ProduceTopic { name: topic.into(), partition_data, ..Default::default() }];
+    let request =
+        ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 20_000, topic_data };
+    let leader = format!("127.0.0.1:{}", cluster.client_port(cluster.leader(topic, 0).await));
+    kafka::call(&leader, 9, &request).responses.remove(0).partition_responses.remove(0)
+}
+
 /// Retries as a producer does.
 pub(super) async fn produce(
     cluster: &Cluster,
     topic: &'static str,
     batch: BatchBuilder,
 ) -> ProducePartitionResponse {
-    let partition_data =
-        vec![ProducePartition { index: 0, records: Records::Bytes(batch.build()[..].into()) }];
-    let topic_data =
-        vec![ProduceTopic { name: topic.into(), partition_data, ..Default::default() }];
-    let request =
-        ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 20_000, topic_data };
+    let batch = batch.build();
     eventually("a final answer", || async {
-        let leader = format!("127.0.0.1:{}", cluster.client_port(cluster.leader(topic, 0).await));
-        let answer =
-            kafka::call(&leader, 9, &request).responses.remove(0).partition_responses.remove(0);
+        let answer = attempt(cluster, topic, &batch).await;
         let retriable = [
             ErrorCode::NotEnoughReplicas,
             ErrorCode::NotLeaderOrFollower,
@@ -105,4 +108,45 @@ async fn only_ids_of_the_subject_pass() {
         assert_eq!(call(super::port(&cluster, id), "GET /subjects", Null).await, json!(["R"]));
     }
     assert_eq!(refused(&cluster, Compression::None, &good).await, [0, 2]);
+}
+
+#[tokio::test]
+async fn a_batch_that_must_be_retried_holds_back_later_ones_only_until_it_is_written() {
+    let cluster = start(&[]).await;
+    assert_eq!(call(port(&cluster, 1), "GET /subjects", Null).await, json!([]));
+    let bootstrap = cluster.bootstrap().join(",");
+    // During a restore of `_schemas`, an unknown id gets no final answer.
+    for line in [
+        "_schemas --config cleanup.policy=delete --config retention.ms=-1 --config retention.bytes=-1",
+        "t --config confluent.value.schema.validation=true",
+    ] {
+        let line = format!("topic create {line} --partitions 1 --bootstrap {bootstrap}");
+        let (code, answer) = crate::tools::run(&Vec::from_iter(line.split(' ')));
+        assert_eq!(code, 0, "{answer}");
+    }
+    let (valid, unknown) = (None, Some(&[0, 0, 0, 0, 9][..]));
+    let batch = |producer, sequence, value| {
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.set_producer(producer, 0, sequence);
+        batch.push(time::wall_ms(), None, value, &[]);
+        batch
+    };
+    let send = async |batch: BatchBuilder| {
+        let answer = attempt(&cluster, "t", &batch.build()).await;
+        (ErrorCode::from_code(answer.error_code), answer.base_offset)
+    };
+    let again = (ErrorCode::NotEnoughReplicas, -1);
+
+    // An earlier attempt arrives after its batch was written.
+    assert_eq!(produce(&cluster, "t", batch(1, 0, valid)).await.base_offset, 0);
+    assert_eq!(send(batch(1, 0, unknown)).await, again);
+    assert_eq!(send(batch(1, 1, valid)).await, (ErrorCode::None, 1));
+
+    assert_eq!(send(batch(1, 2, unknown)).await, again);
+    assert_eq!(send(batch(1, 3, valid)).await.0, ErrorCode::OutOfOrderSequenceNumber);
+
+    assert_eq!(send(batch(2, 0, unknown)).await, again);
+    assert_eq!(send(batch(2, 1, valid)).await, again);
+    assert_eq!(send(batch(2, 0, valid)).await, (ErrorCode::None, 2));
+    assert_eq!(send(batch(2, 1, valid)).await, (ErrorCode::None, 3));
 }

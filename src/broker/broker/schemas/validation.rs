@@ -14,7 +14,7 @@ use kontiki_schemas::registry::{State, Version};
 
 use self::retries::Sequence;
 use super::{RESTORING, SHORT_PATIENCE, Snapshot};
-use crate::broker::{Broker, Partition};
+use crate::broker::{Broker, Partition, disk_watch};
 use crate::metadata::config::schemas::{self, SubjectStrategy, Validation};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::PartitionError;
@@ -57,7 +57,12 @@ impl Validator {
             return Err(PartitionError::new(ErrorCode::PolicyViolation, message));
         };
         let sequence = Sequence::of(partition.id(), batch);
-        if sequence.is_some_and(|it| broker.schemas.retries.holds_back(it)) {
+        // The log orders the producers that it knows. It may also have the expected batch, from another attempt.
+        let log = partition.log();
+        let is_new = |id| !disk_watch::on_log(log, || log.knows_producer(id));
+        if sequence
+            .is_some_and(|it| broker.schemas.retries.holds_back(it) && is_new(it.producer_id()))
+        {
             return Err(retry("an earlier batch has to be sent again"));
         }
         let (snapshot, topic) = (broker.schemas.snapshot(), partition.name().topic.clone());

@@ -1,4 +1,4 @@
-//! Keeps the order of an idempotent producer that is told to retry. The log cannot: a new producer may start at any sequence.
+//! Keeps the order of a new idempotent producer that is told to retry. The log cannot: such a producer may start at any sequence.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -22,6 +22,10 @@ impl Sequence {
     pub(super) fn of(partition: TopicIdPartition, batch: &[u8]) -> Option<Self> {
         let header = BatchHeader::parse(batch).ok().filter(|it| it.producer_id >= 0)?;
         Some(Self((partition, header.producer_id, header.producer_epoch), header.base_sequence))
+    }
+
+    pub(super) fn producer_id(self) -> ProducerId {
+        self.0.1
     }
 }
 
