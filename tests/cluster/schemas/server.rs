@@ -181,6 +181,21 @@ async fn a_deposed_leader_does_not_deny_what_it_has_missed() {
 }
 
 #[tokio::test]
+async fn a_leader_denies_no_id_while_the_controller_cannot_confirm_that_it_leads() {
+    let mut cluster = start(&[("offsets.topic.replication.factor", "1")]).await;
+    register(port(&cluster, 1), "s", &avro("a")).await;
+    let leader = cluster.leader("_schemas", 0).await;
+    let port = port(&cluster, leader);
+    assert_eq!(call(port, "GET /schemas/ids/2", Null).await["error_code"], 40403);
+    cluster.ids().into_iter().filter(|it| *it != leader).for_each(|it| cluster.kill(it));
+    cluster.node_not_ready(leader).await;
+    assert_eq!(call(port, "GET /subjects/s/versions/latest", Null).await["id"], 1);
+    for path in ["/schemas/ids/2", "/subjects/s/versions/2"] {
+        assert_eq!(request(port, "GET", path, None).unwrap().json()["error_code"], 50001, "{path}");
+    }
+}
+
+#[tokio::test]
 async fn status_names_a_registry_that_is_down_and_the_topics_that_need_it() {
     let mut cluster = Cluster::prepare(&[], |_| Vec::new()).await;
     let url = format!("http://127.0.0.1:{}", port(&cluster, 3));

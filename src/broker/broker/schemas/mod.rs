@@ -16,7 +16,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kontiki_schemas::registry::{Code, Failure, Request, State};
+use kontiki_schemas::registry::{Code, Decision, Failure, Request, State};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
@@ -27,6 +27,7 @@ use self::peer_calls::{FindSchemasEnd, Leader};
 pub(super) use self::validation::Validator;
 use super::Broker;
 use crate::controller::formats::require_level;
+use crate::controller::{ControllerCall, ControllerReply, ControllerRequest};
 use crate::metadata::config::schemas::{self, SCHEMAS_LEVEL, SCHEMAS_TOPIC};
 use crate::net::BoxFuture;
 use crate::types::tasks::{boxed, sleep, spawn_on, timeout};
@@ -168,7 +169,7 @@ impl Broker {
             .on_data(move |it| async move { it.current_snapshot(patience).await })
             .await
         {
-            Ok(current) => match self.decide(current, request, is_visible).await {
+            Ok(current) => match self.decide_surely(current, request, is_visible, patience).await {
                 Err(it)
                     if it.is(Code::NoSchema)
                         && self.publication.with_image(schemas::is_being_restored) =>
@@ -193,6 +194,26 @@ impl Broker {
         .await
     }
 
+    /// Clients do not retry a refusal, so it must not rest on the log of a deposed leader.
+    async fn decide_surely(
+        self: &Arc<Self>,
+        current: Arc<Snapshot>,
+        request: &Arc<Request>,
+        is_visible: &Visibility,
+        patience: Duration,
+    ) -> Result<Decision, Failure> {
+        let end = current.end;
+        let refusal = match self.decide(current, request, is_visible).await {
+            Err(refusal) if refusal.http_status() < 500 => refusal,
+            decided => return decided,
+        };
+        match self.on_data(move |it| async move { it.proven_snapshot(patience).await }).await {
+            Ok(proven) if proven.end != end => self.decide(proven, request, is_visible).await,
+            Err(outage) if refusal.http_status() == 404 => Err(outage),
+            _ => Err(refusal),
+        }
+    }
+
     /// Only the data runtime may wait for a partition's lock.
     async fn on_data<T: Send + 'static, F>(
         self: &Arc<Self>,
@@ -206,7 +227,25 @@ impl Broker {
             .map_err(|_| unconfirmed("the broker is stopping"))?
     }
 
-    /// Has every change that was acknowledged before the call.
+    /// Has every change that was acknowledged before the call. It needs the active controller.
+    async fn proven_snapshot(&self, patience: Duration) -> Result<Arc<Snapshot>, Failure> {
+        let catch_up = async {
+            let call = ControllerCall::new("", ControllerRequest::nothing());
+            let Ok(Ok(ControllerReply::AlterConfigs { index, .. })) =
+                self.control.submit(call, patience).await
+            else {
+                return false;
+            };
+            self.publication.wait_applied(index).await;
+            true
+        };
+        if !timeout(patience, Box::pin(catch_up)).await.unwrap_or(false) {
+            return Err(unavailable("this broker cannot get current metadata from the controller"));
+        }
+        self.current_snapshot(patience).await
+    }
+
+    /// Has all that is committed, unless the leader of `_schemas` has been replaced and this broker does not know yet.
     async fn current_snapshot(&self, patience: Duration) -> Result<Arc<Snapshot>, Failure> {
         persist(patience, true, || async {
             let image = self.image();
