@@ -90,7 +90,7 @@ impl<'a> Driver<'a> {
             self.disturb(&mut generator, &mut link).await;
             self.wind_down(&mut generator).await;
             self.judge(&mut generator, &mut link, round == ROUNDS).await;
-            self.register_schema().await;
+            self.register_schema(Registrar::new_subject).await;
             self.judge_bucket().await;
             self.judge_tails();
             if self.has_failed() || self.model.is_rolled_back() {
@@ -175,6 +175,7 @@ impl<'a> Driver<'a> {
             if !is_burst && !generator.is_urgent() {
                 self.change_tiers(&link.as_ref().map(Link::topics).unwrap_or_default()).await;
                 self.use_registry().await;
+                self.test_validation().await;
             }
         }
         self.tiering.iter().for_each(|it| it.bucket.heal());

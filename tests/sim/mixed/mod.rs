@@ -16,6 +16,7 @@ mod schemas;
 mod store;
 mod tails;
 mod tier;
+mod validation;
 mod verdict;
 
 use std::collections::BTreeMap;
@@ -73,7 +74,7 @@ const OF_TIERS: [Regression; 10] = [
     Regression::ForgetEvictions,
     Regression::CommitUnmarkedObjects,
 ];
-/// So many seeds with a link must reach all of [`link::PATHS`], and so many tiered ones all of [`tier::PATHS`].
+/// So many seeds with a link must reach all of [`link::PATHS`]; likewise with tiered storage and with a registry.
 const FULL_RUN: u64 = 200;
 
 /// Which seeds have a feature that runs beside the generator.
@@ -150,6 +151,7 @@ struct Run {
     model: Model,
     subject: &'static str,
     has_link: bool,
+    has_registry: bool,
     is_tiered: bool,
     trace: u64,
     steps: u64,
@@ -212,7 +214,8 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     let findings = outcome.unwrap_or_else(|panic| {
         vec![Finding::new(Anomaly::NodeDown, None, format!("panic: {}", panic_text(&*panic)))]
     });
-    Run { findings, model, subject: setup.subject, has_link, is_tiered, trace, steps, history }
+    let subject = setup.subject;
+    Run { findings, model, subject, has_link, has_registry, is_tiered, trace, steps, history }
 }
 
 struct Woken(AtomicBool);
@@ -268,6 +271,7 @@ struct Total {
     coverage: Coverage,
     linked_seeds: u64,
     tiered_seeds: u64,
+    registry_seeds: u64,
     paths: BTreeMap<&'static str, u64>,
     failed: BTreeMap<u64, String>,
 }
@@ -290,16 +294,21 @@ pub(crate) fn seeds(first: u64, count: u64) {
         total.coverage.merge(done.model.coverage());
         total.linked_seeds += u64::from(done.has_link);
         total.tiered_seeds += u64::from(done.is_tiered);
+        total.registry_seeds += u64::from(done.has_registry);
         marks.into_keys().for_each(|path| *total.paths.entry(path).or_default() += 1);
         if let Some(failure) = done.failure() {
             println!("mixed seed {seed} fails: {failure}");
             total.failed.insert(seed, done.model.explain(&done.findings));
         }
     });
-    let Total { steps, coverage, linked_seeds, tiered_seeds, paths, failed } = total.into_inner();
+    let Total { steps, coverage, linked_seeds, tiered_seeds, registry_seeds, paths, failed } =
+        total.into_inner();
     println!("{}", coverage.report(&capabilities()));
-    let features =
-        [("a link", linked_seeds, link::PATHS), ("tiered storage", tiered_seeds, tier::PATHS)];
+    let features = [
+        ("a link", linked_seeds, link::PATHS),
+        ("tiered storage", tiered_seeds, tier::PATHS),
+        ("a schema registry", registry_seeds, validation::PATHS),
+    ];
     for (feature, seeds, due) in features {
         println!("{seeds} seeds had {feature}, and so many of them reached these situations:");
         due.iter().for_each(|path| println!("{:>10}  {path}", paths.get(path).unwrap_or(&0)));

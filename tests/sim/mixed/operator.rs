@@ -197,8 +197,9 @@ impl Driver<'_> {
     }
 
     async fn create_topic(&mut self, spec: &TopicSpec) -> Result<(), Failed> {
+        let validation = self.validation_configs();
         let tiered = self.tiering.iter_mut().flat_map(|it| it.tiers.creation_configs());
-        let configs = spec.configs().into_iter().chain(tiered);
+        let configs = spec.configs().into_iter().chain(tiered).chain(validation);
         let topic = CreatableTopic {
             name: spec.name.clone(),
             topic_id: random::uuid(),

@@ -13,12 +13,13 @@ use kontiki_control::coordinator::Producer;
 use kontiki_control::metadata::InternalTopic;
 use kontiki_protocol::protocol::ErrorCode;
 use kontiki_protocol::record::{BatchBuilder, Compression};
-use kontiki_protocol::types::simulation::with_world;
+use kontiki_protocol::types::simulation::{mark, with_world};
 use kontiki_protocol::types::tasks::timeout;
 use kontiki_protocol::types::{NodeId, Offset, TopicIdPartition, TopicPartition, time};
 
 use super::driver::{Driver, HEALED_WITHIN};
 use super::requests::{Failed, NO_ANSWER, REQUEST_TIMEOUT, retry};
+use super::validation::{SCHEMA_HEADER, WAITS, schema_header};
 use super::{elapsed, note};
 use crate::nemesis::pick;
 use crate::world::Cluster;
@@ -59,7 +60,12 @@ impl Session {
         Self { producer, sequences: BTreeMap::new(), added: BTreeSet::new() }
     }
 
-    pub(super) fn batch(&mut self, id: TopicIdPartition, write: &Write) -> Vec<u8> {
+    pub(super) fn batch(
+        &mut self,
+        id: TopicIdPartition,
+        write: &Write,
+        schema: Option<i32>,
+    ) -> Vec<u8> {
         let sequence = self.sequences.entry(id).or_default();
         let mut batch = BatchBuilder::new(Compression::None);
         batch.set_producer(self.producer.id, self.producer.epoch, *sequence);
@@ -67,10 +73,12 @@ impl Session {
             batch.set_transactional(false);
         }
         let timestamp_ms = time::wall_ms() - if write.is_old { OLD_AGE_MS } else { 0 };
+        let schema = schema.map(schema_header);
         for record in &write.records {
             let (key, value, id) =
                 (record.key_bytes(), record.value_bytes(), record.id.to_string());
-            let headers = [(ID_HEADER, Some(id.as_bytes()))];
+            let mut headers = vec![(ID_HEADER, Some(id.as_bytes()))];
+            headers.extend(schema.as_deref().map(|it| (SCHEMA_HEADER, Some(it))));
             batch.push(timestamp_ms, Some(&key), value.as_deref(), &headers);
         }
         *sequence += batch.record_count();
@@ -97,7 +105,11 @@ impl Cluster {
                 }
                 None => broker.produce(entries, -1, REQUEST_TIMEOUT).await,
             };
-            results.remove(0).map(|produced| produced.base_offset).map_err(|error| error.code)
+            let result = results.remove(0);
+            if result.as_ref().is_err_and(|it| it.message.starts_with("cannot validate")) {
+                mark(WAITS);
+            }
+            result.map(|produced| produced.base_offset).map_err(|error| error.code)
         };
         self.at(leader, produce).await
     }
@@ -187,7 +199,8 @@ impl Driver<'_> {
         session: &mut Session,
         within: Option<Within>,
     ) -> Result<Sent, Failed> {
-        let (cluster, batch, first_sent) = (self.cluster, session.batch(id, write), elapsed());
+        let batch = session.batch(id, write, self.model.schema_of_producers());
+        let (cluster, first_sent) = (self.cluster, elapsed());
         let (mut attempts, mut asked) = (0, NodeId::NONE);
         let answer = retry(async || {
             attempts += 1;
@@ -202,6 +215,10 @@ impl Driver<'_> {
         let answer = timeout(patience, answer).await.unwrap_or(given_up);
         if attempts > 1 && elapsed() - first_sent >= self.producer_expiry() {
             self.model.allow_duplicates(write);
+        }
+        if answer.is_err_and(|it| it.code == ErrorCode::InvalidRecord) {
+            let text = format!("broker {asked} refuses a valid batch as invalid");
+            self.report(Anomaly::Blocked, Some(&write.partition), text);
         }
         // A deposed leader lacks the producer's latest batches. Real clients never go back to one (KIP-320).
         let leader = cluster.image().and_then(|image| Some(image.partition(id)?.leader));

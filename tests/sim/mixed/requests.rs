@@ -36,7 +36,8 @@ pub(super) struct Failed {
 }
 
 /// Errors that a client does not retry, and that mean that the attempt had no effect.
-const REFUSALS: [ErrorCode; 9] = [
+const REFUSALS: [ErrorCode; 10] = [
+    ErrorCode::InvalidRecord,
     ErrorCode::PolicyViolation,
     ErrorCode::InvalidProducerEpoch,
     ErrorCode::ProducerFenced,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kontiki_admin::model::{Anomaly, Outcome, Registrar, SchemaStep};
+use kontiki_admin::model::{Anomaly, Model, Outcome, Registrar, SchemaStep};
 use kontiki_broker::broker::Broker;
 use kontiki_control::metadata::config::schemas::SCHEMAS_TOPIC;
 use kontiki_protocol::types::tasks::sleep;
@@ -18,7 +18,7 @@ impl Driver<'_> {
     pub(super) async fn open_registry(&mut self) {
         self.registrar = Some(Registrar::new(self.setup.seed));
         if self.setup.seed % 13 < 10 {
-            self.register_schema().await;
+            self.register_schema(Registrar::for_producers).await;
             let configs = Registrar::COMPACTION.map(|(key, value)| (key, Some(value.to_owned())));
             let request = alter_configs(ConfigResource::Topic(SCHEMAS_TOPIC.into()), configs);
             note(format!("compaction of schemas: {:?}", self.cluster.administer(request).await));
@@ -41,7 +41,7 @@ impl Driver<'_> {
     }
 
     /// Returns whether it succeeded.
-    async fn take_schema_step(&mut self, step: &SchemaStep) -> bool {
+    pub(super) async fn take_schema_step(&mut self, step: &SchemaStep) -> bool {
         let Ok(node) = self.cluster.any_broker() else { return false };
         let answer = self.ask_registry(node, step).await;
         self.model.end_schema_step(step, answer.as_deref().map_err(|it| *it));
@@ -56,11 +56,11 @@ impl Driver<'_> {
     }
 
     /// A healed cluster must take a new schema.
-    pub(super) async fn register_schema(&mut self) {
+    pub(super) async fn register_schema(&mut self, step: fn(&Model) -> SchemaStep) {
         let deadline = elapsed() + HEALED_WITHIN;
         while self.registrar.is_some()
             && !self.has_failed()
-            && !self.take_schema_step(&Registrar::new_subject(self.model)).await
+            && !self.take_schema_step(&step(self.model)).await
         {
             if elapsed() > deadline {
                 self.report(Anomaly::Blocked, None, "no schema can be registered".to_owned());

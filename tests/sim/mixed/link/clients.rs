@@ -201,7 +201,7 @@ impl Link {
         let name =
             TopicPartition { topic: partition.topic.as_str().into(), partition: id.partition };
         let (mut session, within) = driver.enter(TRANSACTION, name).await?;
-        let (batch, within) = (session.batch(id, &write), Some(within));
+        let (batch, within) = (session.batch(id, &write, None), Some(within));
         let send = async || cluster.produce(cluster.leader(id)?, id, &batch, within.clone()).await;
         let offset = retry(send).await?;
         driver.keep_session(TRANSACTION, session);

@@ -39,6 +39,8 @@ struct Entry {
     most: Stage,
     /// A request about it may still arrive.
     is_doubtful: bool,
+    /// Records carry its id, so it is never deleted.
+    is_in_use: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -195,6 +197,12 @@ impl Model {
             }
         }
         self.note(None, &remark);
+    }
+
+    /// The id of the newest schema of [`Registrar::for_producers`] that is known to be registered.
+    pub fn schema_of_producers(&self) -> Option<i32> {
+        let is_usable = |it: &&Entry| it.is_in_use && it.least == Stage::Live;
+        self.schemas.entries.iter().rfind(is_usable)?.place?.0.try_into().ok()
     }
 
     /// Judges a healed broker's answer to [`Registrar::list`].

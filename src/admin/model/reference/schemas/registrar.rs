@@ -44,14 +44,22 @@ impl Registrar {
         register(model, &format!("new{}", model.schemas.entries.len()), "int", None)
     }
 
+    /// As [`Registrar::new_subject`], of a schema that is never deleted. Its subject is its record name.
+    pub fn for_producers(model: &Model) -> SchemaStep {
+        let mut step = Self::new_subject(model);
+        if let Effect::Register(entry) = &mut step.effect {
+            entry.is_in_use = true;
+        }
+        step
+    }
+
     /// Sometimes a step. The model must have the end of the one before.
     pub fn draw(&mut self, model: &Model) -> Option<SchemaStep> {
         let entries = &model.schemas.entries;
         let is_there = |it: &Entry| it.most != Stage::Absent && it.least != Stage::Gone;
         // The newest ones, because the highest id is the easiest to forget.
-        let known = (0..entries.len())
-            .rev()
-            .filter(|it| is_there(&entries[*it]) && !entries[*it].is_doubtful);
+        let is_free = |it: &Entry| is_there(it) && !it.is_doubtful && !it.is_in_use;
+        let known = (0..entries.len()).rev().filter(|it| is_free(&entries[*it]));
         let known = Vec::from_iter(known.take(3));
         let index = known.get(self.random.below(known.len())).copied();
         let (path, mut indexes) = match self.random.below(20) {
@@ -113,6 +121,7 @@ pub(super) fn register(
             least: Stage::Absent,
             most: Stage::Absent,
             is_doubtful: false,
+            is_in_use: false,
         }),
     }
 }
