@@ -38,8 +38,13 @@ impl Procedure {
                 .output()
                 .unwrap();
             let text = String::from_utf8(output.stdout).unwrap();
-            let text =
-                Vec::from_iter(text.lines().filter(|it| !it.starts_with("waiting:"))).join("\n");
+            // A source that is killed in the middle of an offset sync leaves a warning about the group.
+            let cut_short = local(r#"warning: group "billing": source broker old-1:9092: "#);
+            let is_due = |it: &&str| {
+                !(it.starts_with("waiting:")
+                    || line.contains("failover") && it.starts_with(&cut_short))
+            };
+            let text = Vec::from_iter(text.lines().filter(is_due)).join("\n");
             let expected = local(expected);
             let [found, start] = [&*text, expected.trim_end_matches("...")]
                 .map(|it| varying.replace_all(it.trim(), " "));
