@@ -66,11 +66,7 @@ lint:
 WITH_BIN = $(if $(BIN),KONTIKI_NEW_BIN='$(abspath $(BIN))')
 
 # All that must hold before a change lands. Writes nothing but the build.
-check:
-	cargo fmt --all --check
-	cargo clippy --locked --all-targets -- -D warnings
-	cargo clippy --locked --features long-tests --test disk -- -D warnings
-	cargo clippy --locked --workspace --features simulation --lib --test sim -- -D warnings
+check: lint
 	RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps --package kontiki --package kontiki-client
 	$(MAKE) test-all
 	@if cargo deny --version >/dev/null 2>&1; then cargo deny --locked check; \
