@@ -11,6 +11,7 @@ use crate::broker::link::status::ReportLink;
 use crate::broker::link::sync::{AwaitSync, CopyOffsets, EditOffsets, ListOffsetsIn};
 use crate::broker::metrics::space::ListFullDirectories;
 use crate::broker::metrics::traffic::ReadTraffic;
+use crate::broker::schemas::freshness::ConfirmSchemasLeader;
 use crate::broker::schemas::peer_calls::{AwaitSchemas, FindSchemasEnd, ReadSchemas, WriteSchemas};
 use crate::broker::transactions::FindOwners;
 use crate::controller::Refusal;
@@ -34,6 +35,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<ReadSchemas>(),
     call::<WriteSchemas>(),
     call::<AwaitSchemas>(),
+    call::<ConfirmSchemasLeader>(),
     #[cfg(test)]
     call::<super::envelope_test::AskNodeId>(),
 ]);

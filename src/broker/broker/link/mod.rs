@@ -30,17 +30,16 @@ use tokio::sync::watch;
 use self::status::Progress;
 use self::sync::SyncState;
 use super::Broker;
-use super::membership::visibility::reply_index;
 use super::partition::MirrorRole;
 use crate::controller::envelope::Request;
 use crate::controller::link::{MirrorUpdate, UpdateMirrors, unknown_link};
-use crate::controller::{ControllerCall, ControllerRequest, DEFAULT_REPLICATION_FACTOR, Refusal};
+use crate::controller::{ControllerCall, DEFAULT_REPLICATION_FACTOR, Refusal};
 use crate::link::plan::Plan;
 use crate::link::source::{Layout, MakeConnector, Source};
 use crate::metadata::MetadataImage;
 use crate::metadata::link::{Link, Mirror, Mirrors};
 use crate::protocol::ErrorCode;
-use crate::types::tasks::{JoinHandle, boxed, spawn_on, timeout};
+use crate::types::tasks::{JoinHandle, boxed, spawn_on};
 use crate::types::{TimestampMs, TopicId, TopicIdPartition, TopicPartition, time};
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -217,13 +216,8 @@ impl Broker {
 
     /// A view with everything that the controller had decided when this was called.
     async fn current_link_view(&self) -> Result<View, Refusal> {
-        let call = ControllerCall::new("", ControllerRequest::nothing());
-        let caught_up = timeout(CONTROLLER_TIMEOUT, async {
-            let reply = self.control.submit(call, CONTROLLER_TIMEOUT).await.ok()?.ok()?;
-            self.publication.wait_applied(reply_index(&reply)?).await;
-            Some(self.links.view())
-        });
-        caught_up.await.ok().flatten().ok_or_else(|| {
+        let is_current = self.catch_up_with_controller(CONTROLLER_TIMEOUT).await;
+        is_current.then(|| self.links.view()).ok_or_else(|| {
             let message =
                 format!("broker {} cannot confirm that its metadata is current", self.node_id());
             Refusal::new(ErrorCode::RequestTimedOut, message)

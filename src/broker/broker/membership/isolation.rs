@@ -41,8 +41,6 @@ pub(in crate::broker) struct Isolation {
     vouched: Mutex<BTreeMap<NodeId, Instant>>,
     /// Since when the others have been asked, in this silence.
     asking_since: Mutex<Option<Instant>>,
-    /// When the last heartbeat was sent that found this broker unfenced.
-    confirmed: Mutex<Option<Instant>>,
     hears_nobody: AtomicBool,
     /// The controller does not know this process any more, or not yet again.
     is_unregistered: AtomicBool,
@@ -60,7 +58,6 @@ impl Isolation {
             session,
             vouched: Mutex::default(),
             asking_since: Mutex::default(),
-            confirmed: Mutex::default(),
             hears_nobody: AtomicBool::new(false),
             is_unregistered: AtomicBool::new(false),
             vouching: ArcSwapOption::empty(),
@@ -87,16 +84,6 @@ impl Isolation {
         if was_silent || was_unregistered {
             self.changed.notify_one();
         }
-    }
-
-    pub(in crate::broker) fn on_confirmed(&self, sent: Instant) {
-        *self.confirmed.lock() = Some(sent);
-    }
-
-    /// The session may have expired, and the others have not been asked yet, as just after a pause of this process.
-    pub(in crate::broker) fn is_undecided(&self) -> bool {
-        self.confirmed.lock().is_none_or(|sent| time::now() >= sent + self.session)
-            && self.vouching.load().is_none()
     }
 
     /// Another process may have the place of this one, and lead what was led here.

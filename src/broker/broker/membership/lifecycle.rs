@@ -297,9 +297,6 @@ impl Lifecycle {
                     stopping.on_reply(now);
                     self.on_reply(reply, is_caught_up);
                     self.isolation.on_answer(reply.is_fenced);
-                    if !reply.is_fenced {
-                        self.isolation.on_confirmed(sent);
-                    }
                     if reply.should_shut_down && self.signals.is_stopping() {
                         return Ended::Stopped;
                     }

@@ -11,15 +11,16 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
+use crate::broker::Broker;
 use crate::broker::publication::Publication;
-use crate::controller::ControllerReply;
+use crate::controller::{ControllerCall, ControllerReply, ControllerRequest};
 use crate::metadata::MetadataImage;
 use crate::net::Peers;
 use crate::protocol::native::{Kind, WaitAppliedReply, WaitAppliedRequest};
 use crate::types::log::debug;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
-use crate::types::tasks::boxed;
+use crate::types::tasks::{boxed, timeout};
 use crate::types::{HostPort, MetadataIndex, NodeId};
 
 /// An answer waits no longer than this for slow brokers.
@@ -33,6 +34,19 @@ pub(in crate::broker) struct Visibility {
     pub(in crate::broker) node_id: NodeId,
     pub(in crate::broker) peers: Peers,
     pub(in crate::broker) publication: Arc<Publication>,
+}
+
+impl Broker {
+    /// Waits until this broker serves all that the active controller had decided at the call. False if that takes too long.
+    pub(in crate::broker) async fn catch_up_with_controller(&self, within: Duration) -> bool {
+        let call = ControllerCall::new("", ControllerRequest::nothing());
+        let caught_up = timeout(within, async {
+            let reply = self.control.submit(call, within).await.ok()?.ok()?;
+            self.publication.wait_applied(reply_index(&reply)?).await;
+            Some(())
+        });
+        matches!(caught_up.await, Ok(Some(())))
+    }
 }
 
 impl Visibility {

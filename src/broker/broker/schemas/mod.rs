@@ -1,11 +1,14 @@
 //! The schema registry on a broker: a copy of `_schemas` in memory, and requests that are decided on it.
 //!
-//! Every broker follows the partition's leader (`follow`). A request first waits until the copy has all that is committed.
-//! If it needs a change, the leader decides it again and appends the records (`write`).
+//! Every broker follows the partition's leader (`follow`). A request first confirms who leads (`freshness`), and waits
+//! until the copy has all that is committed. If it needs a change, the leader decides it again and appends the records (`write`).
 //!
 //! Invariant: records are appended only directly after those that their decision has seen.
 
 mod follow;
+pub(super) mod freshness;
+#[cfg(test)]
+mod freshness_test;
 mod observe;
 pub(super) mod peer_calls;
 mod validation;
@@ -16,7 +19,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kontiki_schemas::registry::{Code, Decision, Failure, Request, State};
+use kontiki_schemas::registry::{Code, Failure, Request, State};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
@@ -27,7 +30,6 @@ use self::peer_calls::{FindSchemasEnd, Leader};
 pub(super) use self::validation::Validator;
 use super::Broker;
 use crate::controller::formats::require_level;
-use crate::controller::{ControllerCall, ControllerReply, ControllerRequest};
 use crate::metadata::config::schemas::{self, SCHEMAS_LEVEL, SCHEMAS_TOPIC};
 use crate::net::BoxFuture;
 use crate::types::tasks::{boxed, sleep, spawn_on, timeout};
@@ -68,6 +70,8 @@ pub(super) struct Schemas {
     /// Since when the copy has not advanced, and why.
     fault: Mutex<Option<(Instant, String)>>,
     writing: tokio::sync::Mutex<()>,
+    /// When the last catch-up with the controller began, if it succeeded.
+    caught_up: tokio::sync::Mutex<Option<Instant>>,
     worker: Arc<Semaphore>,
     retries: validation::retries::Retries,
 }
@@ -78,6 +82,7 @@ impl Default for Schemas {
             snapshot: watch::Sender::default(),
             fault: Mutex::default(),
             writing: tokio::sync::Mutex::default(),
+            caught_up: tokio::sync::Mutex::default(),
             worker: Arc::new(Semaphore::new(WORKER_COUNT)),
             retries: Default::default(),
         }
@@ -169,7 +174,7 @@ impl Broker {
             .on_data(move |it| async move { it.current_snapshot(patience).await })
             .await
         {
-            Ok(current) => match self.decide_surely(current, request, is_visible, patience).await {
+            Ok(current) => match self.decide(current, request, is_visible).await {
                 Err(it)
                     if it.is(Code::NoSchema)
                         && self.publication.with_image(schemas::is_being_restored) =>
@@ -194,26 +199,6 @@ impl Broker {
         .await
     }
 
-    /// Clients do not retry a refusal, so it must not rest on the log of a deposed leader.
-    async fn decide_surely(
-        self: &Arc<Self>,
-        current: Arc<Snapshot>,
-        request: &Arc<Request>,
-        is_visible: &Visibility,
-        patience: Duration,
-    ) -> Result<Decision, Failure> {
-        let end = current.end;
-        let refusal = match self.decide(current, request, is_visible).await {
-            Err(refusal) if refusal.http_status() < 500 => refusal,
-            decided => return decided,
-        };
-        match self.on_data(move |it| async move { it.proven_snapshot(patience).await }).await {
-            Ok(proven) if proven.end != end => self.decide(proven, request, is_visible).await,
-            Err(outage) if refusal.http_status() == 404 => Err(outage),
-            _ => Err(refusal),
-        }
-    }
-
     /// Only the data runtime may wait for a partition's lock.
     async fn on_data<T: Send + 'static, F>(
         self: &Arc<Self>,
@@ -227,34 +212,15 @@ impl Broker {
             .map_err(|_| unconfirmed("the broker is stopping"))?
     }
 
-    /// Has every change that was acknowledged before the call. It needs the active controller.
-    async fn proven_snapshot(&self, patience: Duration) -> Result<Arc<Snapshot>, Failure> {
-        let catch_up = async {
-            let call = ControllerCall::new("", ControllerRequest::nothing());
-            let Ok(Ok(ControllerReply::AlterConfigs { index, .. })) =
-                self.control.submit(call, patience).await
-            else {
-                return false;
-            };
-            self.publication.wait_applied(index).await;
-            true
-        };
-        if !timeout(patience, Box::pin(catch_up)).await.unwrap_or(false) {
-            return Err(unavailable("this broker cannot get current metadata from the controller"));
-        }
-        self.current_snapshot(patience).await
-    }
-
-    /// Has all that is committed, unless the leader of `_schemas` has been replaced and this broker does not know yet.
+    /// Has every change that was acknowledged before the call.
     async fn current_snapshot(&self, patience: Duration) -> Result<Arc<Snapshot>, Failure> {
-        persist(patience, true, || async {
+        let deadline = time::now() + patience;
+        persist(patience, true, || self.confirm_schemas_leader()).await?;
+        persist(deadline.saturating_duration_since(time::now()), true, || async {
             let image = self.image();
             let Some(leader) = Leader::of(&image) else {
-                // Only current metadata proves that there is no topic.
+                // A starting broker's own listener is not in the metadata yet.
                 self.readiness().map_err(unavailable)?;
-                if self.may_be_outdated() || self.isolation.is_undecided() {
-                    return Err(unavailable("this broker has no contact with the controller"));
-                }
                 if !schemas::has_listener(&image) {
                     return Err(Code::NotFound.because(
                         "The schema registry is off; set schema.registry.listeners on the brokers",
@@ -305,6 +271,7 @@ mod tests {
             .with::<Batches>("Batches")
             .with::<WriteSchemas>("WriteSchemas")
             .with::<AwaitSchemas>("AwaitSchemas")
+            .with::<freshness::ConfirmSchemasLeader>("ConfirmSchemasLeader")
             .check();
     }
 }

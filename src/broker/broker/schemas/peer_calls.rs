@@ -45,9 +45,6 @@ impl Leader {
 
     /// The end of what is committed, on the leader itself.
     pub(super) fn committed(self, broker: &Broker) -> Result<(Arc<Partition>, Position), Refusal> {
-        if broker.isolation.is_undecided() {
-            return Err(Refusal::new(ErrorCode::NotLeaderOrFollower, "it may have been replaced"));
-        }
         let partition = broker.find_partition(self.partition).map_err(refusal)?;
         let end = partition.committed_under(&(self.epoch..=self.epoch)).map_err(refusal)?;
         let unsettled = || {

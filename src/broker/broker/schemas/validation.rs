@@ -157,7 +157,7 @@ impl Validator {
 
     async fn refresh(&mut self) -> Result<(), String> {
         self.snapshot =
-            self.broker.proven_snapshot(SHORT_PATIENCE).await.map_err(|it| it.message)?;
+            self.broker.current_snapshot(SHORT_PATIENCE).await.map_err(|it| it.message)?;
         for (part, id) in self.refused.clone() {
             let snapshot = self.snapshot.clone();
             if self.rules[part].strategy != SubjectStrategy::Topic

@@ -14,10 +14,7 @@ use serde_json::Value;
 
 pub use self::registrar::Registrar;
 use super::Model;
-use crate::model::{Anomaly, Fault, FaultKind, Finding, Outcome, Step};
-
-/// A deposed leader learns of its successor within this, once it is healed.
-const OUTDATED_MS: u64 = 5000;
+use crate::model::{Anomaly, Finding, Outcome};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
@@ -99,7 +96,7 @@ impl Schemas {
         Some(finding(Anomaly::Duplicated, text))
     }
 
-    fn judge(&mut self, rows: &[Value], is_current: bool) -> Vec<Finding> {
+    fn judge(&mut self, rows: &[Value]) -> Vec<Finding> {
         let (mut findings, mut stages) = (Vec::new(), BTreeMap::new());
         for row in rows {
             let schema = schema_of(row);
@@ -117,7 +114,7 @@ impl Schemas {
                 }
             }
         }
-        for (index, it) in self.entries.iter_mut().enumerate().filter(|_| is_current) {
+        for (index, it) in self.entries.iter_mut().enumerate() {
             let unlisted = if it.least == Stage::Absent { Stage::Absent } else { Stage::Gone };
             let found = stages.get(&index).copied().unwrap_or(unlisted);
             let anomaly = match found {
@@ -168,7 +165,7 @@ impl Model {
         let mut remark = format!("SCHEMA {method} {target} -> {outcome:?}");
         let (indexes, stage) = match &step.effect {
             Effect::List => {
-                let findings = answer.map(|it| self.judge_list(it, !self.may_have_two_leaders()));
+                let findings = answer.map(|it| self.judge_schemas(it));
                 self.findings.extend(findings.unwrap_or_default());
                 return self.note(None, &remark);
             }
@@ -205,38 +202,17 @@ impl Model {
         self.schemas.entries.iter().rfind(is_usable)?.place?.0.try_into().ok()
     }
 
-    /// Judges a healed broker's answer to [`Registrar::list`].
+    /// Judges an answer to [`Registrar::list`]. Learns only from a sound one, so that a mirror can be asked until it has caught up.
     pub fn judge_schemas(&mut self, body: &str) -> Vec<Finding> {
-        self.judge_list(body, true)
-    }
-
-    /// Learns only from a sound answer, so that a mirror can be asked until it has caught up.
-    fn judge_list(&mut self, body: &str, is_current: bool) -> Vec<Finding> {
         let Ok(rows) = serde_json::from_str::<Vec<Value>>(body) else {
             return vec![finding(Anomaly::Phantom, format!("this is no list: {body}"))];
         };
         let mut learned = self.schemas.clone();
-        let findings = learned.judge(&rows, is_current);
+        let findings = learned.judge(&rows);
         if findings.is_empty() {
             self.schemas = learned;
         }
         findings
-    }
-
-    /// A leader that is cut off answers from its old log.
-    fn may_have_two_leaders(&self) -> bool {
-        use FaultKind::{Kill, KillAll, Lose, PowerLoss, PowerLossAll, Stop, StopAll, Wipe};
-        let lives_on = |it: &Fault| {
-            !matches!(
-                it.kind,
-                Kill | KillAll | Lose | PowerLoss | PowerLossAll | Stop | StopAll | Wipe
-            )
-        };
-        self.active.iter().any(lives_on)
-            || self
-                .history
-                .steps(OUTDATED_MS)
-                .any(|it| matches!(it.0, Step::Heal(it) if lives_on(it)))
     }
 
     /// This is the model of a copy, which must not give an id that its origin has given since.
