@@ -25,8 +25,8 @@ struct Progress {
     last_epoch: Option<LeaderEpoch>,
     /// The last one whose end was reached; `None` during a load.
     leader: Option<Leader>,
-    /// During its load, so that a tombstone may have expired unseen.
-    has_stalled: bool,
+    /// The leader, and the revision of its log, at the first read.
+    origin: Option<(Leader, u64)>,
 }
 
 pub(in crate::broker) async fn follow(broker: Weak<Broker>) {
@@ -47,14 +47,17 @@ pub(in crate::broker) async fn follow(broker: Weak<Broker>) {
             continue;
         };
         match progress.clone().advance(&broker, leader).await {
-            Ok(advanced) => progress = advanced,
+            Ok(advanced) => {
+                if advanced.origin.is_none() && progress.leader.is_none() {
+                    let cause = "compaction or a new leader has restarted the load".to_owned();
+                    broker.schemas.fault.lock().get_or_insert((time::now(), cause));
+                }
+                progress = advanced;
+            }
             Err(cause) => {
                 let since = broker.schemas.fault.lock().as_ref().map_or_else(time::now, |it| it.0);
                 *broker.schemas.fault.lock() = Some((since, cause));
                 drop(broker);
-                progress.has_stalled |= progress.leader.is_none()
-                    && progress.next > 0
-                    && time::now() > since + PATIENCE;
                 let pause = ((time::now() - since) / 8).clamp(RETRY, Duration::from_secs(1));
                 let _ = timeout(pause, applied.changed()).await;
             }
@@ -79,7 +82,7 @@ impl Progress {
         if batches.next <= from && from < end {
             return Err(format!("the records at offset {from} cannot be read yet"));
         }
-        let mut this = spawn_blocking(move || self.replay(&batches, size_max))
+        let mut this = spawn_blocking(move || self.replay(leader, &batches, size_max))
             .await
             .map_err(|it| it.to_string())??;
         if this.next >= end {
@@ -92,7 +95,12 @@ impl Progress {
         Ok(this)
     }
 
-    fn replay(mut self, batches: &Batches, size_max: usize) -> Result<Self, String> {
+    fn replay(
+        mut self,
+        leader: Leader,
+        batches: &Batches,
+        size_max: usize,
+    ) -> Result<Self, String> {
         let (from, mut count) = (self.next.max(batches.start), 0);
         let damaged =
             |error: record::Refusal| format!("damaged records after offset {from}: {error}");
@@ -113,13 +121,16 @@ impl Progress {
                 }
             }
         }
-        // Compaction or a trim has removed records since the load, perhaps a tombstone that this copy needed.
-        if (self.leader.is_some() || self.has_stalled)
-            && (from + count != batches.next || self.start != batches.start)
+        // A gap may have held the tombstone of a record in this copy, unless the log is still the one of the first read.
+        let has_gap = from + count != batches.next;
+        if let Some(origin) = self.origin
+            && (self.start != batches.start
+                || has_gap && origin != (leader, batches.revision_after))
         {
             return Ok(Self::default());
         }
-        Ok(Self { start: batches.start, next: batches.next, ..self })
+        let origin = self.origin.or(Some((leader, batches.revision_before)));
+        Ok(Self { start: batches.start, next: batches.next, origin, ..self })
     }
 }
 
@@ -128,5 +139,37 @@ impl Broker {
         self.metrics.schemas.measure(&snapshot.state);
         self.schemas.snapshot.send_replace(Arc::new(snapshot));
         *self.schemas.fault.lock() = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::{BatchBuilder, Compression};
+    use crate::types::{NodeId, TopicIdPartition, Uuid};
+
+    fn read(progress: Progress, epoch: i32, revisions: [u64; 2], bytes: Vec<u8>) -> Progress {
+        let partition = TopicIdPartition { topic_id: Uuid::ZERO, partition: 0 };
+        let leader = Leader { partition, node: NodeId(1), epoch: LeaderEpoch(epoch) };
+        let ([revision_before, revision_after], next) = (revisions, progress.next + 1);
+        let batches =
+            Batches { bytes, start: 0, next, high_watermark: 9, revision_before, revision_after };
+        progress.replay(leader, &batches, usize::MAX).expect("sound records")
+    }
+
+    #[test]
+    fn a_load_crosses_a_gap_only_in_the_log_that_it_began_with() {
+        let versions_after_gap = |first, epoch, second| {
+            let mut batch = BatchBuilder::new(Compression::None);
+            let key = br#"{"keytype":"SCHEMA","subject":"s","version":1}"#;
+            batch.push(0, Some(key), Some(br#"{"id":1,"schema":"{}"}"#), &[]);
+            let begun = read(Progress::default(), 1, first, batch.build());
+            read(begun, epoch, second, Vec::new()).state.version_count()
+        };
+        assert_eq!(versions_after_gap([7, 7], 1, [7, 7]), 1);
+        assert_eq!(versions_after_gap([7, 7], 2, [7, 7]), 0, "another leader");
+        assert_eq!(versions_after_gap([7, 7], 1, [8, 8]), 0, "compacted between the reads");
+        assert_eq!(versions_after_gap([7, 8], 1, [8, 8]), 0, "compacted during the first read");
+        assert_eq!(versions_after_gap([7, 7], 1, [7, 8]), 0, "compacted during the second read");
     }
 }

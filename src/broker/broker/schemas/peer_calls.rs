@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Position, TIMEOUT, unconfirmed};
 use crate::broker::envelope::calls::PeerCall;
-use crate::broker::{Broker, FetchPartition, FetchQuery, Partition, cold_read};
+use crate::broker::{Broker, FetchPartition, FetchQuery, Partition, cold_read, disk_watch};
 use crate::controller::Refusal;
 use crate::metadata::MetadataImage;
 use crate::metadata::config::schemas::{self, SCHEMAS_LEVEL, SCHEMAS_TOPIC};
@@ -128,6 +128,9 @@ pub(in crate::broker) struct Batches {
     pub(super) start: Offset,
     pub(super) next: Offset,
     pub(super) high_watermark: Offset,
+    /// Of the leader's log, before and after this read. Compaction changes it.
+    pub(super) revision_before: u64,
+    pub(super) revision_after: u64,
 }
 
 impl Message for ReadSchemas {
@@ -142,6 +145,8 @@ impl PeerCall for ReadSchemas {
     async fn serve(self, broker: &Broker) -> Result<Self::Reply, Refusal> {
         let Self { leader, from, last_epoch, wait_ms } = self;
         let partition = broker.find_partition(leader.partition).map_err(refusal)?;
+        let revision = || disk_watch::on_log(partition.log(), || partition.log().revision());
+        let revision_before = revision();
         let entry = FetchPartition {
             partition: leader.partition,
             leader_epoch: leader.epoch,
@@ -173,6 +178,8 @@ impl PeerCall for ReadSchemas {
             start: fetched.log_start_offset,
             next: fetched.slice.next_offset,
             high_watermark: fetched.high_watermark,
+            revision_before,
+            revision_after: revision(),
         }))
     }
 }

@@ -39,7 +39,9 @@ fn the_last_record_of_each_key_stays_where_it_is() {
     roll(&log);
     let before = Reading::of_log(&log);
     log.update_config(Arc::new(compacted(10_000)));
+    let revision = log.revision();
     let done = pass(&log, 5_000, LARGE_MAP).unwrap();
+    assert_ne!(log.revision(), revision);
     assert_eq!(done.clean_end, 40);
     assert_eq!(keys(&log), ["k1=v37", "k2=v38", "k0=v39"]);
     assert_eq!(Reading::of_log(&log).committed, before.committed[37..]);

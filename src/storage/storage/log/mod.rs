@@ -33,7 +33,7 @@ mod truncate;
 mod usage;
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -93,6 +93,8 @@ pub struct PartitionLog {
     high_watermark: AtomicI64,
     /// Below, compaction has been.
     clean_end: AtomicI64,
+    /// How often compaction has replaced segments. Changes under the lock of `writer`.
+    swap_count: AtomicU64,
     /// The lowest end of this leader's known followers.
     copied_end: AtomicI64,
     /// See [`PartitionLog::set_mirrored_end`].
@@ -186,6 +188,7 @@ impl PartitionLog {
             durable_end_offset: AtomicI64::new(0),
             high_watermark: AtomicI64::new(0),
             clean_end: AtomicI64::new(0),
+            swap_count: AtomicU64::new(0),
             copied_end: AtomicI64::new(Offset::MAX),
             mirrored_end: AtomicI64::new(0),
             is_mirror: AtomicBool::new(false),

@@ -94,6 +94,14 @@ impl PartitionLog {
         self.copied_end.store(offset, Ordering::Release);
     }
 
+    /// Changes whenever a read may lose records to compaction: on this disk, in the bucket, or by a change between the two.
+    #[doc(hidden)]
+    pub fn revision(&self) -> u64 {
+        let _no_swap = self.writer.lock();
+        let in_bucket = self.tier().map_or(0, |it| it.row.generation);
+        self.swap_count.load(Ordering::Relaxed) + in_bucket + self.local_offset().unsigned_abs()
+    }
+
     /// How often records were cut off its end, as before a repair.
     pub(in super::super) fn cuts(&self) -> u64 {
         self.flush.lock().generation()
@@ -173,6 +181,7 @@ impl PartitionLog {
         swapped.push(Arc::new(cleaned));
         swapped.extend_from_slice(&segments[first + originals.len()..]);
         self.segments.store(Arc::new(swapped));
+        self.swap_count.fetch_add(1, Ordering::Relaxed);
         drop(writer);
         self.keep_warm();
         fs::Change::of(self.path()).sync()?;
