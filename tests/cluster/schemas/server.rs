@@ -195,6 +195,31 @@ async fn the_registry_works_without_a_quorum_while_all_its_replicas_answer() {
 }
 
 #[tokio::test]
+async fn a_schema_with_many_references_decodes_during_an_outage() {
+    let mut cluster = start(&[]).await;
+    let (port, mut fields, mut references) = (port(&cluster, 1), Vec::new(), Vec::new());
+    for name in (0..20).map(|it| format!("part{it}")) {
+        let part = json!({"type": "record", "name": name, "fields": []});
+        register(port, &name, &part.to_string()).await;
+        fields.push(json!({"name": name, "type": name}));
+        references.push(json!({"name": name, "subject": name, "version": 1}));
+    }
+    let schema = json!({"type": "record", "name": "Whole", "fields": fields}).to_string();
+    let body = json!({"schema": schema, "references": references});
+    assert_eq!(call(port, "POST /subjects/t-value/versions", body).await["id"], 21);
+    let topic = json!({"name": "t", "partition_count": 1, "replication_factor": 1});
+    call(cluster.admin_port(1), "POST /v1/topics", topic).await;
+    assert_eq!(produce(&cluster, "t", batch("k", "\0\0\0\0\x15")).await.error_code, 0);
+    let alone = cluster.leader("t", 0).await;
+    call(super::port(&cluster, alone), "GET /schemas/ids/21", Null).await;
+    cluster.ids().into_iter().filter(|it| *it != alone).for_each(|it| cluster.kill(it));
+    cluster.node_not_ready(alone).await;
+    let line = "GET /v1/topics/t/records?from=earliest&decode=true";
+    let page = call(cluster.admin_port(alone), line, Null).await.to_string();
+    assert!(page.contains("part19") && !page.contains("value_error"), "{page}");
+}
+
+#[tokio::test]
 async fn status_names_a_registry_that_is_down_and_the_topics_that_need_it() {
     let mut cluster = Cluster::prepare(&[], |_| Vec::new()).await;
     let url = format!("http://127.0.0.1:{}", port(&cluster, 3));

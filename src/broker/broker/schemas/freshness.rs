@@ -20,7 +20,7 @@ use crate::metadata::config::schemas::{SCHEMAS_LEVEL, SCHEMAS_TOPIC};
 use crate::net::BoxFuture;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
-use crate::types::tasks::{sleep, timeout};
+use crate::types::tasks::{boxed, sleep, spawn_on, timeout};
 use crate::types::{PartitionEpoch, TopicIdPartition, time};
 
 /// Of the replicas, so that a healthy cluster's requests do not reach the controller.
@@ -60,13 +60,18 @@ impl Broker {
     /// Concurrent requests share one call, so that they cannot fill the controller's queue.
     async fn share_catch_up(&self) -> bool {
         let arrived = time::now();
-        let mut caught_up = self.schemas.caught_up.lock().await;
+        let mut caught_up = self.schemas.caught_up.clone().lock_owned().await;
         if caught_up.is_some_and(|began| began > arrived) {
             return true;
         }
-        let began = time::now();
-        *caught_up = self.catch_up_with_controller(SHORT_PATIENCE).await.then_some(began);
-        caught_up.is_some()
+        let Some(broker) = self.this.upgrade() else { return false };
+        // It outlives this request, which may have used up its time in the queue.
+        let call = async move {
+            let began = time::now();
+            *caught_up = broker.catch_up_with_controller(SHORT_PATIENCE).await.then_some(began);
+            caught_up.is_some()
+        };
+        spawn_on(&self.data, boxed(call)).await.unwrap_or(false)
     }
 }
 

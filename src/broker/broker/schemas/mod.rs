@@ -71,7 +71,7 @@ pub(super) struct Schemas {
     fault: Mutex<Option<(Instant, String)>>,
     writing: tokio::sync::Mutex<()>,
     /// When the last catch-up with the controller began, if it succeeded.
-    caught_up: tokio::sync::Mutex<Option<Instant>>,
+    caught_up: Arc<tokio::sync::Mutex<Option<Instant>>>,
     worker: Arc<Semaphore>,
     retries: validation::retries::Retries,
 }
@@ -82,7 +82,7 @@ impl Default for Schemas {
             snapshot: watch::Sender::default(),
             fault: Mutex::default(),
             writing: tokio::sync::Mutex::default(),
-            caught_up: tokio::sync::Mutex::default(),
+            caught_up: Arc::default(),
             worker: Arc::new(Semaphore::new(WORKER_COUNT)),
             retries: Default::default(),
         }
@@ -92,6 +92,10 @@ impl Default for Schemas {
 impl Schemas {
     fn snapshot(&self) -> Arc<Snapshot> {
         self.snapshot.borrow().clone()
+    }
+
+    fn has_stalled(&self) -> bool {
+        self.fault.lock().as_ref().is_some_and(|(since, _)| time::now() > *since + SHORT_PATIENCE)
     }
 
     async fn reach(&self, wanted: Position) -> Result<Arc<Snapshot>, Failure> {
@@ -163,7 +167,9 @@ impl Broker {
         request: &Arc<Request>,
         is_visible: &Visibility,
     ) -> Result<String, Failure> {
-        if request.is_timeless()
+        // In an outage, a schema with many references must not wait once for each.
+        let is_outage = || self.may_be_outdated() || self.schemas.has_stalled();
+        if (request.is_timeless() || request.accepts_old_state() && is_outage())
             && self.publication.with_image(schemas::is_on)
             && let Ok(known) = self.decide(self.schemas.snapshot(), request, is_visible).await
         {
