@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_admin::model::{Fault, Partition, Record};
+use kontiki_admin::model::{Fault, Outcome, Partition, Record};
 use kontiki_broker::broker::simulated_link::Command;
 use kontiki_control::controller::{ControllerRequest, Reassignment};
 use kontiki_protocol::types::simulation::{mark, random};
@@ -117,7 +117,8 @@ impl Link {
             && self.partitions.iter().all(is_made);
         let topics = if is_all { Vec::new() } else { vec![topic.to_owned()] };
         // The verdict repeats it until the metadata has it.
-        let _ = command(driver, Command::Failover(topics)).await;
+        let result = command(driver, Command::Failover(topics)).await;
+        self.has_late_cut_over |= result.is_err_and(|it| it.outcome == Outcome::Unknown);
     }
 
     async fn take(&mut self, driver: &mut Driver<'_>, act: Act, partition: &Partition) {

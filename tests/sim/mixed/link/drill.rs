@@ -13,9 +13,8 @@ impl Link {
         let Some(rejoin) = driver.cluster.image().and_then(|it| Command::rejoin(&it, topic)) else {
             return;
         };
-        if !self.stopping.contains(topic)
-            || (self.clients.is_unended && !self.rejoining.contains(topic))
-        {
+        let must_wait = self.clients.is_unended || self.has_late_cut_over;
+        if !self.stopping.contains(topic) || (must_wait && !self.rejoining.contains(topic)) {
             return;
         }
         if self.rejoining.insert(topic.to_owned()) && !driver.facts.is_settled() {

@@ -86,6 +86,8 @@ pub(super) struct Link {
     stopping: BTreeSet<String>,
     /// Those of them that are to become mirrors again.
     rejoining: BTreeSet<String>,
+    /// A cut-over got no answer in this round, so a paused broker may still carry it out.
+    has_late_cut_over: bool,
     /// The highest high watermark that a replica has had.
     reached: BTreeMap<TopicIdPartition, Offset>,
     /// The partitions whose failed mirror was replaced, and when, until the new one is judged.
@@ -130,6 +132,7 @@ impl Link {
             steps: 0,
             stopping: BTreeSet::new(),
             rejoining: BTreeSet::new(),
+            has_late_cut_over: false,
             reached: BTreeMap::new(),
             resynced: BTreeMap::new(),
             record_id: 0,

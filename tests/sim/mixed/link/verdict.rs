@@ -221,6 +221,7 @@ impl Link {
         driver: &mut Driver<'_>,
         partition: &Partition,
     ) -> Result<(), Objection> {
+        self.has_late_cut_over = false;
         if self.stopping.contains(&partition.topic) {
             self.rest(driver, partition).await?;
             let blocked = (Anomaly::Blocked, "no client can write after the cut-over".to_owned());
