@@ -227,3 +227,27 @@ async fn a_twin_of_a_living_broker_is_refused() {
     beats.iter().for_each(JoinHandle::abort);
     cluster.converged().await;
 }
+
+/// On one thread, both requests reach the controller before it decides either.
+#[tokio::test]
+async fn a_registration_replaces_only_the_process_that_was_probed_for_it() {
+    let cluster = Cluster::started(1).await;
+    let node = cluster.node(1);
+    node.register().await;
+    let life =
+        || kontiki::net::Identity::new(NodeId(9), Uuid([9; 16]), node.identity.cluster_id());
+    let holder = || node.quorum.image().broker(NodeId(9)).map(|it| it.registration.incarnation);
+    // First without a predecessor, and then with a dead one.
+    for _ in 0..2 {
+        let (a, b) = (life(), life());
+        let answers = tokio::join!(node.submit(registration(&a)), node.submit(registration(&b)));
+        let (winner, loser, refusal) = match answers {
+            (Ok(Ok(_)), Ok(Err(refusal))) => (a, b, refusal),
+            (Ok(Err(refusal)), Ok(Ok(_))) => (b, a, refusal),
+            other => panic!("exactly one must be registered: {other:?}"),
+        };
+        assert_eq!(refusal.code, ErrorCode::DuplicateBrokerRegistration);
+        assert_eq!(holder(), Some(winner.incarnation));
+        assert!(matches!(node.submit(registration(&loser)).await, Ok(Ok(_))), "a new probe");
+    }
+}

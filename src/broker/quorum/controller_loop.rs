@@ -36,6 +36,7 @@ use crate::controller::{
 };
 use crate::metadata::{MetadataImage, RegisterBrokerRecord};
 use crate::net::{BoxFuture, Identity};
+use crate::protocol::ErrorCode;
 use crate::protocol::native::NodeHello;
 use crate::types::log::{debug, error, info};
 use crate::types::probes::{mark, mutated};
@@ -64,7 +65,7 @@ pub(super) type Answering = oneshot::Sender<Answer>;
 pub(super) enum Event {
     Call(ControllerCall, Answering),
     /// A registration whose predecessor was probed.
-    Checked(ControllerCall, Answering),
+    Checked(ControllerCall, Answering, IncarnationId),
     Unregister(NodeId, Answering),
     PeerLost(NodeHello),
     Probed {
@@ -99,6 +100,22 @@ struct Waiting {
     answering: Option<Answering>,
     /// Once it is decided, it stays at the head of the queue until its last step.
     planned: Option<Planned>,
+    /// The only process that a registration may replace: the one that was probed for it.
+    predecessor: Option<IncarnationId>,
+}
+
+impl Waiting {
+    /// The sender may have died since, and its successor would lose its partitions. A live sender asks again.
+    fn overtaken_registration(&self, image: &MetadataImage) -> Option<Refusal> {
+        let DecisionRequest::Call(call) = &self.request else { return None };
+        let ControllerRequest::RegisterBroker(request) = &call.request else { return None };
+        let RegisterBrokerRecord { node_id, incarnation, .. } = request.registration;
+        let holder = image.broker(node_id)?.registration.incarnation;
+        (holder != incarnation && Some(holder) != self.predecessor).then(|| {
+            let message = format!("another process has just registered as node {node_id}");
+            Refusal::new(ErrorCode::DuplicateBrokerRegistration, message)
+        })
+    }
 }
 
 enum Pending {
@@ -340,8 +357,8 @@ impl ControllerLoop {
     fn on_event(&mut self, event: Event) {
         match event {
             Event::Call(call, answering) => self.on_call(call, answering),
-            Event::Checked(call, answering) => {
-                self.enqueue(DecisionRequest::Call(call), Some(answering));
+            Event::Checked(call, answering, predecessor) => {
+                self.enqueue_after(Some(predecessor), DecisionRequest::Call(call), Some(answering));
             }
             Event::Unregister(node_id, answering) => self.unregister(node_id, answering),
             Event::PeerLost(node) => {
@@ -425,7 +442,7 @@ impl ControllerLoop {
                     }
                     if let Some(events) = events.upgrade() {
                         // A loop that is gone answers nobody; the caller sees its answer dropped.
-                        let _ = events.send(Event::Checked(call, answering)).await;
+                        let _ = events.send(Event::Checked(call, answering, incarnation)).await;
                     }
                 }));
             }
@@ -444,6 +461,15 @@ impl ControllerLoop {
     }
 
     pub(super) fn enqueue(&mut self, request: DecisionRequest, answering: Option<Answering>) {
+        self.enqueue_after(None, request, answering);
+    }
+
+    fn enqueue_after(
+        &mut self,
+        predecessor: Option<IncarnationId>,
+        request: DecisionRequest,
+        answering: Option<Answering>,
+    ) {
         if matches!(self.role, Role::Standby) {
             if let Some(answering) = answering {
                 let _ = answering.send(Err(Unanswered::NotController));
@@ -452,7 +478,7 @@ impl ControllerLoop {
         }
         // A broker that waits to be unfenced asks with every heartbeat.
         if answering.is_some() || !self.is_queued(|queued| *queued == request) {
-            self.queue.push_back(Waiting { request, answering, planned: None });
+            self.queue.push_back(Waiting { request, answering, planned: None, predecessor });
         }
     }
 
@@ -491,6 +517,11 @@ impl ControllerLoop {
             // Who gave up does not want it done any more.
             let is_given_up = waiting.answering.as_ref().is_some_and(Answering::is_closed);
             if is_given_up && waiting.planned.is_none() {
+                continue;
+            }
+            // A registration ends its turn, so `image` has all earlier ones.
+            if let Some(refusal) = waiting.overtaken_registration(&image) {
+                answers.extend(waiting.answering.map(|it| (it, Pending::Refused(refusal))));
                 continue;
             }
             if waiting.planned.is_none() && planning::takes_long(&image, &waiting.request) {
