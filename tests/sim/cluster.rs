@@ -177,6 +177,10 @@ impl Cluster {
     }
 
     pub(crate) fn fail_tape(&self, node: NodeId, change: impl FnOnce(&Tape)) {
+        // Level 1 compares no logs, so it counts a directory that fails during a start as lost (docs/upgrades.md).
+        if !self.plan.is_upgraded && self.broker(node).is_none() {
+            return;
+        }
         self.host(node, |host| {
             if let (Some(tape), Some(_)) = (&host.tape, host.group) {
                 host.is_failing = true;
