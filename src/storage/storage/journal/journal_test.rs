@@ -19,7 +19,7 @@ use super::super::start::Opener;
 use super::super::{LogDirs, OnDurable, PartitionLog, RecoveredLogs, StorageConfig};
 use super::{JOURNAL, StoredJournal, find_lacks};
 use crate::metadata::config::{Durability, TopicConfig};
-use crate::record::Compression;
+use crate::record::{BatchBuilder, Compression};
 use crate::storage::tests::test_support::{
     TOPIC_ID, append, batch, name, read_all, small_config, wait_until,
 };
@@ -134,6 +134,38 @@ fn small_appends_are_durable_through_the_journal_alone() {
     assert_eq!(lacks.iter().map(|lack| lack.records).collect::<Vec<_>>(), [3; 20]);
     logs[0].set_high_watermark_checkpoint(3);
     assert_eq!(logs[0].recovery_point(), 0, "recovery may trust only synced segments");
+}
+
+#[test]
+fn producers_survive_a_trim_of_records_that_only_the_journal_has() {
+    for (start, is_rolled) in [(1, false), (2, false), (2, true)] {
+        let node = Node::new(AMPLE);
+        let log = node.create(0);
+        for producer_id in [1, 2] {
+            let mut builder = BatchBuilder::new(Compression::None);
+            builder.set_producer(producer_id, 0, 0);
+            builder.push(1_000, None, Some(b"v"), &[]);
+            append(&log, 0, builder.build()).unwrap();
+            acknowledged(&log);
+        }
+        let first = node.tape.len();
+        log.set_high_watermark_checkpoint(2);
+        if is_rolled {
+            log.roll_active().unwrap();
+        }
+        log.raise_start_offset(start).unwrap();
+        let is_trimmed = || log.durable_start_offset() == start && log.segment_bases().len() == 1;
+        wait_until("the trim is on disk", is_trimmed);
+        for len in first..=node.tape.len() {
+            for crash in [Crash::PowerLost, Crash::Reordered(1), Crash::Reordered(2)] {
+                let crashed = node.at(len, crash);
+                let (_dirs, logs) = reopen(crashed.path());
+                let found = (logs[0].producers().len(), logs[0].end_offset(), logs[0].is_damaged());
+                assert_eq!(found, (2, 2, false), "{start}, {is_rolled}: {crash:?} at {len}");
+                assert!(!reports_loss(crashed.path()));
+            }
+        }
+    }
 }
 
 #[test]

@@ -195,8 +195,10 @@ impl<'a> Replay<'a> {
         let mut records = 0;
         for run in redo.batches.chunk_by(|a, b| a.segment == b.segment && a.end() == b.position) {
             let segment = path.join(file_name(run[0].segment, "log"));
-            let is_expired =
-                run.iter().all(|it| it.batch.header.next_offset() <= offsets.log_start);
+            let end = run[run.len() - 1].batch.header.next_offset();
+            // After a trim of all records, the active segment is the only source of its producers' state.
+            let may_be_active = end == offsets.log_start && run[0].position == 0;
+            let is_expired = end <= offsets.log_start && !may_be_active;
             if !segment.exists() && (is_expired || !may_create) {
                 continue;
             }
