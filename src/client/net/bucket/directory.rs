@@ -55,7 +55,11 @@ impl Directory {
                 fs::read_dir(&*root).map_err(failed)?;
                 done.map_err(|it| if is_missing(&it) { Error::Missing } else { failed(it) })
             });
-            done.await.unwrap_or_else(|error| Err(Error::Failed(error.to_string())))
+            match done.await {
+                // The runtime is shutting down, and is about to drop this task too.
+                Err(error) if error.is_cancelled() => std::future::pending().await,
+                done => done.unwrap_or_else(|error| Err(Error::Failed(error.to_string()))),
+            }
         })
     }
 }
@@ -180,7 +184,21 @@ impl Store for Directory {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
+
+    #[test]
+    fn a_shutdown_is_not_reported_as_a_failure_of_the_bucket() {
+        let root = tempfile::tempdir().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let handle = runtime.handle().clone();
+        runtime.shutdown_background();
+        // As for a task that was running at that moment.
+        let _running = handle.enter();
+        let answer = Directory::new(root.path()).get("mark", None).now_or_never();
+        assert!(answer.is_none(), "{answer:?}");
+    }
 
     #[tokio::test]
     async fn a_bare_mount_point_is_not_listed_as_empty() {
