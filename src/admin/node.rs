@@ -40,6 +40,8 @@ mod ports;
 mod quorum_metrics;
 mod quotas;
 mod reconfigure;
+#[cfg(test)]
+mod records_test;
 mod registration;
 mod repair;
 #[cfg(test)]

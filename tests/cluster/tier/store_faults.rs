@@ -85,6 +85,28 @@ async fn a_consumer_advances_although_each_read_outlasts_its_fetch() {
     site.assert_has(0..20);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_page_that_waits_in_vain_for_the_store_says_why() {
+    let bucket = FakeBucket::start();
+    let site = start(&bucket).await;
+    site.lead_by("1");
+    site.write(0..10).await;
+    site.write(10..20).await;
+    let warning = |from: u32| {
+        let page = site.cluster.get(1, &format!("/v1/topics/t/records?from={from}")).unwrap();
+        page.json()["warnings"][0].as_str().unwrap_or(&page.body).to_owned()
+    };
+    bucket.script(|it| is_of_data(it, "GET").then_some(Fault::Hold));
+    let silent = warning(19);
+
+    // The page ends during the second attempt.
+    let mut first = Some(Fault::Refuse(404, "NoSuchKey"));
+    bucket.script(move |it| is_of_data(it, "GET").then(|| first.take().unwrap_or(Fault::Hold)));
+    let failed = warning(0);
+    assert!(failed.contains("is missing"), "{failed}");
+    assert_eq!(silent, "partition 0 cannot be read now: no records arrived within 5 s");
+}
+
 /// Redpanda's issue 3272.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upload_from_an_earlier_leadership_replaces_nothing() {

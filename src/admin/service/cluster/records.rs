@@ -124,14 +124,14 @@ impl ClusterService {
 }
 
 /// Fetches until the page is complete or the range is read. A tail goes on until it has a record.
-async fn fill(
+pub(crate) async fn fill(
     mut consumer: Consumer,
     scan: &Scan<'_>,
     range: &mut Range,
     is_tail: bool,
     is_search: bool,
 ) -> Result<Page> {
-    let mut page = Page::default();
+    let (mut page, mut has_answer, mut given_up) = (Page::default(), false, None);
     // If the first fetch were cut short too, a search over a slow link would never advance.
     let mut deadline = if is_tail { scan.deadline } else { time::now() + SCAN_TIME_MAX };
     while !page.is_complete(scan)
@@ -141,9 +141,16 @@ async fn fill(
         let (chunk, batches) = match fetched {
             // Retention has overtaken the read. The next page continues at the log start.
             Err(error) if !is_tail && error.code() == Some(ErrorCode::OffsetOutOfRange) => break,
+            // The client retries for about as long as a page takes, so either can end first.
+            Err(Error::Partition { partition, error, .. })
+                if !is_tail && matches!(*error, Error::Deadline { .. }) =>
+            {
+                given_up = Some((partition, error.to_string()));
+                break;
+            }
             fetched => fetched?,
         };
-        deadline = scan.deadline;
+        (deadline, has_answer) = (scan.deadline, true);
         if is_search && page.progress.scanned_bytes > SEARCH_SIZE_ASSURED {
             use_only_idle_time();
         }
@@ -162,7 +169,13 @@ async fn fill(
     // A search often runs out of time. A plain read does so only if it waits for a partition.
     let has_waited = !is_search && time::now() >= scan.deadline;
     let is_short = has_waited || !page.is_complete(scan) || page.records.is_empty();
-    if let Some((partition, cause)) = consumer.failures().next().filter(|_| is_short) {
+    let failing = consumer.failures().next().filter(|_| is_short);
+    let failing = failing.map(|(partition, cause)| (partition, cause.to_owned()));
+    let is_stuck = !has_answer && time::now() >= deadline;
+    let silent = range.unread.keys().next().filter(|_| is_stuck).map(|partition| {
+        (*partition, format!("no records arrived within {} s", SCAN_TIME_MAX.as_secs()))
+    });
+    if let Some((partition, cause)) = given_up.or(failing).or(silent) {
         page.warnings.push(format!("partition {partition} cannot be read now: {cause}"));
     }
     Ok(page)

@@ -93,11 +93,16 @@ impl Replica {
     }
 
     /// Keeps a failure for `kontiki tier describe`, and logs it.
-    pub(super) fn note_read<T>(&self, read: Looked<T>) -> Looked<T> {
+    ///
+    /// A fetch that ends during the next attempt gets that failure again. An empty answer would tell its client that
+    /// the failure is over.
+    fn note_read<T>(&self, read: Looked<T>) -> Looked<T> {
         let problem = match &read {
             Ok(_) => None,
             Err(Miss::Failed(reason)) => Some(reason),
-            Err(Miss::Loading) => return read,
+            Err(Miss::Loading) => {
+                return Err(self.read_problem().map_or(Miss::Loading, Miss::Failed));
+            }
         };
         let (mut known, now) = (self.problems.lock(), time::now());
         if let Some(error) =

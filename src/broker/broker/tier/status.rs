@@ -42,18 +42,21 @@ pub struct LedTier {
 }
 
 impl Replica {
-    pub(super) fn problem(&self) -> Option<String> {
+    /// Why the last read from the bucket failed.
+    pub(super) fn read_problem(&self) -> Option<String> {
         // A read that failed in an outage says nothing once the bucket is back.
         let passing = self.tiering.bucket_checks().filter(|it| it.passed);
         let age_max = passing.map_or(READ_PROBLEM_FOR, |it| it.first_age.min(READ_PROBLEM_FOR));
         let mut problems = self.problems.lock();
         problems.read.take_if(|(_, at)| time::now() > *at + age_max);
-        let read = problems.read.as_ref().map(|it| &it.0);
+        problems.read.as_ref().map(|it| it.0.clone())
+    }
+
+    pub(super) fn problem(&self) -> Option<String> {
+        let (read, problems) = (self.read_problem(), self.problems.lock());
         let Problems { lead, local, eviction, damaged, .. } = &*problems;
         let of_steps = [lead, local, eviction].into_iter().flatten().next().cloned();
-        of_steps
-            .or_else(|| damaged.values().next_back().map(ToString::to_string))
-            .or_else(|| read.cloned())
+        of_steps.or_else(|| damaged.values().next_back().map(ToString::to_string)).or(read)
     }
 
     pub(super) fn note_held_at(&self, offset: Option<Offset>) {
