@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::copies::copy_tree;
-use super::{Site, URL, files, lines};
+use super::{Site, URL, files, lines, put};
 use crate::harness::eventually;
 
 pub(super) const SCHEDULE: [(&str, &str); 2] =
@@ -164,12 +164,12 @@ async fn a_cluster_with_another_bucket_imports_the_objects_unless_one_is_damaged
     let sound = fs::read(&object).unwrap();
     let dumped = site.run(&format!("log dump file://{} --records", object.display()));
     assert!(dumped.contains("offset=9 ") && dumped.contains("value=\"9\""), "{dumped}");
-    fs::write(&object, [&sound[..70], &[!sound[70]], &sound[71..]].concat()).unwrap();
+    put(&object, [&sound[..70], &[!sound[70]], &sound[71..]].concat());
     assert_eq!(site.attempt(&format!("log dump {}", object.display()), "").0, 10);
     assert_eq!(site.attempt(&format!("backup verify {url}"), "").0, 10);
     assert!(site.attempt(&format!("restore {url}"), "").1.contains("checksum mismatch"));
 
-    fs::write(&object, sound).unwrap();
+    put(&object, sound);
     site.run(&format!("backup verify {url}"));
     site.run(&format!("restore {url}"));
     drop(bucket);

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{Site, files};
+use super::{Site, files, put};
 use crate::harness::eventually;
 
 pub(super) fn copy_tree(from: &Path, to: &Path) {
@@ -34,7 +34,11 @@ fn damage(object: &Path, is_missing: bool) -> Vec<u8> {
     let sound = fs::read(object).expect("read");
     let mut flipped = sound.clone();
     flipped[70] ^= 1;
-    if is_missing { fs::remove_file(object) } else { fs::write(object, flipped) }.expect("damaged");
+    if is_missing {
+        fs::remove_file(object).expect("removed");
+    } else {
+        put(object, flipped);
+    }
     sound
 }
 
@@ -56,7 +60,7 @@ async fn older_metadata_skips_no_evicted_records_while_their_root_is_corrupt() {
     fs::write(&root, "corrupt").unwrap();
     site.start_all().await;
     until_held(&site).await;
-    fs::write(&root, sound).unwrap();
+    put(&root, sound);
     site.write(2..3).await;
     site.assert_has(0..3);
 }
@@ -102,7 +106,7 @@ async fn a_repair_of_older_metadata_fails_while_an_object_is_damaged() {
             let (code, text) = site.attempt(command, "");
             assert!(code == 10 && text.contains(name), "{command}: exit code {code}: {text}");
         }
-        fs::write(&object, sound).unwrap();
+        put(&object, sound);
         site.run("tier repair t");
         site.run("tier check t --read");
     }
@@ -175,7 +179,7 @@ async fn repair_around(site: &mut Site, object: &Path, is_missing: bool) {
         let (code, text) = site.attempt("tier repair t", "");
         assert!(code == 10 && text.contains(&*name), "{name}: exit code {code}: {text}");
     }
-    fs::write(object, sound).expect("put back");
+    put(object, sound);
     site.run("tier repair t");
     site.run("tier check t --read");
 }

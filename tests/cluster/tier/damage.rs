@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use super::Site;
+use super::{Site, put};
 use crate::harness::eventually;
 
 /// The topic keeps its records locally. Returns an object with its bytes.
@@ -37,7 +37,7 @@ async fn a_repair_uploads_an_object_again_until_its_records_are_evicted() {
     site.until_evicted(20).await;
     site.assert_has(0..20);
 
-    fs::write(&object, flipped).unwrap();
+    put(&object, flipped);
     assert!(!site.attempt("tier check t --read", "").1.contains("tier repair"));
     for _ in 0..2 {
         let (code, text) = site.attempt("tier repair t", "");
@@ -54,7 +54,7 @@ async fn a_check_names_the_corrupt_object_that_a_consumer_has_met() {
     site.write(10..20).await;
     let mut bytes = fs::read(&object).unwrap();
     bytes[70] ^= 1;
-    fs::write(&object, bytes).unwrap();
+    put(&object, bytes);
     let name = object.file_name().unwrap().to_str().unwrap();
     eventually("a check names it", || async {
         assert_ne!(site.attempt("consume t --until-end --timeout 2", "").0, 0);

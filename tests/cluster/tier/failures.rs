@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{Site, URL, lines};
+use super::{Site, URL, lines, put};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_and_restarts_need_no_bucket_and_nothing_is_evicted_without_it() {
@@ -63,7 +63,7 @@ async fn a_damaged_object_is_named_and_never_served_or_skipped() {
     let (name, sound) = (first.file_name().unwrap().to_str().unwrap(), fs::read(&first).unwrap());
     let mut damaged = sound.clone();
     damaged[70] ^= 1;
-    fs::write(&first, damaged).unwrap();
+    put(&first, damaged);
     site.run("tier check");
     let (code, text) = site.attempt("tier check --read", "");
     assert!(code == 10 && text.contains("corrupt: ") && text.contains(name), "{text}");
@@ -74,7 +74,7 @@ async fn a_damaged_object_is_named_and_never_served_or_skipped() {
     fs::remove_file(&first).unwrap();
     let (code, text) = site.attempt("tier check", "");
     assert!(code == 10 && text.contains("missing: ") && text.contains(name), "{text}");
-    fs::write(&first, sound).unwrap();
+    put(&first, sound);
     site.run("tier check --read");
     site.assert_has(0..20);
 
@@ -84,7 +84,7 @@ async fn a_damaged_object_is_named_and_never_served_or_skipped() {
     site.stop_all().await;
     site.start_all().await;
     let page = site.cluster.get(1, "/v1/topics/t/records?from=19").unwrap().json();
-    assert!(page["warnings"][0].as_str().unwrap().contains("is missing"), "{page}");
+    assert!(page["warnings"][0].as_str().is_some_and(|it| it.contains("is missing")), "{page}");
     let remedy = site.attempt("tier check", "").1;
     site.run(remedy.split("`kontiki ").nth(1).unwrap().trim_end().trim_end_matches('`'));
     site.assert_has(20..30);

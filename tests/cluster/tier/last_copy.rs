@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use super::copies::copy_tree;
-use super::{Site, URL, files};
+use super::{Site, URL, files, put};
 use crate::harness::eventually;
 use crate::observability::conditions::condition;
 
@@ -38,7 +38,7 @@ async fn restart_with(site: &mut Site, bucket: &Path) {
 pub(super) fn flip_a_bit(object: &Path) {
     let mut bytes = fs::read(object).expect("read");
     bytes[30] ^= 1;
-    fs::write(object, bytes).expect("written");
+    put(object, bytes);
 }
 
 async fn evict_and_read(site: &Site, end: u32) {

@@ -47,6 +47,13 @@ pub(crate) fn files(directory: &Path) -> BTreeSet<PathBuf> {
     paths.flat_map(|it| if it.is_dir() { files(&it) } else { BTreeSet::from([it]) }).collect()
 }
 
+/// In one step, as a store does. `fs::write` would show the brokers an empty object first.
+fn put(object: &Path, bytes: impl AsRef<[u8]>) {
+    let file = tempfile::NamedTempFile::new().expect("created");
+    fs::write(&file, bytes).expect("written");
+    file.persist(object).expect("renamed");
+}
+
 impl Site {
     async fn start(configs: &str) -> Self {
         let site = Self::without_topic(&[]).await;
