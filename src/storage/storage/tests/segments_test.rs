@@ -13,7 +13,7 @@ use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::{BatchBuilder, Compression, batches, records};
 use crate::storage::{AppendError, PartitionLog, ReadError};
 use crate::types::Offset;
-use crate::types::time::now;
+use crate::types::time::{now, wall_ms};
 
 /// A batch of one record that says at which offset it is. Its size depends on the offset.
 fn batch_at(offset: Offset) -> Vec<u8> {
@@ -132,6 +132,8 @@ fn run(seed: u64, durability: Durability, is_clean: bool) {
         assert!(found > 0, "nothing was ever read");
     });
     log.update_config(config(-1));
+    // A retention pass that has read the old limit may still move the start. This one waits for it.
+    log.retain(wall_ms()).unwrap();
     let (start, end) = (log.start_offset(), log.end_offset());
     let logs_on_disk = || {
         let files = disk.files("t").into_iter();
