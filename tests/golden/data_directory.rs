@@ -25,11 +25,11 @@ async fn a_level_1_directory_opens_whole_before_and_after_finalizing() -> Result
     assert_eq!(identity_version(&golden), 1);
 
     let finalized = New.run(&golden.address, "cluster upgrade finalize");
-    assert_eq!(finalized, "finalized format level 7 (was 1)\n");
+    assert_eq!(finalized, "finalized format level 8 (was 1)\n");
     golden.stop().await;
-    assert_eq!(identity_version(&golden), 7, "a level-1 binary must refuse the directory");
+    assert_eq!(identity_version(&golden), 8, "a level-1 binary must refuse the directory");
     golden.start().await;
-    assert_eq!(New.json(&golden.address, "cluster upgrade status")["level"], 7);
+    assert_eq!(New.json(&golden.address, "cluster upgrade status")["level"], 8);
     seed::check(client).await?;
 
     // Consumers get past the open transaction only if the coordinator still knows it and aborts it.

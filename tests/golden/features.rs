@@ -77,12 +77,12 @@ async fn a_new_cluster_has_nothing_to_finalize() {
     cluster.stop(3).await;
     let address = &cluster.bootstrap()[0];
     let running =
-        |id: i32| json!({ "node_id": id, "min_level": 1, "max_level": 7, "state": "up to date" });
+        |id: i32| json!({ "node_id": id, "min_level": 1, "max_level": 8, "state": "up to date" });
     let stopped =
         json!({ "node_id": 3, "min_level": null, "max_level": null, "state": "unreachable" });
     let expected = json!({
-        "level": 7,
-        "newest_level": 7,
+        "level": 8,
+        "newest_level": 8,
         "can_finalize": false,
         "blocked_by": null,
         "nodes": [running(1), running(2), stopped],
@@ -90,7 +90,7 @@ async fn a_new_cluster_has_nothing_to_finalize() {
     assert_eq!(New.json(address, "cluster upgrade status"), expected);
     assert_eq!(
         New.run(address, "cluster upgrade finalize"),
-        "format level 7 is already finalized\n"
+        "format level 8 is already finalized\n"
     );
     cluster.finish();
 }

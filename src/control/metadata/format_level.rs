@@ -15,7 +15,7 @@ pub const KAFKA_FORMAT_FEATURE: &str = "kontiki.format.version";
 /// The oldest format level that this build reads and writes.
 pub const FORMAT_LEVEL_MIN: i16 = 1;
 /// The newest format level that this build reads and writes.
-pub const FORMAT_LEVEL_MAX: i16 = 7;
+pub const FORMAT_LEVEL_MAX: i16 = 8;
 /// The level of share groups, streams groups, their group configs, and client metrics subscriptions.
 pub const GROUP_TYPES_LEVEL: i16 = 5;
 

@@ -1,4 +1,4 @@
-//! The layout of an image in snapshots and in the replay digest, at format levels 1 to 7.
+//! The layout of an image in snapshots and in the replay digest, at format levels 1 to 8.
 //!
 //! These types never change. A field added to the live image fails to compile here, until a new level has a layout
 //! that stores it and this one supplies its default. Maps are lists of pairs in key order.

@@ -10,9 +10,10 @@ use crate::codec::{self, Envelope};
 /// `absences`, version 3 before `answers`. Format level 1 writes version 4. Level 2 writes the same layout as
 /// version 5, which level-1 binaries refuse. Level 3 writes it as version 6, with the security tables among the configs.
 /// Level 4 writes it as version 7, with the tables of operations, and level 5 as version 8, with client metrics
-/// subscriptions. Level 6 writes it as version 9, with the rows of private tables, and level 7 as version 10.
+/// subscriptions. Level 6 writes it as version 9, with the rows of private tables, level 7 as version 10, and level 8
+/// as version 11.
 const SNAPSHOT: Envelope =
-    Envelope { what: "metadata snapshot", magic: *b"KTsn", version: 10, size_max: 1 << 30 };
+    Envelope { what: "metadata snapshot", magic: *b"KTsn", version: 11, size_max: 1 << 30 };
 
 impl MetadataImage {
     /// The bytes of a snapshot.
@@ -24,6 +25,7 @@ impl MetadataImage {
             4 => 7,
             5 => 8,
             6 => 9,
+            7 => 10,
             _ => SNAPSHOT.version,
         };
         Envelope { version, ..SNAPSHOT }.seal(&ImageV1::freeze(self))

@@ -15,10 +15,10 @@ use serde::{Serialize, de::DeserializeOwned};
 pub use self::sampler::samples;
 
 /// The directories under `tests/golden`, oldest first.
-pub(crate) const LEVELS: [&str; 7] =
-    ["level-1", "level-2", "level-3", "level-4", "level-5", "level-6", "level-7"];
+pub(crate) const LEVELS: [&str; 8] =
+    ["level-1", "level-2", "level-3", "level-4", "level-5", "level-6", "level-7", "level-8"];
 /// These take no new samples.
-const RELEASED_LEVELS: usize = 6;
+const RELEASED_LEVELS: usize = 7;
 
 pub(crate) fn golden_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden")
