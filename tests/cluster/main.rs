@@ -69,6 +69,7 @@ mod search;
 mod security_mistakes;
 mod settings;
 mod stale_disk;
+mod stalling_controller;
 mod tier;
 mod tls;
 mod tools;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::HeartbeatRequest;
 use super::comparison::LogReports;
 use super::heartbeat::DISK_STALL_MAX_MS;
+use super::listening::Listening;
 use crate::metadata::{BrokerImage, MetadataImage};
 use crate::types::gather::Gather;
 use crate::types::{BrokerEpoch, IncarnationId, MetadataIndex, NodeId};
@@ -70,6 +71,7 @@ pub struct Liveness {
     /// The latest time that any event had.
     now: Duration,
     last_tick: Option<Duration>,
+    listening: Listening,
     /// Set while many brokers are silent at once: more likely it is this controller that does not hear.
     mass_silence_until: Option<Duration>,
     /// No session is shorter than this.
@@ -133,6 +135,7 @@ impl Liveness {
             probes: BTreeMap::new(),
             now: Duration::ZERO,
             last_tick: None,
+            listening: Listening::default(),
             mass_silence_until: None,
             patience: Duration::ZERO,
             log_reports: LogReports::default(),
@@ -145,6 +148,7 @@ impl Liveness {
         self.is_active_controller = true;
         self.now = now;
         self.last_tick = Some(now);
+        self.listening = Listening::since(now);
         self.brokers.clear();
         self.probes.clear();
         self.log_reports = LogReports::new(image.clone());
@@ -245,10 +249,10 @@ impl Liveness {
         }
         // What was not served for that long may have missed heartbeats that lie in its queues.
         let late = now.saturating_sub(self.last_tick.unwrap_or(now)) > self.config.session / 2;
-        self.last_tick = Some(now);
         if late {
             self.on_stall(now);
         }
+        self.last_tick = Some(now);
         self.follow(image, now);
         self.log_reports.on_tick(image, now);
         let mut effects = self.fence_dead(image);
@@ -256,11 +260,17 @@ impl Liveness {
         effects
     }
 
-    /// The controller itself was not served (late timer, no acknowledgement of the quorum): silence proves nothing.
+    /// The controller itself was not served (late timer, no acknowledgement of the quorum), so that time is no silence.
     pub fn on_stall(&mut self, now: Duration) {
-        for contact in self.brokers.values_mut() {
-            contact.last_heard = contact.last_heard.max(now);
-        }
+        // Either kind of stall is noticed only after half a session.
+        let began = now.saturating_sub(self.config.session / 2).min(self.last_tick.unwrap_or(now));
+        self.listening.on_stall(began..now);
+    }
+
+    /// How much of the time since a node was last heard counts as its silence.
+    #[doc(hidden)]
+    pub fn silence(&self, last_heard: Duration, now: Duration) -> Duration {
+        self.listening.silence(last_heard, now)
     }
 
     /// Lengthens all sessions to `patience`, and renews those of the brokers that this controller cannot hear by its own fault.
@@ -286,7 +296,8 @@ impl Liveness {
     /// A copy with what is known of the brokers' sessions, without the log reports.
     #[doc(hidden)]
     pub fn sessions(&self) -> Self {
-        Self { brokers: self.brokers.clone(), now: self.now, ..Self::new(self.config.clone()) }
+        let (brokers, listening) = (self.brokers.clone(), self.listening.clone());
+        Self { brokers, listening, now: self.now, ..Self::new(self.config.clone()) }
     }
 
     /// Brokers that have been serving for at least `time`, under this controller.
@@ -305,7 +316,7 @@ impl Liveness {
         self.brokers.get(&node_id).is_some_and(|contact| {
             contact.broker_epoch == broker_epoch
                 && contact.applied_index.is_some()
-                && self.now.saturating_sub(contact.last_heard) < contact.session(&self.config)
+                && self.silence(contact.last_heard, self.now) < contact.session(&self.config)
         })
     }
 
@@ -373,7 +384,7 @@ impl Liveness {
             .copied()
             .filter(|broker| {
                 self.brokers.get(&broker.registration.node_id).is_some_and(|contact| {
-                    now.saturating_sub(contact.last_heard)
+                    self.silence(contact.last_heard, now)
                         >= contact.session(&self.config).max(self.patience)
                 })
             })
@@ -401,7 +412,7 @@ impl Liveness {
                 .is_some_and(|at| now.saturating_sub(at) < self.config.session);
             if !waiting {
                 contact.fenced_for_silence = Some(now);
-                let silence = now.saturating_sub(contact.last_heard).as_millis();
+                let silence = self.listening.silence(contact.last_heard, now).as_millis();
                 effects.push(fence(broker, &format!("no heartbeat for {silence} ms")));
             }
         }

@@ -21,6 +21,7 @@ mod heartbeat;
 mod history_test;
 pub mod judge;
 pub mod link;
+mod listening;
 mod liveness;
 mod offline;
 mod operations;

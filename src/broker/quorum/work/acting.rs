@@ -30,7 +30,7 @@ pub(super) struct Term {
     pub(super) has_majority: bool,
     number: u64,
     began: Instant,
-    /// Before this, the controller was not listening, so silence proves nothing.
+    /// Before this, the nodes sent no reports, so silence proves nothing.
     listening_since: Instant,
     patience: Duration,
     ruling: Option<oneshot::Receiver<Answer>>,
@@ -85,8 +85,11 @@ impl ControllerLoop {
         let mut term = shared.work.term.lock();
         let Some(term) = term.as_mut() else { return };
         term.has_majority = !self.is_cut_off();
-        if self.is_stalled || !image.reports_work() {
+        if !image.reports_work() {
             term.listening_since = now;
+            return;
+        }
+        if self.is_stalled {
             return;
         }
         let contacts = self.contacts(now, now - term.listening_since);
@@ -114,16 +117,18 @@ impl ControllerLoop {
         let members = self.server.borrow_watched().membership_config.clone();
         let (data, calls) = (self.tools.raft.data_metrics(), self.tools.contacts.work.calls.lock());
         let data = data.borrow_watched();
-        let mut contacts = BTreeMap::new();
+        let clock = self.now();
+        let silence = |age: Duration| self.liveness.silence(clock.saturating_sub(age), clock);
+        let (listened, mut contacts) = (silence(listened), BTreeMap::new());
         for (id, member) in members.nodes() {
             let since_call =
-                calls.get(&member.node_id).map_or(listened, |at| listened.min(now - *at));
+                calls.get(&member.node_id).map_or(listened, |at| listened.min(silence(now - *at)));
             // While a lost disk is replaced, a node is a member twice.
             let contact = contacts
                 .entry(member.node_id)
                 .or_insert(Contact { since_call, since_answer: listened });
             if let Some(at) = data.heartbeat.as_ref().and_then(|all| *all.get(id)?) {
-                contact.since_answer = contact.since_answer.min(at.elapsed());
+                contact.since_answer = contact.since_answer.min(silence(at.elapsed()));
             }
         }
         contacts
