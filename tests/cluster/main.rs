@@ -64,6 +64,7 @@ mod readme;
 mod recovery;
 mod replica_streams;
 mod restart;
+mod safe_to_stop;
 mod schemas;
 mod search;
 mod security_mistakes;

@@ -1,6 +1,7 @@
 //! Shows this node's conditions in its log and in the metric `kontiki_conditions`.
 //!
-//! The active controller adds those of the whole cluster. No probe is sent, so an idle cluster stays idle.
+//! The active controller adds those of the whole cluster. It asks other nodes only while a voter lags, so an idle cluster
+//! stays idle.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +16,7 @@ use tokio::time::sleep;
 
 use crate::quorum::Quorum;
 use crate::service::cluster::conditions::metadata::{
-    fingerprints, observe_authorizers, observe_nodes, unresponsive,
+    fingerprints, observe_authorizers, observe_nodes, unresponsive, without_repeated_voters,
 };
 use crate::service::cluster::conditions::{Condition, Severity};
 use crate::service::conditions::{Monitor, Observation, kinds, observe_metadata};
@@ -81,8 +82,12 @@ impl Raised {
                 let view = service.broker_metadata(&context).into();
                 found.extend(observe_nodes(&view, &unresponsive(&view, &status, 0)));
                 found.extend(observe_authorizers(fingerprints(&image)));
+                if status.voters.iter().any(|it| it.lag != Some(0)) {
+                    let of_voters = monitor.observe_voters().await.into_iter();
+                    found.extend(of_voters.filter(|it| !it.kind.is(&kinds::NOT_CHECKED)));
+                }
             }
-            self.replace(Condition::list(found), was_active && !is_active);
+            self.replace(Condition::list(without_repeated_voters(found)), was_active && !is_active);
             was_active = is_active;
         }
     }

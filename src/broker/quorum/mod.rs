@@ -81,6 +81,8 @@ use crate::types::{HostPort, MetadataIndex, NodeId, RaftNodeId};
 
 pub use config::{QuorumConfig, Timing};
 pub use membership::discovery::Plan;
+#[doc(hidden)]
+pub use membership::roll_call::{Absence, RollCall};
 pub use peer_directory::PeerDirectory;
 pub(crate) use recent_writes::RecentWrites;
 pub use report::QuorumReport;

@@ -31,13 +31,20 @@ impl MetadataImage {
 
     #[doc(hidden)]
     pub fn stop_impact(&self, node: NodeId) -> StopImpact {
+        self.stop_impact_without(node, &BTreeSet::new())
+    }
+
+    /// As if the brokers in `gone` had already left their ISRs.
+    #[doc(hidden)]
+    pub fn stop_impact_without(&self, node: NodeId, gone: &BTreeSet<NodeId>) -> StopImpact {
         let mut impact = StopImpact::default();
         for (_, state, min_isr) in self.with_min_isr() {
-            if !state.isr.contains(&node) || state.isr.len() > min_isr {
+            let is_in_sync = |it: &&NodeId| state.isr.contains(it) && !gone.contains(it);
+            if !is_in_sync(&&node) || state.isr.iter().filter(is_in_sync).count() > min_isr {
                 continue;
             }
             let settled = state.replicas.iter().filter(|it| !state.adding.contains(it));
-            let missing: Vec<_> = settled.filter(|it| !state.isr.contains(it)).collect();
+            let missing: Vec<_> = settled.filter(|it| !is_in_sync(it)).collect();
             match missing.is_empty() {
                 true => impact.without_spare += 1,
                 false => impact.at_risk += 1,

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use futures_util::future::join;
 
 use super::AclOperation::Describe;
 use super::conditions::Observation;
@@ -16,17 +16,17 @@ use crate::controller::{
 use crate::metadata::MetadataImage;
 use crate::metadata::operations::{Operation, OperationState};
 use crate::protocol::ErrorCode;
-use crate::protocol::native::{QuorumMember, QuorumStatus};
+use crate::protocol::native::QuorumStatus;
+use crate::quorum::RollCall;
 use crate::types::gather::Gather;
+use crate::types::tasks::sleep;
 use crate::types::text::{count, nodes};
 use crate::types::{NodeId, time};
 
 /// For the active controller's answer, and for this node to have applied as much.
 const FRESHNESS_TIMEOUT: Duration = Duration::from_secs(2);
 const APPLY_POLL: Duration = Duration::from_millis(5);
-/// How often, and at what interval, a dedicated controller that lags is checked again.
-const CATCH_UP_CHECKS: usize = 10;
-const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
+const NO_ANSWER: &str = "no active controller answers, so the state of the other nodes is unknown";
 
 impl Service {
     /// The reason of a [`StopCheck`] that another node can do better.
@@ -62,15 +62,12 @@ impl Service {
 
     /// Of this node by default. Needs no permission, as probes have no credentials.
     pub async fn check_stop(&self, node: Option<NodeId>) -> Result<StopCheck, Refusal> {
-        let quorum = match Box::pin(self.settled_quorum()).await {
+        let unknown = |reason: &str| {
+            Ok(StopCheck { safe: false, reasons: vec![reason.to_owned()], warnings: Vec::new() })
+        };
+        let quorum = match Box::pin(self.current_quorum()).await {
             Ok(quorum) => quorum,
-            Err(reason) => {
-                return Ok(StopCheck {
-                    safe: false,
-                    reasons: vec![reason.to_owned()],
-                    warnings: Vec::new(),
-                });
-            }
+            Err(reason) => return unknown(reason),
         };
         let (image, node) =
             (self.node.image(), node.unwrap_or_else(|| self.node.quorum_status().node_id));
@@ -81,8 +78,17 @@ impl Service {
                 format!("there is no node {node}"),
             ));
         }
-        let mut check = stop_check(&image, &quorum, node);
-        check.reasons.extend(Box::pin(self.faulty_node_beside(node)).await);
+        let calling = async {
+            match &self.policy.monitor {
+                Some(monitor) => Box::pin(monitor.quorum.roll_call()).await,
+                None => Ok(RollCall::of_status(&quorum, &image)),
+            }
+        };
+        let (roll, fault) = join(calling, Box::pin(self.faulty_node_beside(node))).await;
+        let Ok(roll) = roll else { return unknown(NO_ANSWER) };
+        // The ISRs may have shrunk while a node was waited for.
+        let mut check = stop_check(&self.node.image(), &roll, node);
+        check.reasons.extend(fault);
         check.safe = check.reasons.is_empty();
         Ok(check)
     }
@@ -95,34 +101,12 @@ impl Service {
         }
     }
 
-    /// Gives dedicated controllers time to store the log as it is now. Their lag is what they then still lack of it.
-    async fn settled_quorum(&self) -> Result<QuorumStatus, &'static str> {
-        let mut quorum = self.current_quorum().await?;
-        let (index, image) = (quorum.last_log_index, self.node.image());
-        for _ in 0..CATCH_UP_CHECKS {
-            if !quorum
-                .voters
-                .iter()
-                .any(|it| it.lag > Some(0) && image.broker(it.node_id).is_none())
-            {
-                break;
-            }
-            sleep(CATCH_UP_INTERVAL).await;
-            quorum = self.current_quorum().await?;
-            let newer = quorum.last_log_index.saturating_sub(index);
-            for lag in quorum.voters.iter_mut().filter_map(|it| it.lag.as_mut()) {
-                *lag = lag.saturating_sub(newer);
-            }
-        }
-        Ok(quorum)
-    }
-
     /// The active controller's view, once the local image is as new.
     async fn current_quorum(&self) -> Result<QuorumStatus, &'static str> {
         let deadline = time::now() + FRESHNESS_TIMEOUT;
         let asked = self.node.admin("probe", ControllerRequest::DescribeQuorum, FRESHNESS_TIMEOUT);
         let Ok(ControllerReply::Quorum(quorum)) = asked.await else {
-            return Err("no active controller answers, so the state of the other nodes is unknown");
+            return Err(NO_ANSWER);
         };
         while self.node.image().index < quorum.applied_index {
             if time::now() >= deadline {
@@ -165,9 +149,10 @@ fn without_ended_moves(image: &MetadataImage) -> Vec<Operation> {
     operations
 }
 
-fn stop_check(image: &MetadataImage, quorum: &QuorumStatus, node: NodeId) -> StopCheck {
+fn stop_check(image: &MetadataImage, roll: &RollCall, node: NodeId) -> StopCheck {
     let (mut reasons, mut warnings) = (Vec::new(), Vec::new());
-    let impact = image.stop_impact(node);
+    let others_silent = roll.silent_brokers.iter().copied().filter(|it| *it != node).gather();
+    let impact = image.stop_impact_without(node, &others_silent);
     if impact.at_risk > 0 {
         reasons.push(format!(
             "{} would refuse writes, because broker {} is not in sync",
@@ -181,21 +166,19 @@ fn stop_check(image: &MetadataImage, quorum: &QuorumStatus, node: NodeId) -> Sto
             count(impact.without_spare, "partition")
         ));
     }
-    let is_up = |voter: &QuorumMember| match image.broker(voter.node_id) {
-        Some(broker) => !broker.fenced,
-        None => voter.lag == Some(0),
-    };
-    let others = || quorum.voters.iter().filter(|voter| voter.node_id != node);
-    let down: Vec<_> = others().filter(|voter| !is_up(voter)).map(|it| it.node_id).collect();
-    if quorum.voter_ids().contains(&node)
-        && others().count() - down.len() <= quorum.voters.len() / 2
-    {
-        match down.is_empty() {
+    let others = || roll.voters.iter().filter(|(id, _)| *id != node);
+    let absent = others().filter_map(|(id, absence)| Some(format!("voter {id} {}", (*absence)?)));
+    let absent = Vec::from_iter(absent);
+    let is_voter = others().count() < roll.voters.len();
+    if is_voter && roll.is_changing {
+        reasons.push("a change of voters is in progress".to_owned());
+    } else if is_voter && others().count() - absent.len() <= roll.voters.len() / 2 {
+        match absent.is_empty() {
             true => warnings
                 .push("the metadata quorum will have no majority while it is down".to_owned()),
             false => reasons.push(format!(
-                "the metadata quorum would lose its majority, because voter {} is down",
-                nodes(&down)
+                "the metadata quorum would lose its majority, because {}",
+                absent.join(", and ")
             )),
         }
     }
@@ -256,26 +239,12 @@ mod tests {
     use super::*;
     use crate::metadata::PartitionImage;
     use crate::metadata::test_support::{apply, partition, topic_records};
+    use crate::quorum::Absence;
     use crate::service::conditions::kinds;
-    use crate::types::Uuid;
 
-    fn quorum(lags: &[Option<u64>]) -> QuorumStatus {
-        let voter = |(id, lag): (i32, &Option<u64>)| QuorumMember {
-            node_id: NodeId(id),
-            raft_node_id: 1,
-            peer: "127.0.0.1:1".parse().unwrap(),
-            lag: *lag,
-        };
-        QuorumStatus {
-            cluster_id: Uuid::ZERO,
-            node_id: NodeId(1),
-            leader_id: Some(NodeId(1)),
-            term: 1,
-            last_log_index: 1,
-            applied_index: 1,
-            voters: (1..).zip(lags).map(voter).collect(),
-            learners: Vec::new(),
-        }
+    fn roll(absences: &[Option<Absence>]) -> RollCall {
+        let voters = (1..).map(NodeId).zip(absences.iter().copied()).collect();
+        RollCall { voters, ..RollCall::default() }
     }
 
     #[test]
@@ -283,19 +252,19 @@ mod tests {
         let mut image = MetadataImage::default();
         let lagging = PartitionImage { isr: vec![NodeId(1), NodeId(2)], ..partition(&[1, 2, 3]) };
         apply(&mut image, topic_records("t", 1, vec![lagging, partition(&[4])]));
-        let up = Some(0);
-        for (lags, node, expected) in [
+        let (up, down) = (None, Some(Absence::Silent));
+        for (voters, node, expected) in [
             (&[up, up, up][..], 1, (1, 0)),
             (&[up, up, up], 3, (0, 0)),
             (&[up, up, up], 4, (0, 1)),
-            (&[up, None, up], 3, (1, 0)),
-            (&[up, Some(1), up], 3, (1, 0)),
-            (&[up, up, None], 3, (0, 0)),
-            (&[up, None, up, up, up], 3, (0, 0)),
+            (&[up, down, up], 3, (1, 0)),
+            (&[up, Some(Absence::Behind), up], 3, (1, 0)),
+            (&[up, up, down], 3, (0, 0)),
+            (&[up, down, up, up, up], 3, (0, 0)),
             (&[up, up], 2, (1, 1)),
         ] {
-            let check = stop_check(&image, &quorum(lags), NodeId(node));
-            assert_eq!((check.reasons.len(), check.warnings.len()), expected, "{lags:?} {node}");
+            let check = stop_check(&image, &roll(voters), NodeId(node));
+            assert_eq!((check.reasons.len(), check.warnings.len()), expected, "{voters:?} {node}");
             assert_eq!(check.safe, expected.0 == 0);
         }
     }

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use super::brokers::{self, BrokerSummary};
 use super::conditions::metadata::{
     dedicated, fingerprints, is_from_leader, is_out_of_sync, observe_authorizers, observe_nodes,
-    observe_partitions, unlisted_brokers, unresponsive,
+    observe_partitions, unlisted_brokers, unresponsive, without_repeated_voters,
 };
 use super::conditions::{Condition, Severity};
 use super::source::Source;
@@ -78,7 +78,9 @@ impl ClusterService {
             sleep(CATCH_UP_INTERVAL).await;
             status = self.source.quorum(context).await?;
         }
-        let unresponsive = unresponsive(&view, &status, index);
+        let mut unresponsive = unresponsive(&view, &status, index);
+        let silent = found.iter().filter(|it| it.kind.is(&kinds::VOTER_UNRESPONSIVE));
+        unresponsive.extend(silent.flat_map(|it| &it.nodes));
         let is_known = stale.is_none() && is_from_leader(&status);
         let unlisted = unlisted_brokers(&view);
         let controllers = dedicated(&view, &status).filter(|it| !unlisted.contains(&it.node_id));
@@ -114,7 +116,7 @@ impl ClusterService {
         }
         found.extend(of_quorum.into_iter().map(|it| Observation::new(&kinds::NO_CONTROLLER, it)));
         found.extend(observe_nodes(&view, &unresponsive));
-        let conditions = Condition::list(without_repeated_silence(found));
+        let conditions = Condition::list(without_repeated_voters(without_repeated_silence(found)));
         let messages = |severity| {
             let chosen = conditions.iter().filter(|it| it.severity == severity);
             Vec::from_iter(chosen.map(|it| it.message.clone()))

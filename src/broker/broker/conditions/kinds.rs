@@ -71,6 +71,8 @@ kinds! {
         "start the broker, check its network, or remove it from the cluster";
     VOTER_UNRESPONSIVE = blocking_error "voter-unresponsive",
         "check its process and its route to the active controller";
+    VOTER_NOT_READY = blocking_error "voter-not-ready",
+        "wait, and stop no other voter; if it lasts, read that node's log and `kontiki quorum status`";
     DISK_FAILED = blocking_error "disk-failed",
         "repair or replace the disk, and restart the broker";
     METADATA_DISK_STALLED = blocking_error "metadata-disk-stalled",

@@ -126,6 +126,26 @@ pub(in crate::quorum) struct Peer {
     pub(in crate::quorum) report: Report,
 }
 
+/// Which process and data directory answer for a node, and whether they may vote without restriction.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::quorum) struct Presence {
+    pub(in crate::quorum) node_id: NodeId,
+    pub(in crate::quorum) disk: RaftNodeId,
+    /// `None` from a level 1 release.
+    pub(in crate::quorum) incarnation: Option<IncarnationId>,
+    pub(in crate::quorum) is_admitted: bool,
+    pub(in crate::quorum) is_moving: bool,
+}
+
+impl Peer {
+    pub(in crate::quorum) fn presence(&self) -> Presence {
+        let Report { incarnation, follows, stayed_up, is_moving, .. } = self.report;
+        // A level 1 release has no admission.
+        let is_admitted = follows && (stayed_up || incarnation.is_none());
+        Presence { node_id: self.node_id, disk: self.disk, incarnation, is_admitted, is_moving }
+    }
+}
+
 /// What was found at one address.
 #[derive(Debug, Clone)]
 pub(in crate::quorum) enum Found {
@@ -187,15 +207,33 @@ pub(in crate::quorum) async fn ask(
 }
 
 impl Inner {
-    pub(in crate::quorum) async fn survey_one(&self, address: &HostPort, query: Query) -> Found {
+    pub(in crate::quorum) fn own_presence(&self) -> Presence {
+        Presence {
+            node_id: self.identity.node_id,
+            disk: self.me,
+            incarnation: Some(self.identity.incarnation),
+            is_admitted: self.gate.is_confirmed(),
+            is_moving: self.seats().get(&self.me).is_some_and(|seat| seat.peer != self.peer),
+        }
+    }
+
+    pub(in crate::quorum) async fn ask_peer(
+        &self,
+        address: &HostPort,
+        query: Query,
+        within: Duration,
+    ) -> Found {
         let asker = FormRequest {
             node_id: self.identity.node_id,
             directory_id: self.identity.directory_id,
             peer: self.peer.clone(),
             decided: None,
         };
-        let within = 2 * self.config.timing.election_max;
-        let found = ask(&self.transport, address, &asker, query, within).await;
+        ask(&self.transport, address, &asker, query, within).await
+    }
+
+    pub(in crate::quorum) async fn survey_one(&self, address: &HostPort, query: Query) -> Found {
+        let found = self.ask_peer(address, query, 2 * self.config.timing.election_max).await;
         if matches!(found, Found::Peer(_)) && !Box::pin(self.shares_founders(address)).await {
             return Found::Silent;
         }

@@ -7,4 +7,5 @@ pub(super) mod member_names;
 pub(super) mod members;
 mod removal;
 pub(super) mod roles;
+pub(super) mod roll_call;
 pub(super) mod unregister;

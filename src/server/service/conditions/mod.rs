@@ -21,6 +21,7 @@ use crate::controller::judge::Finding;
 use crate::metadata::MetadataImage;
 use crate::metadata::demotion::Symptom;
 use crate::protocol::envelope::{Message, Schema};
+use crate::types::NodeId;
 use crate::types::text::nodes;
 
 /// From a client to any broker.
@@ -96,6 +97,13 @@ pub fn observe_metadata(image: &MetadataImage) -> Vec<Observation> {
     }
     limits::observe_cluster(image, &mut found);
     found.into_vec()
+}
+
+pub fn unresponsive_voter(voter: NodeId) -> Observation {
+    let cause = format!(
+        "node {voter} votes on metadata and does not respond: start it, or `kontiki quorum remove {voter}`"
+    );
+    Observation::new(&kinds::VOTER_UNRESPONSIVE, cause).on(voter)
 }
 
 /// Whether it is the active controller's judgement. As an error, it blames its node.

@@ -6,14 +6,14 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{join, join_all};
+use futures_util::future::{join, join_all, join3};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use super::limits::Refusals;
-use super::{Observation, Observations, kinds, of_finding};
+use super::{Observation, Observations, kinds, of_finding, unresponsive_voter};
 use crate::broker::Broker;
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
@@ -22,7 +22,7 @@ use crate::net::{BoxFuture, Peers, Reply};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
 use crate::protocol::native::Frame;
-use crate::quorum::Quorum;
+use crate::quorum::{Absence, Quorum};
 use crate::schema::Registry;
 use crate::security::sasl;
 use crate::service::Policy;
@@ -45,7 +45,7 @@ type Answer = Result<(NodeId, Vec<Observation>), Refusal>;
 #[derive(Debug)]
 pub struct Monitor {
     node_id: NodeId,
-    quorum: Quorum,
+    pub(in crate::service) quorum: Quorum,
     /// Connections of its own, opened on first use: a large frame that is lost must not hold up Raft and heartbeats.
     pub(in crate::service) peers: Peers,
     data: Handle,
@@ -111,9 +111,30 @@ impl Monitor {
         found
     }
 
-    /// What the nodes observe, and the controller's findings.
+    /// The voters that cannot vote now. A fenced broker has a condition of its own.
+    pub async fn observe_voters(&self) -> Vec<Observation> {
+        let voters = match Box::pin(self.quorum.roll_call()).await {
+            Ok(roll) => roll.voters,
+            Err(error) => {
+                let cause = format!("the state of the voters is unknown: {error}");
+                return vec![Observation::new(&kinds::NOT_CHECKED, cause)];
+            }
+        };
+        let observe = |(id, absence): (NodeId, Option<Absence>)| match absence? {
+            Absence::Fenced | Absence::Unconfirmed => None,
+            Absence::Silent => Some(unresponsive_voter(id)),
+            absence => Some(
+                Observation::new(&kinds::VOTER_NOT_READY, format!("voter {id} {absence}")).on(id),
+            ),
+        };
+        voters.into_iter().filter_map(observe).collect()
+    }
+
+    /// What the nodes observe, the controller's findings, and the state of the voters.
     pub(super) async fn gather(self: &Arc<Self>) -> Vec<Observation> {
-        let (mut found, findings) = join(self.ask_nodes(), self.findings()).await;
+        let (mut found, findings, voters) =
+            join3(self.ask_nodes(), self.findings(), self.observe_voters()).await;
+        found.extend(voters);
         found.extend(findings.unwrap_or_else(|it| vec![Observation::new(&kinds::NOT_CHECKED, it)]));
         found
     }

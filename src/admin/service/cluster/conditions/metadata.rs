@@ -6,7 +6,7 @@ use crate::client::ClusterView;
 use crate::metadata::MetadataImage;
 use crate::protocol::native::{PartitionView, QuorumMember, QuorumStatus, TopicView};
 use crate::security::acl::AclSettings;
-use crate::service::conditions::{Observation, Observations, Scope, kinds};
+use crate::service::conditions::{Observation, Observations, Scope, kinds, unresponsive_voter};
 use crate::service::counts::ReplicaSet;
 use crate::service::hidden_topics::HiddenTopics;
 use crate::types::NodeId;
@@ -54,12 +54,7 @@ pub(crate) fn observe_nodes(view: &ClusterView, unresponsive: &[NodeId]) -> Vec<
     if view.brokers.is_empty() {
         found.push(Observation::new(&kinds::NO_BROKER, "no broker is registered"));
     }
-    for voter in unresponsive {
-        let cause = format!(
-            "node {voter} votes on metadata and does not respond: start it, or `kontiki quorum remove {voter}`"
-        );
-        found.push(Observation::new(&kinds::VOTER_UNRESPONSIVE, cause).on(*voter));
-    }
+    found.extend(unresponsive.iter().copied().map(unresponsive_voter));
     for (id, broker) in &view.brokers {
         let mut add = |kind, state: &str| {
             found.push(Observation::new(kind, format!("broker {id} {state}")).on(*id))
@@ -130,6 +125,20 @@ pub(crate) fn unresponsive(view: &ClusterView, status: &QuorumStatus, index: u64
         })
         .map(|voter| voter.node_id)
         .collect()
+}
+
+/// Keeps one condition for each voter: that its broker is fenced, else why it is not ready, else that it is silent.
+pub(crate) fn without_repeated_voters(mut found: Vec<Observation>) -> Vec<Observation> {
+    let order = [&kinds::BROKER_FENCED, &kinds::VOTER_NOT_READY, &kinds::VOTER_UNRESPONSIVE];
+    for (rank, kind) in order.iter().enumerate() {
+        let named = found.iter().filter(|it| it.kind.is(kind)).flat_map(|it| it.nodes.clone());
+        let named = BTreeSet::from_iter(named);
+        found.retain(|it| {
+            !(order[rank + 1..].iter().any(|later| it.kind.is(later))
+                && it.nodes.iter().any(|id| named.contains(id)))
+        });
+    }
+    found
 }
 
 /// Brokers that host replicas, but are left out of the metadata of the caller's listener.
