@@ -57,6 +57,7 @@ mod metadata_disk;
 mod network;
 mod one_bad_file;
 mod operations;
+mod outcomes;
 mod packaging;
 mod produce_input;
 mod quotas;

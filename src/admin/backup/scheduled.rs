@@ -147,7 +147,8 @@ impl Attempt {
             location,
             selection: Selection::default(),
             full: self.is_damaged,
-            keep: Some(self.schedule.keep),
+            // A later backup removes what this one leaves.
+            keep: self.broker.clock().expiry_ms().map(|_| self.schedule.keep),
             prune_dropped: true,
             scheduler: Some(Scheduler { broker: self.broker.clone(), cluster_id, mark }),
         };

@@ -29,6 +29,10 @@ impl ControlPlane for WithListeners {
         self.quorum.images()
     }
 
+    fn clock(&self) -> Arc<crate::types::cluster_clock::ClusterClock> {
+        self.quorum.clock()
+    }
+
     fn submit(
         &self,
         mut call: ControllerCall,

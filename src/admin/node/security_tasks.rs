@@ -15,7 +15,6 @@ use crate::security::initial_users::InitialUsers;
 use crate::security::tokens::TokenSettings;
 use crate::types::log::{debug, info, warn};
 use crate::types::tasks::boxed;
-use crate::types::time;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(200);
@@ -80,8 +79,8 @@ async fn wait_for_level(quorum: &Quorum) -> bool {
 async fn sweep(quorum: Quorum, interval: Duration) {
     loop {
         sleep(interval.max(RETRY)).await;
-        let (tokens, now_ms) = (quorum.image().delegation_tokens(), time::wall_ms());
-        if tokens.iter().any(|(_, token)| token.is_expired(now_ms)) {
+        let Some(now_ms) = quorum.clock().expiry_ms() else { continue };
+        if quorum.image().delegation_tokens().iter().any(|(_, token)| token.is_expired(now_ms)) {
             submit(&quorum, SecurityRequest::RemoveExpiredTokens).await;
         }
     }

@@ -11,6 +11,7 @@ use crate::metadata::MetadataImage;
 use crate::net::BoxFuture;
 use crate::protocol::native::QuorumStatus;
 use crate::quorum::Quorum;
+use crate::types::cluster_clock::ClusterClock;
 
 /// The request may have been applied or not (replication.md 1.1 R4); the sentence says what went wrong.
 #[derive(Debug, thiserror::Error)]
@@ -30,6 +31,12 @@ pub trait ControlPlane: fmt::Debug + Send + Sync + 'static {
     ) -> BoxFuture<'static, Result<Result<ControllerReply, Refusal>, Unanswered>>;
 
     fn status(&self) -> QuorumStatus;
+
+    /// The time that the broker goes by, and its permission to expire data.
+    #[doc(hidden)]
+    fn clock(&self) -> Arc<ClusterClock> {
+        Arc::new(ClusterClock::unchecked())
+    }
 }
 
 impl ControlPlane for Quorum {
@@ -52,5 +59,9 @@ impl ControlPlane for Quorum {
 
     fn status(&self) -> QuorumStatus {
         Quorum::status(self)
+    }
+
+    fn clock(&self) -> Arc<ClusterClock> {
+        Quorum::clock(self)
     }
 }

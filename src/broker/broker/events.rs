@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::conditions::outcomes::{Access, Outcomes};
 use super::log_reporter::LogReporter;
 use super::membership::evictions::Evictions;
 use super::membership::isolation::Isolation;
@@ -9,6 +10,8 @@ use super::partition::PartitionEvents;
 use super::publication::Publication;
 use super::streams::alter_partition::IsrChanges;
 use super::ticks::Ticks;
+use crate::protocol::ErrorCode;
+use crate::protocol::native::PartitionError;
 use crate::quorum::RecentWrites;
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicIdPartition};
 
@@ -20,6 +23,7 @@ pub(super) struct Events {
     pub(super) ticks: Arc<Ticks>,
     pub(super) isolation: Arc<Isolation>,
     pub(super) evictions: Arc<Evictions>,
+    pub(super) outcomes: Arc<Outcomes>,
     pub(super) recent_writes: Arc<RecentWrites>,
 }
 
@@ -62,6 +66,18 @@ impl PartitionEvents for Events {
 
     fn format_level(&self) -> i16 {
         self.publication.with_image(|image| image.format_level())
+    }
+
+    fn supports_level(&self, node: NodeId, level: i16) -> bool {
+        self.publication.with_image(|image| {
+            image.broker(node).is_some_and(|it| it.registration.format_levels().contains(&level))
+        })
+    }
+
+    fn writes_stuck(&self, partition: TopicIdPartition) {
+        let message = "appended records are not acknowledged, although enough replicas are in sync";
+        let error = PartitionError::new(ErrorCode::UnknownServerError, message);
+        self.outcomes.on_error(partition, Access::Write, &error);
     }
 
     fn comparison_wanted(&self, partition: TopicIdPartition) {

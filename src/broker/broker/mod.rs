@@ -29,6 +29,8 @@ pub mod disk_watch;
 mod envelope;
 mod events;
 pub mod link;
+#[cfg(test)]
+mod log_start_test;
 mod log_reporter;
 pub mod membership;
 mod metrics;

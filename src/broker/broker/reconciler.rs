@@ -497,6 +497,8 @@ impl Reconciler {
                     if partition.is_responsive() {
                         partition.update_settings(config.clone());
                     } else {
+                        // Retention must not go by the old configs when the disk responds again.
+                        partition.log().update_settings(config.clone());
                         self.deferred.configs.insert(*topic_id);
                     }
                 }

@@ -8,6 +8,7 @@ use bytes::BytesMut;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
+use super::conditions::outcomes::{Access, Outcomes};
 use super::metrics::topic_metrics::BatchSize;
 use super::partition::{FetchLimits, FetchedSlice, Partition, ProduceOutcome, TierQuery, TrimResult};
 use super::purgatory::FetchWaiter;
@@ -54,7 +55,7 @@ impl Broker {
         is_rollback: bool,
     ) -> impl Future<Output = Vec<Result<Produced, PartitionError>>> + Send + 'static + use<> {
         let admitted = |(id, batch)| (id, batch, Ok(Admission::default()));
-        counted(self.append_all(entries.into_iter().map(admitted), acks, timeout, is_rollback))
+        counted(self.work.outcomes.clone(), self.append_all(entries.into_iter().map(admitted), acks, timeout, is_rollback))
     }
 
     /// As [`Broker::produce`], of batches that the coordinator of their transaction was asked about.
@@ -69,7 +70,7 @@ impl Broker {
             (id, batch, enlisted.map(|guard| Admission { guard, ..Admission::default() }))
         };
         let entries = entries.into_iter().zip(enlisting).map(admitted);
-        counted(self.append_all(entries, acks, timeout, false))
+        counted(self.work.outcomes.clone(), self.append_all(entries, acks, timeout, false))
     }
 
     fn append_all(
@@ -78,12 +79,18 @@ impl Broker {
         acks: i16,
         timeout: Duration,
         is_rollback: bool,
-    ) -> Vec<Attempt> {
+    ) -> Vec<(TopicIdPartition, Attempt)> {
         let deadline = time::now() + timeout;
         let outcomes = entries.map(|(id, batch, admission)| {
             let size = batch.len() as u64;
             let (outcome, validator) = admission
-                .and_then(|admission| self.append(id, batch, acks, deadline, admission, is_rollback))
+                .and_then(|admission| {
+                    let attempt = self.append(id, batch, acks, deadline, admission, is_rollback);
+                    if let Err(error) | Ok((ProduceOutcome::Done(Err(error)), _)) = &attempt {
+                        self.work.outcomes.on_error(id, Access::Write, error);
+                    }
+                    attempt
+                })
                 .unwrap_or_else(|error| (ProduceOutcome::Done(Err(error)), None));
             if matches!(outcome, ProduceOutcome::Done(Err(_))) {
                 self.metrics.produce_refusals.inc();
@@ -91,7 +98,7 @@ impl Broker {
                 self.metrics.produced_batches.inc();
                 self.metrics.produced_bytes.inc_by(size);
             }
-            (outcome, validator)
+            (id, (outcome, validator))
         });
         disk_watch::append_together(|| outcomes.collect())
     }
@@ -274,8 +281,16 @@ impl Broker {
                 let nearest = |read: &FetchedSlice| nearest.filter(|_| read.diverging.is_none());
                 read.map(|read| FetchedSlice { nearest_replica: nearest(&read), ..read })
             });
+            // A failing bucket has conditions of its own, and another leader would read the same one.
+            let is_local = |it: &Arc<Partition>| entry.fetch_offset >= it.log().start_offset();
+            if let Err(error) = &result
+                && partition.as_ref().ok().is_none_or(is_local)
+            {
+                self.work.outcomes.on_error(entry.partition, Access::Read, error);
+            }
             match &result {
                 Ok(fetched) => {
+                    self.work.outcomes.on_success(entry.partition, Access::Read);
                     let upper = match query.committed_only {
                         true => fetched.last_stable_offset,
                         false => fetched.high_watermark,
@@ -427,14 +442,21 @@ fn searches_files(
 }
 
 /// Waits until all of them count, or have failed.
-async fn counted(attempts: Vec<Attempt>) -> Vec<Result<Produced, PartitionError>> {
+async fn counted(
+    outcomes: Arc<Outcomes>,
+    attempts: Vec<(TopicIdPartition, Attempt)>,
+) -> Vec<Result<Produced, PartitionError>> {
     let mut results = Vec::with_capacity(attempts.len());
-    for attempt in attempts {
-        results.push(match attempt {
+    for (id, attempt) in attempts {
+        let result = match attempt {
             (ProduceOutcome::Done(Err(error)), Some(it)) => Err(Box::pin(it.confirm(error)).await),
             (ProduceOutcome::Done(result), _) => result,
             (ProduceOutcome::Wait(waiter), _) => waiter.await,
-        });
+        };
+        if result.is_ok() {
+            outcomes.on_success(id, Access::Write);
+        }
+        results.push(result);
     }
     results
 }

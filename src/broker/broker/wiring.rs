@@ -6,6 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::conditions::outcomes::Outcomes;
 use super::deletions::Deletions;
 use super::events::Events;
 use super::link::Links;
@@ -37,6 +38,7 @@ use crate::quorum::work::report_period;
 use crate::replication::Timing;
 use crate::storage::{self, LogDirs, PartitionLog, RecoveredLogs, StorageConfig};
 use crate::types::BrokerEpoch;
+use crate::types::cluster_clock::ClusterClock;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 
@@ -55,6 +57,8 @@ pub(super) struct Wiring<'a> {
     publication: Arc<Publication>,
     visibility: Visibility,
     isolation: Arc<Isolation>,
+    outcomes: Arc<Outcomes>,
+    clock: Arc<ClusterClock>,
     streams: Arc<FollowerStreams>,
     signals: Arc<Signals>,
     departures: Arc<Departures>,
@@ -76,6 +80,8 @@ impl<'a> Wiring<'a> {
         let (config, node_id) = (&setup.config, identity.node_id);
         let (registry, news) = (Arc::<Registry>::default(), Arc::new(watch::Sender::new(())));
         let (logs, recovered) = open_logs(setup, &identity, &registry, &news).await?;
+        let clock = control.clock();
+        logs.follow_clock(&clock);
         let offline = Arc::new(Offline::new(logs.clone(), news));
         offline.warn_of_removed_directories(&config.metadata_at_start, node_id);
         let lives = Arc::new(Lives::new(logs.online(), config.durability));
@@ -86,12 +92,16 @@ impl<'a> Wiring<'a> {
         let visibility =
             Visibility { node_id, peers: peers.clone(), publication: publication.clone() };
         let markers = Arc::<Markers>::default();
+        let isolation = Isolation::new(visibility.clone(), config.session_timeout);
+        let outcomes =
+            Arc::new(Outcomes::new(node_id, publication.clone(), isolation.clone(), logs.clone()));
         let coordinators = Coordinators::new(
             node_id,
             setup,
             registry.clone(),
             publication.clone(),
             markers.clone(),
+            outcomes.clone(),
         );
         let tick = report_period(config.session_timeout);
         let streams = FollowerStreams::new(
@@ -105,7 +115,9 @@ impl<'a> Wiring<'a> {
         let wiring = Self {
             streams: Arc::new(streams),
             previous_broker_epoch: lives.previous_broker_epoch(logs.previous_broker_epoch()),
-            isolation: Isolation::new(visibility.clone(), config.session_timeout),
+            isolation,
+            outcomes,
+            clock,
             signals: Arc::new(Signals::new()),
             departures: Arc::default(),
             recent_writes: Arc::default(),
@@ -175,6 +187,7 @@ impl<'a> Wiring<'a> {
             ticks: ticks.clone(),
             isolation: self.isolation.clone(),
             evictions: self.departures.evictions.clone(),
+            outcomes: self.outcomes.clone(),
             recent_writes: self.recent_writes.clone(),
         };
         Work {
@@ -258,6 +271,9 @@ impl<'a> Wiring<'a> {
                 logs: self.logs.clone(),
                 isolation: self.isolation.clone(),
                 tiering: self.tiering.clone(),
+                publication: self.publication.clone(),
+                outcomes: self.outcomes.clone(),
+                clock: self.clock.clone(),
             }),
             identity: self.identity.clone(),
             control: self.control.clone(),

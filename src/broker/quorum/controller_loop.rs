@@ -497,7 +497,7 @@ impl ControllerLoop {
         let Some(defaults) = &self.defaults else { return };
         let image = self.image();
         let context = DecisionContext {
-            now_ms: time::wall_ms(),
+            now_ms: self.tools.contacts.work.clock().now_ms(),
             seed: random::seed(),
             liveness: &self.liveness,
             defaults,

@@ -25,6 +25,8 @@ pub(super) struct Sweep<'a> {
     /// See [`Rules::prefers_first`].
     pub prefers_first: bool,
     pub unclean: Unclean,
+    /// These become leaders only if no other member of the ISR can.
+    pub demoted: Vec<NodeId>,
 }
 
 /// When a replica leads that lacks acknowledged records, rather than nobody.
@@ -49,6 +51,7 @@ impl<'a> Sweep<'a> {
             restarted: None,
             prefers_first: false,
             unclean: Unclean::WhereConfigured,
+            demoted: image.demotions().into_keys().collect(),
         }
     }
 }
@@ -121,8 +124,14 @@ impl Sweep<'_> {
         wanted: PartitionImage,
         min_isr: MinIsr,
     ) -> Option<Arc<PartitionImage>> {
+        let can_lead = |node| (self.acceptable)(node) && self.image.is_online(node, id);
+        // Only a member that stays in sync counts, so a move is left to the judge.
+        let has_choice = !self.demoted.is_empty()
+            && !wanted.is_moving()
+            && wanted.isr.iter().any(|it| !self.demoted.contains(it) && can_lead(*it));
+        let is_avoided = |node| has_choice && node != old.leader && self.demoted.contains(&node);
         let rules = Rules {
-            acceptable: &|node| (self.acceptable)(node) && self.image.is_online(node, id),
+            acceptable: &|node| can_lead(node) && !is_avoided(node),
             unclean_shutdown: self.unclean_shutdown,
             lost_disk: self.lost_disk,
             prefers_first: self.prefers_first,

@@ -32,6 +32,9 @@ pub use crate::metadata::{InternalTopic, partition_of};
 use crate::protocol::kafka;
 use crate::types::{LeaderEpoch, ProducerId, TimestampMs};
 
+/// A suspended expiry is tried again after this.
+const EXPIRY_RETRY_MS: TimestampMs = 1_000;
+
 /// A machine over one partition. See the module's documentation.
 pub trait StateMachine: Send + Sized + 'static {
     /// Replies to those who were told to wait, see [`Ticket`].
@@ -59,6 +62,10 @@ pub trait StateMachine: Send + Sized + 'static {
     fn next_deadline_ms(&self) -> Option<TimestampMs>;
 
     fn on_time(&mut self, context: &Context<'_>) -> Changes<Self>;
+
+    /// While suspended, [`StateMachine::on_time`] deletes nothing because of its age. Time-outs go on.
+    #[doc(hidden)]
+    fn suspend_expiry(&mut self, _is_suspended: bool) {}
 }
 
 /// Everything an operation may depend on beside the machine and the request.

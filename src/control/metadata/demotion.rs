@@ -12,6 +12,8 @@ use crate::types::{BrokerEpoch, ConfigResource, NodeId};
 
 pub const AUTO_DEMOTION: &str = "auto.demotion.enable";
 const LEVEL: i16 = 7;
+/// From this format level on, reports include the wall clock, full disks and failing partitions.
+pub const OUTCOMES_LEVEL: i16 = 8;
 
 /// The first version of a message about the work of nodes.
 pub const fn schema(name: &'static str, number: u16) -> Schema {
@@ -28,10 +30,13 @@ pub enum Symptom {
     CannotConnect,
     NoMetadata,
     BrokenLink,
+    /// From [`OUTCOMES_LEVEL`] on, as is the next.
+    FullDisk,
+    ClockSkew,
 }
 
 impl Symptom {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::Stalls,
         Self::SlowDisk,
         Self::StalledDisk,
@@ -39,6 +44,8 @@ impl Symptom {
         Self::CannotConnect,
         Self::NoMetadata,
         Self::BrokenLink,
+        Self::FullDisk,
+        Self::ClockSkew,
     ];
 
     pub const fn code(self) -> &'static str {
@@ -50,6 +57,8 @@ impl Symptom {
             Self::CannotConnect => "node-cannot-connect",
             Self::NoMetadata => "metadata-stale",
             Self::BrokenLink => "link-broken",
+            Self::FullDisk => "disk-full",
+            Self::ClockSkew => "clock-skew",
         }
     }
 
@@ -64,7 +73,18 @@ impl Symptom {
                 "check the path from the active controller to its peer port, and its metadata disk"
             }
             Self::BrokenLink => "check the firewall rules, routes and MTU between these nodes",
+            Self::FullDisk => {
+                "`kontiki topic list` shows the large topics; never delete segment files by hand"
+            }
+            Self::ClockSkew => {
+                "correct the clock of its host, and check its time synchronisation (NTP)"
+            }
         }
+    }
+
+    /// Whether any number of brokers can be demoted for it. The others are inferred from several views, which can mislead.
+    pub fn is_certain(self) -> bool {
+        matches!(self, Self::StalledDisk | Self::FullDisk | Self::ClockSkew)
     }
 
     /// Whether the node would rejoin ISRs, and then delay their writes.

@@ -7,7 +7,7 @@
 
 use std::time::Instant;
 
-use super::progress::{Remote, Session};
+use super::progress::{Remote, Session, StartState};
 use super::{Context, Effects, IsrState, LogEnds, Settings};
 use crate::controller::{AlterPartition, AlterPartitionRefusal};
 use crate::metadata::PartitionImage;
@@ -167,6 +167,36 @@ impl Leader {
         self.isr.maximal_contains(node) || self.electable.contains(&node)
     }
 
+    /// The follower reports a later log start than this log has.
+    #[doc(hidden)]
+    pub fn doubt_start(&mut self, node: NodeId) {
+        let is_trusted = |it: &&mut Remote| it.node == node && it.start_state == StartState::Complete;
+        self.remotes.iter_mut().filter(is_trusted).for_each(|it| it.start_state = StartState::Doubted);
+    }
+
+    /// Whether [`Leader::judge_starts`] is due at each tick.
+    #[doc(hidden)]
+    pub fn has_later_starts(&self) -> bool {
+        self.remotes.iter().any(|it| it.session.is_some() && it.start_state != StartState::Complete)
+    }
+
+    /// `later` are the followers whose log starts later. `is_final`: this log keeps the records that they lack.
+    #[doc(hidden)]
+    pub fn judge_starts(&mut self, later: &[NodeId], is_final: bool) {
+        for remote in self.remotes.iter_mut().filter(|it| it.start_state != StartState::Copying) {
+            let node = remote.node;
+            remote.start_state = if !later.contains(&node) {
+                StartState::Complete
+            } else if !is_final {
+                StartState::Doubted
+            } else if self.isr.maximal_contains(node) || self.electable.contains(&node) {
+                StartState::Lacking
+            } else {
+                StartState::Copying
+            };
+        }
+    }
+
     /// The lowest log end of the followers that have subscribed in this leadership.
     #[doc(hidden)]
     pub fn copied_end(&self) -> Offset {
@@ -210,7 +240,7 @@ impl Leader {
 
     /// Whether time alone may change something here: somebody is behind, or might join.
     pub fn needs_tick(&self) -> bool {
-        self.remotes.iter().any(|remote| {
+        self.has_later_starts() || self.remotes.iter().any(|remote| {
             if self.isr.committed().contains(&remote.node) {
                 remote.is_behind(self.ends.end)
             } else {
@@ -472,7 +502,7 @@ impl Leader {
     fn propose_shrink(&mut self, context: Context<'_>) -> Effects {
         let IsrState::Committed(base) = &self.isr else { return Effects::NONE };
         let timing = &self.settings.timing;
-        let staying: Vec<NodeId> = base
+        let mut staying: Vec<NodeId> = base
             .iter()
             .copied()
             .filter(|&node| {
@@ -481,6 +511,11 @@ impl Leader {
                 })
             })
             .collect();
+        // One at a time, and never at the cost of writes.
+        let lacks_start = |it: &&Remote| it.start_state == StartState::Lacking && staying.contains(&it.node);
+        if let Some(lacking) = self.remotes.iter().find(lacks_start).filter(|_| staying.len() > self.min_isr()) {
+            staying.retain(|node| *node != lacking.node);
+        }
         if staying.len() == base.len() {
             return Effects::NONE;
         }
@@ -513,7 +548,13 @@ impl Leader {
 
     /// Listening under the registration that the image knows, and allowed to be in an ISR.
     fn is_eligible(&self, remote: &Remote, context: Context<'_>) -> bool {
-        remote.session.is_some_and(|session| {
+        // Keeping an electable replica out would protect no record, and stop writes.
+        let may_join = match remote.start_state {
+            StartState::Complete => true,
+            StartState::Doubted | StartState::Lacking => self.electable.contains(&remote.node),
+            StartState::Copying => false,
+        };
+        may_join && remote.session.is_some_and(|session| {
             let active = (context.active)(remote.node);
             active == Some(session.broker_epoch)
                 || active.is_some() && mutated!(SkipBrokerEpochCheck)

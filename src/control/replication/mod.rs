@@ -32,7 +32,7 @@ pub use isr::IsrState;
 pub use leader::{
     FetchRefusal, FollowerFetch, Leader, SubscribeRefusal, check_fetch, check_leader_epoch,
 };
-pub use progress::{Remote, Session};
+pub use progress::{Remote, Session, StartState};
 pub use replica::{Applied, Replica, Role, RoleChange};
 
 use crate::metadata::config::TopicConfig;

@@ -15,6 +15,19 @@ pub struct Session {
     pub broker_epoch: BrokerEpoch,
 }
 
+/// Whether a follower has the leader's first records.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StartState {
+    Complete,
+    /// Its log starts later, and the leader may still delete the difference.
+    Doubted,
+    /// It lacks records that the leader keeps, and can be elected.
+    Lacking,
+    /// It is told to empty its log, so this session never joins the ISR.
+    Copying,
+}
+
 /// Another assigned replica, as the leader of one leader epoch knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remote {
@@ -34,6 +47,7 @@ pub struct Remote {
     heard_at: Instant,
     /// The log start that it must have before it joins the ISR: the leader could not compare its records below.
     pub(super) uncompared_end: Offset,
+    pub(super) start_state: StartState,
 }
 
 impl Remote {
@@ -48,6 +62,7 @@ impl Remote {
             mark: None,
             heard_at: now,
             uncompared_end: 0,
+            start_state: StartState::Complete,
         }
     }
 
@@ -66,12 +81,20 @@ impl Remote {
         self.ends.map(|ends| ends.start)
     }
 
+    #[doc(hidden)]
+    pub fn start_state(&self) -> StartState {
+        self.start_state
+    }
+
     /// A new session starts with what the follower says now, though it may be less than it said before.
     pub fn start_session(&mut self, session: Session, ends: LogEnds) {
         self.session = Some(session);
         self.broker_epoch = Some(session.broker_epoch);
         self.ends = Some(ends);
         self.mark = None;
+        if self.start_state != StartState::Complete {
+            self.start_state = StartState::Doubted;
+        }
     }
 
     /// Reports within a session never go back.

@@ -5,6 +5,7 @@
 
 mod agenda;
 mod backoff;
+pub mod cluster_clock;
 mod epoch;
 mod file_lock;
 pub mod gather;

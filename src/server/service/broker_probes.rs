@@ -91,7 +91,7 @@ impl Service {
         BrokerProbes::merged([space, connections])
     }
 
-    async fn probe_space(&self) -> BrokerProbes {
+    pub(super) async fn probe_space(&self) -> BrokerProbes {
         let Some(reader) = &self.policy.space else { return BrokerProbes::default() };
         let (image, mut ids, mut asked) = (self.node.image(), Vec::new(), Vec::new());
         for broker in image.brokers.values().filter(|it| !it.fenced) {

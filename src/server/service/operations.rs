@@ -96,9 +96,18 @@ impl Service {
     /// A half-working node is not fenced, so the metadata counts it as a replica and a voter that can stand in.
     async fn faulty_node_beside(&self, node: NodeId) -> Option<String> {
         match self.policy.monitor.as_ref()?.stop_blockers().await {
-            Ok(blockers) => other_fault(&blockers, node),
+            Ok(blockers) => {
+                other_fault(&blockers, node).or(Box::pin(self.full_disk_beside(node)).await)
+            }
             Err(unknown) => Some(unknown),
         }
+    }
+
+    /// Asks the disks, because the controller learns of a full one only after a second or two. Stopping a broker that is full
+    /// itself takes no room away.
+    async fn full_disk_beside(&self, node: NodeId) -> Option<String> {
+        let full = Vec::from_iter(self.probe_space().await.into_observations());
+        other_fault(&full, node).filter(|_| full.iter().all(|it| it.nodes != [node]))
     }
 
     /// The active controller's view, once the local image is as new.

@@ -29,6 +29,7 @@ use super::{
     Error, PartitionLog, Result, StorageConfig, flusher, housekeeper, ownership, placement, syncer,
 };
 use crate::metadata::config::{TopicConfig, TopicSettings};
+use crate::types::cluster_clock::ClusterClock;
 use crate::types::log::{info, warn};
 use crate::types::{BrokerEpoch, DirectoryId, TopicId, TopicPartition, random};
 
@@ -353,6 +354,15 @@ impl LogDirs {
         }
     }
 
+    /// From now on, data expires only as `clock` permits, and retention applies only to leaders. Call it before a log gets its configs.
+    #[doc(hidden)]
+    pub fn follow_clock(&self, clock: &Arc<ClusterClock>) {
+        self.inner.compaction.expiry.follow(clock);
+        for OpenedDir { dir, .. } in &self.inner.dirs {
+            dir.chores.add(|_| dir.expiry.follow(clock));
+        }
+    }
+
     fn find_online(&self, path: &Path) -> Result<&Arc<LogDir>, MoveRefusal> {
         let is_it = |dir: &LogDir| {
             dir.path == path || std::path::absolute(&dir.path).is_ok_and(|it| it == path)
@@ -452,12 +462,12 @@ impl LogDirs {
         stalls.max().unwrap_or_default()
     }
 
-    /// The median time of the recent syncs in the slowest directory, and its path.
+    /// The median time of the recent syncs or appends in the slowest directory, and its path.
     #[doc(hidden)]
     pub fn sync_time(&self) -> Option<(Duration, &std::path::Path)> {
         let online = self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none());
         let now = crate::types::time::now();
-        online.filter_map(|dir| Some((dir.sync_times.median(now)?, &*dir.path))).max()
+        online.filter_map(|dir| Some((dir.sync_times.median(now).max(dir.write_times.median(now))?, &*dir.path))).max()
     }
 
     /// Records how long each directory, named by [`PartitionLog::dir_key`], has been blocking a caller.
@@ -486,6 +496,14 @@ impl LogDirs {
     /// In how many directories clients cannot write, because there is too little room.
     pub fn full_count(&self) -> usize {
         self.inner.dirs.iter().filter(|opened| opened.dir.room.is_full()).count()
+    }
+
+    /// The online directories in which clients could not write a moment ago, and whether no other is left. Asks no disk.
+    #[doc(hidden)]
+    pub fn out_of_space(&self) -> (Vec<&Path>, bool) {
+        let online = self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none());
+        let (full, others): (Vec<_>, Vec<_>) = online.partition(|it| it.is_out_of_space.load(Ordering::Relaxed));
+        (full.iter().map(|it| &*it.path).collect(), others.is_empty())
     }
 
     /// The online directories in which clients cannot write now. Asks the disks.

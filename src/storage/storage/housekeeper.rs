@@ -1,10 +1,12 @@
 //! The housekeeper of a log directory: everything that nobody waits for.
 //!
 //! Syncs complete segments and moves recovery points, writes checkpoints at most every few seconds, removes what was
-//! deleted a while ago, closes files that nobody used, carries out retention. It sleeps without a timeout when none of that is due.
+//! deleted a while ago, closes files that nobody used, carries out retention. In a broker it also looks at
+//! the clock and the free space every second.
 
 use std::fs::File;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::expectation::Checkpoint;
@@ -12,7 +14,7 @@ use super::log_dir::{Chores, LogDir};
 use super::room::Space;
 use super::{AppendError, Error, OnDurable, PartitionLog, Result, ownership, release};
 use crate::types::log::{debug, warn};
-use crate::types::time::{now, wall_ms};
+use crate::types::time::now;
 
 /// Between two writes of the same checkpoint.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
@@ -22,6 +24,8 @@ const LOG_STARTS_INTERVAL: Duration = Duration::from_millis(50);
 const COOLING_INTERVAL: Duration = Duration::from_secs(10);
 /// Retention looks again after this, in case that the wall clock was set.
 const LOOK_AGAIN_MAX: Duration = Duration::from_secs(3600);
+/// Between two looks at the clock and the free space.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Until the next attempt when there is no free descriptor.
 const RETRY_WAIT: Duration = Duration::from_millis(50);
 /// Directories are removed in small groups, because removing thousands at once stalls a file system.
@@ -37,6 +41,8 @@ struct Timetable {
     deleted_replicas: Instant,
     cooling: Instant,
     removals: Instant,
+    retention: Instant,
+    watch: Instant,
 }
 
 impl Timetable {
@@ -49,6 +55,8 @@ impl Timetable {
             deleted_replicas: now,
             cooling: now,
             removals: now,
+            retention: now,
+            watch: now,
         }
     }
 }
@@ -67,7 +75,7 @@ pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
                 {
                     break;
                 }
-                match next_deadline(&chores, &due) {
+                match next_deadline(dir, &chores, &due) {
                     None => dir.chores.wake.wait(&mut chores),
                     Some(deadline) if deadline > now() => {
                         dir.chores.wake.wait_until(&mut chores, deadline);
@@ -96,7 +104,8 @@ fn do_chores(
     on_durable: &OnDurable,
 ) {
     find_descriptor(dir);
-    retain(dir);
+    watch(dir, due);
+    retain(dir, due);
     flush_due(dir);
     super::early_write_back::start_next(dir);
     write_snapshots(dir);
@@ -112,13 +121,14 @@ fn do_chores(
     remove_doomed(dir, due);
 }
 
-fn next_deadline(chores: &Chores, due: &Timetable) -> Option<Instant> {
+fn next_deadline(dir: &LogDir, chores: &Chores, due: &Timetable) -> Option<Instant> {
     let checkpoints = chores.recovery_points || chores.high_watermarks || chores.clean_ends;
     [
         checkpoints.then_some(due.checkpoints),
         chores.log_starts.then_some(due.log_starts),
         chores.deleted_replicas.then_some(due.deleted_replicas),
-        chores.retention.next(),
+        chores.retention.next().map(|deadline| deadline.max(due.retention)),
+        dir.expiry.is_of_broker().then_some(due.watch),
         chores.flushes.next(),
         chores.snapshots.next(),
         (!chores.warm.is_empty()).then_some(due.cooling),
@@ -254,12 +264,32 @@ fn write_snapshots(dir: &LogDir) {
     }
 }
 
+/// Notices a step of the time, and a disk that another program has filled or freed.
+fn watch(dir: &LogDir, due: &mut Timetable) {
+    if due.watch > now() || !dir.expiry.is_of_broker() {
+        return;
+    }
+    due.watch = now() + WATCH_INTERVAL;
+    if dir.offline().is_some() {
+        return;
+    }
+    dir.is_out_of_space.store(dir.room.shortage(&dir.path).is_some(), Ordering::Relaxed);
+    if dir.expiry.take_step() {
+        let logs = Vec::from_iter(dir.logs.lock().values().cloned());
+        logs.iter().for_each(|log| log.on_time_step());
+    }
+}
+
 /// Looks at the logs of which something may have expired.
-fn retain(dir: &LogDir) {
+fn retain(dir: &LogDir, due: &mut Timetable) {
     while dir.offline().is_none() {
+        let Some(now_ms) = dir.expiry.clock().expiry_ms() else {
+            due.retention = now() + WATCH_INTERVAL / 5;
+            return;
+        };
         let Some(name) = dir.chores.work.lock().retention.take_due(now()) else { return };
         let Some(log) = dir.logs.lock().get(&name).cloned() else { continue };
-        match log.retain(wall_ms()) {
+        match log.retain(now_ms) {
             Ok(next) => {
                 let wait = next.map(|wait| wait.min(LOOK_AGAIN_MAX));
                 let next = wait.and_then(|wait| dir.end_of_interval(now().checked_add(wait)?));

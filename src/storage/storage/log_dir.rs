@@ -22,6 +22,7 @@ use super::checkpoint::{OffsetMap, format_offsets};
 use super::compaction::Compaction;
 use super::config::OnTrouble;
 use super::expectation::Checkpoint;
+use super::expiry::Expiry;
 use super::fs::{self, Durable};
 use super::journal::Journal;
 use super::manifest::ManifestWriter;
@@ -70,6 +71,8 @@ pub(super) struct LogDir {
     pub(super) writes: Progress,
     pub(super) syncs: Progress,
     pub(super) sync_times: SyncTimes,
+    /// Of appends, which are all that a write waits for with `log.durability=page-cache`.
+    pub(super) write_times: SyncTimes,
     /// How long a data thread has been stuck in this directory; 0 if none is.
     pub(super) blocked_ms: AtomicU64,
     /// Waits for a free file descriptor.
@@ -101,6 +104,9 @@ pub(super) struct LogDir {
     opened_at: Instant,
     retention_check_interval: Duration,
     pub(super) producer_expiration_ms: AtomicI64,
+    pub(super) expiry: Expiry,
+    /// Whether clients are refused for lack of space, as the housekeeper last found.
+    pub(super) is_out_of_space: AtomicBool,
 }
 
 /// Of one directory.
@@ -215,6 +221,7 @@ impl LogDir {
             writes: Progress::new(),
             syncs: Progress::new(),
             sync_times: SyncTimes::default(),
+            write_times: SyncTimes::default(),
             blocked_ms: AtomicU64::new(0),
             starvation: Progress::new(),
             room: Room::new(config.min_free),
@@ -236,6 +243,8 @@ impl LogDir {
             opened_at: now(),
             retention_check_interval: config.retention_check_interval,
             producer_expiration_ms: config.producer_expiration_ms.into(),
+            expiry: Expiry::default(),
+            is_out_of_space: AtomicBool::new(false),
         }
     }
 
@@ -249,6 +258,12 @@ impl LogDir {
 
     pub(super) fn durability_of(&self, config: &TopicSettings) -> Durability {
         config.durability.unwrap_or(self.durability)
+    }
+
+    /// `producer.id.expiration.ms`, which is dynamic. Unlimited while this node may not know its current value.
+    pub(super) fn producer_expiration_in_force_ms(&self) -> i64 {
+        let is_current = self.expiry.clock().has_current_metadata();
+        if is_current { self.producer_expiration_ms.load(Ordering::Relaxed) } else { i64::MAX }
     }
 
     pub(super) fn offline(&self) -> Option<&Error> {

@@ -21,6 +21,7 @@ mod early_write_back;
 mod epochs;
 mod error;
 mod expectation;
+mod expiry;
 mod flusher;
 mod fs;
 mod housekeeper;

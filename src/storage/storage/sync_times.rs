@@ -1,4 +1,4 @@
-//! How long the recent syncs of a log directory took. Only syncs that writes wait for count.
+//! How long the recent syncs or appends of a log directory took. Only those that clients wait for count.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -9,6 +9,7 @@ use crate::types::time::now;
 
 const COUNT_MAX: usize = 9;
 const AGE_MAX: Duration = Duration::from_secs(5);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(super) struct SyncTimes {
@@ -25,6 +26,18 @@ impl SyncTimes {
         let started = started - *self.waited.lock();
         let ended = now();
         self.add(ended, ended - started);
+    }
+
+    /// For frequent calls: keeps one in each interval, so the median is that of the time, not of the calls.
+    #[inline]
+    pub(super) fn sample(&self, started: Instant) {
+        let ended = now();
+        let is_due = |recent: &VecDeque<(Instant, Duration)>| {
+            recent.front().is_none_or(|it| ended >= it.0 + SAMPLE_INTERVAL)
+        };
+        if self.recent.try_lock().is_some_and(|it| is_due(&it)) {
+            self.add(ended, ended - started);
+        }
     }
 
     fn add(&self, ended: Instant, length: Duration) {

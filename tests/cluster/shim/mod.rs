@@ -1,4 +1,4 @@
-//! A slow metadata disk and a mock resolver for real nodes, through `LD_PRELOAD`. `shim.c` lists the controls.
+//! Slow or failing disks and a mock resolver for real nodes, through `LD_PRELOAD`. `shim.c` lists the controls.
 
 use std::fs;
 use std::path::PathBuf;

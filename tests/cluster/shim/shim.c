@@ -1,10 +1,13 @@
 /* Preloaded into nodes. Files in the directory SHIM_DIR control it while they run:
  *   sync-ms       delay of every sync of a metadata directory
+ *   quota-node    the node whose appends to partitions of the topic t exceed a disk quota
+ *   slow-node     the node on which those appends take 0.4 s
  *   resolver      0: names under .test resolve to 127.0.0.1; 1: they fail; 2: they hang
  * It appends a line to `lookups` for each name, and to `user-timeouts` for each TCP_USER_TIMEOUT.
  * No name reaches the system's resolver. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
@@ -47,6 +50,25 @@ int fsync(int fd) {
 int fdatasync(int fd) {
     delay(fd);
     return REAL(fdatasync)(fd);
+}
+
+static int is_of_node(const char *path, const char *control) {
+    char folder[64];
+    snprintf(folder, sizeof folder, "/node-%d/logs/t-", setting(control));
+    return strstr(path, folder) != NULL;
+}
+
+ssize_t pwrite64(int fd, const void *bytes, size_t size, off64_t position) {
+    char link[64], path[4096] = {0};
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    if (readlink(link, path, sizeof path - 1) > 0 && strstr(path, "/logs/t-") && strstr(path, ".log")) {
+        if (is_of_node(path, SHIM_DIR "/slow-node")) usleep(400000);
+        if (is_of_node(path, SHIM_DIR "/quota-node")) {
+            errno = EDQUOT;
+            return -1;
+        }
+    }
+    return REAL(pwrite64)(fd, bytes, size, position);
 }
 
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,

@@ -15,9 +15,10 @@ use self::latest::Latest;
 use super::difference::{Difference, of_bytes, of_records};
 use super::{ClusterService, Error, Result, find_partition};
 use crate::client::{Admin, ReadReplicaRequest, ReplicaRange};
+use crate::metadata::tier;
 use crate::protocol::native::{PartitionView, TopicView};
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::{NodeId, Offset, TopicIdPartition};
+use crate::types::{ConfigResource, NodeId, Offset, TopicIdPartition};
 
 /// Bytes of one digest, unless a batch is larger.
 const CHUNK_SIZE: u32 = 1 << 20;
@@ -118,7 +119,7 @@ impl Comparison {
             problems: Vec::new(),
         };
         let replicas = Replicas { admin, topic: &topic.name, partition };
-        let (mut left, mut committed) = (Vec::new(), 0);
+        let (mut left, mut starts, mut committed) = (Vec::new(), Vec::new(), 0);
         for node in own.replicas.clone() {
             match replicas.range(node, 0, 0, CHUNK_SIZE).await {
                 // It would shorten the range that the others are compared in.
@@ -133,6 +134,7 @@ impl Comparison {
                     own.start_offset = own.start_offset.max(status.log_start_offset);
                     own.end_offset = own.end_offset.min(status.high_watermark);
                     committed = committed.max(status.high_watermark);
+                    starts.push((node, status.log_start_offset));
                     left.push(node);
                 }
                 Err(error) => own.problems.push(ReplicaProblem::unreadable(node, error)?),
@@ -141,7 +143,13 @@ impl Comparison {
         if left.is_empty() {
             own.end_offset = own.start_offset;
         }
-        // Only the common range is compared below, which would hide a replica that is too short.
+        // Only the common range is compared below, which would hide a replica that is too short at either end.
+        if starts.first().is_some_and(|it| it.0 == view.leader && it.1 < own.start_offset) {
+            match replicas.later_starts(view.leader, &starts).await {
+                Ok(found) => own.problems.extend(found),
+                Err(error) => own.problems.push(ReplicaProblem::unreadable(view.leader, error)?),
+            }
+        }
         for &node in &left {
             if view.isr.contains(&node)
                 && let Ok(state) = admin.replica_state(node, partition).await
@@ -320,6 +328,26 @@ impl Replicas<'_> {
             (from, upper) = (range.next_offset, upper.min(range.high_watermark));
         }
         Ok(latest)
+    }
+
+    /// The replicas that lack the leader's first records. Those of a tiered topic differ in what they have evicted.
+    async fn later_starts(
+        &self,
+        leader: NodeId,
+        starts: &[(NodeId, Offset)],
+    ) -> Result<Vec<ReplicaProblem>> {
+        let configs = self.admin.describe_configs(ConfigResource::Topic(self.topic.into())).await?;
+        if configs.iter().any(|it| it.name == tier::ENABLE && it.value.as_deref() == Some("true")) {
+            return Ok(Vec::new());
+        }
+        // Retention may have moved the leader's start since it was first asked.
+        let offset = self.range(leader, 0, 0, CHUNK_SIZE).await?.log_start_offset;
+        let later = starts.iter().filter(|(_, start)| *start > offset).map(|(node, start)| {
+            let reason =
+                format!("its log starts at {start}, so it lacks records that the leader serves");
+            ReplicaProblem::differs(*node, Difference { offset, reason })
+        });
+        Ok(later.collect())
     }
 
     /// By a config of the topic, or of the cluster.

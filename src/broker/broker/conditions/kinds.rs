@@ -28,7 +28,7 @@ impl ConditionKind {
         }
     }
 
-    const fn error(code: &'static str, remedy: &'static str) -> Self {
+    pub const fn error(code: &'static str, remedy: &'static str) -> Self {
         let mut kind = Self::warning(code, remedy);
         kind.is_error = true;
         kind
@@ -79,8 +79,14 @@ kinds! {
         "check the disk and its mount, or stop the node";
     REPLICA_DAMAGED = blocking_error "replica-damaged",
         "wait for its repair from the leader; `kontiki explain partition TOPIC NUMBER` names the file";
-    DISK_FULL = error "disk-full",
+    DISK_FULL = blocking_error "disk-full",
         "`kontiki topic list` shows the large topics; never delete segment files by hand";
+    WRITES_FAILING = blocking_error "writes-failing",
+        "remove the named cause; another in-sync replica takes over if it can";
+    READS_FAILING = blocking_error "reads-failing",
+        "remove the named cause; another in-sync replica takes over if it can";
+    REPLICA_INCOMPLETE = blocking_error "replica-incomplete",
+        "it copies the records again once the ISR can spare it: bring the other replicas back, or lower min.insync.replicas meanwhile";
     PROBE_FAILED = blocking_error "probe-failed",
         "check the firewall, advertised.listeners and the inter-broker credentials";
     TOPICS_UNKNOWN = blocking_error "topics-unknown",
@@ -103,6 +109,8 @@ kinds! {
         "correct the settings files, and restart those nodes";
     STORAGE_EXHAUSTED = warning "storage-exhausted",
         "check `df`, `df -i` and the open-file limit; writes that need a new file fail meanwhile";
+    EXPIRY_SUSPENDED = warning "expiry-suspended",
+        "correct the clocks, and start the stopped nodes; disks fill meanwhile";
     COMPACTION_FAILING = warning "compaction-failing",
         "search the broker's log for \"cannot compact log\", which has the partition and the error";
     LIMIT_NEAR = warning "limit-near",

@@ -3,6 +3,7 @@
 //! Invariant: a cause names no topic or group but that of its scope, and no transactional id.
 
 pub mod kinds;
+pub(super) mod outcomes;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,6 +13,9 @@ use serde::{Deserialize, Serialize};
 pub use self::kinds::ConditionKind;
 use super::Broker;
 use crate::types::NodeId;
+
+/// A shorter suspension of expiry is part of a start or a failover.
+const SUSPENSION_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Observation {
@@ -68,7 +72,7 @@ impl Observation {
 #[derive(Debug, Default)]
 pub struct Observations {
     all: Vec<Observation>,
-    positions: BTreeMap<(&'static str, String), usize>,
+    positions: BTreeMap<(&'static str, Option<NodeId>, String), usize>,
 }
 
 impl Observations {
@@ -83,11 +87,36 @@ impl Observations {
         number: i32,
         cause: &str,
     ) {
-        let position = *self.positions.entry((&kind.code, topic.to_owned())).or_insert_with(|| {
-            let scope = Scope::Partitions { topic: topic.to_owned(), numbers: Vec::new() };
-            self.all.push(Observation::new(kind, cause).about(scope));
-            self.all.len() - 1
-        });
+        self.add_on(kind, None, (topic, number), cause);
+    }
+
+    /// For a fault of the partition's replica on `node`.
+    fn add_replica(
+        &mut self,
+        kind: &'static ConditionKind,
+        node: NodeId,
+        partition: (&str, i32),
+        cause: &str,
+    ) {
+        self.add_on(kind, Some(node), partition, cause);
+    }
+
+    fn add_on(
+        &mut self,
+        kind: &'static ConditionKind,
+        node: Option<NodeId>,
+        (topic, number): (&str, i32),
+        cause: &str,
+    ) {
+        let position =
+            *self.positions.entry((&kind.code, node, topic.to_owned())).or_insert_with(|| {
+                let scope = Scope::Partitions { topic: topic.to_owned(), numbers: Vec::new() };
+                self.all.push(Observation {
+                    nodes: Vec::from_iter(node),
+                    ..Observation::new(kind, cause).about(scope)
+                });
+                self.all.len() - 1
+            });
         if let Scope::Partitions { numbers, .. } = &mut self.all[position].scope
             && numbers.last() != Some(&number)
         {
@@ -117,6 +146,8 @@ impl Broker {
                 format!("broker {node} cannot compact a log, which therefore keeps growing");
             found.add(Observation::new(&kinds::COMPACTION_FAILING, cause).on(node));
         }
+        self.work.outcomes.observe(found);
+        self.observe_expiry(found);
         self.coordinators.groups.observe(found);
         self.coordinators.transactions.observe(found);
         self.observe_tiers(found);
@@ -128,6 +159,35 @@ impl Broker {
                 it.producer_id, it.first_offset
             );
             found.add_partition(&kinds::TRANSACTION_HANGING, &it.topic, it.partition, &cause);
+        }
+    }
+
+    fn observe_expiry(&self, found: &mut Observations) {
+        let node = self.node_id();
+        if self.clock().suspended_for() >= SUSPENSION_MAX {
+            let lacking = if self.clock().has_current_metadata() {
+                "no majority of the nodes agrees with its wall clock"
+            } else {
+                "no active controller confirms that its metadata is current"
+            };
+            let cause = format!(
+                "broker {node} applies no retention, compaction or other expiry, because {lacking}"
+            );
+            found.add(Observation::new(&kinds::EXPIRY_SUSPENDED, cause).on(node));
+        }
+        for partition in self.registry.all().values() {
+            let Some((follower, start)) = partition.incomplete_follower() else { continue };
+            let (name, own_start) = (partition.name(), partition.log().start_offset());
+            let cause = format!(
+                "the replica on broker {follower} lacks offsets {own_start} to {}, which would be deleted if it led",
+                start - 1
+            );
+            found.add_replica(
+                &kinds::REPLICA_INCOMPLETE,
+                follower,
+                (&name.topic, name.partition),
+                &cause,
+            );
         }
     }
 

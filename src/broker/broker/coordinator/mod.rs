@@ -31,6 +31,7 @@ pub use self::internal_topics::{InternalTopicConfig, InternalTopicsConfig};
 use self::load::Throttle;
 use self::operation::Operation;
 use self::shard::{COMMIT_TIMEOUT, Shard};
+use super::conditions::outcomes::Outcomes;
 use super::BrokerSetup;
 use super::conditions::{Observations, kinds};
 use super::publication::Publication;
@@ -66,6 +67,7 @@ impl Coordinators {
         registry: Arc<Registry>,
         publication: Arc<Publication>,
         markers: Arc<Markers>,
+        outcomes: Arc<Outcomes>,
     ) -> Self {
         let config = &setup.config;
         let (groups, transactions) = (config.groups.clone(), config.transactions.clone());
@@ -77,6 +79,7 @@ impl Coordinators {
             data: config.data.clone(),
             registry,
             publication,
+            outcomes,
             started: time::now(),
             loads: Semaphore::new(LOADS_MAX),
             throttle: Throttle::new(quotas.clone()),
@@ -125,6 +128,7 @@ struct Surroundings {
     data: Handle,
     registry: Arc<Registry>,
     publication: Arc<Publication>,
+    outcomes: Arc<Outcomes>,
     /// From here on [`Context::now_ms`] counts.
     started: Instant,
     loads: Semaphore,

@@ -23,6 +23,7 @@ use tokio::time::sleep_until;
 use super::load::load;
 use super::operation::{Answer, Now, Operation, Reply, answer, refuse};
 use super::{DueEffect, Surroundings, epochs};
+use crate::broker::conditions::outcomes::Access;
 use crate::broker::partition::{Partition, ProduceOutcome};
 use crate::broker::purgatory::ProduceWaiter;
 use crate::broker::transactions::Demand;
@@ -97,6 +98,7 @@ impl<M: StateMachine> Shard<M> {
                 && let Some(machine) = self.load(end, queue, "a coordinator is loaded").await
             {
                 let error = Serving::new(self, machine).run(queue).await;
+                self.note_error(Access::Write, &error);
                 let partition = self.partition.name();
                 info!(%partition, code = ?error.code, message = error.message, "reloading coordinator");
             }
@@ -136,10 +138,12 @@ impl<M: StateMachine> Shard<M> {
             Ok(Ok(machine)) => {
                 info!(%partition, epoch = %self.epoch(), end, ?took, "{done}");
                 self.load_error.send_replace(None);
+                self.surroundings.outcomes.on_success(self.partition.id(), Access::Read);
                 Some(machine)
             }
             Ok(Err(error)) => {
                 warn!(%partition, %error, "cannot load coordinator");
+                self.note_error(Access::Read, &PartitionError::new(ErrorCode::KafkaStorageError, error.to_string()));
                 self.load_error.send_replace(Some(error.to_string()));
                 None
             }
@@ -202,7 +206,7 @@ impl<M: StateMachine> Shard<M> {
         let image: Arc<MetadataImage> = self.surroundings.publication.image();
         run(&Context {
             now_ms: self.now_ms(),
-            wall_ms: time::wall_ms(),
+            wall_ms: self.wall_ms(),
             image: &image,
             seed: random::seed(),
             leader_epoch: self.epoch(),
@@ -221,6 +225,15 @@ impl<M: StateMachine> Shard<M> {
     fn batch_size_max(&self) -> usize {
         let config = self.partition.log().settings();
         config.max_message_bytes.min(config.segment_bytes) as usize
+    }
+
+    /// What is stamped here expires by the clock of a later coordinator.
+    fn wall_ms(&self) -> TimestampMs {
+        self.partition.log().with_clock(|it| it.now_ms())
+    }
+
+    fn note_error(&self, access: Access, error: &PartitionError) {
+        self.surroundings.outcomes.on_error(self.partition.id(), access, error);
     }
 
     fn now_ms(&self) -> TimestampMs {
@@ -303,7 +316,7 @@ impl<'a, M: StateMachine> Serving<'a, M> {
             match event {
                 Event::Committed(committed) => self.on_committed(committed)?,
                 Event::Topics => self.decide(|machine, context| machine.on_image(context))?,
-                Event::Due => self.decide(|machine, context| machine.on_time(context))?,
+                Event::Due => self.on_time()?,
                 // The handle is gone, so this task ends at its next await.
                 Event::Operations(0) => pending().await,
                 Event::Operations(_) => {
@@ -315,11 +328,19 @@ impl<'a, M: StateMachine> Serving<'a, M> {
                     self.append()?;
                     // There may always be more of them, and time has its due all the same.
                     if due.is_some_and(|due| due <= time::now()) {
-                        self.decide(|machine, context| machine.on_time(context))?;
+                        self.on_time()?;
                     }
                 }
             }
         }
+    }
+
+    fn on_time(&mut self) -> Result<(), PartitionError> {
+        let expiry_ms = self.shard.partition.log().with_clock(|it| it.expiry_ms());
+        self.machine.suspend_expiry(expiry_ms.is_none());
+        self.decide(|machine, context| {
+            machine.on_time(&Context { wall_ms: expiry_ms.unwrap_or(context.wall_ms), ..*context })
+        })
     }
 
     fn with_context<R>(&mut self, run: impl FnOnce(&mut M, &Context<'_>) -> R) -> R {
@@ -400,7 +421,7 @@ impl<'a, M: StateMachine> Serving<'a, M> {
     /// Takes records into memory and into the next batch; into several, where one cannot hold them.
     fn push(&mut self, records: &[CoordinatorRecord]) -> Result<(), PartitionError> {
         let size_max = self.shard.batch_size_max();
-        let wall_ms = time::wall_ms();
+        let wall_ms = self.shard.wall_ms();
         for record in records {
             let size = self.batch.size() + record.size() + RECORD_OVERHEAD;
             if !self.batch.is_empty() && size > size_max {
@@ -436,7 +457,7 @@ impl<'a, M: StateMachine> Serving<'a, M> {
         batch.set_producer(producer.id, producer.epoch, -1);
         batch.set_transactional(false);
         for record in records {
-            batch.push(time::wall_ms(), Some(&record.key), record.value.as_deref(), &[]);
+            batch.push(self.shard.wall_ms(), Some(&record.key), record.value.as_deref(), &[]);
         }
         let appended = self.append_batch(batch, guard);
         if let Some(code) = refusal_of_producer(&appended) {
@@ -537,6 +558,7 @@ impl<'a, M: StateMachine> Serving<'a, M> {
         committed: Result<(), PartitionError>,
     ) -> Result<(), PartitionError> {
         committed?;
+        self.shard.surroundings.outcomes.on_success(self.shard.partition.id(), Access::Write);
         if let Some(first) = self.in_flight.pop_front() {
             first.answers.into_iter().for_each(|answer| answer(Ok(())));
         }

@@ -10,7 +10,7 @@
 //! Invariant: an unreadable envelope is answered with an error frame, and the stream goes on.
 
 use crate::broker::partition::{
-    LeaderBase, LiveProducers, LogStart, NextStep, Partition, Tiered, UploadAgain,
+    CopyAgain, LeaderBase, LiveProducers, LogStart, NextStep, Partition, Tiered, UploadAgain,
 };
 use crate::broker::streams::outbox::Outbox;
 use crate::controller::Refusal;
@@ -30,6 +30,7 @@ const PUSHES: Registry<PushHandler> = Registry::new(&[
     push::<Tiered>(),
     push::<LeaderBase>(),
     push::<UploadAgain>(),
+    push::<CopyAgain>(),
     #[cfg(test)]
     push::<super::envelope_test::AskLogEnd>(),
 ]);

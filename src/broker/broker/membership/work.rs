@@ -5,14 +5,17 @@ use std::sync::Arc;
 
 use super::isolation::Isolation;
 use crate::broker::Broker;
+use crate::broker::conditions::outcomes::Outcomes;
+use crate::broker::publication::Publication;
 use crate::broker::streams::stream_follower::FollowerStreams;
 use crate::broker::tier::Tiering;
-use crate::controller::judge::BrokerWork;
+use crate::controller::judge::{BrokerOutcomes, BrokerWork};
 use crate::net::Identity;
 use crate::quorum::Quorum;
 use crate::quorum::work::Worker;
 use crate::storage::LogDirs;
-use crate::types::TopicIdPartition;
+use crate::types::cluster_clock::ClusterClock;
+use crate::types::{MetadataIndex, TopicIdPartition};
 
 #[derive(Debug)]
 pub(in crate::broker) struct Work {
@@ -21,6 +24,9 @@ pub(in crate::broker) struct Work {
     pub(in crate::broker) logs: LogDirs,
     pub(in crate::broker) isolation: Arc<Isolation>,
     pub(in crate::broker) tiering: Arc<Tiering>,
+    pub(in crate::broker) publication: Arc<Publication>,
+    pub(in crate::broker) outcomes: Arc<Outcomes>,
+    pub(in crate::broker) clock: Arc<ClusterClock>,
 }
 
 impl Worker for Work {
@@ -34,12 +40,31 @@ impl Worker for Work {
         }
     }
 
+    fn outcomes(&self) -> BrokerOutcomes {
+        let (full, are_all_full) = self.logs.out_of_space();
+        BrokerOutcomes {
+            full_directories: full.iter().map(|it| it.display().to_string()).collect(),
+            are_all_full,
+            failing: self.outcomes.failing().into_iter().map(|it| it.0).collect(),
+        }
+    }
+
+    fn applied_index(&self) -> Option<MetadataIndex> {
+        (!self.isolation.is_suspected()).then(|| self.publication.applied_index())
+    }
+
     fn serve_only(&self, still_led: Option<BTreeSet<TopicIdPartition>>) {
         self.isolation.serve_only(still_led);
     }
 }
 
 impl Broker {
+    /// The time that this broker goes by, and its permission to expire data.
+    #[doc(hidden)]
+    pub fn clock(&self) -> &ClusterClock {
+        &self.work.clock
+    }
+
     /// Lets the quorum of this node see the broker's work, and its recent writes.
     #[doc(hidden)]
     pub fn report_to(&self, quorum: &Quorum) {

@@ -103,7 +103,7 @@ impl Partition {
 
     /// Empties the log during a subscription. The error asks for a new one, because the leader keeps the highest
     /// offsets that a subscription has reported.
-    fn start_over(&self, state: &mut State, at: Offset, reason: &str) -> FollowerError {
+    pub(super) fn start_over(&self, state: &mut State, at: Offset, reason: &str) -> FollowerError {
         let gap = FollowerRefusal::Gap { offset: self.log.end_offset(), end_offset: at };
         self.empty_log(state, at, reason).err().unwrap_or_else(|| gap.into())
     }

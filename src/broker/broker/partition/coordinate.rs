@@ -14,7 +14,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::{PartitionError, Produced};
 use crate::replication::Leader;
 use crate::storage::{Admission, AppendError, Appended, TransactionMarker};
-use crate::types::{LeaderEpoch, NodeId, Offset, time};
+use crate::types::{LeaderEpoch, NodeId, Offset};
 
 impl Partition {
     /// As `produce` with `acks` -1.
@@ -25,7 +25,7 @@ impl Partition {
         deadline: Instant,
         admission: Admission,
     ) -> ProduceOutcome {
-        let valid = self.log().validate(&mut batch, time::wall_ms(), admission);
+        let valid = self.log().validate(&mut batch, self.log().with_clock(|it| it.now_ms()), admission);
         let valid = valid.map_err(refused_batch);
         let batch = match valid {
             Ok(batch) => batch,
@@ -44,7 +44,7 @@ impl Partition {
     ) -> Result<ProduceOutcome, PartitionError> {
         let admission = Admission { by_coordinator: true, guard: None };
         let batch =
-            self.log().validate(&mut batch, time::wall_ms(), admission).map_err(refused_batch)?;
+            self.log().validate(&mut batch, self.log().with_clock(|it| it.now_ms()), admission).map_err(refused_batch)?;
         self.update(|state, context, after| {
             leader_under(state, self.me, &(epoch..=epoch))?;
             self.check_not_mirror()?;
@@ -73,7 +73,7 @@ impl Partition {
         deadline: Instant,
     ) -> ProduceOutcome {
         self.write_under(epochs, deadline, |epoch| {
-            self.log().write_marker(marker, epoch, time::wall_ms())
+            self.log().write_marker(marker, epoch, self.log().with_clock(|it| it.now_ms()))
         })
     }
 

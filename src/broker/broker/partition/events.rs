@@ -30,6 +30,14 @@ pub trait PartitionEvents: Send + Sync {
     fn format_level(&self) -> i16 {
         crate::metadata::FORMAT_LEVEL_MIN
     }
+    /// Whether the broker's binary knows this format level, finalised or not.
+    #[doc(hidden)]
+    fn supports_level(&self, _node: NodeId, _level: i16) -> bool {
+        false
+    }
+    /// Writes wait, and have made no progress for longer than a slow follower can explain. Repeated at each tick.
+    #[doc(hidden)]
+    fn writes_stuck(&self, _partition: TopicIdPartition) {}
     /// Put the partition into the set that is ticked, every 100 ms or so.
     fn tick_wanted(&self, partition: TopicIdPartition);
 }

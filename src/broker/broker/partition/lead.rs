@@ -45,6 +45,7 @@ impl Partition {
             if self.is_contested_by(state, follower, subscription, context) {
                 return Err(refused(ErrorCode::NotLeaderOrFollower));
             }
+            self.on_follower_start(state, follower, subscription.log_start_offset);
             let slot = subscription.slot;
             let fetch = FollowerFetch {
                 node: follower,
@@ -202,6 +203,7 @@ impl Partition {
     /// A follower's progress. An ack of an earlier subscription is dropped.
     pub fn on_ack(&self, follower: NodeId, ack: &AckedPartition) {
         self.update(|state, context, after| {
+            self.on_follower_start(state, follower, ack.log_start_offset);
             let Some(leader) = state.replica.leader_mut() else { return };
             let ends = LogEnds {
                 start: ack.log_start_offset,

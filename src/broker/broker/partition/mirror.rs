@@ -201,7 +201,9 @@ impl Partition {
                     },
                     is_epoch_bumped: false,
                 };
-                let append = |epoch| self.log.write_marker(&marker, epoch, time::wall_ms());
+                let append = |epoch| {
+                    self.log.write_marker(&marker, epoch, self.log.with_clock(|it| it.now_ms()))
+                };
                 self.append(state, append, 0, context.now, context, after)?;
             }
             Ok(())

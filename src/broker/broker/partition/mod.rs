@@ -16,6 +16,7 @@ mod events;
 mod fetch;
 mod follow;
 mod isr;
+mod later_start;
 mod lead;
 mod mirror;
 #[cfg(test)]
@@ -40,6 +41,7 @@ pub use error::{FollowerError, NextStep};
 pub use events::PartitionEvents;
 pub use fetch::{FetchLimits, FetchedSlice};
 pub use isr::AlterReply;
+pub(super) use later_start::CopyAgain;
 pub use lead::FollowerRead;
 pub(super) use mirror::MirrorRole;
 pub use produce::ProduceOutcome;
@@ -137,7 +139,7 @@ impl Partition {
             let image = declined.as_ref().unwrap_or(image);
             let applied = state.replica.apply_image(image, ends, context);
             let led = state.replica.leader_mut().map_or(LeaderEpoch::NONE, |it| it.epoch());
-            self.led_epoch.store(led.0, Ordering::Release);
+            self.set_led_epoch(led);
             let heard = if image.leader == self.me {
                 &image.isr[..]
             } else {
@@ -198,7 +200,7 @@ impl Partition {
     pub fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
         self.update(|state, _, after| {
-            self.led_epoch.store(LeaderEpoch::NONE.0, Ordering::Release);
+            self.set_led_epoch(LeaderEpoch::NONE);
             state.replica.resign();
             state.forget_streams();
             state.fail_waiters(self.me, after);
@@ -252,7 +254,9 @@ impl Partition {
     /// set of partitions to tick, ticks each, and puts those back that say so.
     pub fn on_tick(&self, now: Instant) -> bool {
         self.update_at(now, |state, context, after| {
+            self.watch_waiting_writes(state, now);
             state.expire_waiters(now, after);
+            self.settle_later_starts(state);
             if let Some(leader) = state.replica.leader_mut() {
                 let effects = leader.on_tick(context);
                 self.take_effects(state, effects, after);
@@ -293,6 +297,12 @@ impl Partition {
             high_watermark: state.replica.high_watermark(),
             ends: self.log_ends(),
             leading,
+        }
+    }
+
+    fn set_led_epoch(&self, epoch: LeaderEpoch) {
+        if self.led_epoch.swap(epoch.0, Ordering::AcqRel) != epoch.0 {
+            self.log.set_leader(epoch != LeaderEpoch::NONE);
         }
     }
 

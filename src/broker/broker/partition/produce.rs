@@ -13,10 +13,12 @@ use crate::protocol::native::{PartitionError, Produced};
 use crate::record::schema_ids::IdCheck;
 use crate::replication::{Context, Leader, Role};
 use crate::storage::{Admission, AppendError, Appended};
-use crate::types::{LeaderEpoch, Offset, time};
+use crate::types::{LeaderEpoch, Offset};
 
 /// A request's timeout is for other replicas, as in Kafka, and may be 0. The leader's own sync gets at least this long.
 pub(super) const OWN_SYNC_WAIT_MIN: Duration = Duration::from_secs(10);
+/// The time that an ISR change may take to begin.
+const STUCK_MARGIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub enum ProduceOutcome {
@@ -50,7 +52,7 @@ impl Partition {
         let may_append = may_append(self.state.lock().leader(self.me), acks);
         let valid = may_append.and_then(|()| {
             self.log
-                .validate_with(&mut batch, time::wall_ms(), admission, ids)
+                .validate_with(&mut batch, self.log.with_clock(|it| it.record_time_ms()), admission, ids)
                 .map_err(refused_batch)
         });
         match valid {
@@ -80,6 +82,26 @@ impl Partition {
             state.streams.iter_mut().for_each(|stream| self.tell_live_producers(stream));
             outcome.unwrap_or_else(|error| ProduceOutcome::Done(Err(error)))
         })
+    }
+
+    /// On each tick. A slow follower leaves the ISR after `lag_max`, so a longer wait has another cause.
+    pub(super) fn watch_waiting_writes(&self, state: &mut State, now: Instant) {
+        let Role::Leader(leader) = state.replica.role() else { return };
+        let reached = if !leader.has_enough_replicas() || leader.pending_alter().is_some() {
+            state.waiting_at = None;
+            return;
+        } else if !state.committed.is_empty() {
+            leader.high_watermark()
+        } else if !state.durable.is_empty() {
+            self.log.durable_end_offset()
+        } else {
+            return;
+        };
+        let since = state.waiting_at.filter(|it| it.0 == reached).map_or(now, |it| it.1);
+        state.waiting_at = Some((reached, since));
+        if now >= since + state.replica.settings().timing.lag_max + STUCK_MARGIN {
+            self.events.writes_stuck(self.id);
+        }
     }
 
     fn append_for_client<'a>(

@@ -48,6 +48,8 @@ pub(super) struct State {
     /// In the ISR or the ELR, by the last image.
     pub(super) is_complete: bool,
     pub(super) fresh_copy: Option<FreshCopy>,
+    /// The offset at which writes were last seen waiting, and since when.
+    pub(super) waiting_at: Option<(Offset, Instant)>,
     /// When the broker was last told of writes.
     written_at: Option<Instant>,
 }
@@ -139,6 +141,7 @@ impl State {
             sealed_epoch: None,
             is_complete: false,
             fresh_copy: None,
+            waiting_at: None,
             written_at: None,
         }
     }
@@ -207,6 +210,7 @@ impl State {
     }
 
     pub(super) fn fail_waiters(&mut self, me: NodeId, after: &mut AfterUnlock) {
+        self.waiting_at = None;
         let leader = self.replica.current_leader();
         let error = || not_leader(me, leader);
         self.committed.fail(error, &mut after.completions);

@@ -283,7 +283,7 @@ impl Partition {
         if end > 0 || !row.is_borrowing() {
             warn!(partition = %self.name(), end, tiered_end = row.end(), ?saved, "the elected log does not continue the tiered records");
         }
-        self.led_epoch.store(LeaderEpoch::NONE.0, Ordering::Release);
+        self.set_led_epoch(LeaderEpoch::NONE);
         state.replica.resign();
         state.forget_streams();
         state.fail_waiters(self.me, after);

@@ -8,7 +8,7 @@ use crate::broker::transactions::Demand;
 use crate::protocol::native::PartitionError;
 use crate::storage::inspect::ProducerEntry;
 use crate::storage::{TransactionMarker, VerificationGuard};
-use crate::types::{Offset, ProducerId, RESTORED_PRODUCER, time};
+use crate::types::{Offset, ProducerId, RESTORED_PRODUCER};
 
 impl Partition {
     /// Ends the transaction of a producer here, if somebody still wants that. Counts as a produce request with `acks` -1
@@ -19,7 +19,7 @@ impl Partition {
         demand: &Demand,
         deadline: Instant,
     ) -> ProduceOutcome {
-        let append = |epoch| self.log.write_marker(marker, epoch, time::wall_ms());
+        let append = |epoch| self.log.write_marker(marker, epoch, self.log.with_clock(|it| it.now_ms()));
         self.update(|state, context, after| {
             let demanded = demand.check(&self.log).map_err(|code| {
                 PartitionError::new(code, "the transaction marker is no longer pending")
@@ -43,7 +43,7 @@ impl Partition {
     ) -> Result<Option<VerificationGuard>, PartitionError> {
         self.state.lock().leader(self.me)?;
         Ok(disk_watch::on_log(&self.log, || {
-            self.log.begin_verification(producer, sequence, bumps_epochs, time::wall_ms())
+            self.log.begin_verification(producer, sequence, bumps_epochs, self.log.with_clock(|it| it.now_ms()))
         }))
     }
 

@@ -43,7 +43,8 @@ impl Lead {
     }
 
     async fn begin_pass(&mut self, row: &Tier) -> Result<Option<Box<Pass>>> {
-        let (now, now_ms, settings) = (time::now(), time::wall_ms(), self.log().settings());
+        let Some(now_ms) = self.log().with_clock(|it| it.expiry_ms()) else { return Ok(None) };
+        let (now, settings) = (time::now(), self.log().settings());
         let is_ripe = self.progress.horizon_ms.is_some_and(|horizon_ms| horizon_ms <= now_ms);
         let is_known = self.clean_until.is_some_and(|it| it.0 == self.generation && now < it.1);
         let from = self.progress.compacted_end.max(row.start);

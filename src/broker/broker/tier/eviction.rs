@@ -10,9 +10,9 @@ use super::{Error, Replica, Result, off_worker};
 use crate::broker::partition::Partition;
 use crate::metadata::tier::{Kind, Part};
 use crate::storage::{Span, TierState};
+use crate::types::Offset;
 use crate::types::log::debug;
 use crate::types::probes::{mark, regressed};
-use crate::types::{Offset, time};
 
 /// Before one eviction, so that the first read is still recent then.
 const READS_MAX: usize = 32;
@@ -108,7 +108,7 @@ async fn find(
 fn plan(partition: &Partition, replica: &Replica, state: &TierState) -> Result<(Offset, bool)> {
     let log = partition.log();
     let spans = log.spans(0).map_err(Error::failed)?;
-    let (row, settings, now_ms) = (&state.row, log.settings(), time::wall_ms());
+    let (row, settings, now_ms) = (&state.row, log.settings(), log.with_clock(|it| it.now_ms()));
     let high_watermark = log.high_watermark_checkpoint();
     let mut start = row.start.min(high_watermark);
     let is_deleted = |span: &Span| span.offsets.end <= start.max(log.start_offset());

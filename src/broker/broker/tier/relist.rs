@@ -8,7 +8,7 @@ use super::{Error, Result};
 use crate::metadata::tier::{Kind, Part};
 use crate::storage::remote::List;
 use crate::types::log::warn;
-use crate::types::{LeaderEpoch, Offset, time};
+use crate::types::{LeaderEpoch, Offset};
 
 impl Lead {
     /// False if that is not possible. Fails if it would give up records, unless it `discards`.
@@ -72,7 +72,7 @@ impl Lead {
             size: 0,
             count: 0,
             max_timestamp_ms: -1,
-            age_base_ms: time::wall_ms(),
+            age_base_ms: self.log().with_clock(|it| it.now_ms()),
             index_size: 0,
             index_crc: 0,
         }

@@ -9,7 +9,7 @@ use super::{Error, Result, off_worker};
 use crate::metadata::tier::{Kind, Part};
 use crate::types::log::warn;
 use crate::types::probes::mark;
-use crate::types::{LeaderEpoch, Offset, time};
+use crate::types::{LeaderEpoch, Offset};
 
 impl Lead {
     /// False unless the current root lists the object, and the log has the records for it.
@@ -61,7 +61,9 @@ impl Lead {
                 if has_gaps && object.size() == 0 {
                     object.skip_to(end, log.epoch_of(end - 1).unwrap_or(LeaderEpoch::NONE));
                 }
-                let built = object.finish(id, time::wall_ms()).filter(|it| it.0.end <= end);
+                let built = object
+                    .finish(id, log.with_clock(|it| it.now_ms()))
+                    .filter(|it| it.0.end <= end);
                 built.ok_or_else(|| Error::Failed(format!("no batch follows offset {from}")))
             })
             .await?;

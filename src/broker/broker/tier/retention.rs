@@ -12,7 +12,7 @@ use crate::metadata::tier::{Kind, Limit, Part, Tier};
 use crate::storage::{PartitionLog, TierState};
 use crate::types::log::info;
 use crate::types::probes::mark;
-use crate::types::{LeaderEpoch, Offset, TimestampMs, time};
+use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
 /// Remembers the oldest object, so that its lists need not stay in the cache.
 #[derive(Debug, Default)]
@@ -84,8 +84,12 @@ impl Retention {
             || may_be_outdated(replica, log, row)
             || log.unlisted().is_some()
             || row.live_root().is_some_and(|root| root.end < log.start_offset());
-        if state.is_enabled && log.settings().cleanup_policy.delete && !is_doubtful {
-            next = next.max(self.expired(log, replica, row)?);
+        if let Some(now_ms) = log.with_clock(|it| it.expiry_ms())
+            && state.is_enabled
+            && log.settings().cleanup_policy.delete
+            && !is_doubtful
+        {
+            next = next.max(self.expired(log, replica, row, now_ms)?);
         }
         let (start, from) = (next.0, log.first_offset());
         if start > from || deleted > row.start {
@@ -106,8 +110,9 @@ impl Retention {
         log: &PartitionLog,
         replica: &Replica,
         row: &Tier,
+        now_ms: TimestampMs,
     ) -> Result<(Offset, LeaderEpoch)> {
-        let (limit, now_ms) = (Limit::of_retention(&log.settings()), time::wall_ms());
+        let limit = Limit::of_retention(&log.settings());
         let mut spans = log.spans(row.end()).map_err(Error::failed)?;
         // Leaving out the rest of a segment that is partly in the bucket can only keep records longer.
         for span in

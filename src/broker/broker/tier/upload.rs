@@ -85,7 +85,7 @@ impl Lead {
 
     /// The end of the last segment that is to be uploaded.
     fn due_end(&self, spans: &[Span], stable: Offset) -> Offset {
-        let (settings, now_ms) = (self.log().settings(), time::wall_ms());
+        let (settings, now_ms) = (self.log().settings(), self.log().with_clock(|it| it.now_ms()));
         let mut after: u64 = spans.iter().map(|span| span.size).sum();
         let due = spans.iter().take_while(|span| {
             after -= span.size;
@@ -105,7 +105,10 @@ impl Lead {
         self.row()?;
         let (log, id) = (self.log().clone(), self.next_id(Kind::Data));
         let read = off_worker(move || {
-            let read = |end| log.read_object(from..end).map(|it| it.finish(id, time::wall_ms()));
+            let read = |end| {
+                log.read_object(from..end)
+                    .map(|it| it.finish(id, log.with_clock(|clock| clock.now_ms())))
+            };
             // Compaction by Kafka leaves gaps at the ends of segments.
             let object = read(end).and_then(|it| it.map_or_else(|| read(until), |it| Ok(Some(it))));
             object.map_err(|error| Error::Failed(format!("cannot read offset {from}: {error}")))

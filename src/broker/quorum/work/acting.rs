@@ -9,7 +9,9 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::controller::envelope::Request;
-use crate::controller::judge::{Contact, Judge, Ruling, Standing, WorkReport};
+use crate::controller::judge::{
+    Contact, Judge, Permit, Ruling, Standing, WorkReport, WorkReportV2,
+};
 use crate::controller::{ControllerCall, DecisionRequest};
 use crate::metadata::MetadataImage;
 use crate::quorum::controller_loop::{Answer, ControllerLoop};
@@ -50,6 +52,19 @@ impl Term {
             patience,
             still_led: self.judge.still_led(image, from),
         })
+    }
+
+    pub(super) fn on_report_v2(
+        &mut self,
+        image: &MetadataImage,
+        from: NodeId,
+        WorkReportV2 { work, wall_ms, outcomes }: WorkReportV2,
+    ) -> (Option<Standing>, Permit) {
+        let standing = self.on_report(image, from, work);
+        (
+            standing,
+            self.judge.on_outcomes(image, from, (wall_ms, outcomes), time::now() - self.began),
+        )
     }
 }
 

@@ -3,17 +3,21 @@
 //! A report or a question is the payload of a `DescribeQuorum` call. Any node but the active controller answers `None`.
 
 mod acting;
+mod permits;
 mod reporting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
-use std::sync::{OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
+use openraft::Instant as _;
+use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 use self::acting::Term;
+use self::permits::Permits;
 pub(super) use self::reporting::run;
 use super::report::describe_call;
 use super::transport::Transport;
@@ -21,18 +25,26 @@ use super::{Error, Inner, Quorum};
 use crate::codec;
 #[cfg(doc)]
 use crate::controller::judge::Judge;
-use crate::controller::judge::{BrokerWork, Finding, ListFindings, Standing, WorkReport};
+use crate::controller::judge::{
+    BrokerOutcomes, BrokerWork, Finding, ListFindings, Permit, Standing, WorkReport, WorkReportV2,
+};
 use crate::net::Reply;
 use crate::protocol::envelope::{self, Message, Sealed};
 use crate::protocol::native::{Kind, WireError};
+use crate::types::cluster_clock::ClusterClock;
 use crate::types::gather::Gather;
-use crate::types::{HostPort, NodeId, RaftNodeId, TopicIdPartition, tasks, time};
+use crate::types::{HostPort, MetadataIndex, NodeId, RaftNodeId, TopicIdPartition, tasks, time};
 
 const RETRY: Duration = Duration::from_millis(50);
 
-/// The broker of this node. Neither call may wait for a disk.
+/// The broker of this node. No call may wait for a disk.
 pub trait Worker: Debug + Send + Sync {
     fn work(&self) -> BrokerWork;
+
+    fn outcomes(&self) -> BrokerOutcomes;
+
+    /// The metadata whose configs all logs have. `None` while the broker knows that it may miss newer metadata.
+    fn applied_index(&self) -> Option<MetadataIndex>;
 
     /// See [`Standing::still_led`].
     fn serve_only(&self, still_led: Option<BTreeSet<TopicIdPartition>>);
@@ -51,6 +63,7 @@ pub(super) struct Work {
     /// Set while this node is the active controller.
     term: Mutex<Option<Term>>,
     last_answer: Mutex<Option<Answer>>,
+    permits: Permits,
 }
 
 /// To a report of this node.
@@ -65,6 +78,10 @@ struct Answer {
 impl Work {
     pub(super) fn on_call(&self, node: NodeId) {
         self.calls.lock().insert(node, time::now());
+    }
+
+    pub(super) fn clock(&self) -> &Arc<ClusterClock> {
+        &self.permits.clock
     }
 
     /// Empty on the active controller, which all nodes call.
@@ -103,6 +120,12 @@ impl Quorum {
     #[doc(hidden)]
     pub fn report_for(&self, worker: Weak<dyn Worker>) {
         let _ = self.inner.contacts.work.worker.set(worker);
+    }
+
+    /// The time that the nodes agree on, and whether this node may expire data.
+    #[doc(hidden)]
+    pub fn clock(&self) -> Arc<ClusterClock> {
+        self.inner.contacts.work.clock().clone()
     }
 
     /// How long the present sync of this node's metadata log has been running.
@@ -148,7 +171,36 @@ impl Inner {
             let ListFindings = sealed.open().map_err(malformed)?;
             return Ok(Reply::new(&self.contacts.work.findings()));
         }
+        if let Ok(report) = sealed.open() {
+            return Ok(Reply::new(&self.on_report_v2(from, report)));
+        }
         Ok(Reply::new(&self.on_report(from, sealed.open().map_err(malformed)?)))
+    }
+
+    fn on_report_v2(
+        &self,
+        from: NodeId,
+        report: WorkReportV2,
+    ) -> Option<(Standing, Option<Permit>)> {
+        let is_confirmed = self.was_just_confirmed();
+        let image = self.images.borrow().clone();
+        let (standing, permit) =
+            self.contacts.work.term.lock().as_mut()?.on_report_v2(&image, from, report);
+        Some((standing?, is_confirmed.then_some(permit)))
+    }
+
+    /// Whether a majority has just followed this node. After a pause of the process, the controller loop may not know yet
+    /// that another node leads.
+    fn was_just_confirmed(&self) -> bool {
+        let acked = self.raft.data_metrics().borrow_watched().last_quorum_acked;
+        acked.is_some_and(|at| at.elapsed() < self.config.broker_session / 2)
+            || self
+                .raft
+                .server_metrics()
+                .borrow_watched()
+                .membership_config
+                .voter_ids()
+                .eq([self.me])
     }
 
     fn on_report(&self, from: NodeId, report: WorkReport) -> Option<Standing> {

@@ -7,12 +7,14 @@ use std::time::{Duration, Instant};
 use openraft::async_runtime::WatchReceiver;
 
 use super::{Answer, Work, ask, report_period};
-use crate::controller::judge::{Stall, Standing, WorkReport};
+use crate::controller::judge::{ClockVerdict, Permit, Stall, Standing, WorkReport, WorkReportV2};
+use crate::metadata::MetadataImage;
+use crate::metadata::demotion::OUTCOMES_LEVEL;
 use crate::protocol::envelope::Sealed;
 use crate::quorum::Inner;
 use crate::quorum::raft::Member;
 use crate::types::tasks::{self, Ticks, boxed};
-use crate::types::{RaftNodeId, time};
+use crate::types::{MetadataIndex, RaftNodeId, TimestampMs, time};
 
 const STALLS_MAX: usize = 8;
 
@@ -28,6 +30,7 @@ pub(in crate::quorum) async fn run(node: Weak<Inner>, session: Duration) {
         let now = time::now();
         let gap = now - std::mem::replace(&mut last_tick, now);
         let image = node.images.borrow().clone();
+        node.renew_permit(&image);
         if !image.reports_work() || !node.gate.is_confirmed() {
             continue;
         }
@@ -44,21 +47,39 @@ pub(in crate::quorum) async fn run(node: Weak<Inner>, session: Duration) {
         let stalls =
             stalls.iter().rev().map(|&(at, length)| Stall { age: now - at, length }).collect();
         let callers = node.contacts.work.callers_within(period * 3 / 2);
-        node.send_report(
-            &WorkReport {
-                applied_index: image.index,
-                stalls,
-                broker: worker.map(|it| it.work()),
-                callers,
-            },
-            period,
-        );
+        let broker = worker.as_ref().map(|it| it.work());
+        let report = WorkReportV2 {
+            work: WorkReport { applied_index: image.index, stalls, broker, callers },
+            wall_ms: time::wall_ms(),
+            outcomes: worker.map(|it| it.outcomes()).unwrap_or_default(),
+        };
+        node.send_report(&report, image.format_level() >= OUTCOMES_LEVEL, period);
     }
 }
 
+/// What an answer needs to know of its report.
+#[derive(Clone, Copy)]
+struct Sent {
+    applied_index: MetadataIndex,
+    /// The end of a permit, by the monotonic clock.
+    until_ms: TimestampMs,
+}
+
 impl Work {
-    fn on_answer(&self, from: RaftNodeId, standing: Option<Standing>) {
-        let Some(Standing { term, patience, still_led }) = standing else { return };
+    /// `own_index` is that of the quorum's image, which is all that a dedicated controller has.
+    fn grant_applied_permits(&self, own_index: MetadataIndex) {
+        let worker = self.worker.get().and_then(Weak::upgrade);
+        if let Some(index) = worker.map_or(Some(own_index), |it| it.applied_index()) {
+            self.permits.on_applied(index);
+        }
+    }
+
+    fn on_answer(&self, from: RaftNodeId, sent: Sent, answer: Option<(Standing, Option<Permit>)>) {
+        let Some((Standing { term, patience, still_led }, permit)) = answer else { return };
+        if let Some(permit) = permit {
+            self.permits.add(permit, sent.until_ms);
+            self.grant_applied_permits(sent.applied_index);
+        }
         *self.last_answer.lock() = Some(Answer { at: time::now(), from, term, patience });
         if let Some(worker) = self.worker.get().and_then(Weak::upgrade) {
             worker.serve_only(still_led);
@@ -67,6 +88,26 @@ impl Work {
 }
 
 impl Inner {
+    fn end_of_permit_ms(&self) -> TimestampMs {
+        let session_ms = TimestampMs::try_from(self.config.broker_session.as_millis());
+        time::steady_ms().saturating_add(session_ms.unwrap_or(TimestampMs::MAX))
+    }
+
+    /// Below format level 8 no controller gives permits. A node then trusts its own clock, and its metadata unless its broker
+    /// has lost contact.
+    fn renew_permit(&self, image: &MetadataImage) {
+        let work = &self.contacts.work;
+        if image.format_level() < OUTCOMES_LEVEL
+            && !image.brokers.is_empty()
+            && self.gate.is_confirmed()
+        {
+            let (agreed_time_ms, clock) = (Some(time::wall_ms()), ClockVerdict::Agrees);
+            let permit = Permit { metadata_index: image.index, agreed_time_ms, clock };
+            work.permits.add(permit, self.end_of_permit_ms());
+        }
+        work.grant_applied_permits(image.index);
+    }
+
     fn answer_within(&self, age: Duration) -> Option<Answer> {
         self.contacts.work.last_answer.lock().filter(|it| time::now() < it.at + age)
     }
@@ -84,23 +125,34 @@ impl Inner {
     }
 
     /// To the active controller, or to all voters if the last report got no answer.
-    fn send_report(&self, report: &WorkReport, period: Duration) {
+    fn send_report(&self, report: &WorkReportV2, is_v2: bool, period: Duration) {
+        let sent =
+            Sent { applied_index: report.work.applied_index, until_ms: self.end_of_permit_ms() };
         let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
         let is_answered = self.answer_within(period * 3 / 2).is_some();
         let targets = match self.answering_controller().filter(|_| is_answered) {
             Some((id, _)) => vec![id],
             None => members.voter_ids().collect(),
         };
+        let without_permit = |standing: Option<Standing>| standing.map(|it| (it, None));
         for id in targets {
             if id == self.me {
-                self.contacts
-                    .work
-                    .on_answer(id, self.on_report(self.identity.node_id, report.clone()));
+                let own = self.identity.node_id;
+                let answer = match is_v2 {
+                    true => self.on_report_v2(own, report.clone()),
+                    false => without_permit(self.on_report(own, report.work.clone())),
+                };
+                self.contacts.work.on_answer(id, sent, answer);
             } else if let Some(Member { peer, .. }) = members.get_node(&id).cloned() {
                 let (transport, contacts) = (self.transport.clone(), self.contacts.clone());
-                let (sealed, within) = (Sealed::new(report), self.config.broker_session);
+                let sealed = if is_v2 { Sealed::new(report) } else { Sealed::new(&report.work) };
+                let within = self.config.broker_session;
                 tasks::spawn(boxed(async move {
-                    contacts.work.on_answer(id, ask(&transport, &peer, &sealed, within).await);
+                    let answer = match is_v2 {
+                        true => ask(&transport, &peer, &sealed, within).await,
+                        false => without_permit(ask(&transport, &peer, &sealed, within).await),
+                    };
+                    contacts.work.on_answer(id, sent, answer);
                 }));
             }
         }

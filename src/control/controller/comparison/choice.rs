@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use super::reports::LogReports;
 use super::{LogPosition, spans_epoch_gap};
+use crate::metadata::demotion::OUTCOMES_LEVEL;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::types::probes::mark;
-use crate::types::{NodeId, TopicIdPartition};
+use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// How long an election that has enough evidence still waits for the remaining replicas.
 const GRACE: Duration = Duration::from_secs(2);
@@ -172,8 +173,17 @@ impl<'a> Field<'a> {
     }
 
     fn best(&self, among: &[Report<'a>]) -> Option<Report<'a>> {
-        let highest = among.iter().rev().max_by_key(|(_, log)| log.rank())?;
+        let highest = among.iter().rev().max_by_key(|(_, log)| self.rank(log))?;
         Some(self.most_committed(*highest, among))
+    }
+
+    /// Before format level 8, a replica may have deleted records that its leader kept. So among equal logs from the last
+    /// leadership, the one with the earliest start wins. They all have the trims that were acknowledged.
+    fn rank(&self, log: &LogPosition) -> (LeaderEpoch, Offset, bool, Offset) {
+        let (epoch, end, start) = log.rank();
+        let is_current = log.provenance.is_latest && log.provenance.was_complete;
+        let keeps_records = is_current && self.image.format_level() < OUTCOMES_LEVEL;
+        (epoch, end, keeps_records, if keeps_records { -start } else { start })
     }
 
     /// `first`, unless another log has committed records that it lacks.

@@ -103,6 +103,22 @@ fn a_stale_replica_never_wins_in_any_start_order() {
 }
 
 #[test]
+fn before_level_8_a_later_log_start_wins_only_against_an_old_disk() {
+    for (level, is_latest, leader) in [(7, true, 2), (7, false, 3), (8, true, 3)] {
+        let mut world = outage(&[1, 2, 3], &[]);
+        for (node, start_offset) in [(3, 20), (2, 0), (1, 0)] {
+            let mut log = LogPosition { start_offset, ..plain(20) };
+            log.provenance.is_latest = is_latest || node == 3;
+            world.image.features.insert("metadata.version".to_owned(), 2);
+            restart_with(&mut world, node, |_| {});
+            world.image.features.insert("metadata.version".to_owned(), level);
+            report(&mut world, node, log, 0);
+        }
+        assert_eq!(world.partition(7, 0).leader.0, leader, "level {level}, {is_latest}");
+    }
+}
+
+#[test]
 fn a_replica_that_stayed_up_leads_without_a_comparison() {
     let mut world = outage(&[1, 2, 3], &[]);
     world.unfence(3).unwrap();

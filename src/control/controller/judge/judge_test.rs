@@ -23,15 +23,32 @@ struct World {
     stalls: [usize; 3],
     contacts: [Contact; 3],
     buckets: [Option<BucketChecks>; 3],
+    clocks_ahead_ms: [i64; 3],
+    outcomes: [BrokerOutcomes; 3],
+    permits: [Option<Permit>; 3],
 }
 
 impl World {
     fn new() -> Self {
         let mut image = image_with_topic("t", 1);
-        image.features.insert(FORMAT_FEATURE.to_owned(), 7);
+        image.features.insert(FORMAT_FEATURE.to_owned(), 8);
         let (now, cuts, disk_stall_ms, stalls, contacts, buckets) = Default::default();
+        let (clocks_ahead_ms, outcomes, permits) = Default::default();
         let judge = Judge::new(NodeId(3), ms(700));
-        Self { image, judge, now, cuts, sync_ms: [2; 3], disk_stall_ms, stalls, contacts, buckets }
+        Self {
+            image,
+            judge,
+            now,
+            cuts,
+            sync_ms: [2; 3],
+            disk_stall_ms,
+            stalls,
+            contacts,
+            buckets,
+            clocks_ahead_ms,
+            outcomes,
+            permits,
+        }
     }
 
     fn configure(&mut self, key: &str, value: &str) {
@@ -89,6 +106,11 @@ impl World {
                         },
                         self.now,
                     );
+                    let wall_ms =
+                        i64::try_from(self.now.as_millis()).unwrap() + self.clocks_ahead_ms[index];
+                    let rest = (wall_ms, self.outcomes[index].clone());
+                    self.permits[index] =
+                        Some(self.judge.on_outcomes(&self.image, node, rest, self.now));
                 }
             }
             let contacts = (1..).map(NodeId).zip(self.contacts).collect();
@@ -362,11 +384,93 @@ fn brokers_without_the_bucket_give_up_only_tiered_partitions_until_it_has_worked
     assert_eq!(misplaced(&world), 1);
 }
 
+fn full_disk() -> BrokerOutcomes {
+    BrokerOutcomes {
+        full_directories: vec!["/logs".to_owned()],
+        are_all_full: true,
+        ..Default::default()
+    }
+}
+
+#[test]
+fn a_wrong_clock_gets_no_permit_at_once_and_is_demoted_when_it_lasts() {
+    let mut world = World::new();
+    let verdicts = |world: &World| world.permits.map(|it| it.unwrap().clock);
+    world.run(200);
+    assert_eq!(verdicts(&world), [ClockVerdict::Agrees; 3]);
+    world.clocks_ahead_ms[0] = 8 * 86_400_000;
+    world.run(100);
+    assert_eq!(verdicts(&world)[..2], [ClockVerdict::Unsettled, ClockVerdict::Agrees]);
+    world.run(1200);
+    assert_eq!(
+        world.permits[0].map(|it| (it.clock, it.agreed_time_ms)),
+        Some((ClockVerdict::Wrong, Some(1500)))
+    );
+    assert_eq!(world.findings(), [(1, Symptom::ClockSkew, true)]);
+    world.expect(2, &[2, 3], &[1]);
+    world.clocks_ahead_ms = [8 * 86_400_000; 3];
+    world.run(3000);
+    assert_eq!(verdicts(&world), [ClockVerdict::Agrees; 3]);
+    world.expect(2, &[2, 3], &[]);
+}
+
+#[test]
+fn the_broker_with_room_leads_and_nothing_moves_if_none_has_any() {
+    let mut world = World::new();
+    world.outcomes = [full_disk(), full_disk(), full_disk()];
+    world.run(2000);
+    world.expect(1, &[1, 2, 3], &[]);
+    world.outcomes[2] = BrokerOutcomes::default();
+    world.run(1200);
+    assert_eq!(world.partition().leader, NodeId(3));
+    assert_eq!(world.findings(), [(1, Symptom::FullDisk, true), (2, Symptom::FullDisk, true)]);
+}
+
+#[test]
+fn an_election_passes_over_a_demoted_broker_unless_it_is_the_last() {
+    let mut world = World::new();
+    world.outcomes[1] = full_disk();
+    world.run(1000);
+    world.expect(1, &[1, 2, 3], &[2]);
+    for (fenced, leader) in [(1, 3), (3, 2)] {
+        let epoch = world.image.broker(NodeId(fenced)).unwrap().broker_epoch;
+        let records =
+            crate::controller::brokers::fence(&world.image, NodeId(fenced), epoch).records;
+        apply(&mut world.image, records);
+        assert_eq!(world.partition().leader, NodeId(leader));
+    }
+}
+
+#[test]
+fn a_failing_partition_tries_each_replica_once_and_demotes_no_broker() {
+    let mut world = World::new();
+    let id = world.image.topic("t").unwrap().partition_ids().next().unwrap();
+    for (failing, leader) in [(0, 2), (1, 3), (2, 3)] {
+        world.outcomes[failing].failing.insert(id);
+        world.run(300);
+        world.shrink(&[1, 2, 3], &[]);
+        world.expect(leader, &[1, 2, 3], &[]);
+    }
+    assert!(!world.judge.trusts(NodeId(1), ms(1000), world.now));
+}
+
+#[test]
+fn without_demotions_a_broker_without_metadata_still_learns_what_it_leads() {
+    let mut world = World::new();
+    world.configure(AUTO_DEMOTION, "false");
+    world.contacts[1].since_answer = ms(2000);
+    world.run(1500);
+    world.expect(1, &[1, 2, 3], &[]);
+    assert_eq!(world.judge.still_led(&world.image, NodeId(2)), Some(BTreeSet::new()));
+}
+
 #[test]
 fn reports_and_rulings_match_their_golden_bytes() {
     Golden::new("judge")
         .with::<WorkReport>("WorkReport")
         .with::<Option<Standing>>("Standing")
+        .with::<WorkReportV2>("WorkReportV2")
+        .with::<Option<(Standing, Option<Permit>)>>("StandingV2")
         .with::<ListFindings>("ListFindings")
         .with::<Option<Vec<Finding>>>("Findings")
         .with::<Ruling>("Ruling")

@@ -6,6 +6,7 @@
 //! Times are multiples of the broker session, which says how slow the network may be.
 
 mod buckets;
+mod clocks;
 #[cfg(test)]
 mod judge_test;
 mod report;
@@ -16,8 +17,10 @@ mod symptoms;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use self::clocks::{Clocks, Electorate};
 pub use self::report::{
-    BrokerWork, BucketChecks, Finding, ListFindings, Stall, Standing, StreamFailure, WorkReport,
+    BrokerOutcomes, BrokerWork, BucketChecks, ClockVerdict, Finding, ListFindings, Permit, Stall,
+    Standing, StreamFailure, WorkReport, WorkReportV2,
 };
 use self::routes::Obstacles;
 pub use self::ruling::{Reroute, Ruling};
@@ -26,7 +29,7 @@ use self::symptoms::{View, Views};
 use crate::metadata::MetadataImage;
 use crate::metadata::demotion::{Demotion, Symptom};
 use crate::types::gather::Gather;
-use crate::types::{MetadataIndex, NodeId, TopicIdPartition};
+use crate::types::{MetadataIndex, NodeId, TimestampMs, TopicIdPartition};
 
 /// Longer than a broker remembers a sync, so that a single slow one demotes no broker.
 const SLOW_DISK_LASTS: Duration = Duration::from_secs(6);
@@ -49,6 +52,7 @@ pub struct Judge {
     /// For these, no partition needs a change.
     routed: Option<(MetadataIndex, Obstacles)>,
     findings: Vec<Finding>,
+    clocks: Clocks,
 }
 
 #[derive(Debug)]
@@ -57,6 +61,7 @@ struct Received {
     report: WorkReport,
     /// When its metadata last was current or advanced.
     advanced_at: Duration,
+    outcomes: Option<BrokerOutcomes>,
 }
 
 /// What the active controller has to do.
@@ -73,8 +78,18 @@ pub struct Verdict {
 
 impl Judge {
     pub fn new(controller: NodeId, session: Duration) -> Self {
-        let (reports, since, last_failed, restored, routed, findings) = Default::default();
-        Self { controller, session, reports, since, last_failed, restored, routed, findings }
+        let (reports, since, last_failed, restored, routed, findings, clocks) = Default::default();
+        Self {
+            controller,
+            session,
+            reports,
+            since,
+            last_failed,
+            restored,
+            routed,
+            findings,
+            clocks,
+        }
     }
 
     pub fn on_report(
@@ -91,7 +106,32 @@ impl Judge {
         };
         let advanced_at =
             self.reports.get(&node).filter(is_stuck).map_or(now, |last| last.advanced_at);
-        self.reports.insert(node, Received { at: now, report, advanced_at });
+        self.reports.insert(node, Received { at: now, report, advanced_at, outcomes: None });
+    }
+
+    /// Takes the rest of a [`WorkReportV2`], after [`Judge::on_report`]. The permit is valid only if the caller knows that it
+    /// is still the active controller.
+    pub fn on_outcomes(
+        &mut self,
+        image: &MetadataImage,
+        node: NodeId,
+        (wall_ms, outcomes): (TimestampMs, BrokerOutcomes),
+        now: Duration,
+    ) -> Permit {
+        self.clocks.on_report(node, wall_ms, now);
+        if let Some(received) = self.reports.get_mut(&node) {
+            received.outcomes = Some(outcomes);
+        }
+        let is_named =
+            |it: &Finding| (it.node, it.symptom) == (node, Symptom::ClockSkew) && it.is_blamed;
+        let clock = if self.clocks.agrees(node) {
+            ClockVerdict::Agrees
+        } else if self.findings.iter().any(is_named) {
+            ClockVerdict::Wrong
+        } else {
+            ClockVerdict::Unsettled
+        };
+        Permit { metadata_index: image.index, agreed_time_ms: self.clocks.agreed_ms(now), clock }
     }
 
     /// Whether the broker's reports cover its disks.
@@ -124,7 +164,7 @@ impl Judge {
             self.findings.iter().any(|it| (it.node, it.symptom) == (node, Symptom::NoMetadata));
         let is_behind = self.reports.get(&node).is_some_and(|it| it.advanced_at < it.at);
         // Before its partitions have moved, the list would be long.
-        (is_stale && is_behind && self.routed.is_some())
+        (is_stale && is_behind && (self.routed.is_some() || !image.demotes()))
             .then(|| image.with_min_isr().filter(|it| it.1.leader == node).map(|it| it.0).gather())
     }
 
@@ -136,9 +176,12 @@ impl Judge {
         now: Duration,
     ) -> Verdict {
         self.reports.retain(|node, _| contacts.contains_key(node));
+        let of_clocks = self.compare_clocks(image, contacts, now);
         let (demotions, views) = (image.demotions(), self.views(image, contacts, now));
         let (mut present, unheard, patience) =
             (views.findings(), views.unheard(), views.patience());
+        present.extend(of_clocks);
+        present.sort_by_key(|it| it.node);
         // A disk is still slow when the others have become idle, or slow too.
         for finding in &mut present {
             finding.is_blamed |=
@@ -161,6 +204,15 @@ impl Judge {
                 .failing_streams()
                 .map(|(follower, leader, it)| ((follower, leader), it.length >= 4 * self.session))
                 .gather(),
+            failing: views
+                .outcomes()
+                .flat_map(|(node, it)| it.failing.iter().map(move |id| (*id, node)))
+                .gather(),
+            without_room: views
+                .outcomes()
+                .filter(|(_, it)| it.are_all_full)
+                .map(|it| it.0)
+                .gather(),
             unfit_for_tiers: image.unfit_for_tiers(),
             with_bucket: views.with_bucket(),
         };
@@ -172,6 +224,7 @@ impl Judge {
                 self.last_failed.insert(*node, now);
             }
         }
+        self.last_failed.extend(obstacles.failing.iter().map(|(_, node)| (*node, now)));
         self.keep_lasting(present, &demotions, now);
         let is_at_fault = self.findings.iter().any(|it| it.node == self.controller && it.is_blamed);
         let mut ruling = self.restoration(image, &demotions, now);
@@ -186,6 +239,20 @@ impl Judge {
         let hands_over =
             is_at_fault && image.demotes() && !matches!(ruling, Some(Ruling::Demote(..)));
         Verdict { ruling, hands_over, unheard, patience }
+    }
+
+    fn compare_clocks(
+        &mut self,
+        image: &MetadataImage,
+        contacts: &BTreeMap<NodeId, Contact>,
+        now: Duration,
+    ) -> Vec<Finding> {
+        let recent = self.reports.iter().filter(|(_, it)| now < it.at + self.session);
+        self.clocks.compare(&Electorate {
+            reporting: recent.map(|it| *it.0).gather(),
+            unfenced: image.brokers.iter().filter(|(_, it)| !it.fenced).map(|it| *it.0).gather(),
+            members: contacts.keys().copied().gather(),
+        })
     }
 
     fn views(
@@ -216,6 +283,7 @@ impl Judge {
                 work: recent
                     .and_then(|it| it.report.broker.as_ref())
                     .filter(|it| Some(it.broker_epoch) == epoch),
+                outcomes: recent.and_then(|it| it.outcomes.as_ref()),
             };
             (*node, view)
         };
@@ -305,10 +373,16 @@ impl Judge {
         now: Duration,
     ) -> Option<Ruling> {
         // With a single broker at work, no other could take over.
-        let is_first = working.len() > 1 && !demotions.keys().any(|node| image.is_active(*node));
+        // A full disk or a wrong clock explains no other node's symptom, and can last for days.
+        let may_mislead =
+            |it: &Demotion| !matches!(it.symptom, Symptom::FullDisk | Symptom::ClockSkew);
+        let is_first = working.len() > 1
+            && !demotions.iter().any(|(node, it)| image.is_active(*node) && may_mislead(it));
         let is_due = |it: &&Finding| match demotions.get(&it.node) {
+            // A broker that only has a wrong clock still stands in for others.
+            Some(old) if old.symptom == Symptom::ClockSkew => it.symptom != Symptom::ClockSkew,
             Some(old) => it.symptom.delays_writes() && !old.symptom.delays_writes(),
-            None => is_first || it.symptom == Symptom::StalledDisk,
+            None => is_first || it.symptom.is_certain(),
         };
         let found = self
             .findings

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::metadata::demotion::{Symptom, schema};
+use crate::metadata::demotion::{OUTCOMES_LEVEL, Symptom, schema};
 use crate::protocol::envelope::{Message, Schema};
-use crate::types::{BrokerEpoch, MetadataIndex, NodeId, TopicIdPartition};
+use crate::types::{BrokerEpoch, MetadataIndex, NodeId, TimestampMs, TopicIdPartition};
 
 /// Every node sends this about three times per broker session. It is answered with an `Option<Standing>`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +22,47 @@ pub struct WorkReport {
 
 impl Message for WorkReport {
     const SCHEMA: Schema = schema("WorkReport", 1);
+}
+
+/// Replaces [`WorkReport`] from format level 8 on. It is answered with an `Option<(Standing, Option<Permit>)>`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkReportV2 {
+    pub work: WorkReport,
+    pub wall_ms: TimestampMs,
+    pub outcomes: BrokerOutcomes,
+}
+
+impl Message for WorkReportV2 {
+    const SCHEMA: Schema = Schema { version: 2, level: OUTCOMES_LEVEL, ..WorkReport::SCHEMA };
+}
+
+/// Whether a broker can serve its clients.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BrokerOutcomes {
+    /// The log directories that refuse clients for lack of space.
+    pub full_directories: Vec<String>,
+    pub are_all_full: bool,
+    /// The partitions whose writes or reads have kept failing while this broker led them.
+    pub failing: BTreeSet<TopicIdPartition>,
+}
+
+/// Lets a node expire data for one broker session from the sending of its report.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Permit {
+    /// The node must have applied this, which includes every acknowledged change.
+    pub metadata_index: MetadataIndex,
+    /// `None` while no majority of the clocks agrees.
+    pub agreed_time_ms: Option<TimestampMs>,
+    pub clock: ClockVerdict,
+}
+
+/// About the wall clock of the reporting node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClockVerdict {
+    Agrees,
+    /// It has only just stepped, or there is no majority.
+    Unsettled,
+    Wrong,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

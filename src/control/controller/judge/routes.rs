@@ -17,13 +17,21 @@ pub(super) struct Obstacles {
     pub(super) informed: BTreeSet<NodeId>,
     /// The failing streams by follower and leader, and whether each has failed for long enough to act on.
     pub(super) streams: BTreeMap<(NodeId, NodeId), bool>,
+    /// The partitions whose writes or reads have failed, each with the broker that led it.
+    pub(super) failing: BTreeSet<(TopicIdPartition, NodeId)>,
+    /// The brokers whose log directories are all full.
+    pub(super) without_room: BTreeSet<NodeId>,
     pub(super) unfit_for_tiers: BTreeSet<NodeId>,
     pub(super) with_bucket: BTreeSet<NodeId>,
 }
 
 impl Obstacles {
     pub(super) fn reroutes(&self, image: &MetadataImage) -> Vec<Reroute> {
-        if self.demoted.is_empty() && self.streams.is_empty() && self.unfit_for_tiers.is_empty() {
+        if self.demoted.is_empty()
+            && self.streams.is_empty()
+            && self.failing.is_empty()
+            && self.unfit_for_tiers.is_empty()
+        {
             return Vec::new();
         }
         let all = image.with_min_isr().filter_map(|(id, state, min_isr)| {
@@ -60,6 +68,7 @@ impl Obstacles {
                 && self.with_bucket.contains(node)
                 && !self.unfit_for_tiers.contains(node)
                 && !self.demoted.contains_key(node)
+                && !self.failing.contains(&(id, *node))
                 && !state.replicas.iter().any(|it| self.streams.contains_key(&(*it, *node)))
         };
         let leader = state.replicas.iter().copied().find(is_fit)?;
@@ -83,7 +92,8 @@ impl Obstacles {
         let is_cut = |follower: &NodeId| self.streams.get(&(*follower, old)) == Some(&true);
         let is_blocked = state.replicas.iter().any(is_cut)
             && serving().filter(|it| !is_cut(it)).count() < min_isr;
-        let leader = if is_blocked || self.demoted.contains_key(&old) {
+        let fails = |node: NodeId| self.failing.contains(&(id, node));
+        let leader = if is_blocked || fails(old) || self.demoted.contains_key(&old) {
             let informed = || serving().filter(|it| self.informed.contains(it));
             let can_write = |leader| {
                 informed().filter(|it| !self.streams.contains_key(&(*it, leader))).count()
@@ -96,12 +106,19 @@ impl Obstacles {
                     && state.elr.contains(&node)
                     && !image.is_unverified(state, node)
             };
+            let is_better = |node: &NodeId| match self.demoted.get(node) {
+                None => true,
+                Some(Symptom::StalledDisk) => false,
+                // It goes by the cluster's time, so it serves clients like any other.
+                Some(Symptom::ClockSkew) if self.demoted.get(&old) != Some(&Symptom::ClockSkew) => {
+                    true
+                }
+                Some(_) => is_blocked || is_stalled || fails(old),
+            };
             let candidates = informed()
                 .filter(|it| state.isr.contains(it) || is_eligible(*it))
                 .filter(|it| {
-                    self.demoted
-                        .get(it)
-                        .is_none_or(|it| (is_blocked || is_stalled) && *it != Symptom::StalledDisk)
+                    is_better(it) && (is_stalled || !(fails(*it) || self.without_room.contains(it)))
                 })
                 .filter(|it| is_stalled || can_write(*it));
             candidates
@@ -112,6 +129,7 @@ impl Obstacles {
                 self.informed.contains(it)
                     && !self.demoted.contains_key(it)
                     && !self.lacks_link(*it)
+                    && !fails(*it)
             };
             serving().filter(is_fit).find(|it| state.isr.contains(it)).unwrap_or(old)
         } else {

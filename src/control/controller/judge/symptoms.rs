@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::report::{BrokerWork, Finding, Stall, StreamFailure};
+use super::report::{BrokerOutcomes, BrokerWork, Finding, Stall, StreamFailure};
 use crate::controller::heartbeat::DISK_STALL_MAX_MS;
 use crate::metadata::demotion::Symptom;
 use crate::types::NodeId;
@@ -40,6 +40,7 @@ pub(super) struct View<'a> {
     pub(super) stalls: Vec<Stall>,
     /// From the recent report of an unfenced broker.
     pub(super) work: Option<&'a BrokerWork>,
+    pub(super) outcomes: Option<&'a BrokerOutcomes>,
 }
 
 #[derive(Debug)]
@@ -49,7 +50,7 @@ pub(super) struct Views<'a> {
     pub(super) nodes: BTreeMap<NodeId, View<'a>>,
 }
 
-fn finding(
+pub(super) fn finding(
     node: NodeId,
     symptom: Symptom,
     peers: Vec<NodeId>,
@@ -74,6 +75,7 @@ impl Views<'_> {
             self.of_streams(),
             self.of_metadata(),
             self.of_disks(),
+            self.of_space(),
             self.of_stalls(),
         ];
         let keyed = all.into_iter().flatten().map(|it| ((it.node, it.symptom), it));
@@ -87,6 +89,11 @@ impl Views<'_> {
 
     pub(super) fn brokers(&self) -> impl Iterator<Item = (NodeId, &BrokerWork)> {
         self.nodes.iter().filter_map(|(node, view)| Some((*node, view.work?)))
+    }
+
+    pub(super) fn outcomes(&self) -> impl Iterator<Item = (NodeId, &BrokerOutcomes)> {
+        let brokers = self.nodes.iter().filter(|(_, view)| view.work.is_some());
+        brokers.filter_map(|(node, view)| Some((*node, view.outcomes?)))
     }
 
     /// Follower, leader and failure.
@@ -202,7 +209,10 @@ impl Views<'_> {
                 // An idle disk says nothing about how fast it would be.
                 let busy = || others().filter(|it| it.sync_time.is_some());
                 let faster = busy().filter(|it| OUTLIER_FACTOR * delay(it) <= *time).count();
-                let what = format!("has a slow disk: syncs in {dir} take {} ms", time.as_millis());
+                let what = format!(
+                    "has a slow disk: writes or syncs in {dir} take {} ms",
+                    time.as_millis()
+                );
                 found.push(finding(
                     node,
                     Symptom::SlowDisk,
@@ -221,6 +231,18 @@ impl Views<'_> {
             }
         }
         found
+    }
+
+    fn of_space(&self) -> Vec<Finding> {
+        // If no broker has room, their own conditions say all.
+        if self.outcomes().all(|(_, it)| !it.full_directories.is_empty()) {
+            return Vec::new();
+        }
+        let describe = |(node, outcomes): (NodeId, &BrokerOutcomes)| {
+            let what = format!("is out of disk space in {}", outcomes.full_directories.join(", "));
+            finding(node, Symptom::FullDisk, Vec::new(), true, &what)
+        };
+        self.outcomes().filter(|(_, it)| !it.full_directories.is_empty()).map(describe).collect()
     }
 
     fn of_stalls(&self) -> Vec<Finding> {

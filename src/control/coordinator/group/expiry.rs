@@ -7,7 +7,7 @@ use super::GroupShard;
 use super::classic::Phase;
 use super::record::group_record;
 use super::typed::TypedGroups;
-use crate::coordinator::{Changes, Context, CoordinatorRecord};
+use crate::coordinator::{Changes, Context, CoordinatorRecord, EXPIRY_RETRY_MS};
 use crate::types::gather::Gather;
 
 /// Records that one look writes. More are left to the next, a moment later.
@@ -17,6 +17,10 @@ const NEXT_LOOK_MS: i64 = 100;
 impl GroupShard {
     /// Forgets what is older than its retention, and the groups that have nothing left.
     pub(super) fn expire(&mut self, context: &Context<'_>) -> Changes<Self> {
+        if self.is_expiry_suspended {
+            self.expiry_due_ms = Some(context.now_ms.saturating_add(EXPIRY_RETRY_MS));
+            return Changes::none();
+        }
         self.offsets.forget_unused_topics();
         let mut records = Vec::new();
         for id in self.ids() {

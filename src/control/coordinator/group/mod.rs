@@ -69,6 +69,7 @@ pub struct GroupShard {
     wakes: Agenda<Arc<str>, TimestampMs>,
     /// When offsets are to be looked at; `None` before the shard is loaded.
     expiry_due_ms: Option<TimestampMs>,
+    is_expiry_suspended: bool,
     usage: Option<usage::Usage>,
     observer: Option<Arc<dyn RebalanceObserver>>,
 }
@@ -103,6 +104,7 @@ impl GroupShard {
             streams: StreamsGroups::default(),
             wakes: Agenda::default(),
             expiry_due_ms: None,
+            is_expiry_suspended: false,
             usage: None,
             observer: None,
         }
@@ -363,6 +365,10 @@ impl StateMachine for GroupShard {
             [wake_ms, self.consumer.next_deadline_ms(), expiry_ms, self.recount_due_ms()];
         let typed = [self.streams.next_deadline_ms(), self.share.next_deadline_ms()];
         deadlines.into_iter().chain(typed).flatten().min()
+    }
+
+    fn suspend_expiry(&mut self, is_suspended: bool) {
+        self.is_expiry_suspended = is_suspended;
     }
 
     fn on_time(&mut self, context: &Context<'_>) -> Changes<Self> {

@@ -43,6 +43,7 @@ pub struct TransactionShard {
     loading: u64,
     timeouts_due_ms: TimestampMs,
     expiration_due_ms: TimestampMs,
+    is_expiry_suspended: bool,
     /// Its part of the broker's quota of transactional ids.
     ids: Option<Claim>,
     /// Likewise of the partitions in open transactions.
@@ -58,6 +59,7 @@ impl TransactionShard {
             loading: 0,
             timeouts_due_ms: 0,
             expiration_due_ms: 0,
+            is_expiry_suspended: false,
             ids: None,
             partitions: None,
         }
@@ -156,6 +158,10 @@ impl TransactionShard {
 
     fn expired(&mut self, context: &Context<'_>) -> Changes<Self> {
         if context.now_ms < self.expiration_due_ms {
+            return Changes::none();
+        }
+        if self.is_expiry_suspended {
+            self.expiration_due_ms = context.now_ms + crate::coordinator::EXPIRY_RETRY_MS;
             return Changes::none();
         }
         let expiration_ms = self.config.id_expiration_ms;
@@ -262,6 +268,10 @@ impl StateMachine for TransactionShard {
         } else {
             self.expiration_due_ms
         })
+    }
+
+    fn suspend_expiry(&mut self, is_suspended: bool) {
+        self.is_expiry_suspended = is_suspended;
     }
 
     fn on_time(&mut self, context: &Context<'_>) -> Changes<Self> {

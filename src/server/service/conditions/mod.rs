@@ -24,6 +24,9 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::types::NodeId;
 use crate::types::text::nodes;
 
+/// Ends the cause of a finding.
+const DEMOTED: &str = "; it is demoted, and leads only what no other broker can";
+
 /// From a client to any broker.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ObserveCluster {
@@ -111,16 +114,32 @@ pub fn is_finding(kind: &ConditionKind) -> bool {
     Symptom::ALL.iter().any(|it| it.code() == kind.code)
 }
 
+/// A full disk is found by its broker and by the controller. Keeps the broker's report, which has the figures.
+pub fn merge_full_disks(found: &mut Vec<Observation>) {
+    let is_judged =
+        |it: &mut Observation| it.kind.is(&kinds::DISK_FULL) && it.cause.starts_with("node ");
+    for judged in Vec::from_iter(found.extract_if(.., is_judged)) {
+        match found.iter_mut().find(|it| it.kind.is(&judged.kind) && it.nodes == judged.nodes) {
+            Some(own) if judged.cause.ends_with(DEMOTED) => own.cause += DEMOTED,
+            Some(_) => {}
+            None => found.push(judged),
+        }
+    }
+}
+
 fn of_finding(finding: Finding) -> Observation {
     let Finding { node, symptom, peers, is_blamed, is_demoted, mut cause } = finding;
     // A stalled disk stops writes, even if no other node does better.
     let make = if is_blamed || symptom == Symptom::StalledDisk {
         ConditionKind::blocking_error
+    } else if symptom == Symptom::ClockSkew {
+        // Retention has stopped on all nodes.
+        ConditionKind::error
     } else {
         ConditionKind::warning
     };
     if is_demoted {
-        cause += "; it is demoted, and leads only what no other broker can";
+        cause += DEMOTED;
     }
     let mut found = Observation::new(&make(symptom.code(), symptom.remedy()), cause).on(node);
     if !is_blamed && symptom == Symptom::BrokenLink {

@@ -144,7 +144,13 @@ impl Monitor {
         self: &Arc<Self>,
     ) -> Result<Vec<Observation>, String> {
         let (found, findings) = join(self.ask_nodes(), self.findings()).await;
-        Ok(findings?.into_iter().chain(found).filter(|it| it.kind.blocks_stop).collect())
+        let mut blockers =
+            Vec::from_iter(findings?.into_iter().chain(found).filter(|it| it.kind.blocks_stop));
+        // The caller may not be allowed to describe the topic.
+        for it in blockers.iter_mut().filter(|it| it.topic().is_some()) {
+            it.cause = format!("`kontiki cluster status` reports {}", it.kind.code);
+        }
+        Ok(blockers)
     }
 
     async fn findings(&self) -> Result<Vec<Observation>, String> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use super::choice::{Dirt, Verdict, judge, time_until};
 use super::pace::Pace;
@@ -10,13 +11,14 @@ use super::{Compaction, State};
 use crate::metadata::config::TopicSettings;
 use crate::storage::PartitionLog;
 use crate::types::log::{debug, error, warn};
-use crate::types::time::wall_ms;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// Until a log is looked at again that changed during a pass, or was not cleaned any further by it.
 const RETRY_MS: TimestampMs = 5_000;
 /// The same, when the disk was full.
 const NO_ROOM_MS: TimestampMs = 60_000;
+/// Until the next attempt while this node must delete nothing.
+const SUSPENDED_WAIT: Duration = Duration::from_millis(200);
 
 /// What is remembered of a compacted log.
 #[derive(Default)]
@@ -65,10 +67,11 @@ impl Cleaner {
         for log in logs {
             self.on_news(&log);
         }
-        let chosen = self.choose(wall_ms(), shared.map_bytes_max());
+        let Some(now_ms) = shared.expiry.clock().expiry_ms() else { return };
+        let chosen = self.choose(now_ms, shared.map_bytes_max());
         self.report(shared);
         if let Some((log, dirt)) = chosen {
-            self.clean(shared, &log, &dirt, wall_ms());
+            self.clean(shared, &log, &dirt, now_ms);
             self.report(shared);
         }
     }
@@ -81,14 +84,15 @@ impl Cleaner {
                 return None;
             }
             let next_ms = self.tracked.values().filter_map(|tracked| tracked.look_ms).min();
-            let is_due = next_ms.is_some_and(|next_ms| next_ms <= wall_ms());
-            if is_due || !news.logs.is_empty() {
+            let now_ms = shared.expiry.clock().expiry_ms();
+            let wait = next_ms.map(|next_ms| now_ms.map_or(SUSPENDED_WAIT, |now_ms| time_until(next_ms, now_ms)));
+            if wait.is_some_and(|wait| wait.is_zero()) || !news.logs.is_empty() {
                 return Some(std::mem::take(&mut news.logs));
             }
-            match next_ms {
+            match wait {
                 None => shared.news.wake.wait(&mut news),
-                Some(next_ms) => {
-                    shared.news.wake.wait_for(&mut news, time_until(next_ms, wall_ms()));
+                Some(wait) => {
+                    shared.news.wake.wait_for(&mut news, wait);
                 }
             }
         }
@@ -187,7 +191,7 @@ impl Cleaner {
             Err(Stop::Interrupted) => tracked.look_ms = Some(now_ms + RETRY_MS),
             Err(error @ Stop::NoRoom) => {
                 warn!(log = %log.name(), %error, "compaction postponed");
-                tracked.look_ms = Some(wall_ms() + NO_ROOM_MS);
+                tracked.look_ms = Some(shared.expiry.clock().now_ms() + NO_ROOM_MS);
             }
             Err(Stop::Unreadable(error)) => {
                 error!(log = %log.name(), %error, "cannot compact log");

@@ -47,6 +47,7 @@ pub use remote::RemotePass;
 pub(super) use rules::LastBatches;
 
 use super::PartitionLog;
+use super::expiry::Expiry;
 use super::log_dir::Queue;
 use crate::types::TimestampMs;
 use crate::types::time::wall_ms;
@@ -76,6 +77,7 @@ pub(super) struct Compaction {
     memory_max: AtomicUsize,
     bytes_per_second_max: AtomicU64,
     pub(super) news: Queue<News>,
+    pub(super) expiry: Expiry,
     read_bytes: AtomicU64,
     written_bytes: AtomicU64,
     state: Mutex<State>,
@@ -122,6 +124,7 @@ impl Compaction {
             memory_max: config.memory_max.into(),
             bytes_per_second_max: config.bytes_per_second_max.into(),
             news: Queue::default(),
+            expiry: Expiry::default(),
             read_bytes: AtomicU64::new(0),
             written_bytes: AtomicU64::new(0),
             state: Mutex::default(),

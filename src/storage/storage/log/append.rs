@@ -10,7 +10,7 @@ use super::super::room;
 use super::super::segment::Segment;
 use super::super::transactions::Admission;
 use super::super::{AppendError, Result, ownership};
-use super::copied::{ProducerAges, age_ms};
+use super::copied::ProducerAges;
 use super::{EPOCHS, PARTITION_METADATA, PartitionLog, Writer};
 use crate::metadata::config::schemas::Validation;
 use crate::metadata::config::{TimestampType, TopicSettings};
@@ -197,7 +197,7 @@ impl PartitionLog {
                 self.write(&mut writer, &gap, &self.config.load(), wall_ms())?;
             }
             self.write(&mut writer, bytes, &self.config.load(), wall_ms())?;
-            self.backdate_producers(&mut writer, bytes, &age_ms);
+            self.backdate_producers(&mut writer, bytes, &|header, _| self.age_ms(header));
             self.end_backdating(&mut writer);
         }
         drop(writer);
@@ -281,7 +281,9 @@ impl PartitionLog {
     ) -> Result<(), AppendError> {
         let dir = self.dir();
         let _under_way = dir.writes.begin();
+        let started = crate::types::time::now();
         let written = self.write_runs(writer, bytes, config, now_ms);
+        dir.write_times.sample(started);
         if written.is_err() {
             // Bytes that were written and taken back may be on the disk.
             self.flush.lock().journal.uncover();
@@ -333,7 +335,7 @@ impl PartitionLog {
         let mut has_aborted = false;
         writer.changed = true;
         let steady_ms = steady_ms();
-        let expiration_ms = self.dir().producer_expiration_ms.load(Ordering::Relaxed);
+        let expiration_ms = self.dir().producer_expiration_in_force_ms();
         writer.producers.expire(steady_ms, expiration_ms);
         let mut epochs = self.epochs.lock();
         for batch in batches(run).map_while(std::result::Result::ok) {

@@ -14,7 +14,7 @@ use super::{PartitionLog, Writer};
 use crate::record::{BatchHeader, batches};
 use crate::types::gather::Gather;
 use crate::types::probes::regressed;
-use crate::types::time::{now, steady_ms, wall_ms};
+use crate::types::time::{now, steady_ms};
 use crate::types::{Offset, ProducerId, TimestampMs};
 
 /// From the expiry of a producer to the snapshot without it. Expiries in between share that snapshot.
@@ -50,15 +50,15 @@ impl ProducerAges {
     }
 }
 
-/// The age of a batch by its timestamp, if it has one.
-pub(super) fn age_ms(header: &BatchHeader, _steady_ms: TimestampMs) -> i64 {
-    match header.max_timestamp_ms {
-        ..0 => 0,
-        timestamp_ms => wall_ms().saturating_sub(timestamp_ms).max(0),
-    }
-}
-
 impl PartitionLog {
+    /// The age of a batch by its timestamp, if it has one.
+    pub(super) fn age_ms(&self, header: &BatchHeader) -> i64 {
+        match header.max_timestamp_ms {
+            ..0 => 0,
+            timestamp_ms => self.with_clock(|it| it.now_ms()).saturating_sub(timestamp_ms).max(0),
+        }
+    }
+
     /// Whether it holds no batch, not even below its start, and no open transaction.
     #[doc(hidden)]
     pub fn is_blank(&self) -> bool {

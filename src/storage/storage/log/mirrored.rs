@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 
 use super::super::expectation::Checkpoint;
 use super::super::{AppendError, TransactionMarker, room};
-use super::copied::age_ms;
 use super::replay::Replay;
 use super::{Appended, PartitionLog, Producers, Writer};
 use crate::record::{self, BatchHeader, Refusal};
@@ -44,7 +43,7 @@ impl PartitionLog {
         }
         self.dir().room.take(&self.dir().path, bytes.len() as u64, room::Writer::Client)?;
         self.write(&mut writer, bytes, &self.config.load(), wall_ms())?;
-        self.backdate_producers(&mut writer, bytes, &age_ms);
+        self.backdate_producers(&mut writer, bytes, &|header, _| self.age_ms(header));
         drop(writer);
         Ok(Appended {
             base_offset,

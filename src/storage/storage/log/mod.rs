@@ -16,6 +16,7 @@ mod damage;
 mod discard;
 mod entry;
 mod flush;
+mod follower_start;
 mod journaling;
 mod mirrored;
 mod open;
@@ -63,6 +64,7 @@ use super::segment::{Segment, file_name};
 use super::transactions::{Unstable, Verifications};
 use super::{AppendError, Result};
 use crate::metadata::config::{Durability, TopicConfig, TopicSettings};
+use crate::types::cluster_clock::ClusterClock;
 use crate::types::time::now;
 use crate::types::{LeaderEpoch, Offset, TopicId, TopicIdPartition, TopicPartition};
 use damage::Health;
@@ -88,6 +90,11 @@ pub struct PartitionLog {
     start_offset: AtomicI64,
     /// As the checkpoint has it.
     start_offset_written: AtomicI64,
+    /// See [`PartitionLog::set_leader`].
+    is_leader: AtomicBool,
+    /// See [`PartitionLog::check_follower_start`]: the last request, and the last one that was carried out.
+    follower_start: AtomicI64,
+    checked_follower_start: AtomicI64,
     end_offset: AtomicI64,
     durable_end_offset: AtomicI64,
     high_watermark: AtomicI64,
@@ -184,6 +191,9 @@ impl PartitionLog {
             is_configured: AtomicBool::new(true),
             start_offset: AtomicI64::new(0),
             start_offset_written: AtomicI64::new(0),
+            is_leader: AtomicBool::new(false),
+            follower_start: AtomicI64::new(0),
+            checked_follower_start: AtomicI64::new(0),
             end_offset: AtomicI64::new(0),
             durable_end_offset: AtomicI64::new(0),
             high_watermark: AtomicI64::new(0),
@@ -223,6 +233,13 @@ impl PartitionLog {
             dir.room.check_copy(&dir.path, size, self.size())?;
         }
         dir.room.take(&dir.path, size, super::room::Writer::Broker)
+    }
+
+    /// The clock that its broker goes by.
+    #[doc(hidden)]
+    #[inline]
+    pub fn with_clock<R>(&self, read: impl FnOnce(&ClusterClock) -> R) -> R {
+        read(self.dir.load().expiry.clock())
     }
 
     pub fn name(&self) -> &TopicPartition {

@@ -96,6 +96,7 @@ impl PartitionLog {
         &self,
         now_ms: TimestampMs,
     ) -> Result<Option<Duration>, AppendError> {
+        self.adopt_follower_start(now_ms)?;
         let mut writer = self.writer.lock();
         self.check_writable(&writer)?;
         writer.retention_slack = u64::MAX;
@@ -110,6 +111,10 @@ impl PartitionLog {
         }
         let look = self.look(&config, now_ms)?;
         if look.expired > 0 {
+            if !self.applies_retention() {
+                // It may lead by the next check.
+                return Ok(Some(Duration::ZERO));
+            }
             let segments = self.segments.load_full();
             let start = match segments.get(look.expired) {
                 Some(oldest) => oldest.base_offset,
@@ -176,6 +181,14 @@ impl PartitionLog {
     pub(super) fn retain_by(&self, due: Instant) {
         let Some(due) = self.dir().end_of_interval(due) else { return };
         self.dir().chores.add(|chores| chores.retention.bring_forward(&self.name, due));
+    }
+
+    /// What was scheduled by the earlier time is due at another moment now.
+    pub(in super::super) fn on_time_step(&self) {
+        if self.is_configured.load(Ordering::Relaxed) {
+            self.retain_by(now());
+            self.compact_soon();
+        }
     }
 
     /// After `size` bytes were appended to a segment, that was empty before if it `is_first`.

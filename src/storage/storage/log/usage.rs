@@ -19,7 +19,7 @@ impl PartitionLog {
     #[doc(hidden)]
     pub fn try_count_producers(&self) -> Option<usize> {
         let mut writer = self.writer.try_lock()?;
-        let expiration_ms = self.dir.load().producer_expiration_ms.load(Ordering::Relaxed);
+        let expiration_ms = self.dir.load().producer_expiration_in_force_ms();
         writer.producers.expire(steady_ms(), expiration_ms);
         self.snapshot_if_expired(&mut writer);
         Some(writer.producers.count())

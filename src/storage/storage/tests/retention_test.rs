@@ -7,6 +7,7 @@ use super::test_support::{Disk, append, batch, name, read_all, small_config, wai
 use crate::metadata::config::{CleanupPolicy, Durability, TopicConfig};
 use crate::record::Compression;
 use crate::storage::{Admission, LogDirs, PartitionLog, ReadError, Space, StorageConfig};
+use crate::types::cluster_clock::ClusterClock;
 use crate::types::time::wall_ms;
 use crate::types::{LeaderEpoch, Offset, Uuid};
 
@@ -104,6 +105,50 @@ fn the_oldest_segments_go_while_the_rest_is_as_large_as_it_may_be() {
     });
     assert!(log.size() as i64 >= size as i64 - first_size);
     assert_eq!(read_all(&log, log.start_offset()).len() as u64, log.size());
+}
+
+#[test]
+fn in_a_broker_only_a_leader_deletes_and_only_with_a_permit() {
+    let disk = Disk::new(Durability::PageCache);
+    let clock = Arc::new(ClusterClock::default());
+    disk.dirs().follow_clock(&clock);
+    let log = filled(&disk, 3, 1_000);
+    log.update_config(Arc::new(TopicConfig { retention_ms: HOUR, ..endless() }));
+    assert_eq!((log.retain(wall_ms()).unwrap(), log.start_offset()), (Some(Duration::ZERO), 0));
+
+    log.set_leader(true);
+    clock.set_agreed_time(1_000 + HOUR / 2, false);
+    clock.permit(i64::MAX, true);
+    let expired = filled_as("expired", &disk, 1);
+    wait_until("retention has run", || expired.start_offset() > 0);
+    assert_eq!(log.start_offset(), 0, "by the agreed time, its records are 30 minutes old");
+    clock.set_agreed_time(wall_ms(), false);
+    wait_until("a step of the time is noticed", || log.start_offset() == log.end_offset());
+}
+
+/// A leader's log with records from the second 1.
+fn filled_as(topic: &str, disk: &Disk, retention_ms: i64) -> Arc<PartitionLog> {
+    let log = disk.create(topic, &endless());
+    fill(&log, 2, 1_000);
+    log.set_high_watermark_checkpoint(log.end_offset());
+    log.set_leader(true);
+    log.update_config(Arc::new(TopicConfig { retention_ms, ..endless() }));
+    log
+}
+
+#[test]
+fn a_follower_start_is_adopted_up_to_the_first_record_that_has_not_expired() {
+    let half_way = wall_ms() - HOUR / 2;
+    for (retention_ms, wanted, start) in [(half_way, 1, 1), (half_way, 3, 2), (-1, 3, 0)] {
+        let disk = Disk::new(Durability::PageCache);
+        let log = disk.create("t", &TopicConfig { retention_ms, ..TopicConfig::default() });
+        for timestamp_ms in [1, 2, HOUR, HOUR] {
+            append(&log, 0, batch(Compression::None, &[(timestamp_ms, 10)])).unwrap();
+        }
+        log.set_high_watermark_checkpoint(4);
+        wait_until("it is checked", || log.check_follower_start(wanted));
+        assert_eq!(log.start_offset(), start, "{retention_ms} ms, up to {wanted}");
+    }
 }
 
 #[test]

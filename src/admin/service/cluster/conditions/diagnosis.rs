@@ -23,7 +23,7 @@ pub(in crate::service::cluster) fn amend(
     found.retain(|it| {
         let is_of_replicas = it.nodes.first().is_none_or(|id| replicas.contains(id))
             && (it.nodes.len() < 2 || it.nodes[1..].iter().any(|id| replicas.contains(id)));
-        let may_mislead = !blamed.is_empty() && !is_blame(it) && !it.kind.is(&kinds::DISK_FULL);
+        let may_mislead = !blamed.is_empty() && !is_blame(it);
         (it.scope == Scope::Cluster && is_of_replicas && !may_mislead)
             || it.covers(&explanation.topic, explanation.partition)
     });

@@ -58,6 +58,7 @@ impl Condition {
 
     /// Worst first. The partitions of one code become one condition.
     pub(crate) fn list(mut found: Vec<Observation>) -> Vec<Self> {
+        crate::service::conditions::merge_full_disks(&mut found);
         found.sort_by_cached_key(|it| {
             // Internal topics have many partitions, which would fill the message.
             let topic =

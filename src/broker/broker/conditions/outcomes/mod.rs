@@ -1,0 +1,85 @@
+//! What becomes of the writes and reads that this broker is asked for as leader (`docs/partial-failures.md`).
+//!
+//! An error counts as a failure of the broker unless its code is known to have another cause. So a fault that no other check
+//! knows still raises a condition, and the controller still moves the partition's leader.
+
+mod series;
+
+use std::sync::Arc;
+
+pub(in crate::broker) use self::series::Access;
+use self::series::{Failures, Series};
+use super::{Observations, kinds};
+use crate::broker::membership::isolation::Isolation;
+use crate::broker::publication::Publication;
+use crate::protocol::ErrorCode;
+use crate::protocol::native::PartitionError;
+use crate::storage::LogDirs;
+use crate::types::{NodeId, TopicIdPartition, time};
+
+#[derive(Debug)]
+pub(in crate::broker) struct Outcomes {
+    node_id: NodeId,
+    publication: Arc<Publication>,
+    isolation: Arc<Isolation>,
+    logs: LogDirs,
+    failures: Failures,
+}
+
+impl Outcomes {
+    pub(in crate::broker) fn new(
+        node_id: NodeId,
+        publication: Arc<Publication>,
+        isolation: Arc<Isolation>,
+        logs: LogDirs,
+    ) -> Self {
+        Self { node_id, publication, isolation, logs, failures: Failures::default() }
+    }
+
+    #[inline]
+    pub(in crate::broker) fn on_success(&self, id: TopicIdPartition, access: Access) {
+        self.failures.on_success(id, access);
+    }
+
+    pub(in crate::broker) fn on_error(
+        &self,
+        id: TopicIdPartition,
+        access: Access,
+        error: &PartitionError,
+    ) {
+        if access.excuses(error.code) {
+            return;
+        }
+        let image = self.publication.image();
+        let leads = image.partition(id).is_some_and(|it| it.leader == self.node_id);
+        // A broker rightly declines while it takes up new leaderships, or may have lost them.
+        let may_decline =
+            || self.publication.applied_index() < image.index || self.isolation.is_suspected();
+        if leads && !(error.code == ErrorCode::NotLeaderOrFollower && may_decline()) {
+            self.failures.on_error((id, access), error, self.has_full_disk(), time::now());
+        }
+    }
+
+    pub(in crate::broker) fn failing(&self) -> Vec<(TopicIdPartition, Access, Series)> {
+        self.failures.failing(self.has_full_disk(), time::now())
+    }
+
+    pub(super) fn observe(&self, found: &mut Observations) {
+        let (image, node) = (self.publication.image(), self.node_id);
+        for (id, access, series) in self.failing().into_iter().filter(|it| !it.2.is_of_full_disk) {
+            let Some((topic, state)) = image.topic_and_partition(id) else { continue };
+            let (kind, noun) = match access {
+                Access::Write => (&kinds::WRITES_FAILING, "writes"),
+                Access::Read => (&kinds::READS_FAILING, "reads"),
+            };
+            let verb =
+                if state.leader == node { "keep failing" } else { "failed until the leader moved" };
+            let cause = format!("{noun} on broker {node} {verb}: {}", series.message);
+            found.add_replica(kind, node, (&topic.name, id.partition), &cause);
+        }
+    }
+
+    fn has_full_disk(&self) -> bool {
+        !self.logs.out_of_space().0.is_empty()
+    }
+}

@@ -1,0 +1,64 @@
+//! Turns the active controller's answers into this node's permission to expire data.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::controller::judge::{ClockVerdict, Permit};
+use crate::types::cluster_clock::ClusterClock;
+use crate::types::{MetadataIndex, TimestampMs, time};
+
+#[derive(Debug, Default)]
+pub(super) struct Permits {
+    pub(super) clock: Arc<ClusterClock>,
+    /// Permits whose metadata this node has not applied yet, each with its end by the monotonic clock.
+    pending: Mutex<Vec<(Permit, TimestampMs)>>,
+}
+
+impl Permits {
+    /// `until_ms` counts from the sending of the report, so a late answer permits nothing.
+    pub(super) fn add(&self, permit: Permit, until_ms: TimestampMs) {
+        let now_ms = time::steady_ms();
+        if now_ms >= until_ms {
+            return;
+        }
+        if let Some(agreed_ms) = permit.agreed_time_ms {
+            self.clock.set_agreed_time(agreed_ms, permit.clock == ClockVerdict::Wrong);
+        }
+        let mut pending = self.pending.lock();
+        pending.retain(|(_, until_ms)| now_ms < *until_ms);
+        pending.push((permit, until_ms));
+    }
+
+    /// All logs of this node have the configs of `applied_index`.
+    pub(super) fn on_applied(&self, applied_index: MetadataIndex) {
+        self.pending.lock().retain(|(permit, until_ms)| {
+            let is_applied = permit.metadata_index <= applied_index;
+            if is_applied {
+                self.clock.permit(*until_ms, permit.clock == ClockVerdict::Agrees);
+            }
+            !is_applied
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_permit_counts_once_its_metadata_is_applied_and_only_if_it_came_in_time() {
+        let (permits, now_ms) = (Permits::default(), time::steady_ms());
+        let permit = |metadata_index| Permit {
+            metadata_index,
+            agreed_time_ms: Some(time::wall_ms()),
+            clock: ClockVerdict::Agrees,
+        };
+        permits.add(permit(3), now_ms);
+        permits.add(permit(7), now_ms + 3_600_000);
+        permits.on_applied(6);
+        assert_eq!(permits.clock.expiry_ms(), None);
+        permits.on_applied(7);
+        assert!(permits.clock.expiry_ms().is_some());
+    }
+}

@@ -1,0 +1,160 @@
+//! The time that the nodes agree on, and this node's permission to expire data (`docs/decisions/0040-one-decision-deletes.md`).
+//!
+//! The active controller renews both with each answer to a work report. Between answers, the agreed time advances with the
+//! monotonic clock, so a step of this node's wall clock does not change it.
+//!
+//! Invariant (INV-35): code that deletes by age or by a config takes its time from [`ClusterClock::expiry_ms`], and reads the
+//! config afterwards.
+
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
+use std::time::Duration;
+
+use super::TimestampMs;
+use super::time::{steady_ms, wall_ms};
+
+/// Two wall clocks agree if they differ by no more than this.
+pub const SKEW_MAX_MS: u64 = 60_000;
+/// A larger change of the agreed time is a step, which makes the scheduled expiries wrong.
+const STEP_MIN_MS: u64 = 5_000;
+const NO_OFFSET: i64 = i64::MIN;
+
+#[derive(Debug)]
+pub struct ClusterClock {
+    /// The agreed time minus [`steady_ms`].
+    offset_ms: AtomicI64,
+    step_count: AtomicU64,
+    is_wall_clock_wrong: AtomicBool,
+    /// By [`steady_ms`]: until when the metadata counts as current, and until when the wall clock also counts as right.
+    current_until_ms: AtomicI64,
+    permitted_until_ms: AtomicI64,
+}
+
+impl Default for ClusterClock {
+    /// Permits nothing until [`ClusterClock::permit`] is called.
+    fn default() -> Self {
+        Self::permitting_until(steady_ms())
+    }
+}
+
+impl ClusterClock {
+    /// For a program without a quorum: it follows the wall clock, and always permits expiry.
+    pub const fn unchecked() -> Self {
+        Self::permitting_until(i64::MAX)
+    }
+
+    const fn permitting_until(until_ms: i64) -> Self {
+        Self {
+            offset_ms: AtomicI64::new(NO_OFFSET),
+            step_count: AtomicU64::new(0),
+            is_wall_clock_wrong: AtomicBool::new(false),
+            current_until_ms: AtomicI64::new(until_ms),
+            permitted_until_ms: AtomicI64::new(until_ms),
+        }
+    }
+
+    /// The wall clock, unless it is far from the agreed time.
+    pub fn now_ms(&self) -> TimestampMs {
+        let (wall_ms, agreed_ms) = self.readings();
+        if wall_ms.abs_diff(agreed_ms) <= SKEW_MAX_MS { wall_ms } else { agreed_ms }
+    }
+
+    /// The time for stamping and validating records. After a step forward that the controller has not judged yet, it is the
+    /// wall clock: all clocks may have stepped, as when a laptop wakes up, and producers do not retry a refused timestamp.
+    #[inline]
+    pub fn record_time_ms(&self) -> TimestampMs {
+        let (wall_ms, agreed_ms) = self.readings();
+        let is_plausible = wall_ms.abs_diff(agreed_ms) <= SKEW_MAX_MS
+            || (wall_ms > agreed_ms && !self.is_wall_clock_wrong.load(Relaxed));
+        if is_plausible { wall_ms } else { agreed_ms }
+    }
+
+    /// The time by which data expires, or `None` while this node must delete nothing.
+    pub fn expiry_ms(&self) -> Option<TimestampMs> {
+        let (wall_ms, agreed_ms) = self.readings();
+        (steady_ms() < self.permitted_until_ms.load(Acquire)).then(|| wall_ms.min(agreed_ms))
+    }
+
+    /// Whether the configs are known to be current. That is enough for expiry by the monotonic clock.
+    pub fn has_current_metadata(&self) -> bool {
+        steady_ms() < self.current_until_ms.load(Acquire)
+    }
+
+    /// How long [`ClusterClock::expiry_ms`] has been `None`.
+    pub fn suspended_for(&self) -> Duration {
+        let length_ms = steady_ms().saturating_sub(self.permitted_until_ms.load(Acquire));
+        Duration::from_millis(u64::try_from(length_ms).unwrap_or(0))
+    }
+
+    /// Grows with each step of the agreed time.
+    pub fn step_count(&self) -> u64 {
+        self.step_count.load(Acquire)
+    }
+
+    pub fn set_agreed_time(&self, agreed_ms: TimestampMs, is_wall_clock_wrong: bool) {
+        let offset_ms = agreed_ms.saturating_sub(steady_ms());
+        let before_ms = self.offset_ms.swap(offset_ms, Release);
+        self.is_wall_clock_wrong.store(is_wall_clock_wrong, Relaxed);
+        if before_ms != NO_OFFSET && before_ms.abs_diff(offset_ms) >= STEP_MIN_MS {
+            self.step_count.fetch_add(1, Release);
+        }
+    }
+
+    /// The metadata counts as current until `until_ms`, by [`steady_ms`].
+    pub fn permit(&self, until_ms: TimestampMs, does_clock_agree: bool) {
+        self.current_until_ms.fetch_max(until_ms, Release);
+        if does_clock_agree {
+            self.permitted_until_ms.fetch_max(until_ms, Release);
+        }
+    }
+
+    /// The wall clock and the agreed time.
+    #[inline]
+    fn readings(&self) -> (TimestampMs, TimestampMs) {
+        let wall_ms = wall_ms();
+        match self.offset_ms.load(Acquire) {
+            NO_OFFSET => (wall_ms, wall_ms),
+            offset_ms => (wall_ms, offset_ms.saturating_add(steady_ms())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR_MS: i64 = 3_600_000;
+
+    fn hours_ahead(time_ms: TimestampMs) -> i64 {
+        (time_ms - wall_ms() + HOUR_MS / 2).div_euclid(HOUR_MS)
+    }
+
+    #[test]
+    fn nothing_expires_without_current_metadata_and_an_agreeing_clock() {
+        let clock = ClusterClock::default();
+        let state = || (clock.has_current_metadata(), clock.expiry_ms().is_some());
+        clock.permit(steady_ms(), true);
+        assert_eq!(state(), (false, false), "the permit has ended");
+        clock.permit(steady_ms() + HOUR_MS, false);
+        assert_eq!(state(), (true, false));
+        clock.permit(steady_ms() + HOUR_MS, true);
+        assert_eq!((state(), clock.suspended_for()), ((true, true), Duration::ZERO));
+    }
+
+    #[test]
+    fn a_stepped_wall_clock_neither_ages_data_nor_refuses_records() {
+        for (agreed, is_wrong, now, record, expiry) in [
+            (-9, false, -9, 0, -9),
+            (-9, true, -9, -9, -9),
+            (9, false, 9, 9, 0),
+            (0, false, 0, 0, 0),
+        ] {
+            let clock = ClusterClock::unchecked();
+            clock.set_agreed_time(wall_ms(), false);
+            clock.set_agreed_time(wall_ms() + agreed * HOUR_MS, is_wrong);
+            let found = [clock.now_ms(), clock.record_time_ms(), clock.expiry_ms().unwrap()];
+            assert_eq!(found.map(hours_ahead), [now, record, expiry], "{agreed} {is_wrong}");
+            assert_eq!(clock.step_count(), u64::from(agreed != 0));
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! A follower can have a later log start than its leader: an earlier leader deleted those records, or release 0.3.0 did on
+//! that follower. The leader's retention then checks whether the records have expired here too, and deletes those that have.
+
+use std::sync::atomic::Ordering;
+
+use super::super::{AppendError, ReadError};
+use super::PartitionLog;
+use crate::metadata::config::TopicSettings;
+use crate::types::log::info;
+use crate::types::time::now;
+use crate::types::{Offset, TimestampMs};
+
+impl PartitionLog {
+    /// In a broker, only a leader applies retention. Its followers adopt the log start.
+    #[doc(hidden)]
+    pub fn set_leader(&self, is_leader: bool) {
+        self.is_leader.store(is_leader, Ordering::Release);
+        self.check_follower_start(0);
+    }
+
+    /// Asks retention to delete the expired records below `start`, and returns whether it has done so. 0 withdraws the request.
+    #[doc(hidden)]
+    pub fn check_follower_start(&self, start: Offset) -> bool {
+        if self.follower_start.swap(start, Ordering::AcqRel) != start {
+            self.checked_follower_start.store(0, Ordering::Release);
+            if start > 0 {
+                self.dir().chores.add(|chores| chores.retention.set(&self.name, now()));
+            }
+        }
+        self.checked_follower_start.load(Ordering::Acquire) == start
+    }
+
+    /// Whether a follower was found to lack records that this log keeps.
+    #[doc(hidden)]
+    pub fn has_checked_follower_start(&self) -> bool {
+        self.checked_follower_start.load(Ordering::Acquire) > self.start_offset()
+    }
+
+    pub(super) fn applies_retention(&self) -> bool {
+        self.is_leader.load(Ordering::Acquire) || !self.dir().expiry.is_of_broker()
+    }
+
+    /// Does what [`PartitionLog::check_follower_start`] asks for. The caller must not hold the writer lock.
+    pub(super) fn adopt_follower_start(&self, now_ms: TimestampMs) -> Result<(), AppendError> {
+        let wanted = self.follower_start.load(Ordering::Acquire);
+        let (config, upper) = (self.settings(), wanted.min(self.high_watermark_checkpoint()));
+        let deletes = || config.cleanup_policy.delete && !self.is_tiered() && !self.has_uploads();
+        let mut raised = Ok(());
+        if upper > self.start_offset() && deletes() {
+            // Records that cannot be read have not been shown to be expired.
+            let start = self.first_retained(&config, now_ms, upper).unwrap_or(0);
+            if start > self.start_offset() {
+                info!(log = %self.name, from = self.start_offset(), to = start, "log start offset advanced by retention");
+                raised = self.raise_start_offset(start);
+            }
+        }
+        self.checked_follower_start.store(wanted, Ordering::Release);
+        raised
+    }
+
+    /// The first offset that retention keeps, at most `upper`. It goes by records, because replicas roll their segments at
+    /// different offsets.
+    fn first_retained(
+        &self,
+        config: &TopicSettings,
+        now_ms: TimestampMs,
+        upper: Offset,
+    ) -> Result<Offset, ReadError> {
+        self.keep_warm();
+        let segments = self.segments.load_full();
+        if let Ok(retention_bytes) = u64::try_from(config.retention_bytes) {
+            let mut kept_bytes = 0;
+            for segment in segments.iter().filter(|it| it.next_offset() > upper) {
+                let from =
+                    if segment.base_offset < upper { segment.position_of(upper)? } else { 0 };
+                kept_bytes += segment.size().saturating_sub(from);
+            }
+            if kept_bytes >= retention_bytes {
+                return Ok(upper);
+            }
+        }
+        if config.retention_ms < 0 {
+            return Ok(0);
+        }
+        let oldest_ms = now_ms.saturating_sub(config.retention_ms).max(0);
+        let mut upper = upper;
+        // The search below does not find records without a timestamp.
+        for segment in segments.iter().filter(|it| it.next_offset() > self.start_offset()) {
+            let is_unstamped = segment.base_offset < upper && segment.largest_timestamp_ms()? < 0;
+            if is_unstamped && segment.modified_ms()? >= oldest_ms {
+                upper = segment.base_offset;
+            }
+        }
+        Ok(self.find_by_timestamp(oldest_ms, upper)?.map_or(upper, |found| found.offset))
+    }
+}
