@@ -49,9 +49,8 @@ def arguments() -> argparse.Namespace:
 def run_scenario(args: argparse.Namespace, name: str, system: str, out: Path) -> Outcome:
     scenario = SCENARIOS[name]
     brokers = max(args.nodes, 4 if scenario.spares_controller and not args.dedicated else 3)
-    layout = Layout(
-        brokers, args.dedicated, args.tls, {"network.profile": "wan"} if args.wan else {}
-    )
+    settings = {"network.profile": "wan"} if args.wan else {}
+    layout = Layout(brokers, args.dedicated, args.tls, settings, scenario.has_small_disks)
     seconds = args.seconds or (100 if args.wan else scenario.seconds)
     out.mkdir(parents=True, exist_ok=True)
     for log in out.glob("*.log"):
@@ -74,6 +73,8 @@ def main() -> None:
         os.environ.pop(variable, None)
     outcomes, failures = [], []
     for name, system in product(args.scenarios, args.systems):
+        if system == "kafka" and not SCENARIOS[name].runs_on_kafka:
+            continue
         print(f"--- {name}, {system}")
         out = args.out / f"{name}-{system}"
         try:

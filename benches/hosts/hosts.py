@@ -1,6 +1,8 @@
 """A cluster of Kontiki or Apache Kafka with one network namespace per node."""
 
 import json
+import os
+import shutil
 import signal
 import subprocess
 import time
@@ -26,6 +28,7 @@ class Layout:
     dedicated: bool
     tls: bool
     settings: dict[str, str]
+    has_small_disks: bool = False
 
 
 class Hosts(Processes):
@@ -41,10 +44,17 @@ class Hosts(Processes):
         self.preload = ["env", f"LD_PRELOAD={shim()}", f"NAMES_DIR={root}"]
         self.bootstrap = ",".join(f"{host_name(it)}:{CLIENT_PORT}" for it in self.brokers)
         self.authority = Authority(root / "ca") if layout.tls else None
+        self.shifted: set[int] = set()
+        self.disks = [root / str(it) for it in self.nodes if layout.has_small_disks]
+        for disk in self.disks:
+            disk.mkdir()
+            run("mount", "-t", "tmpfs", "-o", "size=400m", "tmpfs", disk)
 
     def __exit__(self, *_: object) -> None:
         super().__exit__()
         self.network.close()
+        for disk in self.disks:
+            run("umount", disk)
 
     def server_command(self, node: int) -> list[str | Path]:
         raise NotImplementedError
@@ -108,6 +118,23 @@ class Hosts(Processes):
         for node in nodes:
             self.sync_file(node).write_text(str(ms))
 
+    def filler(self, node: int) -> Path:
+        return self.root / str(node) / "filler"
+
+    def fill_disk(self, node: int) -> None:
+        """Leaves half of the default log.dirs.min.free."""
+        with self.filler(node).open("wb") as file:
+            disk = shutil.disk_usage(self.filler(node))
+            os.posix_fallocate(file.fileno(), 0, disk.free - disk.total // 40)
+
+    def shift_clock(self, node: int, ms: int) -> None:
+        """Only for Kontiki, whose nodes read the shift from their standard input."""
+        pipe = self.processes[node].stdin
+        assert pipe
+        pipe.write(f"{ms}\n".encode())
+        pipe.flush()
+        self.shifted.add(node)
+
     def stall(self, node: int, seconds: float) -> None:
         self.processes[node].send_signal(signal.SIGSTOP)
         time.sleep(seconds)
@@ -117,6 +144,9 @@ class Hosts(Processes):
         self.network.repair()
         for node in self.nodes:
             self.sync_file(node).unlink(missing_ok=True)
+            self.filler(node).unlink(missing_ok=True)
+            if node in self.shifted:
+                self.shift_clock(node, 0)
             code = self.processes[node].poll()
             assert code in (None, -signal.SIGKILL), f"node {node} ended with exit code {code}"
             if code:

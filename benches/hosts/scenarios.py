@@ -14,6 +14,7 @@ from observers import Ideal
 from protocol import batch, produce, rotations
 
 PEER_PORT = f"tcp dport {{ {BROKER_PORT}, {CONTROLLER_PORT} }}"
+HOUR_MS = 3_600_000
 
 
 class Target(Flag):
@@ -126,6 +127,9 @@ class Scenario:
     hits_controller: bool = False
     # The active controller holds no replica, which takes a fourth node.
     spares_controller: bool = False
+    # Each node has a file system of its own, which can be filled.
+    has_small_disks: bool = False
+    runs_on_kafka: bool = True
 
 
 SCENARIOS = {
@@ -237,6 +241,25 @@ SCENARIOS = {
         Target.DISK | Target.BACK_OFF,
         lambda it: it.hosts.delay_syncs([it.node], 10_000),
         hits_controller=True,
+    ),
+    "full-disk": Scenario(
+        "Another program fills the leader's disk",
+        Target.PARTIAL,
+        lambda it: it.hosts.fill_disk(it.node),
+        has_small_disks=True,
+        runs_on_kafka=False,
+    ),
+    "clock-behind": Scenario(
+        "Leader's clock steps two hours back",
+        Target.PARTIAL,
+        lambda it: it.hosts.shift_clock(it.node, -2 * HOUR_MS),
+        runs_on_kafka=False,
+    ),
+    "clock-ahead": Scenario(
+        "Leader's clock steps eight days ahead",
+        Target.PARTIAL,
+        lambda it: it.hosts.shift_clock(it.node, 8 * 24 * HOUR_MS),
+        runs_on_kafka=False,
     ),
     "all-syncs": Scenario(
         "All nodes' syncs take 0.4 s",

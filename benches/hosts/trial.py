@@ -24,6 +24,8 @@ CAUSES = {
     "disk-slow",
     "disk-stalled",
     "link-broken",
+    "disk-full",
+    "clock-skew",
 }
 
 
