@@ -93,8 +93,7 @@ impl<'a> Wiring<'a> {
             Visibility { node_id, peers: peers.clone(), publication: publication.clone() };
         let markers = Arc::<Markers>::default();
         let isolation = Isolation::new(visibility.clone(), config.session_timeout);
-        let outcomes =
-            Arc::new(Outcomes::new(node_id, publication.clone(), isolation.clone(), logs.clone()));
+        let outcomes = Arc::new(Outcomes::new(node_id, publication.clone(), isolation.clone()));
         let coordinators = Coordinators::new(
             node_id,
             setup,

@@ -95,10 +95,11 @@ impl Service {
 
     /// A half-working node is not fenced, so the metadata counts it as a replica and a voter that can stand in.
     async fn faulty_node_beside(&self, node: NodeId) -> Option<String> {
-        match self.policy.monitor.as_ref()?.stop_blockers().await {
-            Ok(blockers) => {
-                other_fault(&blockers, node).or(Box::pin(self.full_disk_beside(node)).await)
-            }
+        let monitor = self.policy.monitor.as_ref()?;
+        let (blockers, full) =
+            join(monitor.stop_blockers(), Box::pin(self.full_disk_beside(node))).await;
+        match blockers {
+            Ok(blockers) => other_fault(&blockers, node).or(full),
             Err(unknown) => Some(unknown),
         }
     }

@@ -146,7 +146,7 @@ impl Broker {
                 format!("broker {node} cannot compact a log, which therefore keeps growing");
             found.add(Observation::new(&kinds::COMPACTION_FAILING, cause).on(node));
         }
-        self.work.outcomes.observe(found);
+        self.work.outcomes.observe(&self.logs, found);
         self.observe_expiry(found);
         self.coordinators.groups.observe(found);
         self.coordinators.transactions.observe(found);

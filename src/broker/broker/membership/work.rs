@@ -45,7 +45,7 @@ impl Worker for Work {
         BrokerOutcomes {
             full_directories: full.iter().map(|it| it.display().to_string()).collect(),
             are_all_full,
-            failing: self.outcomes.failing().into_iter().map(|it| it.0).collect(),
+            failing: self.outcomes.failing(&self.logs).into_iter().map(|it| it.0).collect(),
         }
     }
 

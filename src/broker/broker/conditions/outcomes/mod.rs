@@ -6,6 +6,7 @@
 mod series;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(in crate::broker) use self::series::Access;
 use self::series::{Failures, Series};
@@ -22,7 +23,8 @@ pub(in crate::broker) struct Outcomes {
     node_id: NodeId,
     publication: Arc<Publication>,
     isolation: Arc<Isolation>,
-    logs: LogDirs,
+    /// As last told. Partitions keep this struct alive, so it must not keep the log directories open.
+    has_full_disk: AtomicBool,
     failures: Failures,
 }
 
@@ -31,9 +33,9 @@ impl Outcomes {
         node_id: NodeId,
         publication: Arc<Publication>,
         isolation: Arc<Isolation>,
-        logs: LogDirs,
     ) -> Self {
-        Self { node_id, publication, isolation, logs, failures: Failures::default() }
+        let (has_full_disk, failures) = Default::default();
+        Self { node_id, publication, isolation, has_full_disk, failures }
     }
 
     #[inline]
@@ -56,17 +58,29 @@ impl Outcomes {
         let may_decline =
             || self.publication.applied_index() < image.index || self.isolation.is_suspected();
         if leads && !(error.code == ErrorCode::NotLeaderOrFollower && may_decline()) {
-            self.failures.on_error((id, access), error, self.has_full_disk(), time::now());
+            self.failures.on_error(
+                (id, access),
+                error,
+                self.has_full_disk.load(Ordering::Relaxed),
+                time::now(),
+            );
         }
     }
 
-    pub(in crate::broker) fn failing(&self) -> Vec<(TopicIdPartition, Access, Series)> {
-        self.failures.failing(self.has_full_disk(), time::now())
+    pub(in crate::broker) fn failing(
+        &self,
+        logs: &LogDirs,
+    ) -> Vec<(TopicIdPartition, Access, Series)> {
+        let has_full_disk = !logs.out_of_space().0.is_empty();
+        self.has_full_disk.store(has_full_disk, Ordering::Relaxed);
+        self.failures.failing(has_full_disk, time::now())
     }
 
-    pub(super) fn observe(&self, found: &mut Observations) {
+    pub(super) fn observe(&self, logs: &LogDirs, found: &mut Observations) {
         let (image, node) = (self.publication.image(), self.node_id);
-        for (id, access, series) in self.failing().into_iter().filter(|it| !it.2.is_of_full_disk) {
+        for (id, access, series) in
+            self.failing(logs).into_iter().filter(|it| !it.2.is_of_full_disk)
+        {
             let Some((topic, state)) = image.topic_and_partition(id) else { continue };
             let (kind, noun) = match access {
                 Access::Write => (&kinds::WRITES_FAILING, "writes"),
@@ -77,9 +91,5 @@ impl Outcomes {
             let cause = format!("{noun} on broker {node} {verb}: {}", series.message);
             found.add_replica(kind, node, (&topic.name, id.partition), &cause);
         }
-    }
-
-    fn has_full_disk(&self) -> bool {
-        !self.logs.out_of_space().0.is_empty()
     }
 }
