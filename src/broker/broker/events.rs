@@ -1,5 +1,6 @@
 //! What partitions ask of the broker: it notes it and wakes who does it.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::conditions::outcomes::{Access, Outcomes};
@@ -13,7 +14,7 @@ use super::ticks::Ticks;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::PartitionError;
 use crate::quorum::RecentWrites;
-use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicIdPartition};
+use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 #[derive(Debug)]
 pub(super) struct Events {
@@ -78,6 +79,10 @@ impl PartitionEvents for Events {
         let message = "appended records are not acknowledged, although enough replicas are in sync";
         let error = PartitionError::new(ErrorCode::UnknownServerError, message);
         self.outcomes.on_error(partition, Access::Write, &error);
+    }
+
+    fn follower_incomplete(&self, partition: TopicIdPartition, follower: NodeId, missing: Range<Offset>) {
+        self.outcomes.incomplete.note(partition, follower, missing);
     }
 
     fn comparison_wanted(&self, partition: TopicIdPartition) {

@@ -90,8 +90,7 @@ async fn a_follower_that_the_isr_needs_keeps_its_log_and_is_named() {
     site.nodes.kill(site.replicas[2]);
     site.log(1).raise_start_offset(4).unwrap();
     let leader = site.nodes.broker(site.replicas[0]).clone();
-    until("it is found", || leader.partition(site.id).unwrap().incomplete_follower().is_some())
-        .await;
+    until("it is found", || !leader.work.outcomes.incomplete.by_partition().is_empty()).await;
     let mut found = Observations::default();
     leader.observe(&mut found).await;
     let found =

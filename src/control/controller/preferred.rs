@@ -26,6 +26,7 @@ pub fn misplaced(
                 && settled.contains(first)
                 && partition.isr.contains(first)
                 && image.can_serve(*first, id)
+                && !image.is_incomplete(*first, id)
                 && !(unfit.contains(first) && image.is_tiered(&topic.name))
         })
     };
@@ -47,6 +48,10 @@ pub(super) fn elect(image: &MetadataImage, asked: Option<&[TopicIdPartition]>) -
         }
         if let Some(demotion) = demoted.get(&first) {
             let sentence = format!("the preferred replica {first} is demoted: {}", demotion.cause);
+            return refuse(ErrorCode::PreferredLeaderNotAvailable, sentence);
+        }
+        if image.is_incomplete(first, id) {
+            let sentence = format!("the preferred replica {first} lacks the leader's first records");
             return refuse(ErrorCode::PreferredLeaderNotAvailable, sentence);
         }
         if unfit.contains(&first) && image.is_tiered(&topic.name) {

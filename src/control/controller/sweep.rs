@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::partition_change::{Rules, partition_change, verified_change};
 use crate::metadata::config::MinIsr;
+use crate::metadata::incomplete::IncompleteReplicas;
 use crate::metadata::{
     MetadataImage, MetadataRecord, PartitionChangeRecord, PartitionImage, TopicImage,
 };
@@ -27,6 +28,8 @@ pub(super) struct Sweep<'a> {
     pub unclean: Unclean,
     /// These become leaders only if no other member of the ISR can.
     pub demoted: Vec<NodeId>,
+    /// Some partition has [`IncompleteReplicas`], which come after even those.
+    pub has_incomplete: bool,
 }
 
 /// When a replica leads that lacks acknowledged records, rather than nobody.
@@ -52,6 +55,7 @@ impl<'a> Sweep<'a> {
             prefers_first: false,
             unclean: Unclean::WhereConfigured,
             demoted: image.demotions().into_keys().collect(),
+            has_incomplete: !image.rows::<IncompleteReplicas>().is_empty(),
         }
     }
 }
@@ -94,7 +98,7 @@ impl Sweep<'_> {
                 if outcomes.len() >= OUTCOMES_MAX {
                     outcomes.clear();
                 }
-                let state = if old.replicas.iter().all(|node| self.image.is_online(*node, id)) {
+                let state = if !self.has_incomplete && old.replicas.iter().all(|node| self.image.is_online(*node, id)) {
                     let key = (Arc::as_ptr(old), min_isr.0, allows_unclean);
                     outcomes.entry(key).or_insert_with(decide).clone()
                 } else {
@@ -125,11 +129,14 @@ impl Sweep<'_> {
         min_isr: MinIsr,
     ) -> Option<Arc<PartitionImage>> {
         let can_lead = |node| (self.acceptable)(node) && self.image.is_online(node, id);
-        // Only a member that stays in sync counts, so a move is left to the judge.
-        let has_choice = !self.demoted.is_empty()
-            && !wanted.is_moving()
-            && wanted.isr.iter().any(|it| !self.demoted.contains(it) && can_lead(*it));
-        let is_avoided = |node| has_choice && node != old.leader && self.demoted.contains(&node);
+        let is_incomplete = |node| self.has_incomplete && self.image.is_incomplete(node, id);
+        let is_unfit = |node| self.demoted.contains(&node) || is_incomplete(node);
+        let has_other_than = |is_avoided: &dyn Fn(NodeId) -> bool| {
+            wanted.isr.iter().any(|it| !wanted.removing.contains(it) && !is_avoided(*it) && can_lead(*it))
+        };
+        let avoids_unfit = !self.demoted.is_empty() && has_other_than(&is_unfit);
+        let avoids_incomplete = self.has_incomplete && has_other_than(&is_incomplete);
+        let is_avoided = |node| node != old.leader && (avoids_unfit && is_unfit(node) || avoids_incomplete && is_incomplete(node));
         let rules = Rules {
             acceptable: &|node| can_lead(node) && !is_avoided(node),
             unclean_shutdown: self.unclean_shutdown,

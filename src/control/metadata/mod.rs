@@ -9,6 +9,7 @@
 pub mod config;
 mod delta;
 pub mod demotion;
+pub mod incomplete;
 pub mod envelope;
 mod explain;
 mod format_level;

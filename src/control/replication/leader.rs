@@ -333,8 +333,15 @@ impl Leader {
             // A crash may have taken that log start, and it is not sent again.
             remote.uncompared_end = 0;
         }
+        // A follower that cannot append keeps subscribing at the same offset. That must not count as a sign of life.
+        let is_stuck = remote.broker_epoch == Some(fetch.session.broker_epoch)
+            && remote.end_offset() == Some(fetch.ends.end)
+            && fetch.ends.end < self.ends.end
+            && self.isr.committed().contains(&fetch.node);
         remote.start_session(fetch.session, fetch.ends);
-        remote.on_report(self.ends.end, context.now);
+        if !is_stuck {
+            remote.on_report(self.ends.end, context.now);
+        }
         Ok(self.settle(context))
     }
 

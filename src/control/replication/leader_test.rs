@@ -348,6 +348,31 @@ fn a_silent_member_is_proposed_for_removal_and_counts_until_it_is_out() {
 }
 
 #[test]
+fn a_member_that_only_subscribes_again_is_silent() {
+    let mut case = in_step();
+    let _ = case.log(15, 15);
+    let _ = case.ack(2, 15, 15);
+    assert_eq!(case.tick_after(1400), NONE);
+    let _ = case.subscribe(3, 10);
+    assert_eq!(case.tick_after(200), PROPOSE);
+    assert_eq!(case.proposed(), [(1, 10), (2, 20)]);
+}
+
+#[test]
+fn a_follower_that_was_told_to_copy_again_joins_only_with_its_next_subscription() {
+    let mut case = Case::new(&[1, 2]);
+    case.leader.doubt_start(NodeId(3));
+    assert_eq!(case.subscribe_with(3, |fetch| fetch.ends.start = 4), Ok(NONE));
+    case.leader.judge_starts(&[NodeId(3)], true);
+    // Retention has caught up meanwhile, but the order may still be on its way.
+    case.leader.judge_starts(&[], false);
+    assert_eq!(case.tick_after(100), NONE);
+    assert_eq!(case.subscribe(3, 10), NONE);
+    case.leader.judge_starts(&[], false);
+    assert_eq!(case.tick_after(100), PROPOSE);
+}
+
+#[test]
 fn who_could_not_be_heard_was_not_silent() {
     let mut case = in_step();
     let _ = case.log(15, 15);

@@ -24,6 +24,7 @@ pub struct ClusterClock {
     /// The agreed time minus [`steady_ms`].
     offset_ms: AtomicI64,
     step_count: AtomicU64,
+    has_agreed_time: AtomicBool,
     is_wall_clock_wrong: AtomicBool,
     /// By [`steady_ms`]: until when the metadata counts as current, and until when the wall clock also counts as right.
     current_until_ms: AtomicI64,
@@ -47,6 +48,7 @@ impl ClusterClock {
         Self {
             offset_ms: AtomicI64::new(NO_OFFSET),
             step_count: AtomicU64::new(0),
+            has_agreed_time: AtomicBool::new(false),
             is_wall_clock_wrong: AtomicBool::new(false),
             current_until_ms: AtomicI64::new(until_ms),
             permitted_until_ms: AtomicI64::new(until_ms),
@@ -91,7 +93,20 @@ impl ClusterClock {
         self.step_count.load(Acquire)
     }
 
+    /// While no majority agrees. A node that has never known an agreed time goes by the latest clock, because what is stamped
+    /// too late is only kept longer.
+    pub fn set_disputed_time(&self, latest_ms: TimestampMs) {
+        if !self.has_agreed_time.load(Relaxed) {
+            self.set_time(latest_ms, false);
+        }
+    }
+
     pub fn set_agreed_time(&self, agreed_ms: TimestampMs, is_wall_clock_wrong: bool) {
+        self.has_agreed_time.store(true, Relaxed);
+        self.set_time(agreed_ms, is_wall_clock_wrong);
+    }
+
+    fn set_time(&self, agreed_ms: TimestampMs, is_wall_clock_wrong: bool) {
         let offset_ms = agreed_ms.saturating_sub(steady_ms());
         let before_ms = self.offset_ms.swap(offset_ms, Release);
         self.is_wall_clock_wrong.store(is_wall_clock_wrong, Relaxed);
@@ -139,6 +154,16 @@ mod tests {
         assert_eq!(state(), (true, false));
         clock.permit(steady_ms() + HOUR_MS, true);
         assert_eq!((state(), clock.suspended_for()), ((true, true), Duration::ZERO));
+    }
+
+    #[test]
+    fn without_a_majority_a_node_keeps_the_last_agreed_time_or_takes_the_latest() {
+        let clock = ClusterClock::default();
+        clock.set_disputed_time(wall_ms() + 9 * HOUR_MS);
+        assert_eq!([clock.now_ms(), clock.record_time_ms()].map(hours_ahead), [9, 9]);
+        clock.set_agreed_time(wall_ms(), false);
+        clock.set_disputed_time(wall_ms() + 9 * HOUR_MS);
+        assert_eq!([clock.now_ms(), clock.record_time_ms()].map(hours_ahead), [0, 0]);
     }
 
     #[test]

@@ -166,7 +166,7 @@ impl Broker {
         let node = self.node_id();
         if self.clock().suspended_for() >= SUSPENSION_MAX {
             let lacking = if self.clock().has_current_metadata() {
-                "no majority of the nodes agrees with its wall clock"
+                "too few running nodes agree with its wall clock"
             } else {
                 "no active controller confirms that its metadata is current"
             };
@@ -174,20 +174,6 @@ impl Broker {
                 "broker {node} applies no retention, compaction or other expiry, because {lacking}"
             );
             found.add(Observation::new(&kinds::EXPIRY_SUSPENDED, cause).on(node));
-        }
-        for partition in self.registry.all().values() {
-            let Some((follower, start)) = partition.incomplete_follower() else { continue };
-            let (name, own_start) = (partition.name(), partition.log().start_offset());
-            let cause = format!(
-                "the replica on broker {follower} lacks offsets {own_start} to {}, which would be deleted if it led",
-                start - 1
-            );
-            found.add_replica(
-                &kinds::REPLICA_INCOMPLETE,
-                follower,
-                (&name.topic, name.partition),
-                &cause,
-            );
         }
     }
 

@@ -11,10 +11,10 @@ use super::View;
 use crate::broker::{Broker, Partition};
 use crate::controller::link::{MirrorUpdate, UpdateMirrors};
 use crate::metadata::link::{CutOver, Mirror};
+use crate::types::LeaderEpoch;
 use crate::types::log::{info, warn};
 use crate::types::probes::regressed;
 use crate::types::tasks::timeout;
-use crate::types::{LeaderEpoch, time};
 
 /// Between two looks at partitions that wait for their followers.
 const POLL: Duration = Duration::from_millis(20);
@@ -86,5 +86,9 @@ fn step(partition: &Partition, epoch: LeaderEpoch) -> Option<Mirror> {
             CutOver { offset: end, aborted, own_from, leader_epoch: epoch }
         }
     };
-    Some(Mirror { cut_over: Some(cut_over), current_ms: time::wall_ms(), ..role.row.next() })
+    Some(Mirror {
+        cut_over: Some(cut_over),
+        current_ms: partition.log().with_clock(|it| it.now_ms()),
+        ..role.row.next()
+    })
 }

@@ -38,6 +38,9 @@ pub trait PartitionEvents: Send + Sync {
     /// Writes wait, and have made no progress for longer than a slow follower can explain. Repeated at each tick.
     #[doc(hidden)]
     fn writes_stuck(&self, _partition: TopicIdPartition) {}
+    /// A follower lacks these offsets, and stays in the ISR because that needs it. Repeated at each tick.
+    #[doc(hidden)]
+    fn follower_incomplete(&self, _partition: TopicIdPartition, _follower: NodeId, _missing: std::ops::Range<crate::types::Offset>) {}
     /// Put the partition into the set that is ticked, every 100 ms or so.
     fn tick_wanted(&self, partition: TopicIdPartition);
 }

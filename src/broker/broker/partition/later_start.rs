@@ -76,6 +76,11 @@ impl Partition {
         let Some(leader) = state.replica.leader_mut().filter(|it| it.has_later_starts()) else {
             return;
         };
+        let lacking = leader.remotes().iter().filter(|it| it.start_state() == StartState::Lacking);
+        for remote in lacking.filter(|_| leader.pending_alter().is_none()) {
+            let missing = self.log.start_offset()..remote.start_offset().unwrap_or(0);
+            self.events.follower_incomplete(self.id, remote.node, missing);
+        }
         let starts = leader.remotes().iter().filter(|it| it.session.is_some());
         let starts = Vec::from_iter(starts.filter_map(|it| Some((it.node, it.start_offset()?))));
         let later = || starts.iter().filter(|(node, start)| self.is_later_start(*node, *start));
@@ -95,16 +100,6 @@ impl Partition {
                 let _ = post(&stream.outbox, stream.slot, &Sealed::new(&push));
             }
         }
-    }
-
-    /// As leader: a follower that lacks records and stays in the ISR, which needs it, and its log start.
-    pub(in crate::broker) fn incomplete_follower(&self) -> Option<(NodeId, Offset)> {
-        (self.log.has_checked_follower_start() && self.is_responsive()).then(|| {
-            let mut state = self.state.lock();
-            let mut remotes = state.replica.leader_mut()?.remotes().iter();
-            let found = remotes.find(|it| it.start_state() == StartState::Lacking)?;
-            Some((found.node, found.start_offset()?))
-        })?
     }
 }
 

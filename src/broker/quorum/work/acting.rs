@@ -159,7 +159,7 @@ impl ControllerLoop {
             Ruling::BucketFault(node_id) => {
                 warn!(%node_id, "a broker cannot use the bucket; moving its work to others");
             }
-            Ruling::Reroute(_) | Ruling::EndBucketFault(_) => {}
+            Ruling::Reroute(_) | Ruling::EndBucketFault(_) | Ruling::Incomplete(_) => {}
         }
         let (answering, answer) = oneshot::channel();
         let call = ControllerCall::new("controller", ruling.to_request());

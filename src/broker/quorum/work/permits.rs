@@ -22,8 +22,11 @@ impl Permits {
         if now_ms >= until_ms {
             return;
         }
-        if let Some(agreed_ms) = permit.agreed_time_ms {
-            self.clock.set_agreed_time(agreed_ms, permit.clock == ClockVerdict::Wrong);
+        match permit.agreed_time_ms {
+            Some(agreed_ms) => {
+                self.clock.set_agreed_time(agreed_ms, permit.clock == ClockVerdict::Wrong)
+            }
+            None => self.clock.set_disputed_time(permit.latest_time_ms),
         }
         let mut pending = self.pending.lock();
         pending.retain(|(_, until_ms)| now_ms < *until_ms);
@@ -52,6 +55,7 @@ mod tests {
         let permit = |metadata_index| Permit {
             metadata_index,
             agreed_time_ms: Some(time::wall_ms()),
+            latest_time_ms: time::wall_ms(),
             clock: ClockVerdict::Agrees,
         };
         permits.add(permit(3), now_ms);

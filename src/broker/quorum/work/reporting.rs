@@ -101,8 +101,13 @@ impl Inner {
             && !image.brokers.is_empty()
             && self.gate.is_confirmed()
         {
-            let (agreed_time_ms, clock) = (Some(time::wall_ms()), ClockVerdict::Agrees);
-            let permit = Permit { metadata_index: image.index, agreed_time_ms, clock };
+            let now_ms = time::wall_ms();
+            let permit = Permit {
+                metadata_index: image.index,
+                agreed_time_ms: Some(now_ms),
+                latest_time_ms: now_ms,
+                clock: ClockVerdict::Agrees,
+            };
             work.permits.add(permit, self.end_of_permit_ms());
         }
         work.grant_applied_permits(image.index);

@@ -39,6 +39,10 @@ impl Clocks {
         Some(self.agreed_offset_ms?.saturating_add(millis(now)))
     }
 
+    pub(super) fn latest_ms(&self, now: Duration) -> TimestampMs {
+        self.offsets_ms.values().max().map_or(0, |it| it.saturating_add(millis(now)))
+    }
+
     pub(super) fn agrees(&self, node: NodeId) -> bool {
         let offsets = self.offsets_ms.get(&node).zip(self.agreed_offset_ms);
         offsets.is_some_and(|(own, agreed)| own.abs_diff(agreed) <= SKEW_MAX_MS)

@@ -3,6 +3,7 @@
 use super::*;
 use crate::codec::testing::Golden;
 use crate::metadata::demotion::AUTO_DEMOTION;
+use crate::metadata::incomplete::IncompleteReplicas;
 use crate::metadata::test_support::{apply, image_with_topic, nodes, partition, topic_records};
 use crate::metadata::{FORMAT_FEATURE, MetadataRecord, PartitionChangeRecord, PartitionImage};
 use crate::types::ConfigResource;
@@ -452,6 +453,32 @@ fn a_failing_partition_tries_each_replica_once_and_demotes_no_broker() {
         world.expect(leader, &[1, 2, 3], &[]);
     }
     assert!(!world.judge.trusts(NodeId(1), ms(1000), world.now));
+    world.outcomes[0].failing.clear();
+    world.run(60_000);
+    world.expect(3, &[1, 2, 3], &[]);
+}
+
+#[test]
+fn a_replica_that_lacks_records_is_passed_over_even_for_a_demoted_one() {
+    let mut world = World::new();
+    let id = world.image.topic("t").unwrap().partition_ids().next().unwrap();
+    let fence = |world: &mut World, node| {
+        let epoch = world.image.broker(NodeId(node)).unwrap().broker_epoch;
+        let records = crate::controller::brokers::fence(&world.image, NodeId(node), epoch).records;
+        apply(&mut world.image, records);
+    };
+    for leader in [0, 2] {
+        world.outcomes[leader].incomplete.insert(id, IncompleteReplicas([NodeId(2)].into()));
+    }
+    world.clocks_ahead_ms[2] = 7_200_000;
+    world.run(1500);
+    fence(&mut world, 1);
+    world.run(1500);
+    world.expect(3, &[2, 3], &[3]);
+    world.outcomes[2].incomplete.clear();
+    world.run(300);
+    assert_eq!(world.partition().leader, NodeId(2));
+    assert!(world.image.rows::<IncompleteReplicas>().is_empty());
 }
 
 #[test]
@@ -471,6 +498,7 @@ fn reports_and_rulings_match_their_golden_bytes() {
         .with::<Option<Standing>>("Standing")
         .with::<WorkReportV2>("WorkReportV2")
         .with::<Option<(Standing, Option<Permit>)>>("StandingV2")
+        .with::<IncompleteReplicas>("IncompleteReplicas")
         .with::<ListFindings>("ListFindings")
         .with::<Option<Vec<Finding>>>("Findings")
         .with::<Ruling>("Ruling")

@@ -9,6 +9,7 @@ mod buckets;
 mod clocks;
 #[cfg(test)]
 mod judge_test;
+mod partitions;
 mod report;
 mod routes;
 mod ruling;
@@ -18,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use self::clocks::{Clocks, Electorate};
+use self::partitions::Attempts;
 pub use self::report::{
     BrokerOutcomes, BrokerWork, BucketChecks, ClockVerdict, Finding, ListFindings, Permit, Stall,
     Standing, StreamFailure, WorkReport, WorkReportV2,
@@ -53,6 +55,7 @@ pub struct Judge {
     routed: Option<(MetadataIndex, Obstacles)>,
     findings: Vec<Finding>,
     clocks: Clocks,
+    attempts: Attempts,
 }
 
 #[derive(Debug)]
@@ -78,7 +81,8 @@ pub struct Verdict {
 
 impl Judge {
     pub fn new(controller: NodeId, session: Duration) -> Self {
-        let (reports, since, last_failed, restored, routed, findings, clocks) = Default::default();
+        let (reports, since, last_failed, restored, routed, findings, clocks, attempts) =
+            Default::default();
         Self {
             controller,
             session,
@@ -89,6 +93,7 @@ impl Judge {
             routed,
             findings,
             clocks,
+            attempts,
         }
     }
 
@@ -131,7 +136,12 @@ impl Judge {
         } else {
             ClockVerdict::Unsettled
         };
-        Permit { metadata_index: image.index, agreed_time_ms: self.clocks.agreed_ms(now), clock }
+        Permit {
+            metadata_index: image.index,
+            agreed_time_ms: self.clocks.agreed_ms(now),
+            latest_time_ms: self.clocks.latest_ms(now),
+            clock,
+        }
     }
 
     /// Whether the broker's reports cover its disks.
@@ -197,17 +207,14 @@ impl Judge {
                 present.iter().any(|it| (it.node, it.symptom) == (node, Symptom::StalledDisk));
             if hangs { Symptom::StalledDisk } else { symptom }
         };
-        let obstacles = Obstacles {
+        let mut obstacles = Obstacles {
             demoted: demotions.iter().map(|(node, it)| (*node, worst(*node, it.symptom))).gather(),
             informed: working.iter().copied().filter(|it| !is_stale(it)).gather(),
             streams: views
                 .failing_streams()
                 .map(|(follower, leader, it)| ((follower, leader), it.length >= 4 * self.session))
                 .gather(),
-            failing: views
-                .outcomes()
-                .flat_map(|(node, it)| it.failing.iter().map(move |id| (*id, node)))
-                .gather(),
+            failing: BTreeSet::new(),
             without_room: views
                 .outcomes()
                 .filter(|(_, it)| it.are_all_full)
@@ -216,7 +223,10 @@ impl Judge {
             unfit_for_tiers: image.unfit_for_tiers(),
             with_bucket: views.with_bucket(),
         };
-        let of_buckets = views.bucket_ruling(image);
+        let (of_buckets, of_replicas) =
+            (views.bucket_ruling(image), views.incomplete_ruling(image));
+        let failing = views.failing_partitions();
+        obstacles.failing = self.attempts.update(&failing, now);
         for node in demotions.keys() {
             let is_failing = !working.contains(node)
                 || present.iter().any(|it| it.node == *node && it.is_blamed);
@@ -224,10 +234,10 @@ impl Judge {
                 self.last_failed.insert(*node, now);
             }
         }
-        self.last_failed.extend(obstacles.failing.iter().map(|(_, node)| (*node, now)));
+        self.last_failed.extend(failing.iter().map(|(_, node)| (*node, now)));
         self.keep_lasting(present, &demotions, now);
         let is_at_fault = self.findings.iter().any(|it| it.node == self.controller && it.is_blamed);
-        let mut ruling = self.restoration(image, &demotions, now);
+        let mut ruling = of_replicas.or_else(|| self.restoration(image, &demotions, now));
         if image.demotes() {
             ruling = ruling
                 .or_else(|| self.demotion(image, &demotions, &working, now))

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::metadata::demotion::{OUTCOMES_LEVEL, Symptom, schema};
+use crate::metadata::incomplete::IncompleteReplicas;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::{BrokerEpoch, MetadataIndex, NodeId, TimestampMs, TopicIdPartition};
 
@@ -44,6 +45,8 @@ pub struct BrokerOutcomes {
     pub are_all_full: bool,
     /// The partitions whose writes or reads have kept failing while this broker led them.
     pub failing: BTreeSet<TopicIdPartition>,
+    /// Of the partitions that it leads.
+    pub incomplete: BTreeMap<TopicIdPartition, IncompleteReplicas>,
 }
 
 /// Lets a node expire data for one broker session from the sending of its report.
@@ -53,6 +56,8 @@ pub struct Permit {
     pub metadata_index: MetadataIndex,
     /// `None` while no majority of the clocks agrees.
     pub agreed_time_ms: Option<TimestampMs>,
+    /// The clock that is furthest ahead.
+    pub latest_time_ms: TimestampMs,
     pub clock: ClockVerdict,
 }
 

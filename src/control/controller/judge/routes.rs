@@ -8,7 +8,7 @@ use crate::metadata::{InternalTopic, MetadataImage, PartitionImage};
 use crate::types::{NodeId, TopicIdPartition};
 
 /// Partitions in one ruling.
-const REROUTES_MAX: usize = 4000;
+pub(super) const REROUTES_MAX: usize = 4000;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Obstacles {
@@ -116,7 +116,9 @@ impl Obstacles {
                 Some(_) => is_blocked || is_stalled || fails(old),
             };
             let candidates = informed()
-                .filter(|it| state.isr.contains(it) || is_eligible(*it))
+                .filter(|it| {
+                    (state.isr.contains(it) || is_eligible(*it)) && !image.is_incomplete(*it, id)
+                })
                 .filter(|it| {
                     is_better(it) && (is_stalled || !(fails(*it) || self.without_room.contains(it)))
                 })
@@ -130,6 +132,7 @@ impl Obstacles {
                     && !self.demoted.contains_key(it)
                     && !self.lacks_link(*it)
                     && !fails(*it)
+                    && !image.is_incomplete(*it, id)
             };
             serving().filter(is_fit).find(|it| state.isr.contains(it)).unwrap_or(old)
         } else {

@@ -8,6 +8,7 @@ use crate::controller::envelope::{Access, Request};
 use crate::controller::sweep::{Sweep, Unclean};
 use crate::controller::{DecisionContext, Refusal, brokers};
 use crate::metadata::demotion::{Demotion, schema};
+use crate::metadata::incomplete::IncompleteReplicas;
 use crate::metadata::tier::BucketFault;
 use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use crate::protocol::envelope::{Message, Schema};
@@ -21,6 +22,8 @@ pub enum Ruling {
     Reroute(Vec<Reroute>),
     BucketFault(NodeId),
     EndBucketFault(NodeId),
+    /// From format level 8 on. `None` removes the row.
+    Incomplete(Vec<(TopicIdPartition, Option<IncompleteReplicas>)>),
 }
 
 /// Has no effect if the partition has changed since.
@@ -68,6 +71,9 @@ impl Request for Ruling {
             Self::Restore(node) => format!("end the demotion of broker {node}"),
             Self::BucketFault(node) => format!("take the work in the bucket from broker {node}"),
             Self::EndBucketFault(node) => format!("let broker {node} work in the bucket again"),
+            Self::Incomplete(all) => {
+                format!("note the incomplete replicas of {}", count(all.len(), "partition"))
+            }
             Self::Reroute(all) => {
                 format!("avoid a failing node or link in {}", count(all.len(), "partition"))
             }
@@ -91,6 +97,10 @@ impl Ruling {
             Self::Restore(node) => vec![MetadataRecord::remove_row::<Demotion>(node)],
             Self::BucketFault(node) => vec![MetadataRecord::put_row(node, &BucketFault)],
             Self::EndBucketFault(node) => vec![MetadataRecord::remove_row::<BucketFault>(node)],
+            Self::Incomplete(all) => Vec::from_iter(all.iter().map(|(id, row)| match row {
+                Some(row) => MetadataRecord::put_row(id, row),
+                None => MetadataRecord::remove_row::<IncompleteReplicas>(id),
+            })),
             Self::Reroute(all) => all.iter().filter_map(|it| it.record(image)).collect(),
         }
     }

@@ -267,6 +267,9 @@ fn time_aborts_and_forgets() {
         let expected = (*state == Ongoing).then_some((PrepareAbort, producer(7, 7)));
         assert_eq!(records, expected.into_iter().collect::<Vec<_>>());
 
+        let from_future = |ahead_ms| shard.time_out(NOW - 1000 - ahead_ms).count();
+        assert_eq!((from_future(600_000), from_future(600_001)), (0, records.len()));
+
         let idle_ms = NOW - 500 + 7000;
         assert_eq!(shard.expired(idle_ms - 1, 7000).count(), 0);
         let is_idle = matches!(state, Empty | CompleteCommit | CompleteAbort);

@@ -5,12 +5,17 @@ use std::sync::Arc;
 use super::{State, Transaction, Transactions};
 use crate::types::TimestampMs;
 
+/// Far more than the clocks of two coordinators may differ.
+const FUTURE_MAX_MS: TimestampMs = 600_000;
+
 impl Transactions {
     /// Aborts what is open for longer than its producer said.
     pub fn time_out(&self, now_ms: TimestampMs) -> impl Iterator<Item = (&Arc<str>, Transaction)> {
         self.open().filter_map(move |(id, transaction)| {
             let end_ms = transaction.started_ms.saturating_add(i64::from(transaction.timeout_ms));
-            let is_late = transaction.state == State::Ongoing && end_ms < now_ms;
+            // A clock that was wrong has stamped it, and it would hold up consumers until that time comes.
+            let is_from_future = transaction.started_ms > now_ms.saturating_add(FUTURE_MAX_MS);
+            let is_late = transaction.state == State::Ongoing && (end_ms < now_ms || is_from_future);
             is_late.then(|| (id, transaction.fenced(now_ms)))
         })
     }

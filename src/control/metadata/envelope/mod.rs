@@ -15,6 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::demotion::Demotion;
+use super::incomplete::IncompleteReplicas;
 use super::link::{Link, LinkAdditions, LinkedAcl, LinkedSetting, Mirror, MirrorTopic, Truncation};
 use super::tables::{self, Configs, Table};
 use super::tier::{
@@ -41,6 +42,7 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<LinkAdditions>(),
     table::<Truncation>(),
     table::<LinkedSetting>(),
+    table::<IncompleteReplicas>(),
     #[cfg(any(test, feature = "testing"))]
     table::<testing::NoteV1>(),
     #[cfg(any(test, feature = "testing"))]

@@ -30,12 +30,6 @@ impl PartitionLog {
         self.checked_follower_start.load(Ordering::Acquire) == start
     }
 
-    /// Whether a follower was found to lack records that this log keeps.
-    #[doc(hidden)]
-    pub fn has_checked_follower_start(&self) -> bool {
-        self.checked_follower_start.load(Ordering::Acquire) > self.start_offset()
-    }
-
     pub(super) fn applies_retention(&self) -> bool {
         self.is_leader.load(Ordering::Acquire) || !self.dir().expiry.is_of_broker()
     }

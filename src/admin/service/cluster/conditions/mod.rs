@@ -114,15 +114,15 @@ fn numbers(found: &Observation) -> &[i32] {
 }
 
 fn partitions_line(group: &[Observation]) -> String {
-    let (mut total, mut shown) = (0, Vec::new());
+    let (mut total, mut shown, mut seen) = (0, Vec::new(), BTreeSet::new());
     for found in group {
-        total += if let Scope::HiddenPartitions(hidden) = found.scope {
-            hidden
-        } else {
-            numbers(found).len()
-        };
+        // Several brokers can report one partition.
+        let is_new = |number: &&i32| seen.insert((found.topic(), **number));
+        let numbers = Vec::from_iter(numbers(found).iter().filter(is_new));
+        total +=
+            if let Scope::HiddenPartitions(hidden) = found.scope { hidden } else { numbers.len() };
         let (topic, room) = (found.topic().unwrap_or_default(), NAMES_MAX - shown.len());
-        shown.extend(numbers(found).iter().take(room).map(|number| format!("{topic}-{number}")));
+        shown.extend(numbers.iter().take(room).map(|number| format!("{topic}-{number}")));
     }
     let which = match total - shown.len() {
         _ if shown.is_empty() => "in topics that this user may not describe".to_owned(),

@@ -3,11 +3,13 @@
 //! An error counts as a failure of the broker unless its code is known to have another cause. So a fault that no other check
 //! knows still raises a condition, and the controller still moves the partition's leader.
 
+mod incomplete;
 mod series;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use self::incomplete::IncompleteFollowers;
 pub(in crate::broker) use self::series::Access;
 use self::series::{Failures, Series};
 use super::{Observations, kinds};
@@ -26,6 +28,7 @@ pub(in crate::broker) struct Outcomes {
     /// As last told. Partitions keep this struct alive, so it must not keep the log directories open.
     has_full_disk: AtomicBool,
     failures: Failures,
+    pub(in crate::broker) incomplete: IncompleteFollowers,
 }
 
 impl Outcomes {
@@ -34,8 +37,8 @@ impl Outcomes {
         publication: Arc<Publication>,
         isolation: Arc<Isolation>,
     ) -> Self {
-        let (has_full_disk, failures) = Default::default();
-        Self { node_id, publication, isolation, has_full_disk, failures }
+        let (has_full_disk, failures, incomplete) = Default::default();
+        Self { node_id, publication, isolation, has_full_disk, failures, incomplete }
     }
 
     #[inline]
@@ -78,6 +81,7 @@ impl Outcomes {
 
     pub(super) fn observe(&self, logs: &LogDirs, found: &mut Observations) {
         let (image, node) = (self.publication.image(), self.node_id);
+        self.incomplete.observe(&image, found);
         for (id, access, series) in
             self.failing(logs).into_iter().filter(|it| !it.2.is_of_full_disk)
         {

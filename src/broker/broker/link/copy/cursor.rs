@@ -381,7 +381,8 @@ impl Cursor {
         (source_start, gap_end): (Offset, Offset),
         sent_ms: TimestampMs,
     ) -> Result<usize, Trouble> {
-        let (log, now_ms) = (self.partition.log().clone(), time::wall_ms());
+        let (log, now_ms) =
+            (self.partition.log().clone(), self.partition.log().with_clock(|it| it.now_ms()));
         let (settings, start, end) = (log.settings(), log.first_offset(), log.end_offset());
         let is_late = verdict::is_late(self.current_ms, now_ms, settings.delete_retention_ms)
             && (settings.cleanup_policy.compact || self.compaction != Compaction::Known(false));

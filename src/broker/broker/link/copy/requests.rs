@@ -195,7 +195,9 @@ impl Copier {
 
 impl Asked {
     fn of(cursors: &[&Cursor]) -> Self {
-        let mut asked = Self { sent_ms: time::wall_ms(), ..Self::default() };
+        let sent_ms =
+            cursors.first().map_or(0, |it| it.partition.log().with_clock(|clock| clock.now_ms()));
+        let mut asked = Self { sent_ms, ..Self::default() };
         for cursor in cursors {
             let (id, name) = (cursor.partition.id(), &cursor.partition.name().topic);
             asked.tickets.insert(id, cursor.ticket);

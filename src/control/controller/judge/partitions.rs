@@ -1,0 +1,56 @@
+//! What leaders report about single partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::routes::REROUTES_MAX;
+use super::ruling::Ruling;
+use super::symptoms::Views;
+use crate::metadata::MetadataImage;
+use crate::metadata::incomplete::IncompleteReplicas;
+use crate::types::gather::Gather;
+use crate::types::{NodeId, TopicIdPartition};
+
+/// While a partition keeps failing, it returns to a broker on which it has failed only after this.
+const RETRY_AFTER: Duration = Duration::from_mins(5);
+
+/// When each failing partition was last reported by each of its leaders.
+#[derive(Debug, Default)]
+pub(super) struct Attempts(BTreeMap<(TopicIdPartition, NodeId), Duration>);
+
+impl Attempts {
+    /// Returns the brokers that are not to lead each partition.
+    pub(super) fn update(
+        &mut self,
+        failing: &BTreeSet<(TopicIdPartition, NodeId)>,
+        now: Duration,
+    ) -> BTreeSet<(TopicIdPartition, NodeId)> {
+        let partitions: BTreeSet<_> = failing.iter().map(|it| it.0).gather();
+        self.0.retain(|(id, _), at| partitions.contains(id) && now < *at + RETRY_AFTER);
+        self.0.extend(failing.iter().map(|it| (*it, now)));
+        self.0.keys().copied().gather()
+    }
+}
+
+impl Views<'_> {
+    pub(super) fn failing_partitions(&self) -> BTreeSet<(TopicIdPartition, NodeId)> {
+        self.outcomes().flat_map(|(node, it)| it.failing.iter().map(move |id| (*id, node))).gather()
+    }
+
+    /// Makes the rows of incomplete replicas say what their leaders do. The row of a silent leader stays.
+    pub(super) fn incomplete_ruling(&self, image: &MetadataImage) -> Option<Ruling> {
+        let rows = image.rows::<IncompleteReplicas>();
+        let reports: BTreeMap<_, _> = self.outcomes().gather();
+        let reported = reports.values().flat_map(|it| it.incomplete.keys().copied());
+        let change = |id: TopicIdPartition| {
+            let wanted = match image.partition(id) {
+                Some(state) => reports.get(&state.leader)?.incomplete.get(&id).cloned(),
+                None => None,
+            };
+            (wanted != rows.get(&id)).then_some((id, wanted))
+        };
+        let ids: BTreeSet<_> = rows.keys().chain(reported).gather();
+        let changes = Vec::from_iter(ids.into_iter().filter_map(change).take(REROUTES_MAX));
+        (!changes.is_empty()).then_some(Ruling::Incomplete(changes))
+    }
+}
