@@ -61,6 +61,9 @@ enum Op<'a> {
     Rename {
         to: &'a Path,
     },
+    Exchange {
+        with: &'a Path,
+    },
     Remove,
     RemoveTree,
 }
@@ -213,6 +216,26 @@ fn sync_file_system(_dir: &File, _path: &Path) -> Result<bool> {
 
 pub(super) fn rename(from: &Path, to: &Path) -> Result<()> {
     door(from, Op::Rename { to }, || std::fs::rename(from, to)).map_err(Error::io("rename", from))
+}
+
+/// Atomically swaps two files of one directory. Where `to` is missing or the system cannot swap, renames `from` to it.
+pub(super) fn exchange(from: &Path, to: &Path) -> Result<()> {
+    use io::ErrorKind::{InvalidInput, NotFound, Unsupported};
+    match door(from, Op::Exchange { with: to }, || swap_names(from, to)) {
+        Err(error) if matches!(error.kind(), NotFound | InvalidInput | Unsupported) => rename(from, to),
+        swapped => swapped.map_err(Error::io("rename", from)),
+    }
+}
+
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+fn swap_names(one: &Path, other: &Path) -> io::Result<()> {
+    use rustix::fs::{CWD, RenameFlags, renameat_with};
+    Ok(renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?)
+}
+
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
+fn swap_names(_one: &Path, _other: &Path) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 /// Succeeds when it is not there already.

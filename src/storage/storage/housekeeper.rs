@@ -28,6 +28,8 @@ const LOOK_AGAIN_MAX: Duration = Duration::from_secs(3600);
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Until the next attempt when there is no free descriptor.
 const RETRY_WAIT: Duration = Duration::from_millis(50);
+/// On a full disk, a deletion of records is tried again after this long.
+const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
 /// Directories are removed in small groups, because removing thousands at once stalls a file system.
 const REMOVALS_AT_ONCE: usize = 20;
 const REMOVAL_PAUSE: Duration = Duration::from_millis(200);
@@ -112,8 +114,10 @@ fn do_chores(
     let written = sync_sealed(dir, sealed)
         .and_then(|()| write_checkpoints(dir, due))
         .and_then(|()| write_log_starts(dir, due, on_durable));
-    if let Err(error) = written {
-        dir.fail_unless_full(error);
+    if let Err(error) = written
+        && dir.fail_unless_full(error).is_full()
+    {
+        due.log_starts = now() + FULL_DISK_INTERVAL;
     }
     cool(dir, due);
     // First: until a deletion is listed, only its directory tells of it.
@@ -253,13 +257,16 @@ fn flush_due(dir: &LogDir) {
     }
 }
 
-/// A snapshot that is not written only lets expired producers come back after a crash.
+/// A snapshot that is not written lets expired producers come back after a crash, or loses those of deleted batches.
 fn write_snapshots(dir: &LogDir) {
     loop {
         let Some(name) = dir.chores.work.lock().snapshots.take_due(now()) else { return };
         let Some(log) = dir.logs.lock().get(&name).cloned() else { continue };
         if let Err(error) = log.write_present_snapshot() {
             debug!(log = %name, %error, "producer snapshot not written");
+            if matches!(error, AppendError::Storage(error) if error.passes()) {
+                dir.chores.work.lock().snapshots.bring_forward(&name, now() + CHECKPOINT_INTERVAL);
+            }
         }
     }
 }
@@ -354,15 +361,18 @@ fn remove_doomed(dir: &LogDir, due: &mut Timetable) {
         return;
     }
     due.removals = now() + REMOVAL_PAUSE;
-    if dir.chores.work.lock().next_removal().is_none_or(|next| next > now()) {
+    let Some(next) = dir.chores.work.lock().next_removal() else { return };
+    let needs_space = dir.room.needs_space(&dir.path);
+    if next > now() && !needs_space {
         return;
     }
     // The blocks of an open file would be freed later and all at once, by whichever thread closes it.
     close_files(dir, |log| log.is_gone() && (log.cool() || log.cool()));
-    let (started, space) = (now(), Space::of(&dir.path).filter(|_| !dir.room.is_full()));
+    let (started, space) = (now(), Space::of(&dir.path).filter(|_| !needs_space));
     let mut directories = 0;
     while directories < REMOVALS_AT_ONCE {
-        let Some((since, path)) = dir.chores.work.lock().take_doomed(now()) else { return };
+        let limit = (!needs_space).then(now);
+        let Some((since, path)) = dir.chores.work.lock().take_doomed(limit) else { return };
         let factor = space.and_then(|space| release::pause_factor(now() - since, space));
         if let Some(factor) = factor.filter(|_| release::step(&path)) {
             dir.chores.work.lock().doom(since, [path]);

@@ -29,6 +29,7 @@ use super::manifest::ManifestWriter;
 use super::placement::Load;
 use super::progress::Progress;
 use super::room::Room;
+use super::spares::Spares;
 use super::sync_times::SyncTimes;
 use super::syncer::SyncQueue;
 use super::{Error, PartitionLog, Result, StorageConfig};
@@ -45,6 +46,7 @@ pub(super) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 pub(super) const LOCK: &str = ".lock";
 /// The broker's record of its last run. Without it, a crash counts as a loss of data.
 pub const LIFE_FILE: &str = "kontiki-life";
+const LACK_OF_SPACE: &str = "space, inodes or disk quota";
 
 /// A log that must not serve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,6 +99,8 @@ pub(super) struct LogDir {
     pub(super) evicted: Evicted,
     /// One writer of a checkpoint at a time.
     pub(super) manifest: Mutex<Option<ManifestWriter>>,
+    /// Locked only under `manifest`.
+    spares: Mutex<Spares>,
     /// Links lead from here to another file system, which `syncfs` does not cover.
     pub(super) spans_devices: AtomicBool,
     /// High watermarks that moved since they were written.
@@ -201,9 +205,9 @@ impl Chores {
         self.doomed.peek().map(|Reverse((due, _))| *due)
     }
 
-    /// What is due at `now`, if anything, and since when.
-    pub(super) fn take_doomed(&mut self, now: Instant) -> Option<(Instant, PathBuf)> {
-        self.next_removal().filter(|due| *due <= now)?;
+    /// What is due by `limit`, if anything, and since when. Without a limit, the next removal.
+    pub(super) fn take_doomed(&mut self, limit: Option<Instant>) -> Option<(Instant, PathBuf)> {
+        self.next_removal().filter(|due| limit.is_none_or(|limit| *due <= limit))?;
         self.doomed.pop().map(|Reverse(doomed)| doomed)
     }
 }
@@ -238,6 +242,7 @@ impl LogDir {
             deleted_generation: Mutex::default(),
             evicted: Evicted::default(),
             manifest: Mutex::default(),
+            spares: Mutex::default(),
             spans_devices: AtomicBool::new(false),
             high_watermarks_moved: AtomicBool::new(false),
             opened_at: now(),
@@ -330,7 +335,7 @@ impl LogDir {
     pub(super) fn fail_unless_full(&self, error: Error) -> Error {
         if error.is_full() {
             warn!(dir = %self.path.display(), %error, "a log directory is full");
-            *self.last_lack.lock() = Some((now(), "space, inodes or disk quota"));
+            *self.last_lack.lock() = Some((now(), LACK_OF_SPACE));
             return error;
         }
         self.fail(error)
@@ -410,9 +415,7 @@ impl LogDir {
         for &checkpoint in checkpoints {
             let offsets = logs.iter().map(|(it, log)| (log.name().clone(), checkpoint.of(it)));
             let offsets: OffsetMap = offsets.filter(|(_, offset)| *offset > 0).collect();
-            let path = self.path.join(checkpoint.file_name());
-            fs::replace(&path, format_offsets(&offsets).as_bytes(), Durable::Now)
-                .map_err(|error| self.fail_unless_full(error))?;
+            self.write_offsets(checkpoint, &offsets).map_err(|error| self.fail_unless_full(error))?;
             for (offsets, log) in &logs {
                 match checkpoint {
                     Checkpoint::RecoveryPoints => {
@@ -423,7 +426,23 @@ impl LogDir {
                 }
             }
         }
-        Ok(())
+        match self.spares.lock().provide(&self.path, logs.iter().map(|(_, log)| log.name())) {
+            Err(error) if !error.passes() => Err(self.fail(error)),
+            // The next checkpoint tries again.
+            _ => Ok(()),
+        }
+    }
+
+    fn write_offsets(&self, checkpoint: Checkpoint, offsets: &OffsetMap) -> Result<()> {
+        let path = self.path.join(checkpoint.file_name());
+        match fs::replace(&path, format_offsets(offsets).as_bytes(), Durable::Now) {
+            Err(error) if error.is_full() => {
+                *self.last_lack.lock() = Some((now(), LACK_OF_SPACE));
+                fs::remove_if_exists(&path.with_added_extension("tmp"))?;
+                if self.spares.lock().replace(&path, offsets)? { Ok(()) } else { Err(error) }
+            }
+            replaced => replaced,
+        }
     }
 }
 

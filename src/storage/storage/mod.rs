@@ -51,6 +51,7 @@ mod room;
 mod scan;
 mod segment;
 mod slice;
+mod spares;
 mod start;
 pub mod survey;
 mod sync_times;

@@ -4,12 +4,12 @@
 //! a quarter of it, compaction, followers, coordinators and the ends of transactions. The disk is asked again after a
 //! fraction of what was spare.
 //!
-//! Copies that a move makes stop earlier, a headroom above the floor, so that they never get clients refused.
+//! Copies that a move makes, and records that are set aside, stop earlier, a headroom above the floor, so that they never get clients refused.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use super::AppendError;
+use super::{AppendError, Error};
 use crate::types::log::{info, warn};
 use crate::types::probes::regressed;
 
@@ -21,6 +21,9 @@ const CREDIT_MAX: u64 = if cfg!(feature = "simulation") { 256 } else { 1 << 20 }
 /// A copy leaves this share of its size free above the floor: at least the minimum, else no more than the floor again.
 const HEADROOM_SHARE: u64 = 8;
 const HEADROOM_MIN: u64 = 4 << 20;
+/// XFS refuses new files while it still reports some free blocks and inodes.
+const EXHAUSTED_SIZE: u64 = 1 << 20;
+const EXHAUSTED_INODES: u64 = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Writer {
@@ -98,6 +101,20 @@ impl Space {
     }
 }
 
+/// Whether the file system may refuse even a small new file, for lack of blocks or inodes.
+pub(super) fn is_exhausted(dir: &Path) -> bool {
+    // A file system that allocates inodes without a limit reports none at all.
+    let lacks_inodes = |disk: rustix::fs::StatVfs| disk.f_files > 0 && disk.f_favail < EXHAUSTED_INODES;
+    Space::of(dir).is_some_and(|space| space.free < EXHAUSTED_SIZE)
+        || (!cfg!(feature = "simulation") && rustix::fs::statvfs(dir).is_ok_and(lacks_inodes))
+}
+
+/// The error of a copy to `target` that would use up the space reserved for clients.
+pub(super) fn no_room_for_copy(target: &Path) -> Error {
+    let action = "keep log.dirs.min.free while copying records to";
+    Error::io(action, target)(rustix::io::Errno::NOSPC.into())
+}
+
 impl Room {
     pub(super) fn new(min_free: Option<u64>) -> Self {
         let [is_full, is_short, stops_copies] = [false; 3].map(AtomicBool::new);
@@ -117,6 +134,11 @@ impl Room {
         let floor = self.floor(total);
         let is_full = free.saturating_sub(floor) <= self.refused.load(Ordering::Relaxed);
         is_full.then_some(Shortage { free, floor })
+    }
+
+    /// Whether deleted files must go at once. Asks the disk, which another program may have filled.
+    pub(super) fn needs_space(&self, dir: &Path) -> bool {
+        self.shortage(dir).is_some() || is_exhausted(dir)
     }
 
     /// Whether less than twice the floor is free. Asks the disk only if a write has found that.

@@ -41,6 +41,8 @@ struct Reel {
     trap: Option<(&'static str, Fault)>,
     /// How the next sync of a segment fails.
     segment_sync_error: Option<Errno>,
+    /// No file or directory can be added.
+    is_exhausted: bool,
     /// These kinds of operations find no room.
     without_room: &'static [Kind],
 }
@@ -102,6 +104,7 @@ enum Step {
         from: PathBuf,
         to: PathBuf,
     },
+    Exchange(PathBuf, PathBuf),
     Remove(PathBuf),
 }
 
@@ -152,6 +155,11 @@ impl Tape {
     /// From now on every operation of these kinds finds no room, as on a full copy-on-write file system.
     pub fn fill(&self, kinds: &'static [Kind]) {
         self.shared.reel.lock().without_room = kinds;
+    }
+
+    /// Whether new files and directories find no room, as on a file system without inodes.
+    pub fn set_exhausted(&self, is_exhausted: bool) {
+        self.shared.reel.lock().is_exhausted = is_exhausted;
     }
 
     /// What has not failed yet will not.
@@ -230,6 +238,9 @@ pub(super) fn door<T>(
         return Err(errno.into());
     }
     let existed = path.exists();
+    if reel.is_exhausted && !existed && op.kind() == Kind::Create {
+        return Err(Errno::NOSPC.into());
+    }
     let done = act()?;
     let path = relative(path);
     let step = match op {
@@ -267,6 +278,7 @@ pub(super) fn door<T>(
             reel.fault = sprung.or(reel.fault);
             Step::Rename { from: path, to: relative(to) }
         }
+        Op::Exchange { with } => Step::Exchange(path, relative(with)),
         Op::Remove | Op::RemoveTree => Step::Remove(path),
     };
     reel.steps.push(step);
@@ -280,7 +292,7 @@ impl Op<'_> {
             Self::Write { .. } => Kind::Write,
             Self::Truncate { .. } => Kind::Truncate,
             Self::Sync(_) | Self::SyncDir | Self::SyncFileSystem => Kind::Sync,
-            Self::Rename { .. } => Kind::Rename,
+            Self::Rename { .. } | Self::Exchange { .. } => Kind::Rename,
             Self::Remove | Self::RemoveTree => Kind::Remove,
         }
     }
@@ -520,6 +532,12 @@ impl Model {
                         names.remove(&name(from));
                     });
                 }
+            }
+            Step::Exchange(one, other) => {
+                let Some((first, second)) = self.find(one).zip(self.find(other)) else { return };
+                self.change_names(parent(one), |names| {
+                    names.extend([(name(one), second), (name(other), first)]);
+                });
             }
             Step::Remove(path) => self.change_names(parent(path), |names| {
                 names.remove(&name(path));

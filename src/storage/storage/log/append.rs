@@ -447,6 +447,9 @@ impl PartitionLog {
         if let Some(me) = self.me.upgrade() {
             self.dir().chores.add(|chores| chores.sealed.push(me));
         }
+        if end <= self.start_offset() {
+            self.on_start_moved();
+        }
         Ok(segment)
     }
 }

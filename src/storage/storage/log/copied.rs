@@ -155,10 +155,14 @@ impl PartitionLog {
     /// Has the housekeeper write a snapshot if producers have expired. A replay would bring them back.
     pub(super) fn snapshot_if_expired(&self, writer: &mut Writer) {
         if writer.producers.take_has_expired() {
-            writer.is_snapshot_outdated = true;
-            let due = now() + SNAPSHOT_DELAY;
-            self.dir().chores.add(|chores| chores.snapshots.bring_forward(&self.name, due));
+            self.snapshot_soon(writer);
         }
+    }
+
+    pub(super) fn snapshot_soon(&self, writer: &mut Writer) {
+        writer.is_snapshot_outdated = true;
+        let due = now() + SNAPSHOT_DELAY;
+        self.dir().chores.add(|chores| chores.snapshots.bring_forward(&self.name, due));
     }
 
     /// Writes the producer state at the end offset, in place of an earlier snapshot within the active segment.

@@ -109,6 +109,13 @@ impl FlushState {
         self.sealed.retain(|segment| segment.next_offset() <= end_offset && !is_active(segment));
     }
 
+    /// After a failed roll, the file of `old` has become the empty segment `active`.
+    pub(super) fn on_reused(&mut self, old: &[Arc<Segment>], active: &Arc<Segment>) {
+        self.rolling = None;
+        self.on_discarded(old);
+        self.on_truncated(active.base_offset, Some(active));
+    }
+
     /// The log lies elsewhere now. What has to be synced there is in `unsynced`.
     pub(super) fn on_moved(
         &mut self,

@@ -22,6 +22,7 @@ mod mirrored;
 mod open;
 mod prepare;
 mod read;
+mod reclaim;
 mod relocate;
 mod replace;
 mod replay;
@@ -309,6 +310,9 @@ impl PartitionLog {
         self.page_cache.store(page_cache, Ordering::Relaxed);
         if !self.is_configured.swap(true, Ordering::Relaxed) {
             self.retain_by(now());
+            if self.has_segment_below_start() {
+                self.on_start_moved();
+            }
         } else if before.retention() != retention {
             self.dir().chores.add(|chores| chores.retention.set(&self.name, now()));
         }

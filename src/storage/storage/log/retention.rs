@@ -88,7 +88,7 @@ impl PartitionLog {
             let old = writer.snapshots.partition_point(|&offset| offset < first_base);
             self.remove_oldest_snapshots(&mut writer, old)?;
         }
-        Ok(())
+        Ok(self.reclaim_active(&mut writer)?)
     }
 
     /// Raises the log start over segments that have expired. Returns when to look again.
@@ -121,8 +121,11 @@ impl PartitionLog {
                 None => {
                     // All of it has expired, and a log has an active segment.
                     let (active, end) = (&segments[look.expired - 1], self.end_offset());
-                    self.roll(&mut writer, active, end, now_ms)
-                        .map_err(|error| self.on_write_failed(error))?;
+                    match self.roll(&mut writer, active, end, now_ms) {
+                        // Without room for new files, `reclaim_active` frees it.
+                        Err(error) if !error.is_full() => return Err(self.on_write_failed(error).into()),
+                        _ => {}
+                    }
                     end
                 }
             };

@@ -57,7 +57,8 @@ impl PartitionLog {
         let mut found = FoundLog::new(self.name.clone(), entry.clone());
         found.is_manifested = true;
         let extra = audit(&dir, &mut found, &files)?.extra;
-        let mut salvage = Salvage { dir: &dir, last: None, producers: Producers::default() };
+        let mut salvage =
+            Salvage { log: self, dir: &dir, last: None, producers: Producers::default() };
         let mut bases = Vec::new();
         for base in files.segments {
             let path = dir.join(file_name(base, "log"));
@@ -130,6 +131,7 @@ fn is_replaced(path: &Path, entry: &LogEntry) -> bool {
 
 /// A pass over the segments, in order.
 struct Salvage<'a> {
+    log: &'a PartitionLog,
     dir: &'a Path,
     /// The last batch that is kept.
     last: Option<BatchHeader>,
@@ -181,16 +183,23 @@ impl Salvage<'_> {
     fn split(&self, file: &File, path: &Path, runs: &[(Offset, Range<u64>)]) -> Result<()> {
         let copy_path = |base: Offset| self.dir.join(file_name(base, "log.cleaned"));
         let mut buffer = vec![0; COPY_SIZE];
-        for (base, run) in runs {
+        let mut size_left: u64 = runs.iter().map(|(_, run)| run.end - run.start).sum();
+        let copied = runs.iter().try_for_each(|(base, run)| {
             let target = copy_path(*base);
             let copy = fs::create(&target)?;
             for position in run.clone().step_by(COPY_SIZE) {
+                self.log.check_room_for_copy(&target, size_left)?;
                 let left = usize::try_from(run.end - position).unwrap_or(COPY_SIZE);
                 let part = &mut buffer[..left.min(COPY_SIZE)];
                 fs::read(file, part, position).map_err(Error::io("read", path))?;
                 fs::write(&copy, &target, part, position - run.start)?;
+                size_left -= part.len() as u64;
             }
-            fs::sync(&copy, &target)?;
+            fs::sync(&copy, &target)
+        });
+        if let Err(error) = copied {
+            runs.iter().try_for_each(|(base, _)| fs::remove_if_exists(&copy_path(*base)))?;
+            return Err(error);
         }
         keep_as_stray(path)?;
         let mut copies = runs.iter().map(|(base, _)| copy_path(*base));

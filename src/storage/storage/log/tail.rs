@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::super::dirs::put_away_name;
+use super::super::room::no_room_for_copy;
 use super::super::segment::file_name;
 use super::super::{ReadError, Result, fs, ownership};
 use super::PartitionLog;
@@ -46,6 +47,8 @@ impl PartitionLog {
     ) -> Result<PathBuf> {
         let parent = self.dir().path.clone();
         let target = parent.join(put_away_name(&self.name, "stray"));
+        let size = self.size_from(offset.max(self.start_offset()));
+        self.check_room_for_copy(&target, size.map_err(ReadError::into_storage)?)?;
         fs::create_dir(&target)?;
         let copied = self
             .copy_records(offset, &target, keeps)
@@ -54,6 +57,12 @@ impl PartitionLog {
             ownership::remove(&target)?;
         }
         copied.map(|()| target)
+    }
+
+    /// Fails like a full disk if `size` more bytes would get clients refused.
+    pub(super) fn check_room_for_copy(&self, target: &Path, size: u64) -> Result<()> {
+        let dir = self.dir();
+        if dir.room.has_spare(&dir.path, size) { Ok(()) } else { Err(no_room_for_copy(target)) }
     }
 
     fn copy_records(
@@ -83,6 +92,7 @@ impl PartitionLog {
             kept.extend_from_slice(&bytes[read..]);
             if !kept.is_empty() {
                 let path = target.join(file_name(next, "log"));
+                self.check_room_for_copy(&path, kept.len() as u64)?;
                 let file = fs::create(&path)?;
                 fs::write(&file, &path, &kept, 0)?;
                 fs::sync(&file, &path)?;

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::super::fs::{self, remove_if_exists};
+use super::super::room::is_exhausted;
 use super::super::segment::Segment;
 use super::super::transactions::Unstable;
 use super::super::{AppendError, Error, ReadError, Result};
+use super::reclaim::{empty_and_rename, is_reusable};
 use super::replay::Replay;
 use super::{PartitionLog, Writer};
 use crate::types::Offset;
@@ -119,10 +121,15 @@ impl PartitionLog {
         *self.unstable.lock() = Unstable::default();
         let restart = || -> Result<()> {
             writer.changed = true;
-            for segment in segments.iter().rev() {
+            // Another program may take what a removal frees, before the new segment is created.
+            let reuses_first = is_exhausted(&self.dir().path) && is_reusable(&segments[0]);
+            for segment in segments[usize::from(reuses_first)..].iter().rev() {
                 remove_segment(segment)?;
             }
             self.drop_snapshots(writer, -1)?;
+            if reuses_first {
+                empty_and_rename(&segments[0], end)?;
+            }
             let segment = Segment::create(&self.path(), end, &self.config.load(), wall_ms())?;
             self.segments.store(Arc::new(vec![Arc::new(segment)]));
             Ok(())

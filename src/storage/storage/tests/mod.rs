@@ -3,6 +3,7 @@
 mod crash_test;
 mod damage_test;
 mod flush_test;
+mod full_disk_test;
 mod fuzz_test;
 mod inspect_test;
 mod model_test;

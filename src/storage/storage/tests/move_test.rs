@@ -369,7 +369,8 @@ fn a_move_that_came_to_nothing_leaves_no_offsets_of_its_log_behind() {
             let (opened, mut logs) = open(temp.path(), u64::MAX);
             (dirs, log) = (opened, logs.remove(0));
         } else {
-            // For the last checkpoint there is no room.
+            // For the last checkpoint there is no room, and no spare file.
+            (0..5).for_each(|it| std::fs::remove_file(b.join(format!("kontiki-spare-{it}"))).unwrap());
             let errno = Errno::NOSPC;
             let fault = Fault { kind: Kind::Create, after: 3, errno, is_partial: false };
             tape.fail_once_renamed("t-0", fault);
