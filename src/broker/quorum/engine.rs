@@ -39,6 +39,7 @@ pub(super) struct Engine {
     pub(super) service: RaftService,
     pub(super) events: mpsc::Sender<Event>,
     pub(super) store: LogStore,
+    snapshots: SnapshotStore,
     stop: watch::Sender<bool>,
     running: Mutex<Vec<JoinHandle<()>>>,
 }
@@ -115,7 +116,7 @@ async fn blocking<T: Send + 'static>(
 impl Engine {
     pub(super) async fn start(wiring: Wiring<'_>, stores: Stores) -> Result<Self, Error> {
         let Wiring { config, identity, transport, gate, .. } = wiring;
-        let store = stores.log.clone();
+        let (store, snapshots) = (stores.log.clone(), stores.snapshots.clone());
         let raft = start_raft(&wiring, stores).await?;
         let images = wiring.images.subscribe();
         let (events, received) = mpsc::channel(QUEUE_MAX);
@@ -150,12 +151,14 @@ impl Engine {
         ]);
         let me = identity.directory_id.raft_node_id();
         let service = RaftService::new(me, raft.clone(), store.clone(), gate.clone(), pacer);
-        Ok(Self { raft, service, events, store, stop, running })
+        Ok(Self { raft, service, events, store, snapshots, stop, running })
     }
 
     /// The store is flushed when this returns.
     pub(super) async fn stop_engine(&self) {
         self.stop.send_replace(true);
+        self.store.stop_waiting();
+        self.snapshots.stop_waiting();
         if let Err(error) = self.raft.shutdown().await {
             debug!(%error, "Raft had already stopped");
         }

@@ -1,7 +1,8 @@
 //! Room in the metadata directory for a start on a full disk: a file that takes space and is given up when there is none.
 //!
 //! Brokers refuse clients long before a disk is full (`log.dirs.min.free`), but others may write there too. The log store
-//! cannot be opened without some space, and nobody could free any by deleting topics without it.
+//! cannot be opened without some space, and nobody could free any by deleting topics without it. A running node does
+//! not need the reserve: see `store::database::overflow`.
 
 use std::fs::{self, File};
 use std::io;
@@ -17,12 +18,23 @@ const FILE: &str = "reserve";
 const SIZE: u64 = 16 << 20;
 /// A disk with less free space than this keeps it for better things.
 const FREE_MIN: u64 = 4 * SIZE;
+const INODES_MIN: u64 = 16;
 const RETRY: Duration = Duration::from_secs(30);
 
 /// Bytes that this process may still use.
 pub(super) fn free(directory: &Path) -> io::Result<u64> {
     let space = statvfs(directory)?;
     Ok(space.f_bavail.saturating_mul(space.f_frsize))
+}
+
+/// Whether a start may fail to create its files, whatever their size.
+pub(super) fn lacks_inodes(directory: &Path) -> bool {
+    statvfs(directory).is_ok_and(|space| space.f_files > 0 && space.f_favail < INODES_MIN)
+}
+
+/// Whether the disk or the quota had no room.
+pub(super) fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// Gives the reserve up. False when there is none.
@@ -61,7 +73,7 @@ fn make(directory: &Path) -> io::Result<bool> {
     if fs::metadata(&path).is_ok_and(|reserve| reserve.len() == SIZE) {
         return Ok(true);
     }
-    if free(directory)? < FREE_MIN {
+    if free(directory)? < FREE_MIN || lacks_inodes(directory) {
         return Ok(false);
     }
     let file = File::create(&path)?;

@@ -31,6 +31,14 @@ impl LogSync {
         std::time::Duration::ZERO
     }
 
+    /// The simulated disk is never full.
+    pub(in crate::quorum) fn is_overflowing(&self) -> bool {
+        false
+    }
+
+    /// A simulated sync never waits for free space.
+    pub(in crate::quorum) fn stop_waiting(&self) {}
+
     pub(in crate::quorum) fn start(database: Db, _: &Path) -> io::Result<Self> {
         database.sync()?;
         let (sender, receiver) = mpsc::channel(4096);

@@ -3,7 +3,11 @@
 #[cfg(test)]
 mod database_test;
 mod files;
+mod overflow;
+#[cfg(test)]
+mod overflow_test;
 pub(in crate::quorum) mod panics;
+mod room;
 mod segments;
 #[cfg(test)]
 mod segments_test;
@@ -23,7 +27,7 @@ const CACHE_SIZE: u64 = 2 << 20;
 /// sled reports some damage by an error and some by a panic. Both come back as an error.
 pub(in crate::quorum) fn open_database(path: PathBuf) -> io::Result<Db> {
     files::prepare(&path)?;
-    panics::guard(&path, || files::finish(open_sled(&path)?, &path)).map(Db::new)
+    Db::new(panics::guard(&path, || files::finish(open_sled(&path)?, &path))?, &path)
 }
 
 fn open_sled(path: &Path) -> io::Result<sled::Db> {

@@ -124,7 +124,7 @@ impl MetaDirectory {
         }
         // Before anything is opened: the log store writes when it is opened, and may be damaged where it cannot.
         let mut free = reserve::free(&path).map_err(io_error)?;
-        if free < SPACE_MIN && reserve::release(&path).map_err(io_error)? {
+        if (free < SPACE_MIN || reserve::lacks_inodes(&path)) && reserve::release(&path).map_err(io_error)? {
             free = reserve::free(&path).map_err(io_error)?;
         }
         if free < SPACE_MIN {
@@ -286,8 +286,11 @@ fn temporary(name: &str) -> String {
 pub fn write_durably(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let unfinished = directory.join(temporary(name));
     let mut file = File::create(&unfinished)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
+    if let Err(error) = file.write_all(bytes).and_then(|()| file.sync_all()) {
+        // It would keep the last blocks of a full disk.
+        let _ = fs::remove_file(&unfinished);
+        return Err(error);
+    }
     fs::rename(&unfinished, directory.join(name))?;
     File::open(directory)?.sync_all()
 }

@@ -178,6 +178,14 @@ impl LogStore {
         self.shared.sync.stall()
     }
 
+    pub(in crate::quorum) fn is_overflowing(&self) -> bool {
+        self.shared.sync.is_overflowing()
+    }
+
+    pub(in crate::quorum) fn stop_waiting(&self) {
+        self.shared.sync.stop_waiting();
+    }
+
     /// Everything written so far is durable when this returns.
     pub async fn synced(&self) -> io::Result<()> {
         self.shared.sync.synced().await

@@ -36,6 +36,9 @@ pub(in crate::quorum) enum Waiter {
 /// How long a write that nobody waits for may stay in memory.
 const SYNC_DELAY_MAX: Duration = Duration::from_millis(50);
 
+/// How often an idle log on a full disk looks for room.
+const OVERFLOW_POLL: Duration = Duration::from_secs(1);
+
 /// Writes that wait for a sync. More than this blocks the writer, which is the back-pressure.
 const WAITERS_MAX: usize = 4096;
 
@@ -44,6 +47,7 @@ const WAITERS_MAX: usize = 4096;
 pub(in crate::quorum) struct LogSync {
     waiters: Option<SyncSender<Waiter>>,
     thread: Option<JoinHandle<()>>,
+    database: Db,
     busy_since: Arc<Mutex<Option<Instant>>>,
 }
 
@@ -57,10 +61,20 @@ impl LogSync {
         // What sled wrote while it was opened, before anything is written after it.
         sync(&database, &file, &mut latency)?;
         let (sender, receiver) = sync_channel(WAITERS_MAX);
+        let shared = database.clone();
         let thread = thread::Builder::new()
             .name("kontiki-quorum-sync".to_owned())
-            .spawn(move || run(&database, &file, &receiver, latency))?;
-        Ok(Self { waiters: Some(sender), thread: Some(thread), busy_since })
+            .spawn(move || run(&shared, &file, &receiver, latency))?;
+        Ok(Self { waiters: Some(sender), thread: Some(thread), database, busy_since })
+    }
+
+    pub(in crate::quorum) fn is_overflowing(&self) -> bool {
+        self.database.is_overflowing()
+    }
+
+    /// Before a shutdown: a sync that waits for free space fails instead.
+    pub(in crate::quorum) fn stop_waiting(&self) {
+        self.database.stop_waiting();
     }
 
     /// How long the present sync has been running.
@@ -84,6 +98,7 @@ impl LogSync {
 
 impl Drop for LogSync {
     fn drop(&mut self) {
+        self.stop_waiting();
         self.waiters = None;
         if let Some(thread) = self.thread.take() {
             // A panic there was printed by the panic hook.
@@ -123,7 +138,7 @@ impl Latency {
 fn run(database: &Db, file: &File, waiters: &Receiver<Waiter>, mut latency: Latency) {
     let mut failed: Option<io::Error> = None;
     let mut batch = Vec::new();
-    while let Ok(first) = waiters.recv() {
+    while let Some(first) = next_waiter(database, waiters) {
         let mut urgent = !matches!(first, Waiter::Nobody);
         batch.push(first);
         while !urgent {
@@ -150,6 +165,17 @@ fn run(database: &Db, file: &File, waiters: &Receiver<Waiter>, mut latency: Late
                 Waiter::Nobody => {}
             }
         }
+    }
+}
+
+/// `None` when the store was dropped.
+fn next_waiter(database: &Db, waiters: &Receiver<Waiter>) -> Option<Waiter> {
+    if !database.is_overflowing() {
+        return waiters.recv().ok();
+    }
+    match waiters.recv_timeout(OVERFLOW_POLL) {
+        Err(RecvTimeoutError::Timeout) => Some(Waiter::Nobody),
+        received => received.ok(),
     }
 }
 

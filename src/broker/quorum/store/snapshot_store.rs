@@ -4,6 +4,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ use super::directory::{self, write_durably};
 use crate::codec::{self, Envelope};
 use crate::metadata::MetadataImage;
 use crate::quorum::raft::{LogId, SnapshotMeta};
-use crate::quorum::wire;
+use crate::quorum::{reserve, wire};
 
 /// The image inside has a limit of its own.
 const SNAPSHOT: Envelope =
@@ -38,6 +39,7 @@ pub struct SnapshotStore {
     /// shares most of its parts with the present one.
     latest: Arc<Mutex<Latest>>,
     writing: Arc<Mutex<()>>,
+    is_closing: Arc<AtomicBool>,
 }
 
 impl SnapshotStore {
@@ -49,6 +51,7 @@ impl SnapshotStore {
             directory: Arc::new(path.to_owned()),
             latest: Arc::default(),
             writing: Arc::default(),
+            is_closing: Arc::default(),
         };
         let present = store.load().map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData => {
@@ -68,6 +71,15 @@ impl SnapshotStore {
     /// The snapshot, if there is one.
     pub fn latest(&self) -> Latest {
         self.latest.lock().clone()
+    }
+
+    /// Before a shutdown: a snapshot that waits for free space is given up.
+    pub(in crate::quorum) fn stop_waiting(&self) {
+        self.is_closing.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        self.is_closing.load(Ordering::Relaxed)
     }
 
     fn load(&self) -> io::Result<Latest> {
@@ -99,6 +111,10 @@ impl SnapshotStore {
             return Ok(());
         }
         let body = codec::encode(&Stored { meta: meta.clone(), image: image.to_snapshot() });
+        // A write that cannot end would take the last blocks from everything else.
+        if reserve::free(&self.directory).is_ok_and(|free| free < body.len() as u64) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         write_durably(&self.directory, FILE, &SNAPSHOT.seal_bytes(&body))?;
         *self.latest.lock() = Some((meta.clone(), image.clone()));
         Ok(())

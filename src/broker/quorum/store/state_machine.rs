@@ -7,6 +7,7 @@ use std::fmt;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
@@ -17,9 +18,12 @@ use super::snapshot_store::SnapshotStore;
 use crate::metadata::{MetadataImage, Replayed};
 use crate::quorum::offload::{INLINE_RECORDS_MAX, offload_if};
 use crate::quorum::raft::{Entry, LogId, Outcome, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::types::log::error;
+use crate::quorum::reserve;
+use crate::types::log::{error, warn};
 use crate::types::probes::mark;
 use crate::types::tasks;
+
+const SAVE_RETRY: Duration = Duration::from_secs(1);
 
 type ImageSnapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, Arc<MetadataImage>>;
 
@@ -205,12 +209,27 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     }
 }
 
+/// Waits while the disk is full, because openraft stops at any error. The log is not purged meanwhile.
 async fn save(
     snapshots: SnapshotStore,
     meta: SnapshotMeta,
     image: Arc<MetadataImage>,
 ) -> io::Result<()> {
-    blocking(move || snapshots.save(&meta, &image)).await
+    let mut has_waited = false;
+    loop {
+        let (store, meta, image) = (snapshots.clone(), meta.clone(), image.clone());
+        let error = match blocking(move || store.save(&meta, &image)).await {
+            Err(error) if reserve::is_full(&error) => error,
+            saved => return saved,
+        };
+        if !std::mem::replace(&mut has_waited, true) {
+            warn!(%error, "metadata snapshot postponed until its disk has room");
+        }
+        tasks::sleep(SAVE_RETRY).await;
+        if snapshots.is_closing() {
+            return Err(error);
+        }
+    }
 }
 
 /// Files are read and written off the runtime's threads.
@@ -218,4 +237,22 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     tasks::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
+}
+
+#[cfg(all(test, target_os = "linux", not(feature = "simulation")))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_snapshot_that_finds_no_room_is_saved_later() {
+        let directory = tempfile::tempdir().unwrap();
+        let snapshots = SnapshotStore::open(directory.path()).unwrap();
+        // The first attempt writes there, and removes the link when that fails.
+        let unfinished = directory.path().join("metadata.snapshot.tmp");
+        std::os::unix::fs::symlink("/dev/full", unfinished).unwrap();
+        let last_log_id = Some(LogId::new_term_index(1, 7));
+        let meta = SnapshotMeta { last_log_id, ..SnapshotMeta::default() };
+        save(snapshots, meta, Arc::default()).await.unwrap();
+        assert_eq!(SnapshotStore::open(directory.path()).unwrap().last(), last_log_id);
+    }
 }

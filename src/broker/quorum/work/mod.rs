@@ -134,6 +134,12 @@ impl Quorum {
         self.inner.store.stall()
     }
 
+    /// Whether this node's metadata log is being written to its preallocated space.
+    #[doc(hidden)]
+    pub fn is_disk_full(&self) -> bool {
+        self.inner.store.is_overflowing()
+    }
+
     /// Empty unless this node is the active controller.
     #[doc(hidden)]
     pub fn own_findings(&self) -> Vec<Finding> {

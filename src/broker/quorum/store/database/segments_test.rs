@@ -32,7 +32,8 @@ fn no_header_relies_on_another_that_is_not_synced() {
     const SIZE: usize = 16 << 10;
     let directory = temp();
     let config = sled::Config::new().path(directory.path()).segment_size(SIZE);
-    let database = Db::new(config.cache_capacity(256).flush_every_ms(None).open().unwrap());
+    let sled = config.cache_capacity(256).flush_every_ms(None).open().unwrap();
+    let database = Db::new(sled, directory.path()).unwrap();
     // sled evicts a page only for another of its shard, which the roots of trees 128 apart share.
     let trees: Vec<_> = (0..134).map(|it| database.open_tree(&it.to_string()).unwrap()).collect();
     let (logs, large) = (&trees[..6], &trees[128..]);

@@ -1,26 +1,41 @@
 //! Serves reads from memory, and holds writes until the sync thread gives them to sled.
 //!
 //! sled counts what it has written as durable, and may then reuse the space of what it replaced. It writes at every batch,
-//! and when a read splits or merges a node. `log_size` bounds the memory.
+//! and when a read splits or merges a node. `log_size` bounds the memory. On a full disk, writes go to `overflow` first.
 //!
 //! Invariant: writes reach sled in order, and an `fdatasync` follows each operation in which sled wrote.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::fs::File;
 use std::io;
 use std::ops::{Bound, Range};
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use sled::transaction::{ConflictableTransactionResult, TransactionError};
 use sled::{IVec, Transactional};
 
+use super::files::DATA_FILE;
+use super::overflow::{Overflow, StoredWrite};
+use super::room::{Need, has_room};
 use super::segments::{write_buffer, written_end};
+use crate::types::log::error;
 
 /// A round takes no further write once it has this many keys: sled keeps their old values in memory until it ends.
 const ROUND_KEYS_MAX: usize = 2000;
+/// The backlog is copied in rounds of so many bytes. They fit the one free segment that sled keeps when it shortens its file.
+const BACKLOG_STEP: usize = 128 << 10;
+const ROOM_POLL: Duration = Duration::from_millis(100);
 
 /// `None` removes the key.
 type Changes = BTreeMap<IVec, Option<IVec>>;
+/// With the position of its tree.
+type Write = (usize, Changes);
+/// Oldest first.
+type Writes = VecDeque<Write>;
 type Item = (IVec, IVec);
 
 /// The database. Clones share it.
@@ -28,13 +43,32 @@ type Item = (IVec, IVec);
 pub(crate) struct Db {
     sled: sled::Db,
     stage: Arc<Mutex<Stage>>,
+    /// Locked before `stage`.
+    disk: Arc<Mutex<Disk>>,
+    flags: Arc<Flags>,
+}
+
+/// Readable while the sync thread waits for the disk.
+#[derive(Debug, Default)]
+struct Flags {
+    is_closing: AtomicBool,
+    is_overflowing: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct Stage {
     trees: Vec<sled::Tree>,
-    /// Oldest first, each with its position in `trees`.
-    writes: VecDeque<(usize, Changes)>,
+    writes: Writes,
+}
+
+/// What only the sync thread uses.
+#[derive(Debug)]
+struct Disk {
+    /// sled's file.
+    data: File,
+    overflow: Overflow,
+    /// Writes that are durable in the overflow file, and not in sled yet.
+    backlog: Writes,
 }
 
 /// One key space of the database.
@@ -60,51 +94,139 @@ impl Batch {
 }
 
 impl Db {
-    pub(super) fn new(sled: sled::Db) -> Self {
-        Self { sled, stage: Arc::default() }
+    /// `path` is the directory of `sled`.
+    pub(super) fn new(sled: sled::Db, path: &Path) -> io::Result<Self> {
+        let (overflow, stored) = Overflow::open(path)?;
+        let (mut stage, mut backlog) = (Stage::default(), Writes::new());
+        for StoredWrite { tree, changes } in stored {
+            let changes =
+                changes.into_iter().map(|(key, value)| (key.into(), value.map(IVec::from)));
+            backlog.push_back((stage.open(&sled, &tree)?, changes.collect()));
+        }
+        let data = File::options().write(true).open(path.join(DATA_FILE))?;
+        let disk = Arc::new(Mutex::new(Disk { data, overflow, backlog }));
+        Ok(Self { sled, stage: Arc::new(Mutex::new(stage)), disk, flags: Arc::default() })
     }
 
     /// Call it once per name, and then [`Db::write_out`] before anything is staged.
     pub(crate) fn open_tree(&self, name: &str) -> sled::Result<Tree> {
-        let sled = self.sled.open_tree(name)?;
-        let items = Arc::new(Mutex::new(sled.iter().collect::<sled::Result<_>>()?));
-        let mut stage = self.stage.lock();
-        stage.trees.push(sled);
-        Ok(Tree { items, position: stage.trees.len() - 1, stage: self.stage.clone() })
+        let (disk, mut stage) = (self.disk.lock(), self.stage.lock());
+        let position = stage.open(&self.sled, name.as_bytes())?;
+        let mut items = stage.trees[position].iter().collect::<sled::Result<_>>()?;
+        for (_, changes) in disk.backlog.iter().filter(|write| write.0 == position) {
+            change(&mut items, changes);
+        }
+        Ok(Tree { items: Arc::new(Mutex::new(items)), position, stage: self.stage.clone() })
     }
 
-    /// Writes everything staged so far to sled's file, and calls `sync` after each round. For one thread only.
+    /// From now on, a write that finds no room fails instead of waiting for it.
+    pub(crate) fn stop_waiting(&self) {
+        self.flags.is_closing.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether some writes are only in the overflow file. [`Db::write_out`] copies them when there is room.
+    pub(crate) fn is_overflowing(&self) -> bool {
+        self.flags.is_overflowing.load(Ordering::Relaxed)
+    }
+
+    /// Makes everything staged so far durable; `sync` must sync sled's file. For one thread only.
+    ///
+    /// Waits for room if neither sled nor the overflow file has any.
     pub(crate) fn write_out(&self, mut sync: impl FnMut() -> io::Result<()>) -> io::Result<()> {
+        let disk = &mut *self.disk.lock();
         let (trees, mut writes) = {
             let mut stage = self.stage.lock();
             (stage.trees.clone(), std::mem::take(&mut stage.writes))
         };
-        loop {
-            let (mut round, mut keys) = (Vec::new(), 0);
-            while keys < ROUND_KEYS_MAX
-                && let Some(write) = writes.pop_front()
-            {
-                keys += write.1.len();
-                round.push(write);
-            }
-            // A transaction reads its keys before its atomic part begins, so those reads must find nothing to do.
-            while self.read_keys(&trees, &round, &mut sync)? {}
-            if keys > 0 {
-                apply(&trees, &round)?;
-            }
-            write_buffer(&self.sled)?;
-            sync()?;
-            if writes.is_empty() {
-                return Ok(());
+        disk.overflow.allocate();
+        if writes.is_empty() {
+            self.store(&trees, &[], &mut sync)?;
+            return self.store_backlog(disk, &trees, Need::FreeSpace, &mut sync).map(drop);
+        }
+        while !writes.is_empty() {
+            let count = round_length(&writes, usize::MAX);
+            let round: Vec<Write> = writes.drain(..count).collect();
+            let mut has_waited = false;
+            while !self.try_round(disk, &trees, &round, &mut sync)? {
+                if self.flags.is_closing.load(Ordering::Relaxed) {
+                    return Err(io::ErrorKind::StorageFull.into());
+                }
+                if !std::mem::replace(&mut has_waited, true) {
+                    error!(
+                        "no space left for the metadata log; this node follows no metadata change until space is freed"
+                    );
+                }
+                std::thread::sleep(ROOM_POLL);
             }
         }
+        Ok(())
+    }
+
+    /// Makes `round` durable. False if there is no room anywhere.
+    fn try_round(
+        &self,
+        disk: &mut Disk,
+        trees: &[sled::Tree],
+        round: &[Write],
+        sync: &mut impl FnMut() -> io::Result<()>,
+    ) -> io::Result<bool> {
+        for need in [Need::FreeSpace, Need::Allocation] {
+            if self.store_backlog(disk, trees, need, sync)? && disk.has_room(round, need)? {
+                return self.store(trees, round, sync).map(|()| true);
+            }
+            if disk.overflow.append(round.iter().map(|write| to_stored(trees, write)).collect())? {
+                disk.backlog.extend(round.iter().cloned());
+                self.flags.is_overflowing.store(true, Ordering::Relaxed);
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Copies the overflow file into sled. True when sled may take later writes.
+    fn store_backlog(
+        &self,
+        disk: &mut Disk,
+        trees: &[sled::Tree],
+        need: Need,
+        sync: &mut impl FnMut() -> io::Result<()>,
+    ) -> io::Result<bool> {
+        while !disk.backlog.is_empty() {
+            let count = round_length(&disk.backlog, BACKLOG_STEP);
+            let round: Vec<Write> = disk.backlog.range(..count).cloned().collect();
+            if !disk.has_room(&round, need)? {
+                self.flags.is_overflowing.store(true, Ordering::Relaxed);
+                return Ok(false);
+            }
+            self.store(trees, &round, sync)?;
+            disk.backlog.drain(..count);
+        }
+        let is_clear = disk.overflow.clear()?;
+        self.flags.is_overflowing.store(!is_clear, Ordering::Relaxed);
+        Ok(is_clear)
+    }
+
+    /// Writes one round to sled, and syncs it.
+    fn store(
+        &self,
+        trees: &[sled::Tree],
+        round: &[Write],
+        sync: &mut impl FnMut() -> io::Result<()>,
+    ) -> io::Result<()> {
+        // A transaction reads its keys before its atomic part begins, so those reads must find nothing to do.
+        while self.read_keys(trees, round, sync)? {}
+        if round.iter().any(|(_, changes)| !changes.is_empty()) {
+            apply(trees, round)?;
+        }
+        write_buffer(&self.sled)?;
+        sync()
     }
 
     /// Syncs after each read that split or merged a node. True if one did, which may give an earlier key more to do.
     fn read_keys(
         &self,
         trees: &[sled::Tree],
-        round: &[(usize, Changes)],
+        round: &[Write],
         sync: &mut impl FnMut() -> io::Result<()>,
     ) -> io::Result<bool> {
         let mut has_written = false;
@@ -122,7 +244,55 @@ impl Db {
     }
 }
 
-fn apply(trees: &[sled::Tree], round: &[(usize, Changes)]) -> sled::Result<()> {
+impl Stage {
+    /// The position of the tree in `trees`.
+    fn open(&mut self, sled: &sled::Db, name: &[u8]) -> sled::Result<usize> {
+        if let Some(position) = self.trees.iter().position(|tree| tree.name() == name) {
+            return Ok(position);
+        }
+        self.trees.push(sled.open_tree(name)?);
+        Ok(self.trees.len() - 1)
+    }
+}
+
+impl Disk {
+    fn has_room(&self, round: &[Write], need: Need) -> io::Result<bool> {
+        let keys = round.iter().map(|(_, changes)| changes.len()).sum();
+        has_room(&self.data, keys, round.iter().map(values_size).sum(), need)
+    }
+}
+
+fn values_size((_, changes): &Write) -> usize {
+    changes.values().flatten().map(|value| value.len()).sum()
+}
+
+/// How many of the oldest writes make one round. It ends with the write that reaches `size_max` bytes.
+fn round_length(writes: &Writes, size_max: usize) -> usize {
+    let (mut keys, mut size) = (0, 0);
+    let takes = |write: &&Write| {
+        let has_room = keys < ROUND_KEYS_MAX && size < size_max;
+        (keys, size) = (keys + write.1.len(), size + values_size(write));
+        has_room
+    };
+    writes.iter().take_while(takes).count()
+}
+
+fn to_stored(trees: &[sled::Tree], (position, changes): &Write) -> StoredWrite {
+    let changes =
+        changes.iter().map(|(key, value)| (key.to_vec(), value.as_deref().map(Vec::from)));
+    StoredWrite { tree: trees[*position].name().to_vec(), changes: changes.collect() }
+}
+
+fn change(items: &mut BTreeMap<IVec, IVec>, changes: &Changes) {
+    for (key, value) in changes {
+        match value {
+            Some(value) => items.insert(key.clone(), value.clone()),
+            None => items.remove(key),
+        };
+    }
+}
+
+fn apply(trees: &[sled::Tree], round: &[Write]) -> sled::Result<()> {
     let applied = trees.transaction(|trees| -> ConflictableTransactionResult<(), sled::Error> {
         for (position, changes) in round {
             for (key, value) in changes {
@@ -140,12 +310,7 @@ fn apply(trees: &[sled::Tree], round: &[(usize, Changes)]) -> sled::Result<()> {
 impl Tree {
     pub(crate) fn apply_batch(&self, batch: Batch) -> sled::Result<()> {
         let mut items = self.items.lock();
-        for (key, value) in &batch.0 {
-            match value {
-                Some(value) => items.insert(key.clone(), value.clone()),
-                None => items.remove(key),
-            };
-        }
+        change(&mut items, &batch.0);
         self.stage.lock().writes.push_back((self.position, batch.0));
         Ok(())
     }

@@ -1,0 +1,53 @@
+//! Decides whether sled may write. It cannot go on after a failed write, so it must never meet a full disk.
+//!
+//! Blocks are allocated beyond the end of its file, in case that the disk fills up during a write. That alone is not
+//! enough: sled shortens the file when its last segments are free, which gives those blocks away.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+
+use rustix::io::Errno;
+
+use super::segments::SEGMENT_SIZE;
+
+/// Allocated beyond what the next write needs, so that most writes allocate nothing.
+const HEADROOM: u64 = 2 << 20;
+/// An estimate of what sled writes for each key besides its value, when it rewrites tree nodes.
+const KEY_COST: u64 = 1 << 10;
+
+/// What a write relies on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Need {
+    /// Allocated blocks, and as much free space again.
+    FreeSpace,
+    /// Allocated blocks only.
+    Allocation,
+}
+
+/// Whether `data`, sled's file, has room for a write of so many keys and bytes.
+pub(super) fn has_room(data: &File, keys: usize, size: usize, need: Need) -> io::Result<bool> {
+    let needed = 2 * SEGMENT_SIZE + 2 * size as u64 + KEY_COST * keys as u64;
+    // A file system that reports no size is taken to have room.
+    let disk = rustix::fs::fstatvfs(data).ok().filter(|disk| disk.f_blocks > 0);
+    let free = disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+    let file = data.metadata()?;
+    let allocated = (file.blocks() * 512).saturating_sub(file.len());
+    if allocated >= needed {
+        return Ok(need == Need::Allocation || free >= needed);
+    }
+    let size = if free >= 2 * (needed + HEADROOM) { needed + HEADROOM } else { needed };
+    // Where blocks cannot be allocated in advance, the free space decides.
+    Ok(free >= needed
+        && !matches!(allocate(data, file.len(), size), Err(Errno::NOSPC | Errno::DQUOT)))
+}
+
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+fn allocate(file: &File, position: u64, size: u64) -> rustix::io::Result<()> {
+    rustix::fs::fallocate(file, rustix::fs::FallocateFlags::KEEP_SIZE, position, size)
+}
+
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
+fn allocate(_file: &File, _position: u64, _size: u64) -> rustix::io::Result<()> {
+    Err(Errno::OPNOTSUPP)
+}
