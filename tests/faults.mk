@@ -20,8 +20,8 @@ drill:
 	$(if $(OF_CHAOS),cargo build --locked --features mutants --bin kontiki)
 	$(if $(OF_CHAOS),N=$(N) tests/drill/run '$(or $(CARGO_TARGET_DIR),target)' $(OF_CHAOS))
 
-# Disks that fail under three real processes: power loss, errors, full, read-only, hanging. Needs root, loop devices and
-# e2fsprogs; fails where this machine cannot do that.
+# Disks that fail under three real processes: power loss, errors, full, read-only, hanging. Needs root, loop devices,
+# e2fsprogs and xfsprogs; fails where this machine cannot do that.
 test-disk:
 	cargo test --locked --test disk -- --test-threads 2 $(ARGS)
 

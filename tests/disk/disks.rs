@@ -84,3 +84,15 @@ impl Drop for Disks {
         }
     }
 }
+
+/// Everything that a command prints. It must end with `code`.
+#[track_caller]
+pub(crate) fn command(cluster: &Cluster, line: &str, code: i32) -> String {
+    let mut command = crate::harness::kontiki();
+    command.args(line.split(' ')).args(["--timeout", "60"]);
+    let output = command.env("KONTIKI_BOOTSTRAP", cluster.bootstrap().join(",")).output();
+    let output = output.expect("it runs");
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{line}: {said}");
+    said
+}

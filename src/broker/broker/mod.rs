@@ -130,6 +130,7 @@ pub struct Broker {
     data_peers: Peers,
     visibility: Visibility,
     logs: LogDirs,
+    offline: Arc<offline::Offline>,
     coordinators: Arc<Coordinators>,
     links: Arc<link::Links>,
     tiering: Arc<tier::Tiering>,

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 
 use super::control_plane::ControlPlane;
 use super::publication::Publication;
+use super::salvage::Closed;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, ReportOfflineRequest};
 use crate::metadata::{MetadataImage, OfflineImage};
 use crate::net::Identity;
@@ -35,19 +36,33 @@ pub(super) struct Offline {
     logs: LogDirs,
     /// Replicas that may lie in a directory that could not be read at start.
     missing: Mutex<BTreeSet<TopicIdPartition>>,
+    /// Replicas that have been closed for too long; see [`super::salvage`].
+    closed: Mutex<Closed>,
     pub(super) news: Arc<watch::Sender<()>>,
 }
 
 impl Offline {
     /// `news` is sent when the logs say something else.
     pub(super) fn new(logs: LogDirs, news: Arc<watch::Sender<()>>) -> Self {
-        Self { logs, missing: Mutex::default(), news }
+        Self { logs, missing: Mutex::default(), closed: Mutex::default(), news }
     }
 
     /// The replica has no place here.
     pub(super) fn add_missing(&self, replica: TopicIdPartition) {
         self.missing.lock().insert(replica);
         self.news.send_replace(());
+    }
+
+    pub(super) fn closed(&self) -> Closed {
+        self.closed.lock().clone()
+    }
+
+    pub(super) fn set_closed(&self, replicas: Closed) {
+        let mut closed = self.closed.lock();
+        if *closed != replicas {
+            *closed = replicas;
+            self.news.send_replace(());
+        }
     }
 
     /// The replica was assigned to this broker before it started, and is in none of the directories that could be read.
@@ -72,7 +87,7 @@ impl Offline {
         };
         let logs: Vec<_> =
             self.logs.offline_logs().into_iter().filter(|log| is_held(&log.id)).collect();
-        let missing = self.missing.lock();
+        let (missing, closed) = (self.missing.lock(), self.closed.lock());
         let directories = self.logs.offline().into_iter().map(|(path, error)| {
             let mut reason = error.to_string();
             reason.truncate(reason.floor_char_boundary(REASON_SIZE_MAX));
@@ -82,6 +97,7 @@ impl Offline {
             directories: directories.collect(),
             replicas: missing
                 .iter()
+                .chain(closed.keys())
                 .copied()
                 .filter(is_held)
                 .chain(logs.iter().map(|log| log.id))

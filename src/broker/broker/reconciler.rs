@@ -98,7 +98,7 @@ impl Reconciler {
             let image = images.borrow_and_update().clone();
             self.reconcile(image);
             let retries =
-                self.lives.try_again() || self.puts_off_repair || self.salvages.has_ended();
+                self.lives.try_again() || self.puts_off_repair || self.salvages.needs_tick();
             tokio::select! {
                 changed = images.changed() => if changed.is_err() { return },
                 _ = troubles.changed() => {}
@@ -137,6 +137,7 @@ impl Reconciler {
             delta.partitions.iter().filter_map(|change| self.held(change)).collect();
         self.create(&held, &image);
         self.follow_salvages(&delta.partitions, &image);
+        self.offline.set_closed(self.salvages.overdue());
         let (led, following): (Vec<_>, Vec<_>) =
             held.iter().partition(|(_, partition)| partition.leader == self.me());
         self.apply(&led, &image);

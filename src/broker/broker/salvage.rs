@@ -2,8 +2,9 @@
 //! replicas that become mirrors.
 //!
 //! Both can read much of a log, so they run off the partitions thread. The replica is out of the registry meanwhile.
+//! If a truncation takes long or fails, the replica is reported as offline, so that it leaves the ISR and another one leads.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -18,7 +19,7 @@ use crate::types::log::{error, warn};
 use crate::types::probes::mark;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
-use crate::types::{NodeId, TopicIdPartition, time};
+use crate::types::{NodeId, TopicIdPartition, TopicPartition, time};
 
 /// Whether `change` elects the replica of `me` although the controller knows that it is offline. Only an operator does that.
 pub(super) fn is_ordered(change: &PartitionDelta, image: &MetadataImage, me: NodeId) -> bool {
@@ -32,6 +33,11 @@ pub(super) fn is_ordered(change: &PartitionDelta, image: &MetadataImage, me: Nod
 
 /// After a failed truncation.
 const RETRY: Duration = Duration::from_secs(5);
+/// A replica that is closed for longer is reported as offline. Shorter truncations cause no election.
+const CLOSED_MAX: Duration = Duration::from_secs(2);
+
+/// Replicas that await their truncation, each with its name and why the last attempt failed, if one did.
+pub(super) type Closed = BTreeMap<TopicIdPartition, (TopicPartition, Option<String>)>;
 
 /// With the time from which it is handed back.
 type Ended = (Arc<PartitionLog>, Instant);
@@ -40,6 +46,15 @@ type Ended = (Arc<PartitionLog>, Instant);
 pub(super) struct Salvages {
     running: BTreeSet<TopicIdPartition>,
     ended: Arc<Mutex<Vec<Ended>>>,
+    truncations: BTreeMap<TopicIdPartition, Attempts>,
+}
+
+/// The attempts to truncate one replica.
+#[derive(Debug)]
+struct Attempts {
+    name: TopicPartition,
+    closed_since: Instant,
+    last_failure: Arc<Mutex<Option<String>>>,
 }
 
 impl Salvages {
@@ -67,6 +82,12 @@ impl Salvages {
         news: Arc<watch::Sender<()>>,
     ) {
         self.running.insert(partition.id());
+        let attempts = self.truncations.entry(partition.id()).or_insert_with(|| Attempts {
+            name: partition.name().clone(),
+            closed_since: time::now(),
+            last_failure: Arc::default(),
+        });
+        let last_failure = Arc::clone(&attempts.last_failure);
         let ended = Arc::clone(&self.ended);
         tokio::task::spawn_blocking(move || {
             partition.close();
@@ -79,7 +100,9 @@ impl Salvages {
                     warn!(partition = %name, from, to = end, saved = %saved.display(), "truncated to follow the link's source; `kontiki log replay` reads the saved records");
                 }
                 Some(Err(error)) => {
-                    error!(partition = %name, %error, "cannot save and truncate the end of a replica; retrying");
+                    if last_failure.lock().replace(error.to_string()).is_none() {
+                        error!(partition = %name, %error, "cannot save and truncate the end of a replica; it is offline until a retry succeeds");
+                    }
                     due += RETRY;
                 }
             }
@@ -88,8 +111,17 @@ impl Salvages {
         });
     }
 
-    pub(super) fn has_ended(&self) -> bool {
-        !self.ended.lock().is_empty()
+    /// Whether something comes due without further news.
+    pub(super) fn needs_tick(&self) -> bool {
+        !self.truncations.is_empty() || !self.ended.lock().is_empty()
+    }
+
+    /// The replicas that have been closed for too long. Call it after failed truncations were begun again.
+    pub(super) fn overdue(&mut self) -> Closed {
+        self.truncations.retain(|id, _| self.running.contains(id));
+        let overdue =
+            self.truncations.iter().filter(|(_, it)| time::now() >= it.closed_since + CLOSED_MAX);
+        overdue.map(|(id, it)| (*id, (it.name.clone(), it.last_failure.lock().clone()))).collect()
     }
 
     pub(super) fn is_running(&self, id: TopicIdPartition) -> bool {

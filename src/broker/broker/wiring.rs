@@ -283,6 +283,7 @@ impl<'a> Wiring<'a> {
             data_peers: self.peers.on(config.data.clone()),
             visibility: self.visibility.clone(),
             logs: self.logs.clone(),
+            offline: self.offline.clone(),
             coordinators: self.coordinators.clone(),
             links: self.links.clone(),
             tiering: self.tiering.clone(),

@@ -41,7 +41,7 @@ fn space_of(dir: &DescribeLogDirsResult) -> Option<Space> {
 }
 
 impl BrokerDirs {
-    fn room(&self, dir: &DescribeLogDirsResult) -> Option<u64> {
+    pub(super) fn room(&self, dir: &DescribeLogDirsResult) -> Option<u64> {
         Some(space_of(dir)?.room_for_moves(self.min_free))
     }
 

@@ -77,6 +77,8 @@ kinds! {
         "repair or replace the disk, and restart the broker";
     METADATA_DISK_STALLED = blocking_error "metadata-disk-stalled",
         "check the disk and its mount, or stop the node";
+    TRUNCATION_PENDING = blocking_error "truncation-pending",
+        "make room for the cut records on that broker; it retries by itself, and lists the replica as damaged until then";
     REPLICA_DAMAGED = blocking_error "replica-damaged",
         "wait for its repair from the leader; `kontiki explain partition TOPIC NUMBER` names the file";
     DISK_FULL = blocking_error "disk-full",
@@ -107,6 +109,8 @@ kinds! {
         "restart or undrain the broker when its maintenance is over";
     AUTHORIZER_MISMATCH = warning "authorizer-mismatch",
         "correct the settings files, and restart those nodes";
+    METADATA_DISK_FULL = warning "metadata-disk-full",
+        "free 16 MiB or more on that disk; the node stops following metadata changes when its preallocated space is used up";
     STORAGE_EXHAUSTED = warning "storage-exhausted",
         "check `df`, `df -i` and the open-file limit; writes that need a new file fail meanwhile";
     EXPIRY_SUSPENDED = warning "expiry-suspended",

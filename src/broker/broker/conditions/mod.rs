@@ -148,6 +148,13 @@ impl Broker {
         }
         self.work.outcomes.observe(&self.logs, found);
         self.observe_expiry(found);
+        for (name, failure) in self.offline.closed().into_values() {
+            let cause = failure.map_or_else(
+                || format!("broker {node} is still saving the records that it cuts off"),
+                |error| format!("broker {node} cannot save the records that it cuts off: {error}"),
+            );
+            found.add_partition(&kinds::TRUNCATION_PENDING, &name.topic, name.partition, &cause);
+        }
         self.coordinators.groups.observe(found);
         self.coordinators.transactions.observe(found);
         self.observe_tiers(found);

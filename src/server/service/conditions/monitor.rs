@@ -241,6 +241,10 @@ impl Monitor {
                 "a sync of the metadata log does not complete".to_owned(),
             );
         }
+        if self.quorum.is_disk_full() {
+            let cause = "its metadata disk is full, so it writes to preallocated space";
+            add(&kinds::METADATA_DISK_FULL, cause.to_owned());
+        }
         for cause in self.sasl.key_problems() {
             add(&kinds::OAUTH_KEYS_FAILING, cause);
         }

@@ -146,6 +146,7 @@ fn state_of_partitions(kind: &ConditionKind) -> &'static str {
         (&kinds::PARTITION_OFFLINE, "without a leader (unavailable)"),
         (&kinds::BELOW_MIN_ISR, "below min.insync.replicas (acks=all writes are refused)"),
         (&kinds::UNDER_REPLICATED, "with replicas out of sync"),
+        (&kinds::TRUNCATION_PENDING, "with a replica that is closed for a truncation"),
         (&kinds::COORDINATOR_FAILING, "whose coordinator cannot load"),
         (&kinds::MIRROR_PAUSED, "with a paused mirror"),
         (&kinds::TRANSACTION_HANGING, "with a hanging transaction"),

@@ -6,6 +6,7 @@ use tokio::time::sleep;
 
 use super::create::Reversed;
 use super::cut_over::QUIET;
+use super::tail_space::{self, Tail, Tails};
 use super::{Ends, ask};
 use crate::broker::link::status::LinkStatus;
 use crate::client::share_groups::is_share;
@@ -83,6 +84,7 @@ impl Rejoining {
             reader.offsets(&ids, OffsetQuery::Earliest).await?,
             reader.offsets(&ids, OffsetQuery::Latest).await?,
         );
+        let mut tails = Tails::new();
         for (name, Reversed { cut_over_offsets: cuts, cut_over_ms }) in topics {
             let Some((ids, topic_id)) =
                 ids_of(name).zip(view.topics.get(name).map(|it| it.topic_id))
@@ -120,6 +122,14 @@ impl Rejoining {
             };
             let continues = ends == *cuts || obstacle.is_none();
             plan.change.truncates.extend(obstacle.is_none().then(|| name.clone()));
+            if obstacle.is_none() {
+                for (id, (cut, (start, end))) in
+                    ids.iter().zip(cuts.iter().zip(starts.iter().zip(&ends)))
+                {
+                    let tail = Tail { cut: end.abs_diff(*cut), all: end.abs_diff(*start) };
+                    tails.extend((tail.cut > 0).then(|| ((name.clone(), id.partition), tail)));
+                }
+            }
             match (allowed, obstacle) {
                 _ if ends == *cuts => {}
                 (_, None) => plan.warnings.push(format!(
@@ -160,6 +170,9 @@ impl Rejoining {
             };
             plan.change.starts.insert(name.clone(), start);
         }
+        let shortfalls = Box::pin(tail_space::check(admin, &view, &tails)).await;
+        plan.problems.extend(shortfalls.problems);
+        plan.warnings.extend(shortfalls.warnings);
         Box::pin(plan.plan_rewinds(admin, topics)).await?;
         Ok(plan)
     }

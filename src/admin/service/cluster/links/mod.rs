@@ -13,6 +13,7 @@ mod merge;
 mod resync;
 mod reverse;
 pub mod rollback;
+mod tail_space;
 mod transfer;
 pub mod verify;
 pub mod views;
