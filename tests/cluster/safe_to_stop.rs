@@ -5,6 +5,7 @@ use std::future::ready;
 use serde_json::Value;
 
 use crate::harness::{Cluster, eventually};
+use crate::observability::conditions::condition;
 use crate::operations::command;
 
 /// The active controller and the two other nodes.
@@ -44,6 +45,26 @@ async fn a_voter_with_a_new_disk_counts_once_it_has_the_vote() {
     }
     cluster.stop(other).await;
     command(&cluster, "topic create after --replication-factor 2");
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_has_just_frozen_is_neither_a_voter_nor_a_replica() {
+    // The frozen node stays unfenced for the whole test.
+    let mut cluster = Cluster::start_with(&[("broker.session.timeout.ms", "60000")]).await;
+    cluster.create_topic("t", 1).await;
+    let [controller, frozen, other] = roles(&cluster).await;
+    let stop = format!("/v1/brokers/{other}/safe-to-stop");
+    passes(&cluster, other, &stop, "safe").await;
+    cluster.pause(frozen);
+    let check = json(&cluster, other, &stop);
+    let reasons = check["reasons"].to_string();
+    assert!(reasons.contains(&format!("voter {frozen} is down")), "{check}");
+    assert!(reasons.contains(&format!("broker {frozen} is not in sync")), "{check}");
+    let health = json(&cluster, controller, "/v1/health");
+    assert_eq!(condition(&health, "voter-unresponsive")["nodes"][0], frozen, "{health}");
+    cluster.resume(frozen);
+    passes(&cluster, other, &stop, "safe").await;
     cluster.finish();
 }
 

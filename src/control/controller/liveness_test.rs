@@ -210,6 +210,34 @@ fn a_controller_that_was_not_served_blames_nobody() {
 }
 
 #[test]
+fn silence_adds_up_between_the_pauses_of_the_controller() {
+    for (running, pauses) in [(400, 2), (100, 14)] {
+        let mut watch = Watch::new(3);
+        watch.beating = vec![1, 3];
+        let fenced = (0..20).find_map(|pause| {
+            let (_, effects) = watch.until_effect(running);
+            watch.now += 400;
+            (!effects.is_empty()).then_some((pause, effects))
+        });
+        let expected = vec![watch.fence(2, "no heartbeat for 700 ms")];
+        assert_eq!(fenced, Some((pauses, expected)), "{running} ms between the pauses");
+    }
+}
+
+#[test]
+fn brokers_that_pause_with_the_controller_are_not_fenced() {
+    let mut watch = Watch::new(3);
+    watch.beating.clear();
+    for pause in [400, 5000, 400, 400, 60_000, 400] {
+        // Their heartbeats are slow before the pause, and again after it.
+        assert_eq!(watch.until_effect(600).1, []);
+        watch.now += pause;
+        assert_eq!(watch.until_effect(650).1, []);
+        (1..=3).for_each(|node_id| watch.beat(node_id, false));
+    }
+}
+
+#[test]
 fn many_silent_brokers_are_probed_before_they_are_fenced() {
     let mut watch = Watch::new(5);
     watch.beating = vec![1, 2];

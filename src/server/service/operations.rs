@@ -5,15 +5,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::{join, join3};
 
 use super::AclOperation::Describe;
 use super::conditions::Observation;
 use super::{RequestContext, Resource, Service};
+use crate::controller::judge::Finding;
 use crate::controller::{
     ControllerReply, ControllerRequest, OperationReply, OperationRequest, Refusal, StopCheck,
 };
 use crate::metadata::MetadataImage;
+use crate::metadata::demotion::Symptom;
 use crate::metadata::operations::{Operation, OperationState};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::QuorumStatus;
@@ -84,13 +86,23 @@ impl Service {
                 None => Ok(RollCall::of_status(&quorum, &image)),
             }
         };
-        let (roll, fault) = join(calling, Box::pin(self.faulty_node_beside(node))).await;
+        let blocking = Box::pin(self.faulty_node_beside(node));
+        let (roll, fault, findings) = join3(calling, blocking, self.findings()).await;
         let Ok(roll) = roll else { return unknown(NO_ANSWER) };
         // The ISRs may have shrunk while a node was waited for.
         let mut check = stop_check(&self.node.image(), &roll, node);
         check.reasons.extend(fault);
+        if quorum.leader_id == Some(node) {
+            check.reasons.extend(split_voters(&roll, &findings, node));
+        }
         check.safe = check.reasons.is_empty();
         Ok(check)
+    }
+
+    /// Empty if they are unknown, which [`Self::faulty_node_beside`] reports.
+    async fn findings(&self) -> Vec<Finding> {
+        let Some(monitor) = &self.policy.monitor else { return Vec::new() };
+        Box::pin(monitor.quorum.findings(FRESHNESS_TIMEOUT)).await.unwrap_or_default()
     }
 
     /// A half-working node is not fenced, so the metadata counts it as a replica and a voter that can stand in.
@@ -135,6 +147,26 @@ impl Service {
             lagging => Err(format!("{} not in sync yet", count(lagging, "replica"))),
         }
     }
+}
+
+/// The voters that follow the active controller can elect its successor only if one of them reaches a majority.
+fn split_voters(roll: &RollCall, findings: &[Finding], controller: NodeId) -> Option<String> {
+    let others = roll.voters.iter().filter(|(id, absence)| *id != controller && absence.is_none());
+    let others = Vec::from_iter(others.map(|(id, _)| *id));
+    let broken_link = |a: NodeId, b: NodeId| {
+        let from = |it: &Finding, node, peer| it.node == node && it.peers.contains(&peer);
+        let mut links = findings.iter().filter(|it| it.symptom == Symptom::BrokenLink);
+        links.find(|it| from(it, a, b) || from(it, b, a))
+    };
+    let can_win = |candidate: &NodeId| {
+        let reached = others.iter().filter(|it| broken_link(*candidate, **it).is_none());
+        reached.count() > roll.voters.len() / 2
+    };
+    if others.iter().any(can_win) {
+        return None;
+    }
+    let link = others.iter().find_map(|a| others.iter().find_map(|b| broken_link(*a, *b)))?;
+    Some(format!("the other voters could not elect a controller: {}", link.cause))
 }
 
 /// Even a faulty node may hold up a majority or an ISR, if another fails too.
@@ -277,6 +309,45 @@ mod tests {
             assert_eq!((check.reasons.len(), check.warnings.len()), expected, "{voters:?} {node}");
             assert_eq!(check.safe, expected.0 == 0);
         }
+    }
+
+    #[test]
+    fn no_voter_may_stop_while_the_voters_change() {
+        let (image, roll) =
+            (MetadataImage::default(), RollCall { is_changing: true, ..roll(&[None; 4]) });
+        let reasons = |node| stop_check(&image, &roll, NodeId(node)).reasons;
+        assert_eq!(reasons(3), ["a change of voters is in progress"]);
+        assert_eq!(reasons(5), [""; 0]);
+    }
+
+    #[test]
+    fn the_active_controller_may_stop_only_if_the_others_can_elect() {
+        let link = [Finding {
+            node: NodeId(2),
+            symptom: Symptom::BrokenLink,
+            peers: vec![NodeId(3)],
+            is_blamed: false,
+            is_demoted: false,
+            cause: "it is cut".to_owned(),
+        }];
+        let reason = "the other voters could not elect a controller: it is cut";
+        assert_eq!(split_voters(&roll(&[None; 3]), &link, NodeId(1)).unwrap(), reason);
+        assert_eq!(split_voters(&roll(&[None; 3]), &link, NodeId(2)), None);
+        assert_eq!(split_voters(&roll(&[None; 3]), &[], NodeId(1)), None);
+        assert_eq!(split_voters(&roll(&[None; 5]), &link, NodeId(1)), None);
+    }
+
+    #[test]
+    fn a_replica_that_does_not_answer_is_no_spare() {
+        let mut image = MetadataImage::default();
+        apply(&mut image, topic_records("t", 1, vec![partition(&[4, 5, 6])]));
+        let roll = RollCall { silent_brokers: [NodeId(5)].into(), ..roll(&[None; 3]) };
+        let reasons = |node| stop_check(&image, &roll, NodeId(node)).reasons;
+        assert_eq!(
+            reasons(4),
+            ["1 partition would refuse writes, because broker 5 is not in sync"]
+        );
+        assert_eq!(reasons(5), [""; 0]);
     }
 
     #[test]

@@ -126,8 +126,12 @@ impl Quorum {
         let timing = node.config.timing;
         let patience = PATIENCE_MIN.max(3 * timing.election_max);
         let finding = Box::pin(node.find_present(&image, patience));
-        let (present, report) = join(finding, Box::pin(self.report(REPORT_TIMEOUT))).await;
-        let mut report = report?;
+        let ask_controller = || async move {
+            let report = Box::pin(self.report(REPORT_TIMEOUT)).await?;
+            Ok::<_, Error>((report, time::now() - began))
+        };
+        let (present, answer) = join(finding, ask_controller()).await;
+        let (mut report, mut waited) = answer?;
         let (committed, deadline) = (report.status.applied_index, time::now() + patience);
         loop {
             let members = node.raft.server_metrics().borrow_watched().membership_config.clone();
@@ -136,7 +140,7 @@ impl Quorum {
             let (mut voters, mut may_improve) = (Vec::new(), false);
             for voter in &report.status.voters {
                 let (id, progress) = (voter.node_id, Progress::of(voter, &report));
-                let (presence, waited) = (present.get(&id).copied(), time::now() - began);
+                let presence = present.get(&id).copied();
                 let absence = match is_fenced(&image, id) {
                     true => Some(Absence::Fenced),
                     false => absence(voter.raft_node_id, presence, progress, waited, log_end),
@@ -153,7 +157,7 @@ impl Quorum {
                 return Ok(RollCall { voters, is_changing, silent_brokers });
             }
             tasks::sleep(timing.heartbeat).await;
-            report = Box::pin(self.report(REPORT_TIMEOUT)).await?;
+            (report, waited) = ask_controller().await?;
         }
     }
 }
@@ -204,5 +208,35 @@ impl Inner {
             }
         }
         present
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_voter_counts_only_if_its_directory_answers_and_follows_the_controller() {
+        let ms = Duration::from_millis;
+        let ready = Presence {
+            node_id: NodeId(2),
+            disk: 7,
+            incarnation: None,
+            is_admitted: true,
+            is_moving: false,
+        };
+        let current = Progress { silence: Some(ms(20)), log_end: 10 };
+        for (presence, progress, expected) in [
+            (Some(ready), current, None),
+            (Some(Presence { disk: 8, ..ready }), current, Some(Absence::NewDirectory)),
+            (Some(Presence { is_moving: true, ..ready }), current, Some(Absence::Moving)),
+            (Some(Presence { is_admitted: false, ..ready }), current, Some(Absence::NotAdmitted)),
+            (Some(ready), Progress { log_end: 9, ..current }, Some(Absence::Behind)),
+            (Some(ready), Progress { silence: None, ..current }, Some(Absence::Silent)),
+            (None, Progress { silence: Some(ms(61)), ..current }, Some(Absence::Silent)),
+            (None, current, Some(Absence::Unconfirmed)),
+        ] {
+            assert_eq!(absence(7, presence, progress, ms(60), 10), expected, "{presence:?}");
+        }
     }
 }
