@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use kontiki::protocol::ErrorCode;
 use kontiki::protocol::kafka::{
-    FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic, MetadataRequest,
+    FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic, FindCoordinatorRequest,
+    MetadataRequest,
 };
 use kontiki::types::time;
 
@@ -65,5 +66,34 @@ async fn it_hints_at_no_leader_and_disconnects_only_clients_that_poll() {
     })
     .await;
     try_look_up(&mut Connection::to(&address)).expect("a new connection is answered");
+    cluster.finish();
+}
+
+/// librdkafka looks again only after one of its connections has closed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_finds_no_group_coordinator_three_times_is_disconnected() {
+    let mut cluster = Cluster::start_with(&[("offsets.topic.replication.factor", "1")]).await;
+    let request = FindCoordinatorRequest { key: "g".into(), ..Default::default() };
+    let ports = [1, 2, 3].map(|id| (id, cluster.client_port(id)));
+    let connect = |but: i32| {
+        let (_, port) = ports.iter().find(|(id, _)| *id != but).expect("another broker");
+        Connection::to(&format!("127.0.0.1:{port}"))
+    };
+    let answers = async |but: i32, code: i16| {
+        eventually("the look-up has this outcome", || async {
+            let found = connect(but).call(2, &request);
+            if found.error_code == code { Ok(found.node_id) } else { Err(format!("{found:?}")) }
+        })
+        .await
+    };
+    let (coordinator, unavailable) =
+        (answers(0, 0).await, ErrorCode::CoordinatorNotAvailable.code());
+    cluster.stop(coordinator).await;
+    answers(coordinator, unavailable).await;
+    let mut kafka = connect(coordinator);
+    for _ in 0..3 {
+        assert_eq!(kafka.call(2, &request).error_code, unavailable);
+    }
+    assert!(try_look_up(&mut kafka).is_err(), "the connection is still open");
     cluster.finish();
 }

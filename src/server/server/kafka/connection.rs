@@ -44,6 +44,10 @@ const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
 /// client still reads, and long polls of clients that are gone must not use up `max.connections`.
 const LAST_WAIT_MAX: Duration = Duration::from_secs(10);
 
+/// `send_offsets_to_transaction` of librdkafka looks up the group's coordinator this often. Then it waits, without a
+/// time-out, until one of its connections opens or closes.
+const COORDINATOR_ATTEMPTS: u8 = 3;
+
 /// What a connection does with its requests.
 pub(super) trait Service: Send + 'static {
     fn start(&mut self, frame: BytesMut) -> Started;
@@ -69,6 +73,8 @@ pub(super) enum Answer {
     Last(Response, &'static str),
     /// The connection ends after this response, so that the client asks another broker.
     Outdated(Response),
+    /// Says that a group has no coordinator now. The connection ends after [`COORDINATOR_ATTEMPTS`] of these.
+    NoCoordinator(Response),
     /// A request that wants no response.
     Silence,
     /// From here on it is as one that was started beside others.
@@ -86,6 +92,8 @@ pub(super) enum Ended {
     Stopping,
     #[error("the client polled for metadata that may be outdated")]
     Outdated,
+    #[error("the client's group has no coordinator")]
+    NoCoordinator,
     #[error("no request for connections.max.idle.ms={}", .0.as_millis())]
     Idle(Duration),
     #[error("a request took longer than {FRAME_TIMEOUT:?} to arrive")]
@@ -123,6 +131,7 @@ pub(super) struct Connection<S> {
     last_request: Instant,
     /// When the request that is not whole yet began to come.
     partial_since: Option<Instant>,
+    coordinator_refusals: u8,
     /// Fires at or before the deadline of the current wait. It is not moved for every request.
     timer: Option<Pin<Box<Sleep>>>,
 }
@@ -150,6 +159,7 @@ impl<S: Service> Connection<S> {
             shutdown,
             last_request,
             partial_since,
+            coordinator_refusals: 0,
             timer: None,
         }
     }
@@ -379,6 +389,12 @@ impl<S: Service> Connection<S> {
             Answer::Outdated(response) => {
                 Box::pin(self.respond(response, reservation)).await?;
                 Err(Ended::Outdated)
+            }
+            Answer::NoCoordinator(response) => {
+                Box::pin(self.respond(response, reservation)).await?;
+                self.coordinator_refusals += 1;
+                let is_last = self.coordinator_refusals >= COORDINATOR_ATTEMPTS;
+                if is_last { Err(Ended::NoCoordinator) } else { Ok(()) }
             }
             Answer::Silence => Ok(()),
             Answer::Later(work) => {

@@ -66,6 +66,8 @@ pub(super) enum Reply<R> {
     },
     /// A response whose last field is an empty array, and the elements for it.
     Rows(R, Box<Rows>),
+    /// See [`Answer::NoCoordinator`].
+    NoCoordinator(R),
     /// The client wants no response.
     Silence,
     /// The request has taken effect, and the next ones need not wait for its response.
@@ -372,6 +374,10 @@ fn with_throttle_time<R: ThrottleTime + 'static>(reply: Reply<R>, meter: Arc<Met
             response.set_throttle_time(meter.throttle_time_ms());
             Reply::Rows(response, rows)
         }
+        Reply::NoCoordinator(mut response) => {
+            response.set_throttle_time(meter.throttle_time_ms());
+            Reply::NoCoordinator(response)
+        }
         Reply::Later(later) => {
             Reply::Later(Box::pin(async move { with_throttle_time(later.await, meter) }))
         }
@@ -394,6 +400,10 @@ pub(super) fn encode<Q: Request<Response: 'static>>(
         Reply::Rows(response, rows) => {
             append_rows(Q::API, encode_response::<Q>(version, correlation_id, &response), *rows)
         }
+        Reply::NoCoordinator(response) => match encode::<Q>(version, correlation_id, response) {
+            Answer::Response(response) => Answer::NoCoordinator(response),
+            answer => answer,
+        },
         Reply::Silence => Answer::Silence,
         Reply::Later(reply) => {
             let answer = async move { encode::<Q>(version, correlation_id, reply.await) };

@@ -30,15 +30,19 @@ pub(super) async fn handle(
         return FindCoordinatorResponse { coordinators, ..Default::default() }.into();
     }
     let one = coordinators.pop().unwrap_or_default();
-    FindCoordinatorResponse {
+    let response = FindCoordinatorResponse {
         error_code: one.error_code,
         error_message: one.error_message,
         node_id: one.node_id,
         host: one.host,
         port: one.port,
         ..Default::default()
+    };
+    let is_unavailable = response.error_code == ErrorCode::CoordinatorNotAvailable.code();
+    match is_unavailable && request.key_type == GROUP {
+        true => Reply::NoCoordinator(response),
+        false => response.into(),
     }
-    .into()
 }
 
 fn row(key: Text, found: Result<NodeEndpoint, Refusal>) -> Coordinator {

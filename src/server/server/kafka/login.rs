@@ -70,7 +70,9 @@ async fn exchange(
         };
         drop(share);
         let (response, end) = match answer {
-            Answer::Response(response) | Answer::Outdated(response) => (Some(response), None),
+            Answer::Response(response)
+            | Answer::Outdated(response)
+            | Answer::NoCoordinator(response) => (Some(response), None),
             Answer::Last(response, reason) => (Some(response), Some(reason.to_owned())),
             Answer::Close(reason) => (None, Some(reason)),
             Answer::Silence | Answer::Later(_) => (None, None),

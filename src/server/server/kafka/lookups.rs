@@ -43,7 +43,9 @@ impl Lookups {
             Started::Alone(work) if self.count >= POLLING_COUNT && lasted >= POLLING_TIME => {
                 Started::Alone(Box::pin(async move {
                     match work.await {
-                        Answer::Response(response) => Answer::Outdated(response),
+                        Answer::Response(response) | Answer::NoCoordinator(response) => {
+                            Answer::Outdated(response)
+                        }
                         answer => answer,
                     }
                 }))
