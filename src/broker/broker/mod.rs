@@ -217,6 +217,12 @@ impl Broker {
         self.isolation.is_suspected()
     }
 
+    /// Returns once the cluster goes on without this process, so that another one may have taken its address.
+    #[doc(hidden)]
+    pub async fn left_behind(&self) {
+        self.isolation.left_behind().await;
+    }
+
     /// Whether clients may be told of the broker: it is live, or was until a moment ago.
     pub fn is_listed(&self, broker: &BrokerImage) -> bool {
         !broker.fenced || self.departures.is_lingering(broker.registration.node_id)

@@ -1,6 +1,7 @@
 //! Accepts connections, tells protocols apart by their first four bytes, and hands each connection to its own task.
 
 mod controller;
+mod dismissal;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -241,6 +242,7 @@ impl ClientServer {
         if let (Some(caller), Some((_, nodes))) = (on_behalf, inter_broker) {
             context = context.claiming(Claim { caller, nodes: nodes.clone() });
         }
+        let shutdown = dismissal::signal(front.service().clone(), shutdown);
         let prefix = *first.first_chunk().expect("four bytes were read");
         match Opening::of(prefix, config.request_size_max) {
             Opening::Native => {

@@ -65,6 +65,10 @@ impl BrokerService {
         self.broker.may_be_outdated()
     }
 
+    pub(crate) async fn left_behind(&self) {
+        self.broker.left_behind().await;
+    }
+
     /// The brokers of a Metadata response: those that are live, or were until a moment ago.
     pub(crate) fn listed_brokers(&self, view: &MetadataView<'_>) -> Vec<NodeEndpoint> {
         let listed = view.image.brokers.values().filter(|broker| self.broker.is_listed(broker));

@@ -1,11 +1,13 @@
 //! Copies of nodes beside their originals, real address changes, and `kontiki cluster clone`.
 
+use std::io::Read;
 use std::net::TcpStream;
 
 use serde_json::json;
 use tokio::sync::Mutex;
 
 use super::*;
+use crate::harness::kafka::{Connection, api_versions};
 use crate::tools::run;
 
 const PEERS: &str = "controller.quorum.voters";
@@ -147,6 +149,25 @@ async fn one_node_moves_and_its_old_disk_cannot_come_back() {
     assert!(voters(&live).ends_with(new.node(3).setting("peer.listener")));
     ledger.check(&live).await;
     new.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_suspended_broker_that_was_replaced_closes_its_client_connections() {
+    let (mut live, mut new, _) = with_copy().await;
+    start_nodes(&mut live, &[1, 2, 3]).await;
+    let connect = |id| {
+        let mut kafka = Connection::to(&format!("127.0.0.1:{}", live.client_port(id)));
+        kafka.call(3, &api_versions());
+        kafka
+    };
+    let (mut kept, mut dismissed) = (connect(1), connect(3));
+    live.pause(3);
+    replace(&data(&live, 3), &data(&new, 3));
+    new.node(3).set(PEERS, &peers(&mut live));
+    new.restart(3).await;
+    live.resume(3);
+    assert_eq!(dismissed.stream.read(&mut [0]).expect("the connection is closed"), 0);
+    assert_eq!(kept.call(3, &api_versions()).error_code, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
 use super::visibility::Visibility;
@@ -44,6 +44,8 @@ pub(in crate::broker) struct Isolation {
     hears_nobody: AtomicBool,
     /// The controller does not know this process any more, or not yet again.
     is_unregistered: AtomicBool,
+    /// The cluster goes on without this process: it is unregistered, or has lost the controller and lacks others' metadata.
+    is_left_behind: watch::Sender<bool>,
     /// Those who vouch; `None` while the controller answers.
     vouching: ArcSwapOption<BTreeSet<NodeId>>,
     /// What this broker leads by the word of the active controller, while it gets no metadata.
@@ -60,6 +62,7 @@ impl Isolation {
             asking_since: Mutex::default(),
             hears_nobody: AtomicBool::new(false),
             is_unregistered: AtomicBool::new(false),
+            is_left_behind: watch::Sender::new(false),
             vouching: ArcSwapOption::empty(),
             still_led: ArcSwapOption::empty(),
             changed: Notify::new(),
@@ -70,6 +73,7 @@ impl Isolation {
     pub(in crate::broker) fn on_answer(&self, is_fenced: bool) {
         *self.asking_since.lock() = None;
         self.hears_nobody.store(false, Ordering::Relaxed);
+        self.set_left_behind(false);
         if is_fenced {
             return;
         }
@@ -89,7 +93,18 @@ impl Isolation {
     /// Another process may have the place of this one, and lead what was led here.
     pub(in crate::broker) fn on_unregistered(&self) {
         self.is_unregistered.store(true, Ordering::Relaxed);
+        self.set_left_behind(true);
         self.changed.notify_one();
+    }
+
+    fn set_left_behind(&self, is_now: bool) {
+        self.is_left_behind.send_if_modified(|it| std::mem::replace(it, is_now) != is_now);
+    }
+
+    /// Returns at once if the cluster goes on without this process, and else when it does.
+    pub(in crate::broker) async fn left_behind(&self) {
+        // The sender lives in `self`, so the channel cannot close.
+        let _ = self.is_left_behind.subscribe().wait_for(|it| *it).await;
     }
 
     /// The controller has not answered for so long. Call it every now and then. Does not wait.
@@ -134,6 +149,8 @@ impl Isolation {
                 let publication = &this.visibility.publication;
                 if timeout(NEWS_WAIT, publication.wait_applied(index)).await.is_ok() {
                     this.vouched.lock().insert(node_id, time::now());
+                } else if this.vouching.load().is_some() {
+                    this.set_left_behind(true);
                 }
             }));
         }
