@@ -4,6 +4,7 @@ use super::AclOperation::Describe;
 use super::{RequestContext, Resource, Service};
 use crate::controller::Refusal;
 use crate::metadata::Explanation;
+use crate::metadata::demotion::Symptom;
 use crate::protocol::native::QuorumStatus;
 use crate::types::{ClusterId, NodeId};
 
@@ -21,8 +22,20 @@ impl Service {
     /// Whether clients can be sent here. Needs no permission, as probes have no credentials.
     pub fn readiness(&self) -> Result<(), String> {
         self.node.readiness()?;
+        self.check_connected()?;
         self.policy.acl_guard.as_ref().map_or(Ok(()), |guard| guard.readiness())?;
         self.policy.awaited_users.readiness(&self.node.image())
+    }
+
+    /// A wrong inter-broker address or login lets a broker register. Only the active controller can tell whose fault it is.
+    fn check_connected(&self) -> Result<(), String> {
+        let mut demotions = self.node.image().demotions();
+        match demotions.remove(&self.node.quorum_status().node_id) {
+            Some(it) if matches!(it.symptom, Symptom::Unreachable | Symptom::CannotConnect) => {
+                Err(format!("{}; {}", it.cause, it.symptom.remedy()))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The permission for this node's metrics and diagnostics.

@@ -129,6 +129,36 @@ async fn a_wrong_inter_broker_address_or_password_is_unhealthy() {
 }
 
 #[tokio::test]
+async fn a_broker_with_a_wrong_inter_broker_address_or_password_is_not_ready() {
+    let mut nodes = Deployment::new(None);
+    start_controller(&mut nodes, 1, &[1]);
+    start_broker(&mut nodes, 4, &[1]);
+    start_broker(&mut nodes, 5, &[1]);
+    nodes.ready(&[4, 5]).await;
+    let password = USERS.replace("secret", "other");
+    for (key, value, words) in [
+        ("advertised.listeners", with_wrong_port(&nodes, 6), "cannot replicate from it"),
+        ("listener.name.inside.plain.sasl.jaas.config", password, "cannot replicate from"),
+    ] {
+        secure(nodes.configure(6, "broker", &[1])).set(key, &value);
+        nodes.node(6).start();
+        eventually(words, || async {
+            let answer = nodes.get(6, "/readyz");
+            let is_named = answer.as_ref().is_err_and(|it| it.contains(words));
+            is_named.then_some(()).ok_or(format!("{answer:?}"))
+        })
+        .await;
+        for id in [1, 6] {
+            nodes.view(id, "/v1/health", |it| it["problems"].to_string().contains("node 6")).await;
+        }
+        nodes.ready(&[4, 5]).await;
+        nodes.node(6).kill();
+    }
+    start_broker(&mut nodes, 6, &[1]);
+    nodes.ready(&[6]).await;
+}
+
+#[tokio::test]
 async fn a_broker_that_gets_no_metadata_names_its_address() {
     let mut nodes = Deployment::new(None);
     start_controller(&mut nodes, 1, &[1]);
