@@ -90,7 +90,7 @@ fn topic_text(topic: &TopicDescription) -> String {
         (_, reasons) => format!(" (end minus start offsets; fewer with {reasons})"),
     };
     let record_rate = contents.produced_records_per_second.map(|it| format!(", {it:.1} records/s"));
-    let facts = [
+    let mut facts = vec![
         format!("topic    {}", summary.name),
         format!("id       {}", summary.id),
         format!("configs  {}", configs_text(topic)),
@@ -110,6 +110,9 @@ fn topic_text(topic: &TopicDescription) -> String {
         ),
         format!("out      {}", rate(contents.fetched_bytes_per_second)),
     ];
+    if let Some(link) = &summary.mirrored_by {
+        facts.insert(2, format!("mirror   of link {link}; read-only"));
+    }
     let heading = [
         "partition",
         "leader",

@@ -26,6 +26,7 @@ async fn a_failed_mirror_and_a_lost_source_are_named_until_the_failover() {
     assert_names(&target.json("explain partition t 0", 10), &named);
     assert_names(&target.ok("link failover l --dry-run")["warnings"], &["the mirror had failed"]);
     assert_names(&target.text("topic list"), &["mirror of link l"]);
+    assert_names(&target.text("topic describe t"), &["mirror   of link l"]);
 
     source.finish();
     let is_down = async || condition(&target.ok("cluster status"), "link-source-down").is_object();
@@ -34,5 +35,6 @@ async fn a_failed_mirror_and_a_lost_source_are_named_until_the_failover() {
     becomes("no condition", json!([]), async || target.ok("cluster status")["conditions"].take())
         .await;
     assert!(!target.text("topic list").contains("mirror"));
+    assert!(!target.text("topic describe t").contains("of link"));
     target.finish();
 }

@@ -172,9 +172,11 @@ impl ClusterService {
         if is_hidden {
             topic.configs.clear();
         }
+        let mut summary = TopicSummary::from(&topic);
+        summary.mirrored_by = self.source.mirror_topics(context).await.remove(&topic.topic_id);
         Ok(TopicDescription {
             detail: TopicDetail {
-                summary: TopicSummary::from(&topic),
+                summary,
                 partitions: topic.partitions.into_iter().map(PartitionView::from).collect(),
                 consumers: None,
             },

@@ -26,7 +26,7 @@ pub struct TopicSummary {
     pub replication_factor: usize,
     leaderless_partitions: usize,
     pub under_replicated_partitions: usize,
-    /// The link that copies it, while it is a read-only mirror. Only in lists, and with Describe on the cluster.
+    /// The link that copies it, while it is a read-only mirror. Only with Describe on the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mirrored_by: Option<String>,
     /// Present only if it was asked for.
@@ -148,7 +148,7 @@ impl Service {
         Ok(TopicView {
             warning: None,
             warnings: Vec::new(),
-            detail: detail(&topic),
+            detail: self.detail_with_link(context, &topic),
             configs,
             configs_hidden: (!is_shown).then_some(CONFIGS_HIDDEN),
         })
@@ -160,7 +160,16 @@ impl Service {
         name: &str,
     ) -> Result<TopicDetail, Refusal> {
         let topic = self.find_topic(context, name)?;
-        Ok(detail(&topic))
+        Ok(self.detail_with_link(context, &topic))
+    }
+
+    fn detail_with_link(&self, context: &RequestContext, topic: &TopicImage) -> TopicDetail {
+        let mut detail = detail(topic);
+        if self.allows(context, AclOperation::Describe, Resource::Cluster) {
+            let mirror = self.node.image().following_mirror(&topic.name);
+            detail.summary.mirrored_by = mirror.and_then(|it| it.link);
+        }
+        detail
     }
 
     /// For an unknown name, the error suggests the nearest that the caller may describe.
