@@ -70,7 +70,7 @@ pub(super) fn default_log_dirs(home: &Path) -> Vec<PathBuf> {
 }
 
 pub(super) fn run(args: &FsckArgs) -> Result<(), Failure> {
-    // Damage over which the store of the metadata log ends the process is logged before it does.
+    // Damage over which the store of the metadata log restarts the process is logged before it does.
     telemetry::init_logging();
     if !args.dir.is_dir() {
         return Err(Failure::refused(format!("{} is not a directory", args.dir.display())));
@@ -215,6 +215,8 @@ impl Report {
             return Ok(());
         }
         let scratch = std::env::temp_dir().join(format!("kontiki-fsck-{}", random::uuid()));
+        #[cfg(not(feature = "simulation"))]
+        crate::quorum::allow_restart_with_copy(&scratch);
         let checked = check::check(meta, &scratch);
         let _ = fs::remove_dir_all(&scratch);
         match checked {

@@ -90,7 +90,7 @@ pub use report::QuorumReport;
 #[doc(hidden)]
 pub use store::database;
 #[cfg(not(feature = "simulation"))]
-pub use store::database::panics::allow_restart;
+pub use store::database::panics::{allow_restart, allow_restart_with_copy};
 pub use store::directory;
 pub use store::directory::MetaDirectory;
 #[doc(hidden)]

@@ -21,6 +21,19 @@ async fn votes_again(cluster: &Cluster) {
     .await;
 }
 
+/// A release build cannot catch a panic of sled. So the report must not depend on that, nor leave the copy behind.
+fn fsck_reports(cluster: &Cluster, damaged: &str) {
+    let scratch = tempfile::tempdir().expect("a temporary directory");
+    let mut fsck = crate::harness::kontiki();
+    fsck.args(["fsck", "--output", "json"]).arg(data(cluster, 1)).env("TMPDIR", scratch.path());
+    let output = fsck.output().expect("it runs");
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert!(matches!(output.status.code(), Some(0 | 10)), "{damaged}: {log}");
+    assert!(!log.contains("panicked"), "{damaged}: {log}");
+    serde_json::from_slice::<Value>(&output.stdout).expect("one report");
+    assert_eq!(names(scratch.path()), [""; 0], "{damaged}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn any_one_bad_file_is_repaired_from_the_quorum() {
     let (mut cluster, ledger) = with_single_replica().await;
@@ -49,6 +62,9 @@ async fn any_one_bad_file_is_repaired_from_the_quorum() {
         match content {
             Some(content) => fs::write(meta.join(name), content).expect("written"),
             None => fs::remove_file(meta.join(name)).expect("removed"),
+        }
+        if name.starts_with("log/") {
+            fsck_reports(&cluster, name);
         }
         cluster.restart(1).await;
         assert!(has_topic(&cluster, 1, TOPIC), "{name}");

@@ -1,13 +1,14 @@
 //! Turns a panic of sled on a damaged file into an error, so that the node can repair itself.
 //!
-//! A release build cannot unwind. So the server replaces its process image with a new one, whose environment names the file
-//! that it must not open. Other programs that cannot unwind report the damage and exit.
+//! A release build cannot unwind. So the server and `kontiki fsck` replace their process image with a new one, whose
+//! environment names the file that it must not open. Other programs that cannot unwind report the damage and exit.
 
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::panic::{self, AssertUnwindSafe};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{self, Command};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{env, fs, io};
 
@@ -19,10 +20,17 @@ const UNREADABLE: &str = "KONTIKI_UNREADABLE_LOG";
 const REASON: &str = "the log cannot be recovered";
 
 static MAY_RESTART: AtomicBool = AtomicBool::new(false);
+static SCRATCH: OnceLock<PathBuf> = OnceLock::new();
 
 /// For a process that runs one node and nothing else.
 pub fn allow_restart() {
     MAY_RESTART.store(true, Ordering::Relaxed);
+}
+
+/// For a process that opens one database, a copy below `scratch`. A restart removes that directory first.
+pub fn allow_restart_with_copy(scratch: &Path) {
+    SCRATCH.get_or_init(|| scratch.to_owned());
+    allow_restart();
 }
 
 /// Runs `open` on the database in `path`.
@@ -38,6 +46,9 @@ pub(super) fn guard<T>(path: &Path, open: impl FnOnce() -> io::Result<T>) -> io:
             if may_restart && let (Some(id), Ok(program)) = (file_id(&path), env::current_exe()) {
                 let cause = panic.payload_as_str();
                 warn!(path = %path.display(), cause, "cannot read the metadata log; restarting");
+                if let Some(scratch) = SCRATCH.get() {
+                    let _ = fs::remove_dir_all(scratch);
+                }
                 let mut again = Command::new(program);
                 let error = again.args(env::args_os().skip(1)).env(UNREADABLE, id).exec();
                 warn!(%error, "cannot restart");
@@ -54,8 +65,11 @@ pub(super) fn guard<T>(path: &Path, open: impl FnOnce() -> io::Result<T>) -> io:
     opened.unwrap_or_else(|_| Err(io::Error::other(REASON)))
 }
 
-/// Differs once the data file is replaced.
+/// Differs once the data file is replaced. A copy is made again after the restart, and has the same damage.
 fn file_id(path: &Path) -> Option<String> {
+    if SCRATCH.get().is_some() {
+        return Some("copy".to_owned());
+    }
     let file = fs::metadata(path.join(DATA_FILE)).ok()?;
     Some(format!("{}-{}.{}", file.ino(), file.mtime(), file.mtime_nsec()))
 }
