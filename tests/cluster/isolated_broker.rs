@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use kontiki::protocol::ErrorCode;
 use kontiki::protocol::kafka::{
-    FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic, FindCoordinatorRequest,
-    MetadataRequest,
+    AddOffsetsToTxnRequest, FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic,
+    FindCoordinatorRequest, MetadataRequest,
 };
 use kontiki::types::time;
 
-use super::harness::kafka::{Connection, frame};
+use super::harness::kafka::{Connection, api_versions, frame};
 use super::harness::{Cluster, eventually};
 use super::workload::TOPIC;
 
@@ -95,5 +95,28 @@ async fn a_client_that_finds_no_group_coordinator_three_times_is_disconnected() 
         assert_eq!(kafka.call(2, &request).error_code, unavailable);
     }
     assert!(try_look_up(&mut kafka).is_err(), "the connection is still open");
+    cluster.finish();
+}
+
+/// librdkafka may be waiting for a cached group coordinator that is gone.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_librdkafka_producer_that_stops_after_adding_offsets_is_disconnected() {
+    let cluster = Cluster::start().await;
+    let address = format!("127.0.0.1:{}", cluster.client_port(1));
+    let request = AddOffsetsToTxnRequest {
+        transactional_id: "x".into(),
+        group_id: "g".into(),
+        ..Default::default()
+    };
+    let [mut java, mut busy, mut stuck] = [3, 0, 0].map(|version| {
+        let mut kafka = Connection::to(&address);
+        kafka.call(version, &request);
+        kafka
+    });
+    busy.call(3, &api_versions());
+    try_look_up(&mut stuck).expect("it is answered");
+    assert_eq!(stuck.stream.read(&mut [0]).expect("the connection is closed"), 0);
+    try_look_up(&mut java).expect("the connection stays");
+    try_look_up(&mut busy).expect("the connection stays");
     cluster.finish();
 }

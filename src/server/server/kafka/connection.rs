@@ -51,6 +51,11 @@ const COORDINATOR_ATTEMPTS: u8 = 3;
 /// What a connection does with its requests.
 pub(super) trait Service: Send + 'static {
     fn start(&mut self, frame: BytesMut) -> Started;
+
+    /// When the connection ends if it is idle, because its client may be stuck until then.
+    fn stuck_at(&self) -> Option<Instant> {
+        None
+    }
 }
 
 pub(super) type Work = BoxFuture<'static, Answer>;
@@ -94,6 +99,8 @@ pub(super) enum Ended {
     Outdated,
     #[error("the client's group has no coordinator")]
     NoCoordinator,
+    #[error("the client may be stuck in a transaction")]
+    Stuck,
     #[error("no request for connections.max.idle.ms={}", .0.as_millis())]
     Idle(Duration),
     #[error("a request took longer than {FRAME_TIMEOUT:?} to arrive")]
@@ -286,7 +293,7 @@ impl<S: Service> Connection<S> {
     async fn wait(&mut self) -> Result<(), Ended> {
         let now = time::now();
         let idle_at = self.last_request + self.idle_max;
-        let mut deadline = idle_at;
+        let mut deadline = self.service.stuck_at().map_or(idle_at, |at| at.min(idle_at));
         let may_read = self.pending.len() < PIPELINE_MAX;
         let needs_header = self.gate.needs_header();
         // The time that a request waits for memory is not its client's.
@@ -327,6 +334,7 @@ impl<S: Service> Connection<S> {
             // It was set for an earlier deadline.
             Event::Timer if time::now() < deadline => Ok(()),
             Event::Timer if self.frames.is_partial() => Err(Ended::Slow),
+            Event::Timer if deadline < idle_at => Err(Ended::Stuck),
             Event::Timer if self.pending.is_empty() => Err(Ended::Idle(self.idle_max)),
             // It waits for an answer.
             Event::Timer => Ok(()),

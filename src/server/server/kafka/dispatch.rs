@@ -5,6 +5,7 @@ use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI32;
+use std::time::Instant;
 
 use bytes::BytesMut;
 
@@ -14,6 +15,7 @@ use super::connection::{Answer, Service, Started};
 use super::gate::Gate;
 use super::lookups::Lookups;
 use super::output::Response;
+use super::stuck_commit::CommitWatch;
 use super::{Front, api_versions};
 use crate::broker::share::ShareConnection;
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
@@ -91,6 +93,7 @@ pub(super) struct Dispatcher {
     fetch_session: Arc<AtomicI32>,
     share_sessions: Arc<ShareConnection>,
     lookups: Lookups,
+    offset_commit: CommitWatch,
     pub(super) account: Arc<Account>,
 }
 
@@ -98,8 +101,8 @@ impl Dispatcher {
     pub(super) fn new(front: Arc<Front>, context: RequestContext) -> Self {
         let meter = Arc::new(front.admin_service.connection_meter(&context));
         let account = Account::new(&front.config.memory.work);
-        let (fetch_session, share_sessions, lookups) = Default::default();
-        Self { front, context, meter, fetch_session, share_sessions, lookups, account }
+        let (fetch_session, share_sessions, lookups, offset_commit) = Default::default();
+        Self { front, context, meter, fetch_session, share_sessions, lookups, offset_commit, account }
     }
 
     /// Lets a request wait for the memory that it is expected to need.
@@ -122,6 +125,10 @@ impl Dispatcher {
 }
 
 impl Service for Dispatcher {
+    fn stuck_at(&self) -> Option<Instant> {
+        self.offset_commit.stuck_at()
+    }
+
     fn start(&mut self, frame: BytesMut) -> Started {
         let (size, metrics) = (frame.len(), &self.front.config.metrics);
         let copy = (faults::are_active() && self.front.service.is_some()).then(|| frame.clone());
@@ -134,6 +141,7 @@ impl Service for Dispatcher {
             }
             Ok(Route::Serve { api, version, correlation_id, client, body }) => {
                 metrics.count_request(api, size);
+                self.offset_commit.on_request(api, version);
                 let meter = (self.meter.is_active())
                     .then(|| self.meter.of_client(client.0.as_deref().unwrap_or_default()))
                     .flatten();

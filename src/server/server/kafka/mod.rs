@@ -91,6 +91,7 @@ mod share_state;
 mod streams_group_describe;
 mod streams_group_heartbeat;
 mod streams_group_topology_description_update;
+mod stuck_commit;
 mod sync_group;
 mod transactions;
 mod txn_offset_commit;

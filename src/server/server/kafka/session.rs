@@ -189,6 +189,10 @@ impl<S> Guarded<S> {
 }
 
 impl<S: Service> Service for Guarded<S> {
+    fn stuck_at(&self) -> Option<Instant> {
+        self.service.stuck_at()
+    }
+
     fn start(&mut self, frame: BytesMut) -> Started {
         if let Some(session) = &self.session {
             let Ok(mut session) = session.clone().try_lock_owned() else {
