@@ -7,6 +7,8 @@ use super::super::ownership::Contents;
 use super::super::segment::base_offset;
 use crate::types::{Offset, TopicPartition};
 
+const STRAY: &str = "-stray";
+
 /// What a file of a log directory or of a partition is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileKind {
@@ -93,9 +95,13 @@ pub fn is_partition(dir: &Path) -> bool {
     partition_of(dir).is_some()
 }
 
+pub(super) fn is_set_aside(dir: &Path) -> bool {
+    dir.file_name().is_some_and(|name| name.to_string_lossy().ends_with(STRAY))
+}
+
 /// Whose directory it is: `orders-3`, or `orders-3.<unique>-stray`, which was set aside.
 pub fn partition_of(dir: &Path) -> Option<TopicPartition> {
     let name = dir.file_name()?.to_str()?;
-    let set_aside = || name.strip_suffix("-stray")?.rsplit_once('.');
+    let set_aside = || name.strip_suffix(STRAY)?.rsplit_once('.');
     TopicPartition::parse(set_aside().map_or(name, |(name, _)| name))
 }

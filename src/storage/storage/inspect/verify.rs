@@ -15,7 +15,7 @@ use super::super::segment::file_name;
 use super::super::transactions::Aborted;
 use super::super::{Error, Result};
 use super::content::{Content, read};
-use super::files::PartitionFiles;
+use super::files::{PartitionFiles, is_set_aside};
 use super::indexes::Indexes;
 use super::walk::LogFile;
 use crate::record::{
@@ -117,6 +117,10 @@ fn run(mut pass: Pass<'_>) -> Result<Verified> {
         index += 1;
     }
     pass.finish();
+    if is_set_aside(dir) {
+        // Records that a truncation has saved come as bare segments, and no node opens them.
+        pass.seen.findings.retain(|it| it.fault <= Fault::Tail || it.path.exists());
+    }
     match dir.try_exists() {
         Ok(false) => Err(Error::io("list", dir)(ErrorKind::NotFound.into())),
         _ => Ok(pass.seen),
