@@ -14,24 +14,40 @@ use crate::release::Release::New;
 const LEVEL: &str = "level-6";
 /// The address that the link has stored.
 const SOURCE: &str = "127.0.0.1:31606";
-/// Whoever listens here may use [`SOURCE`], so that concurrent runs take turns.
 const SOURCE_GUARD: &str = "127.0.0.1:31605";
 
+/// Only the process that listens at `guard` may use `source`, so concurrent runs take turns.
+pub(crate) async fn reserve(source: &str, guard: &str) -> TcpListener {
+    eventually("the address of the link's source is free", || async {
+        let guard = TcpListener::bind(guard).map_err(|it| it.to_string())?;
+        TcpListener::bind(source).map(|_| guard).map_err(|it| it.to_string())
+    })
+    .await
+}
+
+pub(crate) async fn start_source(level: &str, address: &str) -> GoldenNode {
+    let mut source = GoldenNode::empty(2);
+    fs::rename(source.copy(level, "source"), source.path("data")).expect("renamed");
+    source.set("listeners", address);
+    source.start().await;
+    source
+}
+
 /// Gives the node a copy of the golden bucket, and returns its URL.
-fn attach_bucket(node: &mut GoldenNode) -> String {
-    let url = format!("file://{}", node.copy(LEVEL, "bucket").display());
+pub(crate) fn attach_bucket(node: &mut GoldenNode, level: &str) -> String {
+    let url = format!("file://{}", node.copy(level, "bucket").display());
     node.set("remote.storage.url", &url);
     node.set("remote.log.manager.task.interval.ms", "50");
     url
 }
 
-fn produce_command(node: &GoldenNode, topic: &str, offset: u32) -> String {
+pub(crate) fn produce_command(node: &GoldenNode, topic: &str, offset: u32) -> String {
     let file = node.path("record");
     fs::write(&file, format!("{topic}-{offset}\n")).expect("written");
     format!("produce {topic} --key k{offset} --file {}", file.display())
 }
 
-fn assert_records(address: &str, topic: &str, offsets: Range<u32>) {
+pub(crate) fn assert_records(address: &str, topic: &str, offsets: Range<u32>) {
     let expected: Vec<_> = offsets.map(|it| format!("{it} k{it} {topic}-{it}")).collect();
     assert_eq!(records(address, topic, "offset key value"), expected);
 }
@@ -75,10 +91,7 @@ fn assert_link_state(golden: &GoldenNode) {
 }
 
 async fn assert_link_continues(address: &str) {
-    let mut source = GoldenNode::empty(2);
-    fs::rename(source.copy(LEVEL, "source"), source.path("data")).expect("renamed");
-    source.set("listeners", SOURCE);
-    source.start().await;
+    let mut source = start_source(LEVEL, SOURCE).await;
     New.run(SOURCE, &produce_command(&source, "orders", 10));
     New.run(address, "link resume old --topic paused");
     for (topic, end) in [("orders", 11), ("paused", 8)] {
@@ -97,17 +110,13 @@ async fn assert_link_continues(address: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_level_6_directory_opens_whole() {
-    let _guard = eventually("the address of the link's source is free", || async {
-        let guard = TcpListener::bind(SOURCE_GUARD).map_err(|it| it.to_string())?;
-        TcpListener::bind(SOURCE).map(|_| guard).map_err(|it| it.to_string())
-    })
-    .await;
+    let _guard = reserve(SOURCE, SOURCE_GUARD).await;
     let mut golden = GoldenNode::of(LEVEL);
     let local: Vec<_> =
         files_under(&golden.path("data")).iter().flat_map(|it| fs::read(it).unwrap()).collect();
     let local = String::from_utf8_lossy(&local);
     assert!(local.contains("events-20") && !local.contains("events-19"));
-    attach_bucket(&mut golden);
+    attach_bucket(&mut golden, LEVEL);
     golden.start().await;
     let address = &golden.address.clone();
 
@@ -136,7 +145,7 @@ async fn the_level_6_backup_restores_without_the_bucket() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_level_6_bucket_restores_its_cluster() {
     let mut node = GoldenNode::empty(1);
-    let url = attach_bucket(&mut node);
+    let url = attach_bucket(&mut node, LEVEL);
     node.start().await;
     New.run(&node.address, &format!("restore {url}"));
     assert_contents(&node.address);

@@ -14,6 +14,7 @@ mod data_directory;
 mod features;
 mod level_5;
 mod level_6;
+mod level_7;
 mod node;
 
 use std::fs;

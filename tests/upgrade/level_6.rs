@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::Value;
 
 use crate::harness::{Cluster, Node, Ports, eventually, request};
-use crate::release::Release::{self, Level6};
+use crate::release::Release;
 
 /// Each node leads one, so every build in a mixed cluster uploads and mirrors.
 const PARTITIONS: usize = 3;
@@ -31,7 +31,7 @@ pub(crate) struct TierAndLink {
 }
 
 impl TierAndLink {
-    pub(crate) async fn start(cluster: &Cluster) -> Self {
+    pub(crate) async fn start(cluster: &Cluster, old: Release) -> Self {
         let ports = Ports::reserve();
         let address = |index| format!("127.0.0.1:{}", ports.port(index));
         let settings = [
@@ -43,7 +43,7 @@ impl TierAndLink {
         ];
         let settings = settings.map(|(key, value)| (key.to_owned(), value)).into();
         let mut source = Node::new(settings, &cluster.directory().join("source.log"));
-        source.set_program(&Level6.program());
+        source.set_program(&old.program());
         source.start();
         eventually("the source is ready", || async {
             let ready = request(ports.port(2), "GET", "/readyz", None)?;
@@ -52,11 +52,11 @@ impl TierAndLink {
         .await;
 
         let (source_address, bootstrap) = (address(0), cluster.bootstrap().join(","));
-        Level6.run(&source_address, &format!("topic create mirrored --partitions {PARTITIONS}"));
-        Level6.run(&bootstrap, &format!("link create old --source {source_address}"));
+        old.run(&source_address, &format!("topic create mirrored --partitions {PARTITIONS}"));
+        old.run(&bootstrap, &format!("link create old --source {source_address}"));
         let tiered = "-c remote.storage.enable=true -c local.retention.ms=0";
-        Level6.run(&bootstrap, &format!("topic create tiered --partitions {PARTITIONS} {tiered}"));
-        Level6.run(&bootstrap, "link describe old --wait");
+        old.run(&bootstrap, &format!("topic create tiered --partitions {PARTITIONS} {tiered}"));
+        old.run(&bootstrap, "link describe old --wait");
         Self { source, source_address, bootstrap, written: String::new(), _ports: ports }
     }
 

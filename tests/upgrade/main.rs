@@ -9,6 +9,7 @@ mod workload;
 
 mod golden_data;
 mod level_6;
+mod level_7;
 mod old_clients;
 mod release;
 mod rolling;

@@ -15,6 +15,8 @@ pub(crate) enum Release {
     Level5,
     /// Commit f093f53.
     Level6,
+    /// Commit b65ab687.
+    Level7,
     New,
 }
 
@@ -33,6 +35,9 @@ impl Release {
                 .into(),
             Self::Level6 => std::env::var_os("KONTIKI_LEVEL_6_BIN")
                 .expect("KONTIKI_LEVEL_6_BIN is set by `make upgrade-test`")
+                .into(),
+            Self::Level7 => std::env::var_os("KONTIKI_LEVEL_7_BIN")
+                .expect("KONTIKI_LEVEL_7_BIN is set by `make upgrade-test`")
                 .into(),
             Self::New => kontiki().get_program().into(),
         }

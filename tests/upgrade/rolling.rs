@@ -9,9 +9,10 @@ use kontiki::controller::ConfigOperation;
 use kontiki::metadata::FORMAT_LEVEL_MAX;
 use kontiki::types::ConfigResource;
 
-use crate::harness::{Cluster, DEADLINE, eventually};
+use crate::harness::{Cluster, DEADLINE, Ports, eventually};
 use crate::level_6::{self, TierAndLink};
-use crate::release::Release::{self, Level5, Level6, New, Old};
+use crate::level_7::{self, Schemas};
+use crate::release::Release::{self, Level5, Level6, Level7, New, Old};
 use crate::transactions::TransactionLoad;
 use crate::workload::Load;
 use crate::{old_clients, seed};
@@ -31,14 +32,16 @@ struct Upgrade {
     client: Client,
     bootstrap: String,
     load: Load,
+    _registry_ports: Option<Ports>,
 }
 
 impl Upgrade {
     async fn start(releases: [Release; 3]) -> Result<Self, Error> {
         let mut cluster = Cluster::prepare(SETTINGS, |_| Vec::new()).await;
-        if matches!(releases, [Level6, ..]) {
+        if matches!(releases, [Level6 | Level7, ..]) {
             level_6::configure(&mut cluster);
         }
+        let ports = matches!(releases, [Level7, ..]).then(|| level_7::configure(&mut cluster));
         for (id, release) in (1..).zip(releases) {
             cluster.node(id).set_program(&release.program());
             cluster.launch(id);
@@ -49,7 +52,8 @@ impl Upgrade {
         config.deadline = DEADLINE;
         let client = Client::connect_with(config).await?;
         let load = Load::start(&cluster, TOPIC).await;
-        Ok(Self { bootstrap: cluster.bootstrap().join(","), cluster, client, load })
+        let bootstrap = cluster.bootstrap().join(",");
+        Ok(Self { cluster, client, bootstrap, load, _registry_ports: ports })
     }
 
     async fn replace(&mut self, id: i32, release: Release) {
@@ -275,18 +279,45 @@ async fn a_level_5_cluster_under_load_is_upgraded_and_goes_back() -> Result<(), 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_level_6_cluster_with_a_bucket_and_a_link_is_upgraded_and_goes_back() -> Result<(), Error>
 {
-    let mut upgrade = Upgrade::start([Level6; 3]).await?;
+    upgrade_with_features(6, Level6).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_level_7_cluster_with_schemas_is_upgraded_and_goes_back() -> Result<(), Error> {
+    upgrade_with_features(7, Level7).await
+}
+
+/// What the releases from level 6 on keep in use.
+struct Features {
+    tier_and_link: TierAndLink,
+    schemas: Option<Schemas>,
+}
+
+impl Features {
+    async fn advance(&mut self, release: Release) {
+        self.tier_and_link.advance(release).await;
+        if let Some(schemas) = &mut self.schemas {
+            schemas.advance(release).await;
+        }
+    }
+}
+
+async fn upgrade_with_features(level: i16, old: Release) -> Result<(), Error> {
+    let mut upgrade = Upgrade::start([old; 3]).await?;
     let (client, bootstrap) = (&upgrade.client.clone(), &upgrade.bootstrap.clone());
     seed::create_topics(client).await?;
     let mut open_transaction = seed::write(client).await?;
     let transactions = TransactionLoad::start(client).await?;
-    upgrade.assert_level(6, false);
-    let mut features = TierAndLink::start(&upgrade.cluster).await;
-    features.advance(Level6).await;
+    upgrade.assert_level(level, false);
+    let mut features = Features {
+        tier_and_link: TierAndLink::start(&upgrade.cluster, old).await,
+        schemas: (level >= 7).then(|| Schemas::start(&upgrade.cluster, old)),
+    };
+    features.advance(old).await;
 
-    for release in [New, Level6, New] {
+    for release in [New, old, New] {
         upgrade.replace(1, release).await;
-        for (controller, commands) in [(2, New), (1, Level6)] {
+        for (controller, commands) in [(2, New), (1, old)] {
             upgrade.control_from(controller).await?;
             features.advance(commands).await;
         }
@@ -296,10 +327,10 @@ async fn a_level_6_cluster_with_a_bucket_and_a_link_is_upgraded_and_goes_back() 
         upgrade.restart(3, release).await;
         features.advance(release).await;
         seed::check(client).await?;
-        old_clients::check_commands(&upgrade.cluster, Level6);
+        old_clients::check_commands(&upgrade.cluster, old);
     }
 
-    upgrade.finalize_from(6, Level6).await;
+    upgrade.finalize_from(level, old).await;
     features.advance(New).await;
     New.run(bootstrap, "link promote old");
     open_transaction.commit().await?;
@@ -323,6 +354,11 @@ async fn unreplicated_level_5_logs_survive_full_restarts_back_and_forward() -> R
 #[tokio::test(flavor = "multi_thread")]
 async fn unreplicated_level_6_logs_survive_full_restarts_back_and_forward() -> Result<(), Error> {
     restart_back_and_forward(Level6).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unreplicated_level_7_logs_survive_full_restarts_back_and_forward() -> Result<(), Error> {
+    restart_back_and_forward(Level7).await
 }
 
 /// With one replica, no peer can hide that a release misreads the other's files, or trusts its own outdated ones.
