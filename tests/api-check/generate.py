@@ -21,12 +21,20 @@ OPAQUE_TRAITS = {"RaftTypeConfig"}
 AUTO_TRAITS = {"Send", "Sync", "Unpin"}
 # The JSON does not say whether the future of an `async fn` is `Send`. List here those that are not, as `<TYPE>::name`.
 NOT_SEND: set[str] = set()
+# Programs may depend on these crates too. Only the items at their top are public; their modules are internal.
+CLIENT_CRATES = {"kontiki_client"}
+# Hidden methods and fields are `pub` only for Kontiki's other crates, and may change. These were released before that rule.
+RELEASED_HIDDEN = {"<kontiki::quorum::Quorum>::halt", "<kontiki::quorum::Quorum>::open_on"}
 PRELUDE = {
     *("Box", "Option", "String", "Vec", "Send", "Sync", "Unpin", "Sized", "Clone", "Copy", "Default", "Future"),
     *("Eq", "PartialEq", "Ord", "PartialOrd", "From", "Into", "Iterator", "IntoIterator", "Fn", "FnMut", "FnOnce"),
 }
 # An item's kind and the path of its definition, which are the same in the JSON of every crate.
 Key = tuple[str, ...]
+
+
+def is_hidden(item: Json) -> bool:
+    return {"other": "#[doc(hidden)]"} in item["attrs"]
 
 
 class Crate:
@@ -71,8 +79,9 @@ class Crate:
         if it is None and not is_open:
             return f"{path} => {{}}"
         it = {"fields": it or [], "has_stripped_fields": None in (it or [])} if not isinstance(it, dict) else it
-        is_open = is_open or it["has_stripped_fields"]
-        fields = {f"v{number}": field for number, field in enumerate(self.items(it["fields"]))}
+        shown = [field for field in self.items(it["fields"]) if not is_hidden(field)]
+        is_open = is_open or it["has_stripped_fields"] or len(shown) < len(it["fields"])
+        fields = {f"v{number}": field for number, field in enumerate(shown)}
         if kind == "tuple" and not is_open:
             pattern = f"({', '.join(fields)})"
         else:
@@ -140,7 +149,10 @@ class Crate:
                 syntax = replace(self.syntax, self_type=owner)
                 generics, items = syntax.generics(block["generics"]), self.items(block["items"])
                 if not block["trait"]:
-                    yield from ((owner, member(syntax, generics, it, f"<{owner}>::{it['name']}")) for it in items)
+                    for it in items:
+                        path = f"<{owner}>::{it['name']}"
+                        if not is_hidden(it) or path in RELEASED_HIDDEN:
+                            yield owner, member(syntax, generics, it, path)
                     continue
                 name = block["trait"]["path"].split("::")[-1]
                 if name in UNSTABLE_TRAITS or (block["is_synthetic"] and name not in AUTO_TRAITS):
@@ -153,7 +165,8 @@ class Crate:
                 for key, it in () if name in OPAQUE_TRAITS else types.items():
                     with suppress(UnnameableError):
                         constraints.append(f"{key} = {syntax.type(it)}")
-                traits[owner, generics].append(syntax.path(block["trait"], *constraints))
+                bound = syntax.path(block["trait"], *constraints)
+                traits[owner, generics].append(bound)
             except UnnameableError as error:
                 print(f"an impl is not checked, because {error} has no public path", file=sys.stderr)
         for (owner, generics), names in traits.items():
@@ -200,7 +213,7 @@ def forwarder(syntax: Syntax, outer: Generics, function: Json, path: str) -> str
 
 
 class Api:
-    """Finds the public paths of the first crate."""
+    """Finds the public paths of the first crate, and of the client crates."""
 
     def __init__(self, crates: list[Crate]) -> None:
         self.crates = crates
@@ -211,6 +224,10 @@ class Api:
         self.walk(crates[0], crates[0].root, crates[0].root["name"])
         for paths in self.paths.values():
             paths.sort(key=lambda it: (it.count("::"), it))
+        for crate in (it for it in crates if it.root["name"] in CLIENT_CRATES):
+            for (name, kind), key in self.exports(crate, crate.root).items():
+                if kind != "module":
+                    self.paths[key].append(f"{crate.root['name']}::{name}")
         own = {crate.root["name"] for crate in crates}
         for crate in crates:
             for number, key in crate.keys.items():
@@ -256,7 +273,8 @@ def main(out: Path, inputs: list[Path]) -> None:
     files = defaultdict(list)
     for path, check in sorted(set(api.checks())):
         crate, *rest = path.split("<")[0].split("::")
-        files[rest[0] if crate == api.crates[0].root["name"] else "foreign"].append(check)
+        other = crate if crate in CLIENT_CRATES else "foreign"
+        files[rest[0] if crate == api.crates[0].root["name"] else other].append(check)
     out.mkdir(parents=True, exist_ok=True)
     for stale in out.glob("*.in"):
         stale.unlink()

@@ -6,6 +6,7 @@ import subprocess
 import tempfile
 import unittest
 from pathlib import Path
+from unittest.mock import patch
 
 import generate
 
@@ -70,6 +71,19 @@ class Checks(unittest.TestCase):
     def test_a_move_to_another_crate_changes_nothing(self) -> None:
         self.assertEqual(self.errors(inner=RELEASED, sample=FACADE), "")
         self.assertEqual(self.generate(sample=FACADE, inner=RELEASED), self.released)
+
+    def test_hidden_members_may_change(self) -> None:
+        source = "pub struct It { #[doc(hidden)] pub a: u8 } impl It { #[doc(hidden)] pub fn b(_: u8) {} }"
+        self.generate(sample=source)
+        self.assertEqual(self.errors(sample=source.replace("u8", "u16")), "")
+
+    def test_a_client_crate_keeps_the_items_at_its_top(self) -> None:
+        inner = RELEASED + "pub use api::Kind; pub mod internal {}"
+        self.tool("rustc --emit=metadata", "inner", inner)
+        with patch.object(generate, "CLIENT_CRATES", {"inner"}):
+            self.generate(sample=FACADE, inner=inner)
+        self.assertEqual(self.errors(inner=inner.replace("internal", "renamed"), sample=FACADE), "")
+        self.assertIn("error", self.errors(inner=RELEASED, sample=FACADE))
 
     def test_breaking_changes_fail(self) -> None:
         for old, new in BREAKS:
