@@ -71,6 +71,35 @@ async fn objects_are_compacted_and_a_tombstone_outlasts_its_value() {
     site.cluster.finish();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn no_upload_lag_outlasts_the_deadline_of_compaction() {
+    let site = Site::without_topic(&[]).await;
+    let configs = "-c remote.storage.enable=true -c cleanup.policy=compact \
+                   -c max.compaction.lag.ms=500 -c min.cleanable.dirty.ratio=1";
+    let lags = [
+        ("by-time", "--set remote.copy.lag.ms=3600000"),
+        ("by-size", "--set remote.copy.lag.ms=-1 --set remote.copy.lag.bytes=1000000"),
+    ];
+    for (topic, lag) in lags {
+        site.run(&format!("topic create {topic} --partitions 1 {configs}"));
+        let produce = format!("produce {topic} --key-separator = --null-marker null");
+        assert_eq!(site.attempt(&produce, "a=secret\n").0, 0);
+        site.until_printed(&format!("tier describe {topic}"), |it| {
+            it["partitions"][0]["tiered_end_offset"] == 1
+        })
+        .await;
+        site.run(&format!("topic config {topic} {lag}"));
+        assert_eq!(site.attempt(&produce, "a=null\n").0, 0);
+    }
+    for (topic, _) in lags {
+        eventually("the deleted value is gone", || async {
+            let read = site.run(&format!("consume {topic} --until-end"));
+            if read.contains("secret") { Err(read) } else { Ok(()) }
+        })
+        .await;
+    }
+}
+
 /// Replicas may have removed different tombstones, so a later leader must not continue the first upload.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_commit_of_a_compacted_log_includes_its_active_segment() {

@@ -3,6 +3,8 @@
 //! Invariant: lower groups come first, so a tombstone never goes before what it deletes. Each commit raises `cleaned`
 //! over its group, so no replica serves an older record from its own disk afterwards.
 
+use std::time::Duration;
+
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::lead::Lead;
@@ -60,12 +62,18 @@ impl Lead {
             list.parts[first..].iter().take_while(|it| lag_ms == 0 || age_ms(it) >= lag_ms).count();
         let size = |parts: &[Part]| parts.iter().map(|it| u128::from(it.size)).sum::<u128>();
         let (dirty, all) = (&list.parts[first..first + count], size(&list.parts[..first + count]));
+        // A list has only the age of each object's newest record. So the last clean object stands for the first dirty record.
+        let oldest_ms = list.parts[first.saturating_sub(1)..].iter().take(2).map(age_ms).max();
+        let left_ms = settings.max_compaction_lag_ms.saturating_sub(oldest_ms.unwrap_or(0));
         let is_dirty = size(dirty) * 1_000_000 > all * u128::from(settings.min_cleanable_dirty_ppm)
-            || dirty.first().is_some_and(|it| age_ms(it) >= settings.max_compaction_lag_ms);
+            || (!dirty.is_empty() && left_ms <= 0);
         let until = dirty.last().map_or(from, |last| last.end);
         let rules = (is_dirty || is_ripe).then(|| RemotePass::new(self.log(), from..until, now_ms));
-        self.clean_until =
-            Some((self.generation, now + self.tiering.settings().interval * LOOK_EVERY));
+        // An overdue record still waits for `min.compaction.lag.ms`.
+        let young_ms = list.parts.get(first).map_or(0, |it| lag_ms.saturating_sub(age_ms(it)));
+        let until_due = Duration::from_millis(left_ms.max(young_ms).try_into().unwrap_or(0));
+        let pause = until_due.min(self.tiering.settings().interval * LOOK_EVERY);
+        self.clean_until = Some((self.generation, now + pause));
         let pass =
             |rules| Box::new(Pass { rules, unmapped_end: Some(until), next: from, _turn: turn });
         Ok(rules.flatten().map(pass))

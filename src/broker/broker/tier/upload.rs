@@ -91,8 +91,12 @@ impl Lead {
             after -= span.size;
             let is_ready =
                 !span.is_active && span.offsets.end <= stable && !settings.tier.is_copy_disabled;
+            // Tombstones take effect only in the bucket, so the deadline of compaction limits every upload lag.
+            let is_overdue = settings.cleanup_policy.compact
+                && span.longest_age_ms(now_ms) >= settings.max_compaction_lag_ms;
             is_ready
-                && (settings.tier.is_due(&settings, span.local_age_ms(now_ms), after)
+                && (is_overdue
+                    || settings.tier.is_due(&settings, span.local_age_ms(now_ms), after)
                     || self.log().is_short_of_space())
         });
         due.last().map_or(0, |span| span.offsets.end)

@@ -53,6 +53,11 @@ impl Span {
         tiered_age_ms(self.local_age_ms(now_ms), now_ms.saturating_sub(self.opened_ms))
     }
 
+    /// For the deadline of compaction, which counts from the first record.
+    pub fn longest_age_ms(&self, now_ms: TimestampMs) -> TimestampMs {
+        self.local_age_ms(now_ms).max(now_ms.saturating_sub(self.opened_ms))
+    }
+
     /// For retention.
     pub fn age_ms(&self, now_ms: TimestampMs) -> TimestampMs {
         let is_usable = self.max_timestamp_ms >= 0;
