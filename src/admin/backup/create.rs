@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use super::buffers::Buffers;
 use super::job::{Job, Order};
 use super::manifest::{Manifest, Summary};
 use super::prune::{Pruned, prune};
@@ -63,6 +64,8 @@ impl ClusterService {
         let cluster_id = view.cluster_id.map(|id| id.to_string()).unwrap_or_default();
         request.location.create()?;
         let mut store = Store::open_to_write(&request.location, &cluster_id)?;
+        let buffers = request.scheduler.as_ref().map_or(Buffers::FULL, |it| it.buffers);
+        store.set_buffers(buffers);
         let previous = match store.generations().last().map(|it| store.manifest(*it)) {
             Some(Err(Error::Damaged(_))) if request.full => None,
             Some(Err(Error::Damaged(problem))) if request.scheduler.is_none() => {
@@ -90,6 +93,7 @@ impl ClusterService {
             selection,
             previous: previous.as_ref().filter(|_| !request.full),
             pins,
+            readers: buffers.readers,
             allows_gaps: request.scheduler.as_ref().is_some_and(Scheduler::has_format),
         });
         let taken = Box::pin(job.run(cluster_id, &mut warnings)).await;

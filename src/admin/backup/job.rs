@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
+
 use super::brokers::Brokers;
 use super::copy::{PartitionCopy, Pass};
 use super::cut::{Cut, Offsets};
@@ -36,6 +38,8 @@ pub(super) struct Order<'a> {
     pub(super) previous: Option<&'a Manifest>,
     /// Their records are not copied.
     pub(super) pins: Pins,
+    /// Partitions that are copied at a time.
+    pub(super) readers: usize,
     /// What cannot be read is left out, and does not fail the backup.
     pub(super) allows_gaps: bool,
 }
@@ -240,7 +244,7 @@ impl<'a> Job<'a> {
             None => self.offsets(OffsetQuery::Latest).await?,
             Some(_) => Box::pin(self.ends_at_cut()).await?,
         };
-        let Order { store, observer, allows_gaps, .. } = self.order;
+        let Order { store, observer, allows_gaps, readers, .. } = self.order;
         let pass = &Pass { reader: &self.reader, store, observer, cut };
         let copies = self.copies.iter_mut().filter_map(|(id, copy)| {
             let (start, end) = (starts.get(id).copied(), *ends.get(id)?);
@@ -254,7 +258,7 @@ impl<'a> Job<'a> {
                 }
             })
         });
-        concurrently(copies).await.map(drop)
+        stream::iter(copies).buffer_unordered(readers).try_collect().await
     }
 
     /// Adds new partitions and forgets those of deleted topics.

@@ -11,6 +11,7 @@
 
 mod borrow;
 mod brokers;
+mod buffers;
 mod check;
 mod copy;
 mod create;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::buffers::Buffers;
 use super::create::BackupReport;
 use super::gaps::Gap;
 use super::manifest::{Manifest, Summary};
@@ -39,6 +40,8 @@ pub(crate) struct Attempt {
     pub(crate) service: Service,
     pub(crate) access: Arc<BrokerAccess>,
     pub(crate) interrupt: Interrupt,
+    /// `node.memory.bytes`.
+    pub(crate) memory_bytes: u64,
     /// It only finds the newest backup, so that its age is known while the next one is taken.
     pub(crate) is_first: bool,
     /// As in the last outcome.
@@ -143,6 +146,7 @@ impl Attempt {
         let deadline = interval.clamp(DEADLINE_MIN, DEADLINE_MAX);
         let (service, context) =
             ClusterService::remote(self.access.client(&self.service, deadline).await?);
+        let buffers = Buffers::of_node(self.memory_bytes);
         let request = BackupRequest {
             location,
             selection: Selection::default(),
@@ -150,7 +154,7 @@ impl Attempt {
             // A later backup removes what this one leaves.
             keep: self.broker.clock().expiry_ms().map(|_| self.schedule.keep),
             prune_dropped: true,
-            scheduler: Some(Scheduler { broker: self.broker.clone(), cluster_id, mark }),
+            scheduler: Some(Scheduler { broker: self.broker.clone(), cluster_id, mark, buffers }),
         };
         Box::pin(service.back_up(&context, &request, &Silent)).await.map_err(|error| match error {
             Error::Cluster(error) if error.is_access_denied() => {
@@ -167,6 +171,7 @@ pub struct Scheduler {
     broker: Arc<Broker>,
     cluster_id: ClusterId,
     mark: Uuid,
+    pub(super) buffers: Buffers,
 }
 
 impl Scheduler {

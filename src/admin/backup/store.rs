@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::buffers::Buffers;
 use super::manifest::{self, DataFile, Index, Manifest};
 use super::medium::{Access, DATA, LOCK_NAMES, Location, Medium};
 use super::objects::Objects;
@@ -90,6 +91,10 @@ impl Store {
         }
         store.lock(Access::Read, if names.contains(PINS) { patience } else { Duration::ZERO })?;
         Ok(store)
+    }
+
+    pub(super) fn set_buffers(&mut self, buffers: Buffers) {
+        self.medium.set_buffers(buffers);
     }
 
     /// Exchanges the lock of a reader for that of a writer.

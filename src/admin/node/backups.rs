@@ -37,6 +37,7 @@ pub(super) async fn run(
     broker: Arc<Broker>,
     service: Service,
     access: Arc<BrokerAccess>,
+    memory_bytes: u64,
 ) {
     let (mut state, mut is_damaged) = (None::<(BackupStatus, Instant)>, false);
     let is_on_duty = || broker.image().backup_broker() == Some(schedule.node_id);
@@ -71,6 +72,7 @@ pub(super) async fn run(
             service: service.clone(),
             access: access.clone(),
             interrupt: running.0.clone(),
+            memory_bytes,
             is_first,
             is_damaged,
         });

@@ -453,6 +453,7 @@ impl Start<'_> {
                 broker.clone(),
                 service,
                 self.broker_access().for_backups(),
+                self.settings.sizing.memory_bytes,
             );
             self.control.admin_api().spawn(boxed(backups));
         }

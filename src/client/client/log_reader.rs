@@ -55,6 +55,9 @@ pub struct LogReader {
 }
 
 impl LogReader {
+    /// The most that [`LogReader::read`] returns, unless one batch is larger.
+    pub const READ_SIZE: usize = FETCH_SIZE as usize;
+
     /// Knows no partition until [`LogReader::refresh`] is called.
     pub fn new(admin: &Admin) -> Self {
         let patience = ArcSwap::from_pointee(admin.cluster.deadline);

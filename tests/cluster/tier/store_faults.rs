@@ -11,7 +11,7 @@ use crate::harness::eventually;
 
 const OVERLOADED: Fault = Fault::Refuse(503, "SlowDown");
 
-fn keys(bucket: &FakeBucket) -> [(&str, &str); 3] {
+pub(super) fn keys(bucket: &FakeBucket) -> [(&str, &str); 3] {
     [
         ("remote.storage.endpoint", &bucket.endpoint),
         ("rsm.config.storage.aws.access.key.id", KEY_ID),
@@ -19,7 +19,7 @@ fn keys(bucket: &FakeBucket) -> [(&str, &str); 3] {
     ]
 }
 
-async fn start(bucket: &FakeBucket) -> Site {
+pub(super) async fn start(bucket: &FakeBucket) -> Site {
     let site = Site::without_topic(
         &[&keys(bucket)[..], &[(URL, "s3://b/p"), ("remote.fetch.max.wait.ms", "50")]].concat(),
     )
@@ -28,7 +28,7 @@ async fn start(bucket: &FakeBucket) -> Site {
     site
 }
 
-fn is_of_data(request: &Request, method: &str) -> bool {
+pub(super) fn is_of_data(request: &Request, method: &str) -> bool {
     request.method == method && request.key.rsplit('.').next() == Some("data")
 }
 
@@ -244,4 +244,24 @@ async fn a_consumer_has_small_objects_loaded_side_by_side() {
         if keys.len() == 4 { Ok(()) } else { Err(format!("{keys:?}")) }
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scheduled_backup_sizes_its_buffers_by_the_memory_of_its_node() {
+    const MEMORY: usize = 96 << 20;
+    let (bucket, memory) = (FakeBucket::start(), MEMORY.to_string());
+    let settings =
+        [(URL, "s3://b/p"), ("node.memory.bytes", &memory), ("remote.backup.interval.ms", "200")];
+    let site = Site::without_topic(&[&keys(&bucket)[..], &settings].concat()).await;
+    // Nothing is backed up meanwhile, so the next generation has all records.
+    bucket.script(|it| it.key.contains("/backups/").then_some(Fault::Refuse(403, "AccessDenied")));
+    site.run("topic create t --assign 0=1");
+    assert_eq!(site.attempt("produce t", &("x".repeat(500_000) + "\n").repeat(32)).0, 0);
+    bucket.script(|_| None);
+    site.until_backed_up().await;
+    let objects = &bucket.state().objects;
+    let files = objects.iter().filter(|it| it.0.contains("/backups/data/"));
+    let sizes = Vec::from_iter(files.map(|(_, (bytes, _))| bytes.len()));
+    assert!(sizes.iter().sum::<usize>() > 16_000_000, "{sizes:?}");
+    assert!(sizes.iter().all(|size| *size < MEMORY / 16), "{sizes:?}");
 }

@@ -13,15 +13,12 @@ use bytes::{Buf, Bytes};
 
 use super::lease::Lease;
 use super::{Access, DATA, Error, Medium, Result, read_error};
+use crate::backup::buffers::Buffers;
 use crate::net::bucket::{self, Bucket, BucketSettings, Interrupt, Pending};
 use crate::types::random;
 
-/// A data file is uploaded once it has this size.
-const OBJECT_SIZE: usize = 32 << 20;
-/// Of all data files that still grow. Above it, the largest are uploaded until half is left.
-const COLLECTED_MAX: usize = 64 << 20;
-/// Uploads in flight, and their bytes, above which appends wait.
-const UPLOADS_MAX: (usize, usize) = (16, 64 << 20);
+/// Uploads in flight, above which appends wait.
+const UPLOADS_MAX: usize = 16;
 /// Of one GET. A reader holds two.
 const READ_SIZE: u64 = 8 << 20;
 /// Objects that are deleted under one check of the lock.
@@ -32,6 +29,7 @@ pub(super) struct InBucket {
     url: PathBuf,
     bucket: Arc<Bucket>,
     lease: Option<Lease>,
+    buffers: Buffers,
     writing: RefCell<Writing>,
     /// Of the data files, from one listing.
     sizes: RefCell<Option<BTreeMap<String, u64>>>,
@@ -58,6 +56,7 @@ impl InBucket {
             url: settings.url.to_string().into(),
             bucket: Arc::new(Bucket::open(settings, interrupt.clone()).map_err(Error::Refused)?),
             lease: None,
+            buffers: Buffers::FULL,
             writing: RefCell::default(),
             sizes: RefCell::default(),
         })
@@ -78,8 +77,8 @@ impl InBucket {
         let Some((name, bytes)) = writing.collected.remove_entry(name) else { return Ok(()) };
         let (size, object) = (bytes.len(), name.clone());
         writing.collected_size -= size;
-        while writing.uploads.len() >= UPLOADS_MAX.0
-            || writing.uploads.iter().map(|it| it.2).sum::<usize>() >= UPLOADS_MAX.1
+        while writing.uploads.len() >= UPLOADS_MAX
+            || writing.uploads.iter().map(|it| it.2).sum::<usize>() >= self.buffers.stage_size
         {
             self.await_upload(writing)?;
         }
@@ -159,15 +158,18 @@ impl Medium for InBucket {
     fn append(&self, name: &str, bytes: &[u8]) -> Result<()> {
         let writing = &mut *self.writing.borrow_mut();
         let file = writing.collected.entry(name.to_owned()).or_default();
+        // Spare capacity would double the memory, and count against a limit on data.
+        file.reserve_exact(bytes.len());
         file.extend_from_slice(bytes);
         writing.collected_size += bytes.len();
-        if file.len() >= OBJECT_SIZE {
+        if file.len() >= self.buffers.object_size() {
             self.upload(writing, name)?;
         }
-        if writing.collected_size > COLLECTED_MAX {
+        let collected_max = self.buffers.stage_size;
+        if writing.collected_size > collected_max {
             let sizes = writing.collected.iter().map(|(name, it)| (it.len(), name.clone()));
             let mut by_size: BTreeSet<_> = sizes.collect();
-            while writing.collected_size > COLLECTED_MAX / 2
+            while writing.collected_size > collected_max / 2
                 && let Some((_, largest)) = by_size.pop_last()
             {
                 self.upload(writing, &largest)?;
@@ -178,6 +180,10 @@ impl Medium for InBucket {
 
     fn takes_more(&self, name: &str, _: u64) -> bool {
         self.writing.borrow().collected.contains_key(name)
+    }
+
+    fn set_buffers(&mut self, buffers: Buffers) {
+        self.buffers = buffers;
     }
 
     fn has_late_writes(&self) -> bool {

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use self::bucket::InBucket;
 use self::directory::Directory;
+use super::buffers::Buffers;
 use super::{Error, Result};
 use crate::net::bucket::{BucketSettings, Interrupt};
 use crate::types::Uuid;
@@ -113,6 +114,8 @@ pub(super) trait Medium: Debug {
     /// Whether a data file that has got `size` bytes may get more.
     fn takes_more(&self, name: &str, size: u64) -> bool;
 
+    /// Limits the memory of appends.
+    fn set_buffers(&mut self, _buffers: Buffers) {}
     /// Whether a write can still take effect after it has failed, or after its process has ended.
     fn has_late_writes(&self) -> bool {
         false
