@@ -9,6 +9,7 @@ mod failures;
 mod first_upload;
 mod forgotten;
 mod last_copy;
+mod one_object;
 mod partial_backups;
 mod readers;
 mod rebuilding;

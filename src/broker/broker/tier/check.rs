@@ -113,7 +113,7 @@ async fn check(
         tiering.confirm_bucket().await?;
     }
     if reads_from.is_none() {
-        replica.problems.lock().read = None;
+        replica.problems.lock().reads.clear();
     }
     let (deadline, suspects) = (time::now() + READ_FOR, replica.suspects());
     let (mut open, mut parts) = (Vec::from_iter(row.live_root().copied()), Vec::new());
@@ -229,7 +229,8 @@ impl Broker {
             }
             let is_changed = lead.repair_objects().await?;
             let mut problems = replica.problems.lock();
-            (problems.lead, problems.eviction, problems.read) = (None, None, None);
+            (problems.lead, problems.eviction) = (None, None);
+            problems.reads.clear();
             Ok(is_changed || is_marked_again)
         }))
         .await

@@ -72,8 +72,7 @@ impl Replica {
     }
 
     pub(super) fn has_read_errors(&self) -> bool {
-        let problems = self.problems.lock();
-        problems.read.is_some() || !problems.damaged.is_empty()
+        self.read_problem().is_some() || !self.problems.lock().damaged.is_empty()
     }
 
     /// A new leader takes over the recorded damage, and then keeps the row up to date.

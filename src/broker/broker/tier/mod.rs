@@ -26,6 +26,7 @@ mod lead;
 pub(super) mod metrics;
 mod purge;
 mod read;
+mod read_failures;
 mod rebuild;
 mod recovery;
 mod relist;
@@ -61,6 +62,7 @@ use self::commits::Commits;
 use self::identity::BucketState;
 use self::lead::Lead;
 pub(super) use self::read::Miss;
+use self::read_failures::ReadFailures;
 use super::partition::Partition;
 use super::publication::Publication;
 use super::registry::Registry;
@@ -163,8 +165,7 @@ struct Problems {
     local: Option<String>,
     eviction: Option<String>,
     lead: Option<String>,
-    /// With its last time, because readers may give up.
-    read: Option<(String, Instant)>,
+    reads: ReadFailures,
     /// The first offset of the open transaction that holds uploads back, and since when.
     transaction: Option<(Offset, Instant)>,
     read_logged_at: Option<Instant>,

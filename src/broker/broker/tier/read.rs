@@ -57,12 +57,14 @@ pub(super) struct Look<'a> {
     partition: i32,
     /// `None` for read-ahead and retention.
     waiting: Option<&'a mut Waiting>,
+    /// The last key that was not in the cache.
+    lacked: Option<Key>,
 }
 
 impl Replica {
     pub(super) fn look<'a>(&'a self, waiting: Option<&'a mut Waiting>) -> Look<'a> {
         let (tiering, problems) = (&self.tiering, &self.problems);
-        Look { tiering, problems, partition: self.folder.partition, waiting }
+        Look { tiering, problems, partition: self.folder.partition, waiting, lacked: None }
     }
 
     /// Batches of one block, with their aborted transactions. Reads ahead up to `local_offset`.
@@ -85,34 +87,31 @@ impl Replica {
             if slice.next_offset >= entry.end {
                 self.tiering.cache.lock().keep((part.id, Some(number)), time::now());
             }
+            let read_end = slice.next_offset.max(offsets.start + 1);
+            self.problems.lock().reads.end_within(offsets.start..read_end);
             let is_wanted = limits.committed_only && !slice.is_empty();
             let aborted = is_wanted.then(|| entry.aborted.within(offsets.start..slice.next_offset));
             Ok((slice, aborted.unwrap_or_default()))
         });
-        self.note_read(read)
+        read.map_err(|miss| self.note_miss(miss, look.lacked, offsets.start))
     }
 
-    /// Keeps a failure for `kontiki tier describe`, and logs it.
+    /// Keeps the failure of a read at `offset` for `kontiki tier describe`, and logs it. `key` is what the read lacked.
     ///
-    /// A fetch that ends during the next attempt gets that failure again. An empty answer would tell its client that
-    /// the failure is over.
-    fn note_read<T>(&self, read: Looked<T>) -> Looked<T> {
-        let problem = match &read {
-            Ok(_) => None,
-            Err(Miss::Failed(reason)) => Some(reason),
-            Err(Miss::Loading) => {
-                return Err(self.read_problem().map_or(Miss::Loading, Miss::Failed));
-            }
+    /// A fetch that ends during the next attempt to load the same key gets that failure again. An empty answer would tell
+    /// its client that the failure is over.
+    fn note_miss(&self, miss: Miss, key: Option<Key>, offset: Offset) -> Miss {
+        let Miss::Failed(error) = &miss else {
+            let earlier = key.and_then(|key| self.current_problems().reads.of(key).cloned());
+            return earlier.map_or(miss, Miss::Failed);
         };
         let (mut known, now) = (self.problems.lock(), time::now());
-        if let Some(error) =
-            problem.filter(|_| known.read_logged_at.is_none_or(|at| now >= at + LOG_EVERY))
-        {
+        if known.read_logged_at.is_none_or(|at| now >= at + LOG_EVERY) {
             warn!(folder = %self.folder, error, "cannot read tiered records");
             known.read_logged_at = Some(now);
         }
-        known.read = problem.map(|it| (it.clone(), now));
-        read
+        known.reads.add(key, offset, error.clone(), now);
+        miss
     }
 
     /// Those of the objects that hold the next `blocks`, side by side. Small objects would otherwise be read one at a time.
@@ -191,6 +190,10 @@ impl Look<'_> {
         // An unmounted directory lacks every object, so a missing one is left to the sweep.
         if let Found::Failed(error @ Error::Corrupt { .. }) = &found {
             self.problems.lock().damaged.insert(key.0, error.clone());
+        }
+        match &found {
+            Found::Ready(_) => self.problems.lock().reads.on_loaded(key),
+            _ => self.lacked = Some(key),
         }
         match found {
             Found::Ready(value) => Ok(Some(value)),

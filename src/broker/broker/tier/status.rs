@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use parking_lot::MutexGuard;
 use serde::{Deserialize, Serialize};
 
 use super::backups::BackupStatus;
@@ -42,14 +43,21 @@ pub struct LedTier {
 }
 
 impl Replica {
-    /// Why the last read from the bucket failed.
+    /// Why the last read from the bucket failed, among those that have not succeeded since.
     pub(super) fn read_problem(&self) -> Option<String> {
+        self.current_problems().reads.newest().cloned()
+    }
+
+    /// Without the failed reads that are out of date.
+    pub(super) fn current_problems(&self) -> MutexGuard<'_, Problems> {
         // A read that failed in an outage says nothing once the bucket is back.
         let passing = self.tiering.bucket_checks().filter(|it| it.passed);
         let age_max = passing.map_or(READ_PROBLEM_FOR, |it| it.first_age.min(READ_PROBLEM_FOR));
+        let start = self.partition.upgrade().map(|it| it.log().first_offset());
         let mut problems = self.problems.lock();
-        problems.read.take_if(|(_, at)| time::now() > *at + age_max);
-        problems.read.as_ref().map(|it| it.0.clone())
+        problems.reads.expire(age_max, time::now());
+        problems.reads.end_within(0..start.unwrap_or(Offset::MAX));
+        problems
     }
 
     pub(super) fn problem(&self) -> Option<String> {
