@@ -217,6 +217,22 @@ async fn a_reversal_refuses_open_transactions_and_new_topics() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_reversal_names_the_topics_that_it_leaves_behind() {
+    let (source, target) = linked(&["t"]).await;
+    target.ok("link alter l --topic t* --exclude-topic t-local");
+    target.ok("link failover l");
+    for topic in ["other", "t-local", "t-new"] {
+        target.ok(&format!("topic create {topic}"));
+    }
+    for command in ["link reverse l --dry-run", "link reverse l"] {
+        assert_names(&target.ok(command)["warnings"], &["will not go back: other, t-local;"]);
+    }
+    source.mirrors("l", "t-new", log(0..0, "")).await;
+    source.finish();
+    target.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_reversal_revives_no_revoked_acl() {
     let (source, target) = linked(&["t"]).await;
     let acl = |verb, user| format!("acl {verb} --user {user} --operation read --topic t");

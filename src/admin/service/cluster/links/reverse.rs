@@ -6,14 +6,17 @@ use super::create::{LinkPlan, NewLink, Reversed, invalid};
 use super::divergence::{Rejoining, cut_overs};
 use super::{Calls, is_too_new, refusal};
 use crate::broker::link::status::LinkStatus;
+use crate::client::ClusterView;
 use crate::controller::link::{AddedChange, LinkChange};
 use crate::link::plan::is_copied_acl;
+use crate::metadata::InternalTopic;
 use crate::metadata::link::{LinkOptions, MirrorState};
 use crate::metadata::security::{AclBinding, AclFilter};
 use crate::protocol::ErrorCode;
 use crate::service::cluster::acls::AclChange;
 use crate::service::cluster::{ClusterService, Error, Result, refused};
 use crate::service::{AclOperation, RequestContext};
+use crate::types::text::count;
 
 /// The ACLs of a cluster that a link with these options would copy.
 async fn selected_acls(calls: Calls<'_>, options: &LinkOptions) -> Result<BTreeSet<AclBinding>> {
@@ -50,6 +53,20 @@ async fn revoked_acls(
         )
     }));
     Ok(Vec::from_iter(revoked))
+}
+
+/// Names the topics here that are not `followed`. A failback would leave them behind.
+fn left_behind(own: &ClusterView, followed: &BTreeSet<String>, link: &str) -> Option<String> {
+    let is_left = |name: &&str| InternalTopic::of_name(name).is_none() && !followed.contains(*name);
+    let left = Vec::from_iter(own.topics.keys().map(String::as_str).filter(is_left));
+    (!left.is_empty()).then(|| {
+        format!(
+            "the new link does not select {} here, which will not go back: {:.500}; \
+             to add one, run `kontiki link alter {link}` at the old source",
+            count(left.len(), "topic"),
+            left.join(", ")
+        )
+    })
 }
 
 /// For a sentence of the old source, whose "here" is not the cluster that the command went to.
@@ -126,9 +143,8 @@ impl ClusterService {
             return Err(refused(ErrorCode::InvalidRequest, message));
         }
         let there = other.link_calls(other_context, AclOperation::Alter, &name).await?;
-        let id_of = |view: &crate::client::ClusterView| {
-            view.cluster_id.map(|it| it.to_string()).unwrap_or_default()
-        };
+        let id_of =
+            |view: &ClusterView| view.cluster_id.map(|it| it.to_string()).unwrap_or_default();
         let (own_id, other_id) =
             (id_of(&*calls.admin.refresh().await?), id_of(&*there.admin.refresh().await?));
         if other_id != status.source_cluster_id {
@@ -155,9 +171,16 @@ impl ClusterService {
             (Some(options.topics), Some(options.excluded_topics), Some(options.groups));
 
         let new = NewLink { name: name.clone(), settings, reverses, on_divergence };
+        // What the old source mirrors, or will.
+        let mut followed = BTreeSet::new();
         let mut plan = match there.status().await {
             Ok(known) if known.source_cluster_id == own_id && !known.is_cut_over => {
+                followed.extend(known.mirrors.iter().map(|it| it.name.topic.to_string()));
+                followed.extend(known.pending.iter().cloned());
                 let own = calls.admin.describe_cluster().await?;
+                let is_wanted =
+                    |name: &&String| known.options.creates_topics && known.options.has_topic(name);
+                followed.extend(own.topics.keys().filter(is_wanted).cloned());
                 let reverses = new
                     .reverses
                     .into_iter()
@@ -191,6 +214,8 @@ impl ClusterService {
             plan.warnings
                 .push(format!("topic {topic} {fate}, and stays writable at the old source"));
         }
+        followed.extend(plan.topics.iter().map(|it| it.name.clone()).chain(topics.iter().cloned()));
+        plan.warnings.extend(left_behind(&own, &followed, &name));
         if had_defaults {
             plan.warnings.push(
                 "the new link does not get mirror.replication.factor and mirror.default.*"
