@@ -11,11 +11,13 @@ use super::{
     DeletedTopic, RECORDS_MAX, Refusal, TopicSelector,
 };
 use crate::metadata::config::validate_topic;
+use crate::metadata::wanted_factor::WantedFactor;
 use crate::metadata::{
     LeaderRecovery, MetadataImage, MetadataRecord, PartitionImage, PartitionRecord, TopicImage,
     TopicRecord,
 };
 use crate::protocol::ErrorCode;
+use crate::protocol::envelope::Message;
 use crate::types::probes::regressed;
 use crate::types::random::Seeded;
 use crate::types::repeats::repeated;
@@ -125,7 +127,9 @@ impl<'a> Creation<'a> {
         } else {
             self.check_assignments(topic)?
         };
-        if self.records.len() + 1 + configs.len() + assignments.len() > RECORDS_MAX {
+        let wanted = self.wanted_factor(topic, assignments[0].len());
+        let count = 1 + configs.len() + assignments.len() + usize::from(wanted.is_some());
+        if self.records.len() + count > RECORDS_MAX {
             return too_many(&topic.name);
         }
         self.budget.take(&topic.name, assignments.len())?;
@@ -139,7 +143,19 @@ impl<'a> Creation<'a> {
         self.ids.insert(topic.topic_id);
         self.taken.insert(collision_key(&name), name.clone());
         self.push_records(name, topic.topic_id, configs, assignments);
+        self.records.extend(wanted.map(|it| MetadataRecord::put_row(&topic.topic_id, &it)));
         Ok(created)
+    }
+
+    /// `Some` if only a running decommission keeps the topic at `factor`. More replicas would keep it from ending.
+    fn wanted_factor(&self, topic: &CreatableTopic, factor: usize) -> Option<WantedFactor> {
+        let is_automatic = topic.replication_factor == -1
+            && topic.assignments.is_empty()
+            && self.context.defaults.replication_factor.is_none();
+        let usual = DEFAULT_REPLICATION_FACTOR.min(self.image.brokers.len());
+        let has_level = self.image.format_level() >= WantedFactor::SCHEMA.level;
+        let wanted = u16::try_from(usual).ok().map(WantedFactor);
+        wanted.filter(|_| is_automatic && factor < usual && has_level)
     }
 
     fn check_name(&self, name: &str) -> Result<(), Refusal> {
@@ -352,6 +368,7 @@ pub(super) fn delete(image: &MetadataImage, selectors: &[TopicSelector]) -> Deci
             }
             records.extend(super::link::deletion(image, topic)?);
             records.extend(super::tier::deletion(image, topic, true));
+            records.extend(WantedFactor::replace(image, topic.topic_id, None));
             records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });
             Ok(DeletedTopic { name: topic.name.clone(), topic_id: topic.topic_id })
         }));

@@ -33,6 +33,7 @@ mod tables;
 #[cfg(any(test, feature = "testing"))]
 pub mod test_support;
 pub mod tier;
+pub mod wanted_factor;
 mod well_formed;
 
 pub use config::{Durability, TimestampType, TopicConfig};

@@ -107,6 +107,8 @@ kinds! {
         "remove the named cause and ask again; other conditions may be missing until then";
     BROKER_DRAINED = warning "broker-drained",
         "restart or undrain the broker when its maintenance is over";
+    REPLICATION_FACTOR_LOW = warning "replication-factor-low",
+        "`kontiki topic alter TOPIC --replication-factor N` adds replicas, or accepts the current number";
     AUTHORIZER_MISMATCH = warning "authorizer-mismatch",
         "correct the settings files, and restart those nodes";
     METADATA_DISK_FULL = warning "metadata-disk-full",

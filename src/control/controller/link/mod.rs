@@ -23,6 +23,7 @@ pub use self::upkeep::{KeepLink, Upkeep};
 use super::Refusal;
 use super::request::refuse;
 use crate::metadata::link::{Link, LinkOptions, Mirror, MirrorTopic, Truncation};
+use crate::metadata::wanted_factor::WantedFactor;
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 
@@ -81,6 +82,7 @@ fn removed_rows(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord
 fn setting_aside(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
     let mut records = removed_rows(image, topic);
     records.extend(super::tier::deletion(image, topic, false));
+    records.extend(WantedFactor::replace(image, topic.topic_id, None));
     records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });
     records
 }

@@ -32,6 +32,7 @@ use super::{ControllerReply, Decision, Refusal, drain, throttles};
 use crate::metadata::operations::{
     Operation, OperationGoal, OperationRecord, OperationState, PlannedMove, total_bytes,
 };
+use crate::metadata::wanted_factor::WantedFactor;
 use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, RegisterBrokerRecord};
 use crate::protocol::ErrorCode;
 use crate::types::{NodeId, TimestampMs};
@@ -95,6 +96,13 @@ fn start(draft: &mut Draft, principal: &str, new: &NewOperation) -> Result<Opera
             .is_some_and(|it| InternalTopic::of_name(&it.name).is_some())
     {
         draft.note(OperationRecord::FactorChosen { topic_id })?;
+    }
+    if let OperationGoal::ReplicationFactor { topic_id, factor } = new.goal {
+        draft.extend(Vec::from_iter(WantedFactor::replace(
+            &draft.image,
+            topic_id,
+            Some(factor),
+        )))?;
     }
     let has_work = !plan.moves.is_empty() || matches!(new.goal, OperationGoal::Decommission { .. });
     if new.validate_only || !has_work {

@@ -5,10 +5,11 @@ use super::{DiskUsage, NewOperation, OperationRequest};
 use crate::controller::test_support::{World, creatable, register_request};
 use crate::controller::{
     AlterPartition, AlterPartitionRequest, ControllerReply, ControllerRequest, Reassignment,
-    Refusal,
+    Refusal, TopicSelector,
 };
 use crate::metadata::operations::{OPERATIONS_LEVEL, Operation, OperationGoal, OperationState};
 use crate::metadata::test_support::{nodes, uuid};
+use crate::metadata::wanted_factor::WantedFactor;
 use crate::metadata::{FORMAT_FEATURE, MetadataImage, supported_features};
 use crate::protocol::ErrorCode;
 use crate::types::{BrokerEpoch, ConfigResource, NodeId, TopicIdPartition};
@@ -149,6 +150,22 @@ fn a_leaving_broker_gets_no_new_replicas_until_the_operation_is_cancelled() {
     world.operate(OperationRequest::Cancel { id: 1, validate_only: false }).unwrap();
     world.call(onto_it).unwrap();
     assert_eq!(world.partition(1, 1).adding, nodes(&[1]));
+}
+
+#[test]
+fn a_topic_remembers_the_factor_that_a_decommission_has_cost_it_until_it_is_deleted() {
+    for (level, wanted) in [(7, None), (8, Some(WantedFactor(3)))] {
+        let mut world = world(3, &[&[1]]);
+        world.image.features.insert(FORMAT_FEATURE.to_owned(), level);
+        world.decommission(1, None);
+        let topics = vec![creatable("b", 2)];
+        world.call(ControllerRequest::CreateTopics { topics, validate_only: false }).unwrap();
+        assert_eq!(world.image.topic("b").unwrap().replication_factor(), 2);
+        assert_eq!(world.image.rows::<WantedFactor>().get(&uuid(2)), wanted);
+        let topics = vec![TopicSelector::Id(uuid(2))];
+        world.call(ControllerRequest::DeleteTopics { topics }).unwrap();
+        assert!(world.image.rows::<WantedFactor>().is_empty());
+    }
 }
 
 #[test]

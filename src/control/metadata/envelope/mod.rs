@@ -21,6 +21,7 @@ use super::tables::{self, Configs, Table};
 use super::tier::{
     BucketFault, BucketMark, DamagedObjects, LastBackup, OnceCompacted, Purge, Tier,
 };
+use super::wanted_factor::WantedFactor;
 use super::{FORMAT_LEVEL_MAX, MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed, malformed};
 use crate::types::ConfigResource;
@@ -43,6 +44,7 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<Truncation>(),
     table::<LinkedSetting>(),
     table::<IncompleteReplicas>(),
+    table::<WantedFactor>(),
     #[cfg(any(test, feature = "testing"))]
     table::<testing::NoteV1>(),
     #[cfg(any(test, feature = "testing"))]

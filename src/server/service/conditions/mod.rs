@@ -20,6 +20,7 @@ use crate::controller::envelope::Access;
 use crate::controller::judge::Finding;
 use crate::metadata::MetadataImage;
 use crate::metadata::demotion::Symptom;
+use crate::metadata::wanted_factor::WantedFactor;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::NodeId;
 use crate::types::text::nodes;
@@ -72,11 +73,10 @@ impl Service {
                 all.iter_mut().for_each(hide_cause);
             }
         } else {
-            all.extend(
-                observe_metadata(&self.node.image())
-                    .into_iter()
-                    .filter(|it| it.scope == Scope::Cluster || it.kind.is(&kinds::BELOW_MIN_ISR)),
-            );
+            // The caller sees these two in its own metadata.
+            let known = [&kinds::PARTITION_OFFLINE, &kinds::UNDER_REPLICATED];
+            let found = observe_metadata(&self.node.image()).into_iter();
+            all.extend(found.filter(|it| !known.iter().any(|kind| it.kind.is(kind))));
             all.iter_mut().for_each(|it| hide_names(it, is_visible));
         }
         all
@@ -98,6 +98,7 @@ pub fn observe_metadata(image: &MetadataImage) -> Vec<Observation> {
             }
         }
     }
+    observe_low_factors(image, &mut found);
     limits::observe_cluster(image, &mut found);
     found.into_vec()
 }
@@ -107,6 +108,23 @@ pub fn unresponsive_voter(voter: NodeId) -> Observation {
         "node {voter} votes on metadata and does not respond: start it, or `kontiki quorum remove {voter}`"
     );
     Observation::new(&kinds::VOTER_UNRESPONSIVE, cause).on(voter)
+}
+
+/// Topics that a decommission has cost replicas, once there are brokers for more.
+fn observe_low_factors(image: &MetadataImage, found: &mut Observations) {
+    let brokers = image.placeable_brokers().count();
+    for (topic_id, WantedFactor(wanted)) in image.rows::<WantedFactor>().iter() {
+        let Some(topic) = image.topic_by_id(topic_id) else { continue };
+        let wanted = brokers.min(wanted.into());
+        let cause = format!(
+            "its topic was created during a decommission, and should have a replication factor of {wanted}"
+        );
+        for (number, state) in (0..).zip(&topic.partitions) {
+            if state.replicas.len() - state.removing.len() < wanted {
+                found.add_partition(&kinds::REPLICATION_FACTOR_LOW, &topic.name, number, &cause);
+            }
+        }
+    }
 }
 
 /// Whether it is the active controller's judgement. As an error, it blames its node.

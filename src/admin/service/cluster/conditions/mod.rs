@@ -147,6 +147,7 @@ fn state_of_partitions(kind: &ConditionKind) -> &'static str {
         (&kinds::BELOW_MIN_ISR, "below min.insync.replicas (acks=all writes are refused)"),
         (&kinds::UNDER_REPLICATED, "with replicas out of sync"),
         (&kinds::TRUNCATION_PENDING, "with a replica that is closed for a truncation"),
+        (&kinds::REPLICATION_FACTOR_LOW, "with too few replicas"),
         (&kinds::COORDINATOR_FAILING, "whose coordinator cannot load"),
         (&kinds::MIRROR_PAUSED, "with a paused mirror"),
         (&kinds::TRANSACTION_HANGING, "with a hanging transaction"),
