@@ -70,7 +70,7 @@ const FULL_RUN: u64 = 20_000;
 const FAILED_MAX: u64 = 10;
 
 /// The seeds of a short run of the mixed workload: each subject, and one replay.
-const MIXED_SEEDS: u64 = 10;
+const MIXED_SEEDS: u64 = 11;
 
 /// The regressions that the core workload must find.
 const OF_STORAGE: [Regression; 3] =

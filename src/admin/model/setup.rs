@@ -121,6 +121,18 @@ const SUBJECTS: &[Subject] = &[
         faults: &[F::OldMetadata],
         suits: |shape| shape.dedicated_controllers == 1,
     },
+    Subject {
+        name: "retention",
+        ops: &[O::Write, O::AlterTopic],
+        faults: &[F::Isolate, F::Deaf, F::Pause, F::NoMetadata],
+        suits: |_| true,
+    },
+    Subject {
+        name: "clocks and full disks",
+        ops: &[O::Write, O::AlterTopic, O::CommitOffset, O::Transact],
+        faults: &[F::ClockAhead, F::ClockAhead, F::ClockBehind, F::FullDisk],
+        suits: |_| true,
+    },
 ];
 
 /// All that is fixed for one run.
@@ -234,6 +246,7 @@ impl Setup {
         let mut settings = vec![
             ("log.retention.ms", self.default_retention.ms().unwrap_or(-1).to_string()),
             ("log.retention.check.interval.ms", "200".to_owned()),
+            ("offsets.retention.check.interval.ms", "500".to_owned()),
             ("producer.id.expiration.ms", self.producer_expiry_ms.to_string()),
             ("offsets.topic.num.partitions", "3".to_owned()),
             ("transaction.state.log.num.partitions", "2".to_owned()),

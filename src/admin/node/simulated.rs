@@ -1,31 +1,48 @@
 //! A node for the simulator: the quorum and the broker of a real node, from the same settings, without listeners or threads.
 
-use std::io;
 use std::sync::{Arc, OnceLock};
+use std::{fmt, io};
 
 use tokio::runtime::Handle;
 
 use super::Error;
+use super::forwarded::WithPolicy;
 use super::parts::Parts;
 use super::wiring::{broker_setup, plan, quorum_config};
 use crate::broker::{Broker, BrokerSetup, Metrics};
 use crate::config::{Config, Settings};
+use crate::controller::{Refusal, StopCheck};
 use crate::metadata::MetadataImage;
 use crate::metadata::operations::Operation;
 use crate::net::{Identity, Limits, PeerService, Peers};
 use crate::quorum::transport::Transport;
 use crate::quorum::{self, MetaDirectory, Quorum, QuorumConfig};
-use crate::types::Endpoints;
+use crate::service::conditions::Monitor;
+use crate::service::{Policy, Service};
 use crate::types::roles::Roles;
+use crate::types::{Endpoints, NodeId};
 
 /// One life of a node. Its tasks belong to the group that opens it.
-#[derive(Debug)]
 pub struct SimulatedNode {
     config: Config,
     settings: Settings,
     identity: Arc<Identity>,
     parts: Arc<Parts>,
+    policy: Policy,
+    idle: Handle,
     metadata_at_start: Arc<MetadataImage>,
+}
+
+impl fmt::Debug for SimulatedNode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SimulatedNode").field("identity", &self.identity).finish_non_exhaustive()
+    }
+}
+
+/// They open no socket: the simulator's network carries their calls.
+fn peers(identity: &Arc<Identity>, idle: &Handle) -> Peers {
+    let _entered = idle.enter();
+    Peers::new(identity.clone(), Limits::DEFAULT)
 }
 
 fn endpoints(config: &Config) -> Endpoints {
@@ -37,9 +54,11 @@ fn endpoints(config: &Config) -> Endpoints {
 }
 
 impl SimulatedNode {
-    /// Opens the quorum. `connect` may change its configuration, and returns its way to the other nodes.
+    /// Opens the quorum. `connect` may change its configuration, and returns its way to the other nodes. `idle` is a
+    /// runtime that never runs.
     pub async fn open(
         config: Config,
+        idle: Handle,
         connect: impl FnOnce(&mut QuorumConfig, Arc<Identity>) -> Transport,
     ) -> Result<Self, Error> {
         let settings = Settings::of(&config).map_err(io::Error::other)?;
@@ -56,32 +75,34 @@ impl SimulatedNode {
             quorum.set_plan(plan(&config, topology))?;
         }
         let metadata_at_start = quorum.image();
+        let mut policy = Policy::default();
+        let (peers, sasl) = (peers(&identity, &idle), settings.listeners.sasl.shared.clone());
+        policy.monitor =
+            Some(Monitor::new(config.node_id, &policy, quorum.clone(), &peers, idle.clone(), sasl));
         let parts = Arc::new(Parts { quorum, recovery: Arc::default(), broker: OnceLock::new() });
-        Ok(Self { config, settings, identity, parts, metadata_at_start })
+        Ok(Self { config, settings, identity, parts, policy, idle, metadata_at_start })
     }
 
-    /// Enters the cluster and starts the broker, if the node has one. `idle` is a runtime that never runs.
-    pub async fn serve(&self, idle: Handle) -> Result<(), Error> {
+    /// Enters the cluster and starts the broker, if the node has one.
+    pub async fn serve(&self) -> Result<(), Error> {
         self.parts.quorum.enter(&self.config.voters).await?;
         if self.settings.listeners.topology.roles == Roles::Controller {
             return Ok(());
         }
-        let peers = {
-            let _entered = idle.enter();
-            Peers::new(self.identity.clone(), Limits::DEFAULT)
-        };
+        let peers = peers(&self.identity, &self.idle);
         let setup = broker_setup(
             (&self.config, &self.settings),
             endpoints(&self.config),
             self.metadata_at_start.clone(),
             self.parts.recovery.clone(),
-            [idle.clone(), idle],
+            [self.idle.clone(), self.idle.clone()],
             Metrics::default(),
         );
         let setup = BrokerSetup { make_connector: crate::link::simulated::connector, ..setup };
         let control = Arc::new(self.parts.quorum.clone());
         let broker = Broker::start_with(setup, self.identity.clone(), control, peers).await?;
         broker.report_to(&self.parts.quorum);
+        self.policy.monitor.iter().for_each(|it| it.set_broker(&broker));
         self.parts.broker.set(broker).expect("a node is served once");
         Ok(())
     }
@@ -106,7 +127,12 @@ impl SimulatedNode {
 
     /// What the peer listener would serve.
     pub fn peer_service(&self) -> Arc<dyn PeerService> {
-        self.parts.clone()
+        Arc::new(WithPolicy { parts: self.parts.clone(), policy: self.policy.clone() })
+    }
+
+    /// What this broker answers to `kontiki broker safe-to-stop`.
+    pub async fn check_stop(&self, node: NodeId) -> Result<StopCheck, Refusal> {
+        Service::new(self.parts.clone(), self.policy.clone()).check_stop(Some(node)).await
     }
 
     /// Completes when the process would exit because the node is decommissioned.

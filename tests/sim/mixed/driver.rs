@@ -18,7 +18,7 @@ use super::operator::alter_configs;
 use super::producers::Producers;
 use super::requests::{Failed, retry};
 use super::tier::{Tiering, find_step_back};
-use super::{elapsed, note};
+use super::{Part, elapsed, note};
 use crate::nemesis::pick;
 use crate::world::Cluster;
 
@@ -70,16 +70,24 @@ impl<'a> Driver<'a> {
     }
 
     /// Ends with the first round that has findings.
-    pub(super) async fn run(mut self, has_link: bool, has_registry: bool) -> Vec<Finding> {
+    pub(super) async fn run(
+        mut self,
+        only: Option<Part>,
+        has_link: bool,
+        has_registry: bool,
+    ) -> Vec<Finding> {
         let mut generator = Generator::new(self.setup);
         self.form().await;
-        let is_only_partial = crate::text("PARTIAL").as_deref() == Some("only");
-        if (is_only_partial || self.setup.seed.is_multiple_of(3))
-            && let Err(text) = self.cluster.judge_partial_fault().await
-        {
+        let (cluster, turn) = (self.cluster, self.setup.seed % 3);
+        let outcome = match (only, turn) {
+            (Some(Part::Partial), _) | (None, 0) => cluster.judge_partial_fault().await,
+            (Some(Part::Stops), _) | (None, 1) => cluster.judge_maintenance().await,
+            _ => Ok(()),
+        };
+        if let Err(text) = outcome {
             self.report(Anomaly::Unavailable, None, text);
         }
-        if self.has_failed() || is_only_partial {
+        if self.has_failed() || matches!(only, Some(Part::Partial | Part::Stops)) {
             return self.findings;
         }
         let mut link = if has_link { Some(Link::create(&mut self).await) } else { None };
@@ -218,7 +226,7 @@ impl<'a> Driver<'a> {
     }
 
     pub(super) async fn take(&mut self, step: &Step) -> Outcome {
-        self.model.set_time_ms(u64::try_from(elapsed().as_millis()).expect("a short run"));
+        self.tell_time();
         self.model.begin(step);
         note(format!("> {step}"));
         let mut outcome = Outcome::Ok;
@@ -252,7 +260,32 @@ impl<'a> Driver<'a> {
             }
         }
         self.model.end(step, outcome);
+        self.judge_log_starts();
         outcome
+    }
+
+    pub(super) fn tell_time(&mut self) {
+        self.model.set_time_ms(u64::try_from(elapsed().as_millis()).expect("a short run"));
+    }
+
+    /// No replica may have deleted a record too early, even if it could copy the record again.
+    fn judge_log_starts(&mut self) {
+        // Evictions move the start of a local log too. `Bucket` judges those.
+        if self.tiering.is_some() || self.model.is_rolled_back() {
+            return;
+        }
+        self.tell_time();
+        for partition in self.model.partitions() {
+            let Ok(id) = self.id(&partition) else { continue };
+            for node in self.cluster.broker_ids() {
+                let replica = self.cluster.broker(node).and_then(|it| it.partition(id));
+                let log = replica.map(|it| it.log().clone()).filter(|it| !it.is_damaged());
+                let Some(start) = log.map(|it| it.start_offset()).filter(|it| *it > 0) else {
+                    continue;
+                };
+                self.findings.extend(self.model.judge_log_start(&partition, node, start));
+            }
+        }
     }
 
     async fn carry_out(&mut self, op: &Op) -> Result<(), Failed> {
@@ -280,17 +313,6 @@ impl<'a> Driver<'a> {
                 || !registered.fenced
                     && !self.image.demotions().contains_key(node)
                     && self.cluster.broker(*node).is_some_and(is_ready)
-        })
-    }
-
-    /// Whether each voter runs with the disk that it was admitted with.
-    pub(super) fn are_voters_ready(&self) -> bool {
-        let Some(controller) = self.cluster.controller() else { return false };
-        controller.quorum().status().voters.iter().all(|voter| {
-            let life = self.cluster.life(voter.node_id);
-            life.is_some_and(|(_, node)| {
-                node.identity().directory_id.raft_node_id() == voter.raft_node_id
-            })
         })
     }
 
@@ -330,6 +352,19 @@ impl<'a> Driver<'a> {
             self.report(Anomaly::Lost, None, text);
         }
         note_changes(&std::mem::replace(&mut self.image, image.clone()), &image);
+    }
+}
+
+impl Cluster {
+    /// Whether each voter runs with the disk that it was admitted with.
+    pub(super) fn are_voters_ready(&self) -> bool {
+        let Some(controller) = self.controller() else { return false };
+        controller.quorum().status().voters.iter().all(|voter| {
+            let life = self.life(voter.node_id);
+            life.is_some_and(|(_, node)| {
+                node.identity().directory_id.raft_node_id() == voter.raft_node_id
+            })
+        })
     }
 }
 

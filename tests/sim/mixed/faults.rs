@@ -18,8 +18,8 @@ use crate::cluster::wrong_disk::{copy_tree, lose_file};
 use crate::nemesis::{crash, pick};
 use crate::world::{Cluster, FREE_BYTES, HOUSEKEEPING_MS};
 
-/// Less than the hour by which a record's timestamp may be ahead of a broker's clock.
-const CLOCK_SHIFT_MS: i64 = 600_000;
+/// What another program leaves of a disk: nothing, or room for followers but not for clients.
+const FULL_LEFT: [u64; 2] = [0, 600 << 10];
 /// A supervisor kills a node that has not stopped by then.
 const STOP_MAX: Duration = Duration::from_secs(10);
 
@@ -115,9 +115,14 @@ impl Cluster {
             FaultKind::SlowLink => _ = self.links.lock().slow.insert(node),
             FaultKind::FreezeDisk => self.host(node, |host| host.is_frozen = true),
             FaultKind::FailSync => self.fail_disk(node),
-            FaultKind::FullDisk => self.update_machine(node, |host| host.machine.free_bytes = 0),
-            FaultKind::ClockAhead => self.set_clock(node, CLOCK_SHIFT_MS),
-            FaultKind::ClockBehind => self.set_clock(node, -CLOCK_SHIFT_MS),
+            FaultKind::FullDisk => {
+                let left = pick(&FULL_LEFT);
+                note(format!("the disk of {node} has {left} bytes left"));
+                self.update_machine(node, |host| host.machine.free_bytes = left);
+            }
+            FaultKind::ClockAhead | FaultKind::ClockBehind => {
+                self.set_clock(node, pick(kind.clock_steps_ms()));
+            }
             FaultKind::OldMetadata => self.copy_metadata(node),
             FaultKind::Isolate | FaultKind::CutPair | FaultKind::Mute | FaultKind::Deaf => {}
             _ if FaultKind::PARTIAL.contains(&kind) => self.begin_partial(kind, node),
@@ -148,11 +153,12 @@ impl Cluster {
     }
 
     fn set_clock(&self, node: NodeId, ahead_ms: i64) {
+        note(format!("the clock of {node} is {} min ahead", ahead_ms / 60_000));
         self.update_machine(node, |host| host.clock_ahead_ms = ahead_ms);
     }
 
     /// SIGTERM. `Ok` if every node has closed its logs.
-    async fn stop(&self, nodes: &[NodeId]) -> Outcome {
+    pub(super) async fn stop(&self, nodes: &[NodeId]) -> Outcome {
         let mut outcome = Outcome::Ok;
         let mut exits = Vec::new();
         for &node in nodes {

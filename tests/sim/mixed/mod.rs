@@ -6,6 +6,7 @@ mod driver;
 mod faults;
 mod groups;
 mod link;
+mod maintenance;
 mod old_metadata;
 mod operator;
 mod producers;
@@ -104,8 +105,35 @@ impl Share {
     }
 }
 
+/// What can run alone of a seed.
+#[derive(Clone, Copy)]
+enum Part {
+    /// Progress and truth under one lasting fault.
+    Partial,
+    /// The operator who asks `safe-to-stop`.
+    Stops,
+    /// The generator's steps.
+    Steps,
+}
+
+impl Part {
+    fn from_environment() -> Option<Self> {
+        let named = [("PARTIAL", Self::Partial), ("STOPS", Self::Stops), ("STEPS", Self::Steps)];
+        named.into_iter().find_map(|(name, part)| match text(name)?.as_str() {
+            "only" => Some(part),
+            other => exit_with(&format!("{name}={other}: expected only")),
+        })
+    }
+}
+
+/// Whether the seed has the subject that `SUBJECT` begins to name, if it is set.
+fn is_wanted(seed: u64) -> bool {
+    text("SUBJECT").is_none_or(|it| Setup::draw(seed, &capabilities()).subject.starts_with(&it))
+}
+
 #[derive(Clone, Copy)]
 struct Extras {
+    only: Option<Part>,
     links: Share,
     tiers: Share,
     schemas: Share,
@@ -114,6 +142,7 @@ struct Extras {
 impl Extras {
     fn from_environment() -> Self {
         Self {
+            only: Part::from_environment(),
             links: Share::from_environment("LINKS"),
             tiers: Share::from_environment("TIERS"),
             schemas: Share::from_environment("SCHEMAS"),
@@ -196,7 +225,11 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         let findings = block_on(
             &cluster,
-            Driver::new(&cluster, &setup, &mut model, tiering).run(has_link, has_registry),
+            Driver::new(&cluster, &setup, &mut model, tiering).run(
+                extras.only,
+                has_link,
+                has_registry,
+            ),
             &mut steps,
         );
         let stray = cluster.idle.metrics().num_alive_tasks();
@@ -280,8 +313,13 @@ struct Total {
 pub(crate) fn seeds(first: u64, count: u64) {
     let (started, total) = (Instant::now(), Mutex::new(Total::default()));
     let extras = Extras::from_environment();
+    let wanted = Vec::from_iter((first..first + count).filter(|it| is_wanted(*it)));
+    if wanted.is_empty() {
+        exit_with(&format!("none of the {count} seeds from {first} has that SUBJECT"));
+    }
+    let count = wanted.len() as u64;
     spread(count, |number| {
-        let seed = first + number;
+        let seed = wanted[usize::try_from(number).expect("an index")];
         take_marks();
         let mut done = run(seed, extras, None, false);
         let marks = take_marks();
@@ -319,7 +357,7 @@ pub(crate) fn seeds(first: u64, count: u64) {
     );
     if let Some((seed, explanation)) = failed.first_key_value() {
         println!("{explanation}");
-        let given = ["LINKS", "TIERS", "SCHEMAS", "PARTIAL"]
+        let given = ["LINKS", "TIERS", "SCHEMAS", "PARTIAL", "STOPS", "STEPS"]
             .map(|name| text(name).map(|it| format!(" {name}={it}")));
         let given = String::from_iter(given.into_iter().flatten());
         println!("again, with all that happened: make sim WORKLOAD=mixed{given} SEED={seed}");
@@ -341,8 +379,13 @@ pub(crate) fn regressions() -> impl Iterator<Item = Regression> {
 pub(crate) fn finds(regression: Regression, count: u64) -> bool {
     let started = Instant::now();
     let share = |of: &[Regression]| if of.contains(&regression) { Share::All } else { Share::None };
-    let extras = Extras { links: share(&OF_LINKS), tiers: share(&OF_TIERS), schemas: Share::None };
-    for seed in 1..=count {
+    let extras = Extras {
+        only: Part::from_environment(),
+        links: share(&OF_LINKS),
+        tiers: share(&OF_TIERS),
+        schemas: Share::None,
+    };
+    for seed in (1..=count).filter(|it| is_wanted(*it)) {
         let Some(failure) = run(seed, extras, Some(regression), false).failure() else { continue };
         if let Some(other) = run(seed, extras, None, false).failure() {
             println!("{regression:?}: mixed seed {seed} fails without it too: {other}");

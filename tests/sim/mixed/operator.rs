@@ -77,6 +77,11 @@ fn accept(result: Result<(), Failed>, code: ErrorCode) -> Result<(), Failed> {
 impl Cluster {
     /// All attempts carry one idempotency key, so a refusal holds for each of them.
     pub(super) async fn administer(&self, request: ControllerRequest) -> Result<(), Failed> {
+        self.administer_counting(request).await.map(drop)
+    }
+
+    /// Returns the number of attempts.
+    async fn administer_counting(&self, request: ControllerRequest) -> Result<usize, Failed> {
         let once = request.must_happen_once().then(random::uuid);
         let call = ControllerCall { once, ..ControllerCall::new("operator", request) };
         let ask = move |broker: Arc<Broker>| async move {
@@ -91,7 +96,7 @@ impl Cluster {
             self.at(self.any_broker()?, ask.clone()).await
         });
         let answer = answer.await?;
-        answer.map_err(|refusal| {
+        answer.map(|()| attempts).map_err(|refusal| {
             super::note(format!("refused: {refusal}"));
             // An earlier attempt that is still on its way can be accepted later.
             let outcome = if attempts == 1 { Outcome::Refused } else { Outcome::Unknown };
@@ -193,7 +198,10 @@ impl Driver<'_> {
             Op::TransferController(node_id) => ControllerRequest::TransferController { node_id },
             _ => panic!("the simulator does not know {op:?}"),
         };
-        cluster.administer(request).await
+        let attempts = cluster.administer_counting(request).await?;
+        self.tell_time();
+        self.model.settle_configs(op, attempts);
+        Ok(())
     }
 
     async fn create_topic(&mut self, spec: &TopicSpec) -> Result<(), Failed> {

@@ -1,11 +1,11 @@
-//! Judges a cluster while one node half works.
+//! Judges a cluster while one node half works, has a wrong clock or has a full disk.
 //!
 //! Progress: every partition takes writes again, at its usual speed. Truth: the findings name that node, and blame no other.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki_admin::model::FaultKind;
+use kontiki_admin::model::{Fault, FaultKind};
 use kontiki_control::controller::{ControllerRequest, CreatableTopic, TopicSelector};
 use kontiki_protocol::record::{BatchBuilder, Compression};
 use kontiki_protocol::types::simulation::with_world;
@@ -17,42 +17,46 @@ use super::elapsed;
 use crate::nemesis::pick;
 use crate::world::Cluster;
 
-const WRITABLE_WITHIN: Duration = Duration::from_secs(5);
+pub(super) const WRITABLE_WITHIN: Duration = Duration::from_secs(5);
 /// For a node that is slow, and for the findings.
-const NOTICED_WITHIN: Duration = Duration::from_secs(15);
+pub(super) const NOTICED_WITHIN: Duration = Duration::from_secs(15);
 const WHOLE_WITHIN: Duration = Duration::from_secs(12);
 /// Above any write of a healthy cluster, and below a slow sync.
 const WRITE_MAX: Duration = Duration::from_millis(200);
-const TOPICS: [&str; 2] = ["before-fault", "during-fault"];
+pub(super) const TOPICS: [&str; 2] = ["before-fault", "during-fault"];
 
 impl Cluster {
     /// Needs a healthy cluster, and leaves one.
     pub(super) async fn judge_partial_fault(&self) -> Result<(), String> {
         self.create_probe(TOPICS[0]).await?;
-        self.until(elapsed() + WHOLE_WITHIN, "the cluster is not whole", || self.is_whole())
-            .await?;
-        let (kind, controller) =
-            (pick(&FaultKind::PARTIAL), self.controller().map(|it| it.identity().node_id));
+        self.until_whole("at the start").await?;
+        let fault = self.draw_lasting_fault();
+        let (kind, victim) = (fault.kind, fault.nodes[0]);
+        self.begin_fault(&fault).await;
+        self.judge_meanwhile(kind, victim)
+            .await
+            .map_err(|text| format!("{kind:?} of node {victim}: {text}"))?;
+        self.end_fault(&fault).await;
+        self.until_whole(&format!("after {kind:?}")).await?;
+        self.delete_probes().await
+    }
+
+    /// A fault of one node that keeps running, which the cluster must name and work around.
+    pub(super) fn draw_lasting_fault(&self) -> Fault {
+        use FaultKind::{ClockAhead, ClockBehind, FullDisk};
+        let kind = pick(
+            &[&FaultKind::PARTIAL[..], &[ClockAhead, ClockBehind, FullDisk, FullDisk]].concat(),
+        );
+        let controller = self.controller().map(|it| it.identity().node_id);
         let mut victims = self.broker_ids();
         if kind == FaultKind::NoMetadata {
             victims.retain(|it| Some(*it) != controller);
         } else if kind == FaultKind::ClosePort && self.layout.shape.dedicated_controllers != 1 {
             victims.extend(controller.iter().flat_map(|it| [*it; 2]));
+        } else if matches!(kind, ClockAhead | ClockBehind) {
+            victims.extend(controller);
         }
-        let victim = pick(&victims);
-        self.begin_partial(kind, victim);
-        self.judge_meanwhile(kind, victim)
-            .await
-            .map_err(|text| format!("{kind:?} of node {victim}: {text}"))?;
-        self.end_partial(victim);
-        self.until(elapsed() + WHOLE_WITHIN, &format!("not whole after {kind:?}"), || {
-            self.is_whole()
-        })
-        .await?;
-        let topics = TOPICS.map(|it| TopicSelector::Name(it.to_owned())).into();
-        self.administer(ControllerRequest::DeleteTopics { topics })
-            .await
-            .map_err(|it| format!("{it:?}"))
+        Fault { kind, nodes: vec![pick(&victims)] }
     }
 
     async fn judge_meanwhile(&self, kind: FaultKind, victim: NodeId) -> Result<(), String> {
@@ -61,12 +65,7 @@ impl Cluster {
         let due = began + if is_slow { NOTICED_WITHIN } else { WRITABLE_WITHIN };
         while elapsed() < due {
             self.is_named(victim)?;
-            for id in self.probes() {
-                let cluster = self.clone();
-                with_world(|world| {
-                    world.spawn_in(0, async move { _ = cluster.write_probe(id).await })
-                });
-            }
+            self.write_in_background();
             sleep(2 * LOOK_EVERY).await;
         }
         self.write_all().await?;
@@ -77,7 +76,17 @@ impl Cluster {
             sleep(LOOK_EVERY).await;
         }
         self.create_probe(TOPICS[1]).await?;
-        let due = elapsed() + WRITABLE_WITHIN;
+        self.write_all_by(elapsed() + WRITABLE_WITHIN).await
+    }
+
+    pub(super) fn write_in_background(&self) {
+        for id in self.probes() {
+            let cluster = self.clone();
+            with_world(|world| world.spawn_in(0, async move { _ = cluster.write_probe(id).await }));
+        }
+    }
+
+    pub(super) async fn write_all_by(&self, due: Duration) -> Result<(), String> {
         loop {
             match self.write_all().await {
                 Err(_) if elapsed() < due => sleep(LOOK_EVERY).await,
@@ -87,7 +96,7 @@ impl Cluster {
     }
 
     /// Whether the node is blamed or fenced. It is an error if another one is.
-    fn is_named(&self, victim: NodeId) -> Result<bool, String> {
+    pub(super) fn is_named(&self, victim: NodeId) -> Result<bool, String> {
         let Some(controller) = self.controller() else { return Ok(false) };
         let (findings, image) = (controller.quorum().own_findings(), controller.quorum().image());
         let blamed = findings.into_iter().filter(|it| it.is_blamed).map(|it| (it.node, it.cause));
@@ -100,7 +109,7 @@ impl Cluster {
     }
 
     /// Each broker is the preferred leader of one partition.
-    async fn create_probe(&self, name: &str) -> Result<(), String> {
+    pub(super) async fn create_probe(&self, name: &str) -> Result<(), String> {
         let brokers = self.broker_ids();
         let replicas = |first| brokers.iter().copied().cycle().skip(first).take(3).collect();
         let topic = CreatableTopic {
@@ -121,6 +130,14 @@ impl Cluster {
                 return Err(format!("progress: no topic can be created: {outcome:?}"));
             }
         }
+    }
+
+    pub(super) async fn delete_probes(&self) -> Result<(), String> {
+        let image = self.image().unwrap_or_default();
+        let topics = TOPICS.iter().filter_map(|it| image.topic(it));
+        let topics = topics.map(|it| TopicSelector::Id(it.topic_id)).collect();
+        let deleted = self.administer(ControllerRequest::DeleteTopics { topics }).await;
+        deleted.map_err(|it| format!("the probes cannot be deleted: {it:?}"))
     }
 
     fn probes(&self) -> Vec<TopicIdPartition> {
@@ -159,19 +176,21 @@ impl Cluster {
         let Some(controller) = self.controller() else { return false };
         let image = controller.quorum().image();
         image.reports_work()
+            && self.are_voters_ready()
+            && self
+                .broker_ids()
+                .into_iter()
+                .all(|it| self.broker(it).is_some_and(|it| it.readiness().is_ok()))
             && controller.quorum().own_findings().is_empty()
             && image.with_min_isr().all(|(_, it, _)| it.isr.len() == it.replicas.len())
     }
 
-    async fn until(
-        &self,
-        due: Duration,
-        failure: &str,
-        holds: impl Fn() -> bool,
-    ) -> Result<(), String> {
-        while !holds() {
+    pub(super) async fn until_whole(&self, when: &str) -> Result<(), String> {
+        let due = elapsed() + WHOLE_WITHIN;
+        while !self.is_whole() {
             if elapsed() > due {
-                return Err(failure.to_owned());
+                let findings = self.controller().map(|it| it.quorum().own_findings());
+                return Err(format!("the cluster is not whole {when}: {findings:?}"));
             }
             sleep(LOOK_EVERY).await;
         }

@@ -90,12 +90,12 @@ impl Driver<'_> {
                 self.facts.operation = None;
             }
             let findings = self.model.judge_facts(&self.facts);
-            if findings.is_empty() && self.are_brokers_ready() && self.are_voters_ready() {
+            if findings.is_empty() && self.are_brokers_ready() && self.cluster.are_voters_ready() {
                 return;
             }
             if elapsed() > deadline {
                 self.findings.extend(findings);
-                if !(self.are_brokers_ready() && self.are_voters_ready()) {
+                if !(self.are_brokers_ready() && self.cluster.are_voters_ready()) {
                     self.report(Anomaly::NodeDown, None, "a node does not get ready".to_owned());
                 }
             }

@@ -294,19 +294,23 @@ impl Cluster {
     async fn live(&self, id: NodeId, group: Group) -> Result<(), kontiki_admin::node::Error> {
         self.check_vote(id).await;
         let (cluster, snapshot_entries) = (self.clone(), self.snapshot_entries);
-        let node = SimulatedNode::open(self.config(id), move |config, from| {
-            let exiting = cluster.clone();
-            config.fault = Fault::new(move |reason| exiting.on_exit(id, group, reason));
-            config.snapshot_entries = snapshot_entries;
-            Transport::Router(Arc::new(Wire { from, cluster }))
-        });
+        let node = SimulatedNode::open(
+            self.config(id),
+            self.idle.handle().clone(),
+            move |config, from| {
+                let exiting = cluster.clone();
+                config.fault = Fault::new(move |reason| exiting.on_exit(id, group, reason));
+                config.snapshot_entries = snapshot_entries;
+                Transport::Router(Arc::new(Wire { from, cluster }))
+            },
+        );
         let node = Arc::new(node.await?);
         self.host(id, |host| host.node = Some(node.clone()));
         self.state.lock().opened = Some(id);
         tokio::select! {
             biased;
             () = node.decommissioned() => {}
-            served = node.serve(self.idle.handle().clone()) => {
+            served = node.serve() => {
                 served?;
                 if let Some(broker) = node.broker() {
                     self.run_storage(id, broker);

@@ -24,6 +24,22 @@ impl FaultKind {
         ) || Self::PARTIAL.contains(&self)
     }
 
+    /// How far a clock fault may set a wall clock ahead; empty for other faults. Ten minutes are within what brokers accept
+    /// of a record's timestamp, and eight days are beyond the default retention of records and offsets.
+    pub fn clock_steps_ms(self) -> &'static [i64] {
+        const MINUTE: i64 = 60_000;
+        const DAY: i64 = 24 * 60 * MINUTE;
+        match self {
+            Self::ClockAhead => &[10 * MINUTE, 8 * DAY, 8 * DAY],
+            Self::ClockBehind => &[-10 * MINUTE, -120 * MINUTE, -8 * DAY],
+            _ => &[],
+        }
+    }
+
+    fn is_of_clock(self) -> bool {
+        !self.clock_steps_ms().is_empty()
+    }
+
     /// The faults under which a node keeps running and half works.
     pub const PARTIAL: [Self; 7] = [
         Self::ClosePort,
@@ -46,7 +62,10 @@ impl Generator {
         focus: &Partition,
     ) {
         let harmful = self.active.iter().filter(|(it, _)| !it.kind.is_harmless()).count();
-        if harmful >= self.setup.faults_at_once {
+        // Wrong clocks that agree can be a majority, which the cluster must believe.
+        let is_second_clock =
+            kind.is_of_clock() && self.active.iter().any(|(it, _)| it.kind.is_of_clock());
+        if harmful >= self.setup.faults_at_once || is_second_clock {
             return;
         }
         let free = self.free_nodes(facts);

@@ -166,7 +166,10 @@ impl Generator {
                 self.draw_fault(kind, model, facts, &focus);
             }
         } else if self.one_in(if self.active.is_empty() { 8 } else { 4 }) {
-            let ms = self.among(&[20, 150, 150, 150, 400, 900]);
+            let ms = match self.stresses_retention() && !self.active.is_empty() {
+                true => self.among(&[150, 900, 2500, 4000]),
+                false => self.among(&[20, 150, 150, 150, 400, 900]),
+            };
             self.queue.push_back(Step::WaitMs(ms));
         } else {
             let other = self.pick(&partitions).filter(|_| self.one_in(5));
@@ -185,6 +188,11 @@ impl Generator {
 
     fn stresses(&self, kind: FaultKind) -> bool {
         self.setup.stressed_faults.contains(&kind)
+    }
+
+    /// Retentions are then mostly short, and faults last longer than they do.
+    fn stresses_retention(&self) -> bool {
+        self.setup.subject == "retention"
     }
 
     fn number(&mut self) -> u64 {

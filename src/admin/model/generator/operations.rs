@@ -210,6 +210,12 @@ impl Generator {
     }
 
     fn retention(&mut self) -> Retention {
+        if self.stresses_retention() {
+            return self.among(&[Retention::Ms(6000), Retention::Forever]);
+        }
+        if self.stresses(FaultKind::ClockAhead) && self.one_in(2) {
+            return Retention::Day;
+        }
         let lasting =
             [Retention::Inherited, Retention::Inherited, Retention::Forever, Retention::Day];
         let short = [Retention::Ms(500), Retention::Ms(3000), Retention::Bytes(2000)];

@@ -20,7 +20,7 @@ impl Model {
         let (topic, now_ms) = (&partition.topic, self.history.now_ms.cast_signed());
         let expires_markers = self.spec(topic).is_some_and(|it| it.delete_retention_ms < now_ms);
         let skips_markers = self.logs.get(partition).is_some_and(|log| {
-            (log.trimmed_max > 0 || self.may_expire(topic, true))
+            (log.trimmed_max > 0 || self.has_had_retention(topic))
                 && log.entries.values().any(|it| it.transaction.is_some())
         });
         (expires_markers && self.may_be_compacted(topic)) || skips_markers

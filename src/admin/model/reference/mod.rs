@@ -5,6 +5,7 @@
 
 mod clients;
 mod cluster;
+mod expiry;
 mod history;
 mod members;
 mod mirror;
@@ -17,6 +18,7 @@ mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::expiry::Timeline;
 use self::history::History;
 use self::members::Reading;
 use self::topics::Topic;
@@ -39,8 +41,8 @@ pub struct Model {
     /// The records of deleted topics, and whether a late request may still write them.
     deleted: BTreeMap<u64, bool>,
     transactions: BTreeMap<Transaction, TransactionState>,
-    /// Every value of the brokers' default that may be in force.
-    default_retentions: Vec<Retention>,
+    /// The brokers' default.
+    default_retentions: Timeline<Retention>,
     /// Brokers that a decommission has named.
     leaving: BTreeSet<NodeId>,
     drained: BTreeSet<NodeId>,
@@ -83,6 +85,8 @@ struct Entry {
     /// From its acknowledgement, or from a replica that served it.
     offset: Option<Offset>,
     is_old: bool,
+    /// When its first attempt began.
+    written_ms: u64,
     may_repeat: bool,
     /// A clean stop of all nodes has put it on disk. It matters under `page-cache` only.
     is_synced: bool,
@@ -122,7 +126,7 @@ impl Model {
             logs: BTreeMap::new(),
             deleted: BTreeMap::new(),
             transactions: BTreeMap::new(),
-            default_retentions: vec![setup.default_retention],
+            default_retentions: Timeline::new(setup.default_retention),
             leaving: BTreeSet::new(),
             drained: BTreeSet::new(),
             may_lose_tier: BTreeSet::new(),
@@ -289,6 +293,7 @@ impl Model {
                         outcome: Outcome::Unknown,
                         offset: None,
                         is_old: write.is_old,
+                        written_ms: self.history.now_ms,
                         // By its timestamps, the producer has expired on every replica that loads or copies the batch.
                         may_repeat: write.is_old,
                         is_synced: false,

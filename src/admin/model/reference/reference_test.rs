@@ -274,6 +274,53 @@ fn only_a_retention_that_was_chosen_removes_records() {
     assert_eq!(story.judge(served(2, 2, &[])), CLEAN);
 }
 
+/// A change that is acknowledged at `now_ms`.
+fn alter(
+    story: &mut Story,
+    now_ms: u64,
+    (policy, retention): (Policy, Retention),
+    attempts: usize,
+) {
+    let op = Op::AlterTopic { topic: "t".to_owned(), policy, retention };
+    story.0.set_time_ms(now_ms);
+    story.op(op.clone(), Done);
+    story.0.settle_configs(&op, attempts);
+}
+
+#[test]
+fn retention_removes_a_record_only_when_it_is_old_enough() {
+    let mut story =
+        Story::of_two(TopicSpec { retention: Retention::Ms(9000), ..spec(Policy::Delete) });
+    for (now_ms, expected) in [(8999, &[Lost][..]), (9000, &[])] {
+        story.0.set_time_ms(now_ms);
+        assert_eq!(anomalies(story.0.judge_log_start(&partition(), NodeId(3), 1)), expected);
+    }
+}
+
+#[test]
+fn a_replaced_retention_removes_nothing_more() {
+    // A second attempt to set the short retention may arrive at any time.
+    for (raised_ms, attempts, expected) in [(1000, 1, &[Lost][..]), (9000, 1, &[]), (1000, 2, &[])]
+    {
+        let mut story = Story::of_two(spec(Policy::Delete));
+        alter(&mut story, 0, (Policy::Delete, Retention::Ms(9000)), attempts);
+        alter(&mut story, raised_ms, (Policy::Delete, Retention::Forever), 1);
+        assert_eq!(story.judge(served(2, 2, &[])), expected, "{raised_ms} {attempts}");
+    }
+}
+
+#[test]
+fn a_replaced_policy_compacts_no_later_record() {
+    let mut story = Story::of_two(spec(Policy::Compact));
+    alter(&mut story, 0, (Policy::Delete, Retention::Forever), 1);
+    story.0.set_time_ms(9000);
+    story.acked(value(3, 1), 2);
+    story.acked(value(4, 1), 3);
+    let kept = [(1, value(2, 2)), (2, value(3, 1)), (3, value(4, 1))];
+    assert_eq!(story.judge(served(0, 4, &kept)), CLEAN);
+    assert_eq!(story.judge(served(0, 4, &[kept[0], kept[2]])), [Lost]);
+}
+
 #[test]
 fn a_power_loss_takes_only_unsynced_records_of_page_cache_topics() {
     let mut story = Story::of_two(spec(Policy::Delete));

@@ -1,7 +1,8 @@
 //! Judges what one replica serves, at both isolation levels.
 //!
-//! Without compaction a replica must serve every known record from its log start on. With compaction it must serve the
-//! last committed record of each key, or nothing if that is a tombstone. Only a trim or retention may move the log start.
+//! From its log start on, a replica must serve every known record that was written while the topic was not compacted. With
+//! compaction it must serve the last committed record of each key, or nothing if that is a tombstone. Only a trim or
+//! retention may move the log start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -44,6 +45,20 @@ impl Model {
         findings
     }
 
+    /// Judges the log start that any replica has now, also one that is cut off or out of sync.
+    pub fn judge_log_start(
+        &self,
+        partition: &Partition,
+        node: NodeId,
+        log_start: Offset,
+    ) -> Vec<Finding> {
+        let served = Served { log_start, high_watermark: Offset::MAX, ..Served::default() };
+        let (reader, mut findings) = (format!("the log of broker {node}"), Vec::new());
+        let now_ms = self.history.now_ms;
+        self.with_judge(partition, &reader, &mut findings, |judge| judge.bounds(&served, now_ms));
+        findings
+    }
+
     /// Judges only a log start and a high watermark.
     pub(super) fn judge_bounds(
         &self,
@@ -56,7 +71,7 @@ impl Model {
         let mut findings = Vec::new();
         self.with_judge(partition, teller, &mut findings, |judge| {
             judge.trim(offsets.start);
-            judge.bounds(&served);
+            judge.bounds(&served, u64::MAX);
         });
         findings
     }
@@ -136,15 +151,14 @@ impl Judge<'_> {
         self.trim(log_start);
         self.records(&served.uncommitted, false);
         self.records(&served.committed, true);
-        self.bounds(served);
+        self.bounds(served, u64::MAX);
         if self.model.may_be_compacted(&self.partition.topic) {
             self.last_values(served, &served.uncommitted, high_watermark, "read_uncommitted");
             if last_stable_offset == high_watermark {
                 self.last_values(served, &served.committed, high_watermark, "read_committed");
             }
-        } else {
-            self.completeness(served);
         }
+        self.completeness(served);
     }
 
     fn trim(&mut self, log_start: Offset) {
@@ -203,14 +217,13 @@ impl Judge<'_> {
         }
     }
 
-    /// No acknowledged record lies beyond the end, or before the start without a reason.
-    fn bounds(&mut self, served: &Served) {
+    /// No acknowledged record lies beyond the end, or before the start without a reason that applies by `by_ms`.
+    fn bounds(&mut self, served: &Served, by_ms: u64) {
         let (log, topic) = (self.log, &self.partition.topic);
-        let is_compacted = self.model.may_be_compacted(topic);
         for (offset, entry) in placed(log).filter(|(_, it)| it.outcome == Outcome::Ok) {
             let is_removable = offset < log.trimmed_max
-                || self.model.may_expire(topic, entry.is_old)
-                || (is_compacted && !self.is_last_value(offset, entry));
+                || self.model.may_expire(topic, entry, by_ms)
+                || (self.model.may_compact(topic, entry) && !self.is_last_value(offset, entry));
             let place = if offset >= served.high_watermark {
                 format!("ends at {}", served.high_watermark)
             } else if offset < served.log_start && !is_removable {
@@ -247,6 +260,9 @@ impl Judge<'_> {
             (offsets_of(&served.uncommitted), offsets_of(&served.committed));
         let range = served.log_start..served.high_watermark;
         for (offset, entry) in placed(self.log).filter(|(offset, _)| range.contains(offset)) {
+            if self.model.may_compact(&self.partition.topic, entry) {
+                continue;
+            }
             let is_stable = offset < served.last_stable_offset
                 && self.model.fate(entry.transaction) == Fate::Committed;
             let level = if !uncommitted.contains(&offset) {

@@ -1,8 +1,9 @@
-//! Which topics exist, with how many partitions and replicas, and what may remove their records.
+//! Which topics exist, with how many partitions and replicas.
 
 use std::collections::BTreeSet;
 
 use super::Model;
+use super::expiry::Timeline;
 use crate::model::step::{Op, Outcome, Partition, Policy, Retention, TopicSpec};
 use crate::model::tier::TierChange;
 
@@ -25,9 +26,8 @@ pub(super) struct Topic {
     pub(super) factors: BTreeSet<usize>,
     /// The last one that was accepted.
     factor: usize,
-    /// Every policy and retention that may have been in force. A broker can apply a change late.
-    policies: Vec<Policy>,
-    retentions: Vec<Retention>,
+    /// One request sets both.
+    pub(super) cleanups: Timeline<(Policy, Retention)>,
     /// A change with an unknown outcome may still reach the next topic of this name.
     has_late_change: bool,
     /// It was created, deleted or grown since the metadata was copied.
@@ -88,28 +88,15 @@ impl Model {
     /// Whether it may have been compacted at one time, and not at another.
     #[doc(hidden)]
     pub fn has_mixed_policies(&self, topic: &str) -> bool {
-        self.may_be_compacted(topic) && self.topics[topic].policies.contains(&Policy::Delete)
+        self.may_be_compacted(topic)
+            && self.topics[topic].cleanups.values().any(|it| it.0 == Policy::Delete)
     }
 
     #[doc(hidden)]
     pub fn may_be_compacted(&self, topic: &str) -> bool {
-        self.topics.get(topic).is_some_and(|it| it.policies.iter().any(|it| *it != Policy::Delete))
-    }
-
-    pub(super) fn may_expire(&self, topic: &str, is_old: bool) -> bool {
-        if self.may_lose_tier.contains(topic) {
-            return true;
-        }
-        let Some(topic) = self.topics.get(topic) else { return false };
-        let expires = |retention: &Retention| match retention {
-            Retention::Inherited | Retention::Forever => false,
-            Retention::Day => is_old,
-            Retention::Ms(_) | Retention::Bytes(_) => true,
-        };
-        let inherits = topic.retentions.contains(&Retention::Inherited);
-        topic.policies.iter().any(|it| *it != Policy::Compact)
-            && (topic.retentions.iter().any(expires)
-                || inherits && self.default_retentions.iter().any(expires))
+        self.topics
+            .get(topic)
+            .is_some_and(|it| it.cleanups.values().any(|it| it.0 != Policy::Delete))
     }
 
     /// Turning tiering off is a trim that goes no further than the records that exist.
@@ -134,8 +121,11 @@ impl Model {
     }
 
     pub(super) fn begin_topic_op(&mut self, op: &Op) {
+        let now_ms = self.history.now_ms;
         match op {
-            Op::AlterDefaultRetention(retention) => self.default_retentions.push(*retention),
+            Op::AlterDefaultRetention(retention) => {
+                self.default_retentions.push(*retention, now_ms)
+            }
             Op::CreateTopic(spec) => {
                 let factors = spec.factor.map_or(self.default_factors(), |it| it..=it);
                 let topic = self.topics.entry(spec.name.clone()).or_insert(Topic {
@@ -144,16 +134,14 @@ impl Model {
                     partitions: spec.partitions,
                     factors: BTreeSet::new(),
                     factor: *factors.start(),
-                    policies: vec![spec.policy],
-                    retentions: vec![spec.retention],
+                    cleanups: Timeline::new((spec.policy, spec.retention)),
                     has_late_change: false,
                     is_newer_than_copy: true,
                 });
                 topic.factors.extend(factors);
             }
             Op::AlterTopic { topic, policy, retention } => self.update_topic(topic, |it| {
-                it.policies.push(*policy);
-                it.retentions.push(*retention);
+                it.cleanups.push((*policy, *retention), now_ms);
             }),
             Op::DeleteTopic { topic } => self.update_topic(topic, |it| {
                 (it.presence, it.is_newer_than_copy) = (Presence::Deleting, true);
@@ -202,13 +190,15 @@ impl Model {
         self.update_topic(name, |it| {
             (it.presence, it.partitions) = (Presence::Creating, it.spec.partitions);
             it.factor = it.spec.factor.unwrap_or(default);
-            if !it.has_late_change {
-                (it.policies, it.retentions) = (vec![it.spec.policy], vec![it.spec.retention]);
+            let created = (it.spec.policy, it.spec.retention);
+            match it.has_late_change {
+                true => it.cleanups.push(created, 0),
+                false => it.cleanups = Timeline::new(created),
             }
         });
     }
 
-    fn update_topic(&mut self, name: &str, update: impl FnOnce(&mut Topic)) {
+    pub(super) fn update_topic(&mut self, name: &str, update: impl FnOnce(&mut Topic)) {
         if let Some(topic) = self.topics.get_mut(name) {
             update(topic);
         }

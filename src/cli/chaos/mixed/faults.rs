@@ -19,11 +19,11 @@ use crate::cli::chaos::victim::disturb;
 use crate::model::{Anomaly, Fault, FaultKind, Finding, Partition};
 use crate::types::{NodeId, time};
 
-const CLOCK_SHIFT_MS: i64 = 1_800_000;
 /// A node that starts is waited for so long. Another fault may keep it from getting ready.
 const READY_MAX: Duration = Duration::from_millis(1500);
-/// What a full disk has left, and what a small one has beyond its reserve.
-const FULL_LEFT: u64 = 256 << 10;
+/// What a full disk has left: room for followers but not for clients, hardly any, or none.
+const FULL_LEFT: [u64; 3] = [RESERVE / 2, 256 << 10, 0];
+/// What a small disk has beyond its reserve.
 const SMALL_ROOM: u64 = 512 << 10;
 /// Indexes, markers and internal topics may take so much of a small disk.
 const SMALL_SLACK: u64 = 512 << 10;
@@ -97,7 +97,9 @@ impl Trial {
             FaultKind::FreezeDisk => self.act_on_disks(Act::FreezeDisk, ids).await?,
             FaultKind::FailSync => self.act_on_disks(Act::FailSync, ids).await?,
             FaultKind::FullDisk => {
-                ids.iter().try_for_each(|id| fill(&self.site.data(*id), FULL_LEFT))?
+                let left = FULL_LEFT[self.steps % FULL_LEFT.len()];
+                self.model.note(None, &format!("{left} bytes are left"));
+                ids.iter().try_for_each(|id| fill(&self.site.data(*id), left))?
             }
             FaultKind::SmallDisk => {
                 for &id in ids {
@@ -107,11 +109,11 @@ impl Trial {
                     }
                 }
             }
-            FaultKind::ClockAhead => {
-                ids.iter().for_each(|id| self.site.shift_clock(*id, CLOCK_SHIFT_MS))
-            }
-            FaultKind::ClockBehind => {
-                ids.iter().for_each(|id| self.site.shift_clock(*id, -CLOCK_SHIFT_MS))
+            FaultKind::ClockAhead | FaultKind::ClockBehind => {
+                let steps_ms = kind.clock_steps_ms();
+                let shift_ms = steps_ms[self.steps % steps_ms.len()];
+                self.model.note(None, &format!("by {} min", shift_ms / 60_000));
+                ids.iter().for_each(|id| self.site.shift_clock(*id, shift_ms));
             }
             FaultKind::Wipe => {
                 self.site.end(ids, Signal::KILL).await;

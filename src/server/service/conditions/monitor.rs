@@ -10,7 +10,6 @@ use futures_util::future::{join, join_all, join3};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
-use tokio::time::timeout;
 
 use super::limits::Refusals;
 use super::{Observation, Observations, kinds, of_finding, unresponsive_voter};
@@ -26,6 +25,7 @@ use crate::quorum::{Absence, Quorum};
 use crate::schema::Registry;
 use crate::security::sasl;
 use crate::service::Policy;
+use crate::types::tasks::{spawn_on, timeout};
 use crate::types::{HostPort, NodeId, time};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -207,12 +207,15 @@ impl Monitor {
         let of_partitions = async {
             let Some(broker) = self.broker() else { return Some(Observations::default()) };
             let turn = self.turn.clone().lock_owned().await;
-            let observed = self.data.spawn(async move {
-                let mut found = Observations::default();
-                broker.observe(&mut found).await;
-                drop(turn);
-                found
-            });
+            let observed = spawn_on(
+                &self.data,
+                Box::pin(async move {
+                    let mut found = Observations::default();
+                    broker.observe(&mut found).await;
+                    drop(turn);
+                    found
+                }),
+            );
             observed.await.ok()
         };
         let observed = timeout(ANSWER_TIMEOUT * 3 / 4, of_partitions).await.ok().flatten();

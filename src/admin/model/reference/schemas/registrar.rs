@@ -26,7 +26,7 @@ impl Registrar {
 
     /// Whether the seed has a registry by default. Older metadata could forget `_schemas`.
     pub fn suits(setup: &Setup) -> bool {
-        setup.seed % 11 < 4 && !setup.faults.contains(&FaultKind::OldMetadata)
+        setup.seed % 13 < 5 && !setup.faults.contains(&FaultKind::OldMetadata)
     }
 
     /// At the start of a run.
