@@ -9,7 +9,7 @@ use super::Error;
 use super::forwarded::WithPolicy;
 use super::parts::Parts;
 use super::wiring::{broker_setup, plan, quorum_config};
-use crate::broker::{Broker, BrokerSetup, Metrics};
+use crate::broker::{Broker, BrokerSetup, Metrics, SpaceReader};
 use crate::config::{Config, Settings};
 use crate::controller::{Refusal, StopCheck};
 use crate::metadata::MetadataImage;
@@ -29,6 +29,7 @@ pub struct SimulatedNode {
     identity: Arc<Identity>,
     parts: Arc<Parts>,
     policy: Policy,
+    metrics: Metrics,
     idle: Handle,
     metadata_at_start: Arc<MetadataImage>,
 }
@@ -79,8 +80,10 @@ impl SimulatedNode {
         let (peers, sasl) = (peers(&identity, &idle), settings.listeners.sasl.shared.clone());
         policy.monitor =
             Some(Monitor::new(config.node_id, &policy, quorum.clone(), &peers, idle.clone(), sasl));
+        let metrics = Metrics::default();
+        policy.space = Some(SpaceReader::new(config.node_id, &metrics, peers));
         let parts = Arc::new(Parts { quorum, recovery: Arc::default(), broker: OnceLock::new() });
-        Ok(Self { config, settings, identity, parts, policy, idle, metadata_at_start })
+        Ok(Self { config, settings, identity, parts, policy, metrics, idle, metadata_at_start })
     }
 
     /// Enters the cluster and starts the broker, if the node has one.
@@ -96,7 +99,7 @@ impl SimulatedNode {
             self.metadata_at_start.clone(),
             self.parts.recovery.clone(),
             [self.idle.clone(), self.idle.clone()],
-            Metrics::default(),
+            self.metrics.clone(),
         );
         let setup = BrokerSetup { make_connector: crate::link::simulated::connector, ..setup };
         let control = Arc::new(self.parts.quorum.clone());

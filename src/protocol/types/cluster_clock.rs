@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use std::time::Duration;
 
 use super::TimestampMs;
+use super::probes::regressed;
 use super::time::{steady_ms, wall_ms};
 
 /// Two wall clocks agree if they differ by no more than this.
@@ -74,7 +75,11 @@ impl ClusterClock {
     /// The time by which data expires, or `None` while this node must delete nothing.
     pub fn expiry_ms(&self) -> Option<TimestampMs> {
         let (wall_ms, agreed_ms) = self.readings();
-        (steady_ms() < self.permitted_until_ms.load(Acquire)).then(|| wall_ms.min(agreed_ms))
+        if regressed!(TrustOwnClock) {
+            return self.has_current_metadata().then_some(wall_ms);
+        }
+        let is_permitted = steady_ms() < self.permitted_until_ms.load(Acquire);
+        (is_permitted || regressed!(ExpireByOldConfigs)).then(|| wall_ms.min(agreed_ms))
     }
 
     /// Whether the configs are known to be current. That is enough for expiry by the monotonic clock.

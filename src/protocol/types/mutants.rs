@@ -131,6 +131,14 @@ pub enum Regression {
     SkipRecoveredSync,
     /// In fsync mode, a truncation is not synced before the next flush.
     SkipTruncationSync,
+    /// Every replica applies retention by the configs that it has, also while it is cut off.
+    ExpireByOldConfigs,
+    /// A node expires data by its own wall clock, whatever the others' say.
+    TrustOwnClock,
+    /// A broker whose disk is full, or whose writes fail, keeps leading.
+    IgnoreFailingWrites,
+    /// `safe-to-stop` counts a voter whose broker is registered, also with an empty disk.
+    CountReplacedVoter,
 }
 
 impl Regression {
@@ -170,6 +178,10 @@ impl Regression {
             Self::TrustBegunFlush,
             Self::SkipRecoveredSync,
             Self::SkipTruncationSync,
+            Self::ExpireByOldConfigs,
+            Self::TrustOwnClock,
+            Self::IgnoreFailingWrites,
+            Self::CountReplacedVoter,
         ]
         .into_iter()
     }

@@ -21,6 +21,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::QuorumStatus;
 use crate::quorum::RollCall;
 use crate::types::gather::Gather;
+use crate::types::probes::regressed;
 use crate::types::tasks::sleep;
 use crate::types::text::{count, nodes};
 use crate::types::{NodeId, time};
@@ -81,7 +82,7 @@ impl Service {
             ));
         }
         let calling = async {
-            match &self.policy.monitor {
+            match self.policy.monitor.as_ref().filter(|_| !regressed!(CountReplacedVoter)) {
                 Some(monitor) => Box::pin(monitor.quorum.roll_call()).await,
                 None => Ok(RollCall::of_status(&quorum, &image)),
             }

@@ -75,6 +75,18 @@ const OF_TIERS: [Regression; 10] = [
     Regression::ForgetEvictions,
     Regression::CommitUnmarkedObjects,
 ];
+
+/// The part of a seed that finds a regression, and the subject that it needs, where not the whole of every seed is needed.
+fn shortcut(regression: Regression) -> (Option<Part>, &'static str) {
+    match regression {
+        Regression::ExpireByOldConfigs => (Some(Part::Steps), "retention"),
+        Regression::TrustOwnClock => (Some(Part::Steps), "clocks"),
+        Regression::IgnoreFailingWrites => (Some(Part::Partial), ""),
+        Regression::CountReplacedVoter => (Some(Part::Stops), ""),
+        _ => (None, ""),
+    }
+}
+
 /// So many seeds with a link must reach all of [`link::PATHS`]; likewise with tiered storage and with a registry.
 const FULL_RUN: u64 = 200;
 
@@ -126,9 +138,9 @@ impl Part {
     }
 }
 
-/// Whether the seed has the subject that `SUBJECT` begins to name, if it is set.
-fn is_wanted(seed: u64) -> bool {
-    text("SUBJECT").is_none_or(|it| Setup::draw(seed, &capabilities()).subject.starts_with(&it))
+/// Whether the name of the seed's subject begins with `prefix`.
+fn has_subject(seed: u64, prefix: &str) -> bool {
+    Setup::draw(seed, &capabilities()).subject.starts_with(prefix)
 }
 
 #[derive(Clone, Copy)]
@@ -313,7 +325,8 @@ struct Total {
 pub(crate) fn seeds(first: u64, count: u64) {
     let (started, total) = (Instant::now(), Mutex::new(Total::default()));
     let extras = Extras::from_environment();
-    let wanted = Vec::from_iter((first..first + count).filter(|it| is_wanted(*it)));
+    let subject = text("SUBJECT").unwrap_or_default();
+    let wanted = Vec::from_iter((first..first + count).filter(|it| has_subject(*it, &subject)));
     if wanted.is_empty() {
         exit_with(&format!("none of the {count} seeds from {first} has that SUBJECT"));
     }
@@ -379,13 +392,14 @@ pub(crate) fn regressions() -> impl Iterator<Item = Regression> {
 pub(crate) fn finds(regression: Regression, count: u64) -> bool {
     let started = Instant::now();
     let share = |of: &[Regression]| if of.contains(&regression) { Share::All } else { Share::None };
+    let (only, subject) = shortcut(regression);
     let extras = Extras {
-        only: Part::from_environment(),
+        only: only.or_else(Part::from_environment),
         links: share(&OF_LINKS),
         tiers: share(&OF_TIERS),
         schemas: Share::None,
     };
-    for seed in (1..=count).filter(|it| is_wanted(*it)) {
+    for seed in (1..=count).filter(|it| has_subject(*it, subject)) {
         let Some(failure) = run(seed, extras, Some(regression), false).failure() else { continue };
         if let Some(other) = run(seed, extras, None, false).failure() {
             println!("{regression:?}: mixed seed {seed} fails without it too: {other}");

@@ -15,6 +15,7 @@ use crate::quorum::Quorum;
 use crate::quorum::work::Worker;
 use crate::storage::LogDirs;
 use crate::types::cluster_clock::ClusterClock;
+use crate::types::probes::regressed;
 use crate::types::{MetadataIndex, TopicIdPartition};
 
 #[derive(Debug)]
@@ -41,6 +42,9 @@ impl Worker for Work {
     }
 
     fn outcomes(&self) -> BrokerOutcomes {
+        if regressed!(IgnoreFailingWrites) {
+            return BrokerOutcomes::default();
+        }
         let (full, are_all_full) = self.logs.out_of_space();
         BrokerOutcomes {
             full_directories: full.iter().map(|it| it.display().to_string()).collect(),

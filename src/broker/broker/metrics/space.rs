@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
 use super::{Metrics, Observed};
 use crate::broker::Broker;
@@ -17,7 +16,7 @@ use crate::net::Peers;
 use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
 use crate::storage::LogDirs;
 use crate::types::NodeId;
-use crate::types::tasks::timeout;
+use crate::types::tasks::{spawn_blocking, timeout};
 
 /// Bounds the delay that a frozen broker or a hung disk adds.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);

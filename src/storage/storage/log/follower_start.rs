@@ -7,6 +7,7 @@ use super::super::{AppendError, ReadError};
 use super::PartitionLog;
 use crate::metadata::config::TopicSettings;
 use crate::types::log::info;
+use crate::types::probes::regressed;
 use crate::types::time::now;
 use crate::types::{Offset, TimestampMs};
 
@@ -31,7 +32,9 @@ impl PartitionLog {
     }
 
     pub(super) fn applies_retention(&self) -> bool {
-        self.is_leader.load(Ordering::Acquire) || !self.dir().expiry.is_of_broker()
+        self.is_leader.load(Ordering::Acquire)
+            || !self.dir().expiry.is_of_broker()
+            || regressed!(ExpireByOldConfigs)
     }
 
     /// Does what [`PartitionLog::check_follower_start`] asks for. The caller must not hold the writer lock.
