@@ -81,14 +81,14 @@ async fn no_upload_lag_outlasts_the_deadline_of_compaction() {
         ("by-size", "--set remote.copy.lag.ms=-1 --set remote.copy.lag.bytes=1000000"),
     ];
     for (topic, lag) in lags {
-        site.run(&format!("topic create {topic} --partitions 1 {configs}"));
+        site.run(&format!("topic create {topic} --partitions 1 {configs} -c local.retention.ms=0"));
         let produce = format!("produce {topic} --key-separator = --null-marker null");
         assert_eq!(site.attempt(&produce, "a=secret\n").0, 0);
         site.until_printed(&format!("tier describe {topic}"), |it| {
-            it["partitions"][0]["tiered_end_offset"] == 1
+            it["partitions"][0]["local_start_offset"] == 1
         })
         .await;
-        site.run(&format!("topic config {topic} {lag}"));
+        site.run(&format!("topic config {topic} --unset local.retention.ms {lag}"));
         assert_eq!(site.attempt(&produce, "a=null\n").0, 0);
     }
     for (topic, _) in lags {
