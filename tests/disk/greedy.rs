@@ -209,7 +209,9 @@ async fn on_xfs_without_blocks_or_inodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_follower_that_is_behind_the_new_log_start_frees_its_copy() {
-    let mut disks = Disks::whole(|_| volume(&XFS), &[("replica.lag.time.max.ms", "3000")]).await;
+    // The nodes with room would keep their deleted files for a minute.
+    let settings = [("replica.lag.time.max.ms", "3000"), ("log.segment.delete.delay.ms", "0")];
+    let mut disks = Disks::whole(|_| volume(&XFS), &settings).await;
     let client = disks.cluster.client().await;
     command(&disks.cluster, "topic create emptied --assign 0=1,2,3", 0);
     eventually("there is room", || write(&client, "emptied", RECORD_SIZE)).await;
