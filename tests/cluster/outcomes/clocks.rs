@@ -97,6 +97,16 @@ async fn a_clock_that_is_days_ahead_deletes_nothing_until_all_agree() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn retention_does_not_wait_for_a_long_broker_session() {
+    let cluster =
+        Cluster::start_with(&[SETTINGS[0], ("broker.session.timeout.ms", "3600000")]).await;
+    create(&cluster, "short", &[1, 2, 3]).await;
+    succeed(&cluster, "topic config short --set retention.ms=1");
+    emptied(&cluster, "short").await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_clock_that_is_behind_refuses_no_write() {
     let mut cluster = Cluster::start_with(SETTINGS).await;
     create(&cluster, "led", &[1, 2, 3]).await;

@@ -17,10 +17,12 @@ use crate::types::tasks::{self, Ticks, boxed};
 use crate::types::{MetadataIndex, RaftNodeId, TimestampMs, time};
 
 const STALLS_MAX: usize = 8;
+/// With a longer broker session, a permit still ends before a change is acknowledged without this node, which takes 5 s.
+const PERMIT_MAX: Duration = Duration::from_secs(3);
 
 /// Runs until the node is gone.
 pub(in crate::quorum) async fn run(node: Weak<Inner>, session: Duration) {
-    let period = report_period(session);
+    let period = report_period(session.min(PERMIT_MAX));
     let (mut ticks, mut last_tick) = (Ticks::aligned(period), time::now());
     let mut stalls = VecDeque::<(Instant, Duration)>::new();
     let mut last_index = 0;
@@ -89,8 +91,8 @@ impl Work {
 
 impl Inner {
     fn end_of_permit_ms(&self) -> TimestampMs {
-        let session_ms = TimestampMs::try_from(self.config.broker_session.as_millis());
-        time::steady_ms().saturating_add(session_ms.unwrap_or(TimestampMs::MAX))
+        let length = self.config.broker_session.min(PERMIT_MAX);
+        time::steady_ms().saturating_add(TimestampMs::try_from(length.as_millis()).unwrap_or(0))
     }
 
     /// Below format level 8 no controller gives permits. A node then trusts its own clock, and its metadata unless its broker

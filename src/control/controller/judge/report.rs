@@ -49,7 +49,7 @@ pub struct BrokerOutcomes {
     pub incomplete: BTreeMap<TopicIdPartition, IncompleteReplicas>,
 }
 
-/// Lets a node expire data for one broker session from the sending of its report.
+/// Lets a node expire data for a short time from the sending of its report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Permit {
     /// The node must have applied this, which includes every acknowledged change.
