@@ -98,11 +98,13 @@ async fn a_frozen_broker_is_a_problem_before_it_is_fenced() {
     let problem = format!("broker {frozen} at {address} accepts connections but does not answer");
     assert!(code == Some(10) && has(&findings, "health", "problem", &problem), "{findings:?}");
     assert!(!has(&findings, "health", "ok", ""), "{findings:?}");
-    eventually("health warns of the frozen broker", || async {
+    eventually("health names the frozen broker, whose vote is missing", || async {
         let health = cluster.get(controller, "/v1/health")?.json();
         let warning = format!("broker {frozen} did not answer");
-        let is_right =
-            health["healthy"] == true && health["warnings"].to_string().contains(&warning);
+        let is_right = health["healthy"] == false
+            && health["conditions"][0]["code"] == "voter-unresponsive"
+            && health["conditions"][0]["nodes"][0] == frozen
+            && health["warnings"].to_string().contains(&warning);
         if is_right { Ok(()) } else { Err(health.to_string()) }
     })
     .await;
