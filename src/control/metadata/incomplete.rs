@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::MetadataImage;
 use super::demotion::OUTCOMES_LEVEL;
 use super::envelope::Row;
+use super::tier::Tier;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::text::nodes;
 use crate::types::{NodeId, TopicIdPartition};
@@ -37,8 +38,11 @@ impl Row for IncompleteReplicas {
 }
 
 impl MetadataImage {
+    /// A row does not count once the partition is tiered, because the metadata then has its log start.
     pub(crate) fn is_incomplete(&self, node: NodeId, id: TopicIdPartition) -> bool {
         let rows = self.rows::<IncompleteReplicas>();
-        !rows.is_empty() && rows.get(&id).is_some_and(|it| it.0.contains(&node))
+        !rows.is_empty()
+            && rows.get(&id).is_some_and(|it| it.0.contains(&node))
+            && self.rows::<Tier>().get(&id).is_none()
     }
 }

@@ -88,7 +88,7 @@ kinds! {
     READS_FAILING = blocking_error "reads-failing",
         "remove the named cause; another in-sync replica takes over if it can";
     REPLICA_INCOMPLETE = blocking_error "replica-incomplete",
-        "it copies the records again once the ISR can spare it: bring the other replicas back, or lower min.insync.replicas meanwhile";
+        "it copies the records again once the ISR can spare it: bring the other replicas back, or lower min.insync.replicas meanwhile; after a trim that failed, repeat the trim";
     PROBE_FAILED = blocking_error "probe-failed",
         "check the firewall, advertised.listeners and the inter-broker credentials";
     TOPICS_UNKNOWN = blocking_error "topics-unknown",
