@@ -39,7 +39,9 @@ pub(super) fn is_full(error: &io::Error) -> bool {
 
 /// Gives the reserve up. False when there is none.
 pub(super) fn release(directory: &Path) -> io::Result<bool> {
-    match fs::remove_file(directory.join(FILE)) {
+    // XFS frees the blocks of a removed file in the background, but those of a truncated file at once.
+    let path = directory.join(FILE);
+    match File::options().write(true).truncate(true).open(&path).and_then(|_| fs::remove_file(&path)) {
         Ok(()) => {
             let path = directory.display();
             warn!(%path, "metadata disk is full; starting on reserved space");
