@@ -1,5 +1,7 @@
 //! Voters that come and go while the quorum serves.
 
+use std::time::Duration;
+
 use kontiki::controller::{ControllerReply, ControllerRequest};
 use kontiki::quorum::recover::recover;
 use kontiki::types::NodeId;
@@ -65,6 +67,27 @@ async fn a_learner_becomes_a_voter_and_a_voter_goes() {
     cluster.kill(dies).await;
     cluster.leader().await;
     cluster.node(1).allocated().await;
+}
+
+/// Both nodes pause for longer than a lease while the first of the two steps waits for its answer.
+#[tokio::test(flavor = "current_thread")]
+async fn a_lease_that_expires_between_the_two_steps_does_not_fail_a_change() {
+    let mut cluster = Cluster::started(1).await;
+    cluster.start(2).await;
+    cluster.converged().await;
+    let (node, term) = (cluster.node(1), cluster.node(1).status().term);
+    cluster.delay_answers(Duration::from_millis(60));
+    let adding = eventually("the change is not refused", async || match node.submit(add(2)).await {
+        Ok(Err(_)) => None,
+        answer => Some(answer),
+    });
+    let pausing = async {
+        eventually("the change has begun", async || (voters(&cluster, 1) == [1, 2]).then_some(())).await;
+        std::thread::sleep(Duration::from_millis(320));
+    };
+    let (answer, ()) = tokio::join!(adding, pausing);
+    // Only an election leaves the outcome unknown.
+    assert!(answer.is_ok() || node.status().term > term, "{answer:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,19 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::errors::{ClientWriteError, ForwardReason};
+use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
 use openraft::impls::ProgressResponder;
-use openraft::{LinearizerOption, ReadPolicy};
+use openraft::{ChangeMembers, LinearizerOption, ReadPolicy};
 
 use super::controller_loop::Unanswered;
-use super::raft::{Proposal, Raft};
+use super::raft::{Member, Proposal, Raft, TypeConfig};
 use crate::metadata::MetadataBatch;
 use crate::types::metrics::CONTROLLER_COMMITS;
 use crate::types::probes::mark;
-use crate::types::{MetadataIndex, tasks, time};
+use crate::types::{MetadataIndex, RaftNodeId, tasks, time};
 
 /// Between attempts at what only time can change.
 pub(super) const RETRY: Duration = Duration::from_millis(10);
+/// A change of members gives up when the lease has not come back within this time.
+const LEASE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// What a turn ends with.
 #[derive(Debug, Clone, Copy)]
@@ -52,6 +54,26 @@ pub(super) async fn propose(raft: Raft, term: u64, batch: Arc<MetadataBatch>) ->
                 }
             },
             Ok(Err(_)) | Err(_) => return TurnEnd::Unanswered(Unanswered::Unknown),
+        }
+    }
+}
+
+/// Changes the members of the quorum. A lease that expires before or between the two steps, as after a pause of the
+/// process, comes back with the next acknowledgement, so that refusal is retried.
+pub(super) async fn change_members(
+    raft: &Raft,
+    change: ChangeMembers<RaftNodeId, Member>,
+    keeps_former_voters: bool,
+) -> Result<(), RaftError<TypeConfig, ClientWriteError<TypeConfig>>> {
+    let deadline = time::now() + LEASE_WAIT_MAX;
+    loop {
+        match raft.change_membership(change.clone(), keeps_former_voters).await {
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))
+                if forward.reason == ForwardReason::LeaseExpired && time::now() < deadline =>
+            {
+                tasks::sleep(RETRY).await;
+            }
+            changed => return changed.map(drop),
         }
     }
 }

@@ -24,7 +24,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::{JoinReply, JoinRequest, NodeHello, WireError};
 use crate::quorum::Inner;
 use crate::quorum::controller_loop::{Answer, Answering, ControllerLoop, Unanswered};
-use crate::quorum::propose::confirms_lease;
+use crate::quorum::propose::{change_members, confirms_lease};
 use crate::quorum::raft::{Member, Raft, TypeConfig};
 use crate::types::gather::Gather;
 use crate::types::log::{debug, info, warn};
@@ -405,8 +405,8 @@ fn keeps_former(members: &Membership<RaftNodeId, Member>, next: &BTreeSet<RaftNo
 async fn set_voters(raft: &Raft, voters: BTreeSet<RaftNodeId>) -> Result<(), String> {
     let members = raft.server_metrics().borrow_watched().membership_config.clone();
     let keeps = keeps_former(members.membership(), &voters);
-    let changed = raft.change_membership(Change::ReplaceAllVoters(voters), keeps).await;
-    changed.map(|_| ()).map_err(|error| why_unchanged(&error).to_owned())
+    let changed = change_members(raft, Change::ReplaceAllVoters(voters), keeps).await;
+    changed.map_err(|error| why_unchanged(&error).to_owned())
 }
 
 /// Raft's own messages name disk ids, which mean nothing to an operator.

@@ -14,6 +14,7 @@ use crate::net::ProbeOutcome;
 use crate::protocol::ErrorCode;
 use crate::quorum::Inner;
 use crate::quorum::controller_loop::{Answer, Answering, ControllerLoop, Event, Unanswered};
+use crate::quorum::propose::change_members;
 use crate::types::log::info;
 use crate::types::tasks::boxed;
 use crate::types::{HostPort, NodeId, RaftNodeId, tasks};
@@ -57,9 +58,9 @@ impl ControllerLoop {
                 Ok(invalid(message))
             } else {
                 let removal = ChangeMembers::RemoveNodes(BTreeSet::from([id]));
-                let removed = raft.change_membership(removal, true).await;
-                let removed = removed.inspect(|_| info!(%node_id, "unregistered a controller"));
-                removed.map(|_| Ok(ControllerReply::Done)).map_err(|_| Unanswered::Unknown)
+                let removed = change_members(&raft, removal, true).await;
+                let removed = removed.inspect(|()| info!(%node_id, "unregistered a controller"));
+                removed.map(|()| Ok(ControllerReply::Done)).map_err(|_| Unanswered::Unknown)
             };
             drop(under_way);
             let _ = answering.send(answer);
