@@ -28,8 +28,6 @@ pub(super) struct Sweep<'a> {
     pub unclean: Unclean,
     /// These become leaders only if no other member of the ISR can.
     pub demoted: Vec<NodeId>,
-    /// Some partition has [`IncompleteReplicas`], which come after even those.
-    pub has_incomplete: bool,
 }
 
 /// When a replica leads that lacks acknowledged records, rather than nobody.
@@ -55,7 +53,6 @@ impl<'a> Sweep<'a> {
             prefers_first: false,
             unclean: Unclean::WhereConfigured,
             demoted: image.demotions().into_keys().collect(),
-            has_incomplete: !image.rows::<IncompleteReplicas>().is_empty(),
         }
     }
 }
@@ -79,6 +76,7 @@ impl Sweep<'_> {
         let mut records = Vec::new();
         // Thousands of partitions share one state. Under the same rules they also share the outcome.
         let mut outcomes = BTreeMap::new();
+        let incomplete = self.image.rows::<IncompleteReplicas>();
         for topic in topics {
             let mut rules = None;
             for (partition, old) in (0..).zip(&topic.partitions).filter(|(_, it)| is_concerned(it))
@@ -98,7 +96,9 @@ impl Sweep<'_> {
                 if outcomes.len() >= OUTCOMES_MAX {
                     outcomes.clear();
                 }
-                let state = if !self.has_incomplete && old.replicas.iter().all(|node| self.image.is_online(*node, id)) {
+                let state = if old.replicas.iter().all(|node| self.image.is_online(*node, id))
+                    && incomplete.get(&id).is_none()
+                {
                     let key = (Arc::as_ptr(old), min_isr.0, allows_unclean);
                     outcomes.entry(key).or_insert_with(decide).clone()
                 } else {
@@ -129,13 +129,13 @@ impl Sweep<'_> {
         min_isr: MinIsr,
     ) -> Option<Arc<PartitionImage>> {
         let can_lead = |node| (self.acceptable)(node) && self.image.is_online(node, id);
-        let is_incomplete = |node| self.has_incomplete && self.image.is_incomplete(node, id);
+        let is_incomplete = |node| self.image.is_incomplete(node, id);
         let is_unfit = |node| self.demoted.contains(&node) || is_incomplete(node);
         let has_other_than = |is_avoided: &dyn Fn(NodeId) -> bool| {
             wanted.isr.iter().any(|it| !wanted.removing.contains(it) && !is_avoided(*it) && can_lead(*it))
         };
         let avoids_unfit = !self.demoted.is_empty() && has_other_than(&is_unfit);
-        let avoids_incomplete = self.has_incomplete && has_other_than(&is_incomplete);
+        let avoids_incomplete = has_other_than(&is_incomplete);
         let is_avoided = |node| node != old.leader && (avoids_unfit && is_unfit(node) || avoids_incomplete && is_incomplete(node));
         let rules = Rules {
             acceptable: &|node| can_lead(node) && !is_avoided(node),
