@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::future::{join, join_all, join3};
 use serde::{Deserialize, Serialize};
 
-use super::conditions::{Observation, kinds};
+use super::conditions::{DEMOTED, Observation, kinds};
 use super::envelope::ClientCall;
 use super::{AclOperation, BrokerService, RequestContext, Service};
 use crate::broker::FullDirectory;
@@ -99,7 +99,10 @@ impl Service {
             asked.push(reader.full_directories(&image, broker));
         }
         let answers = ids.into_iter().zip(join_all(asked).await);
-        let failed = answers.filter_map(|(id, full)| Some((id, out_of_space(id, &full?)?)));
+        let demotions = image.demotions();
+        let suffix = |id| if demotions.contains_key(&id) { DEMOTED } else { "" };
+        let failed =
+            answers.filter_map(|(id, full)| Some((id, out_of_space(id, &full?)? + suffix(id))));
         BrokerProbes { failed: failed.collect(), ..BrokerProbes::default() }
     }
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::{join, join3};
+use futures_util::future::join;
 
 use super::AclOperation::Describe;
 use super::conditions::Observation;
@@ -88,7 +88,7 @@ impl Service {
             }
         };
         let blocking = Box::pin(self.faulty_node_beside(node));
-        let (roll, fault, findings) = join3(calling, blocking, self.findings()).await;
+        let (roll, (fault, findings)) = join(calling, blocking).await;
         let Ok(roll) = roll else { return unknown(NO_ANSWER) };
         // The ISRs may have shrunk while a node was waited for.
         let mut check = stop_check(&self.node.image(), &roll, node);
@@ -100,20 +100,15 @@ impl Service {
         Ok(check)
     }
 
-    /// Empty if they are unknown, which [`Self::faulty_node_beside`] reports.
-    async fn findings(&self) -> Vec<Finding> {
-        let Some(monitor) = &self.policy.monitor else { return Vec::new() };
-        Box::pin(monitor.quorum.findings(FRESHNESS_TIMEOUT)).await.unwrap_or_default()
-    }
-
-    /// A half-working node is not fenced, so the metadata counts it as a replica and a voter that can stand in.
-    async fn faulty_node_beside(&self, node: NodeId) -> Option<String> {
-        let monitor = self.policy.monitor.as_ref()?;
+    /// The fault of another node that forbids the stop, and the controller's findings. A half-working node is not fenced, so the
+    /// metadata alone would count it as a replica and a voter that can stand in.
+    async fn faulty_node_beside(&self, node: NodeId) -> (Option<String>, Vec<Finding>) {
+        let Some(monitor) = &self.policy.monitor else { return (None, Vec::new()) };
         let (blockers, full) =
             join(monitor.stop_blockers(), Box::pin(self.full_disk_beside(node))).await;
         match blockers {
-            Ok(blockers) => other_fault(&blockers, node).or(full),
-            Err(unknown) => Some(unknown),
+            Ok((blockers, findings)) => (other_fault(&blockers, node).or(full), findings),
+            Err(unknown) => (Some(unknown), Vec::new()),
         }
     }
 

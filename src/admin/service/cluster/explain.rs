@@ -75,8 +75,8 @@ impl ClusterService {
             timeout(ANSWER_TIMEOUT, self.source.probe_brokers(&view)).await.unwrap_or_default()
         });
         let observed = Box::pin(self.source.observe(context, &view, Some(&explanation.topic)));
-        let (mut found, probes) = join(observed, probes).await;
-        found.extend(probes.into_observations());
+        let (found, probes) = join(observed, probes).await;
+        let found = probes.into_observations().chain(found).collect();
         let topic = view.topics.get(&explanation.topic);
         let partition = topic.and_then(|it| super::find_partition(it, explanation.partition).ok());
         Ok(diagnosis::amend(explanation, partition.map_or(&[], |it| &it.elr), found))

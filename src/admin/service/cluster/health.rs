@@ -151,8 +151,7 @@ impl ClusterService {
             let found = observed.await;
             return Ok((stale, view, found));
         }
-        let (mut found, mut probes) =
-            join(observed, Box::pin(self.source.probe_brokers(&view))).await;
+        let (found, mut probes) = join(observed, Box::pin(self.source.probe_brokers(&view))).await;
         if probes.failed.is_empty() && probes.silent.is_empty() {
             return Ok((stale, view, found));
         }
@@ -162,8 +161,7 @@ impl ClusterService {
         for probed in [&mut probes.failed, &mut probes.silent] {
             probed.retain(|id, _| view.brokers.get(id).is_none_or(|it| !it.fenced));
         }
-        found.extend(probes.into_observations());
-        Ok((stale, view, found))
+        Ok((stale, view, probes.into_observations().chain(found).collect()))
     }
 
     /// A broker that gets no metadata does not know which partitions refuse `acks=all`. So those in `short`, which

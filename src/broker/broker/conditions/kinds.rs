@@ -6,6 +6,8 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
+use crate::metadata::demotion::Symptom;
+
 /// Sent as a whole, so that a command can show the codes of a newer node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConditionKind {
@@ -47,7 +49,7 @@ impl ConditionKind {
 }
 
 macro_rules! kinds {
-    ($($name:ident = $severity:ident $code:literal, $remedy:literal;)*) => {
+    ($($name:ident = $severity:ident $code:literal, $remedy:expr;)*) => {
         $(pub static $name: ConditionKind = ConditionKind::$severity($code, $remedy);)*
         /// Worst first.
         pub static ALL: &[&ConditionKind] = &[$(&$name),*];
@@ -82,7 +84,7 @@ kinds! {
     REPLICA_DAMAGED = blocking_error "replica-damaged",
         "wait for its repair from the leader; `kontiki explain partition TOPIC NUMBER` names the file";
     DISK_FULL = blocking_error "disk-full",
-        "`kontiki topic list` shows the large topics; never delete segment files by hand";
+        Symptom::FullDisk.remedy();
     WRITES_FAILING = blocking_error "writes-failing",
         "remove the named cause; another in-sync replica takes over if it can";
     READS_FAILING = blocking_error "reads-failing",

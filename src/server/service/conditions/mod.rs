@@ -7,6 +7,8 @@
 mod limits;
 mod monitor;
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 pub use self::monitor::Monitor;
@@ -25,8 +27,8 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::types::NodeId;
 use crate::types::text::nodes;
 
-/// Ends the cause of a finding.
-const DEMOTED: &str = "; it is demoted, and leads only what no other broker can";
+/// Appended to the cause of a demoted broker's condition.
+pub(super) const DEMOTED: &str = "; it is demoted, and leads only what no other broker can";
 
 /// From a client to any broker.
 #[derive(Debug, Serialize, Deserialize)]
@@ -132,17 +134,10 @@ pub fn is_finding(kind: &ConditionKind) -> bool {
     Symptom::ALL.iter().any(|it| it.code() == kind.code)
 }
 
-/// A full disk is found by its broker and by the controller. Keeps the broker's report, which has the figures.
+/// Keeps the first `disk-full` of each node. The broker's own report has the figures, so it comes before the controller's.
 pub fn merge_full_disks(found: &mut Vec<Observation>) {
-    let is_judged =
-        |it: &mut Observation| it.kind.is(&kinds::DISK_FULL) && it.cause.starts_with("node ");
-    for judged in Vec::from_iter(found.extract_if(.., is_judged)) {
-        match found.iter_mut().find(|it| it.kind.is(&judged.kind) && it.nodes == judged.nodes) {
-            Some(own) if judged.cause.ends_with(DEMOTED) => own.cause += DEMOTED,
-            Some(_) => {}
-            None => found.push(judged),
-        }
-    }
+    let mut named = BTreeSet::new();
+    found.retain(|it| !it.kind.is(&kinds::DISK_FULL) || named.insert(it.nodes.clone()));
 }
 
 fn of_finding(finding: Finding) -> Observation {

@@ -16,6 +16,7 @@ use super::{Observation, Observations, kinds, of_finding, unresponsive_voter};
 use crate::broker::Broker;
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
+use crate::controller::judge::Finding;
 use crate::net::tls::{Expiry, Tls};
 use crate::net::{BoxFuture, Peers, Reply};
 use crate::protocol::ErrorCode;
@@ -103,11 +104,11 @@ impl Monitor {
     /// For this node's log and metric. It includes what a health check learns from probes and from the controller.
     pub async fn observe_alone(self: &Arc<Self>) -> Vec<Observation> {
         let mut found = self.observe().await;
-        found.extend(self.quorum.own_findings().into_iter().map(of_finding));
         if self.broker().is_some_and(|it| it.has_full_directory()) {
             let cause = format!("broker {} is out of disk space, and refuses writes", self.node_id);
             found.push(Observation::new(&kinds::DISK_FULL, cause).on(self.node_id));
         }
+        found.extend(self.quorum.own_findings().into_iter().map(of_finding));
         found
     }
 
@@ -135,31 +136,33 @@ impl Monitor {
         let (mut found, findings, voters) =
             join3(self.ask_nodes(), self.findings(), self.observe_voters()).await;
         found.extend(voters);
-        found.extend(findings.unwrap_or_else(|it| vec![Observation::new(&kinds::NOT_CHECKED, it)]));
+        match findings {
+            Ok(findings) => found.extend(findings.into_iter().map(of_finding)),
+            Err(unknown) => found.push(Observation::new(&kinds::NOT_CHECKED, unknown)),
+        }
         found
     }
 
-    /// The faults of running nodes that forbid stopping another, or why they are unknown.
+    /// The faults of running nodes that forbid stopping another, and all of the controller's findings. The error says why they
+    /// are unknown.
     pub(in crate::service) async fn stop_blockers(
         self: &Arc<Self>,
-    ) -> Result<Vec<Observation>, String> {
+    ) -> Result<(Vec<Observation>, Vec<Finding>), String> {
         let (found, findings) = join(self.ask_nodes(), self.findings()).await;
-        let mut blockers =
-            Vec::from_iter(findings?.into_iter().chain(found).filter(|it| it.kind.blocks_stop));
+        let findings = findings?;
+        let all = findings.iter().cloned().map(of_finding).chain(found);
+        let mut blockers = Vec::from_iter(all.filter(|it| it.kind.blocks_stop));
         // The caller may not be allowed to describe the topic.
         for it in blockers.iter_mut().filter(|it| it.topic().is_some()) {
             it.cause = format!("`kontiki cluster status` reports {}", it.kind.code);
         }
-        Ok(blockers)
+        Ok((blockers, findings))
     }
 
-    async fn findings(&self) -> Result<Vec<Observation>, String> {
-        match Box::pin(self.quorum.findings(ANSWER_TIMEOUT)).await {
-            Ok(findings) => Ok(findings.into_iter().map(of_finding).collect()),
-            Err(error) => {
-                Err(format!("the controller's judgement of the nodes is unknown: {error}"))
-            }
-        }
+    async fn findings(&self) -> Result<Vec<Finding>, String> {
+        let findings = Box::pin(self.quorum.findings(ANSWER_TIMEOUT)).await;
+        findings
+            .map_err(|error| format!("the controller's judgement of the nodes is unknown: {error}"))
     }
 
     /// The live brokers and the dedicated voters.
