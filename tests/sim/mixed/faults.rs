@@ -115,6 +115,10 @@ impl Cluster {
             FaultKind::SlowLink => _ = self.links.lock().slow.insert(node),
             FaultKind::FreezeDisk => self.host(node, |host| host.is_frozen = true),
             FaultKind::FailSync => self.fail_disk(node),
+            FaultKind::FullDisk if pick(&[true, false, false]) => {
+                note(format!("writes of {node} exceed a quota, though its disk has room"));
+                self.refuse_writes(node, &[tape::Kind::Write]);
+            }
             FaultKind::FullDisk => {
                 let left = pick(&FULL_LEFT);
                 note(format!("the disk of {node} has {left} bytes left"));
@@ -142,6 +146,7 @@ impl Cluster {
             FaultKind::SlowLink => _ = self.links.lock().slow.remove(&node),
             FaultKind::FreezeDisk => self.host(node, |host| host.is_frozen = false),
             FaultKind::FullDisk => {
+                self.refuse_writes(node, &[]);
                 self.update_machine(node, |host| host.machine.free_bytes = FREE_BYTES);
             }
             FaultKind::ClockAhead | FaultKind::ClockBehind => self.set_clock(node, 0),
@@ -150,6 +155,10 @@ impl Cluster {
             _ => {}
         }
         self.start(node);
+    }
+
+    fn refuse_writes(&self, node: NodeId, kinds: &'static [tape::Kind]) {
+        self.host(node, |host| host.tape.iter().for_each(|tape| tape.fill(kinds)));
     }
 
     fn set_clock(&self, node: NodeId, ahead_ms: i64) {

@@ -81,7 +81,7 @@ impl Cluster {
     /// No check can know of a fault before the cluster has had the time to notice it.
     async fn write_until_named(&self, victim: NodeId) -> Result<(), String> {
         let due = elapsed() + NOTICED_WITHIN;
-        while !self.is_named(victim)? && elapsed() < due {
+        while !self.is_named(victim).await? && elapsed() < due {
             self.write_in_background();
             sleep(2 * LOOK_EVERY).await;
         }

@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kontiki_admin::model::{Fault, FaultKind};
+use kontiki_broker::broker::conditions::{Observations, kinds};
 use kontiki_control::controller::{ControllerRequest, CreatableTopic, TopicSelector};
 use kontiki_protocol::record::{BatchBuilder, Compression};
 use kontiki_protocol::types::simulation::with_world;
-use kontiki_protocol::types::tasks::sleep;
+use kontiki_protocol::types::tasks::{sleep, timeout};
 use kontiki_protocol::types::{NodeId, TopicIdPartition, random, time};
 
 use super::driver::LOOK_EVERY;
@@ -64,18 +65,19 @@ impl Cluster {
         let is_slow = matches!(kind, FaultKind::SlowSyncs | FaultKind::Stalls);
         let due = began + if is_slow { NOTICED_WITHIN } else { WRITABLE_WITHIN };
         while elapsed() < due {
-            self.is_named(victim)?;
+            self.is_named(victim).await?;
             self.write_in_background();
             sleep(2 * LOOK_EVERY).await;
         }
         self.write_all().await?;
-        while !self.is_named(victim)? {
+        while !self.is_named(victim).await? {
             if elapsed() > began + NOTICED_WITHIN {
                 return Err("truth: no finding names the node".to_owned());
             }
             sleep(LOOK_EVERY).await;
         }
         self.create_probe(TOPICS[1]).await?;
+        self.write_in_background();
         self.write_all_by(elapsed() + WRITABLE_WITHIN).await
     }
 
@@ -95,8 +97,13 @@ impl Cluster {
         }
     }
 
-    /// Whether the node is blamed or fenced. It is an error if another one is.
-    pub(super) fn is_named(&self, victim: NodeId) -> Result<bool, String> {
+    /// Whether the node is blamed or fenced, or reports failing writes. It is an error if another node is blamed or fenced.
+    pub(super) async fn is_named(&self, victim: NodeId) -> Result<bool, String> {
+        let mut own = Observations::default();
+        if let Some(broker) = self.broker(victim) {
+            let _ = timeout(LOOK_EVERY, broker.observe(&mut own)).await;
+        }
+        let fails_writes = own.into_vec().iter().any(|it| it.kind.is(&kinds::WRITES_FAILING));
         let Some(controller) = self.controller() else { return Ok(false) };
         let (findings, image) = (controller.quorum().own_findings(), controller.quorum().image());
         let blamed = findings.into_iter().filter(|it| it.is_blamed).map(|it| (it.node, it.cause));
@@ -104,7 +111,7 @@ impl Cluster {
         let named: BTreeMap<_, _> = fenced.chain(blamed).collect();
         match named.iter().find(|(node, _)| **node != victim) {
             Some((_, cause)) => Err(format!("truth: a healthy node is blamed: {cause}")),
-            None => Ok(!named.is_empty()),
+            None => Ok(fails_writes || !named.is_empty()),
         }
     }
 
