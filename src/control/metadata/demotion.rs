@@ -30,13 +30,15 @@ pub enum Symptom {
     CannotConnect,
     NoMetadata,
     BrokenLink,
-    /// From [`OUTCOMES_LEVEL`] on, as is the next.
+    /// A log directory refuses clients. This and the following symptoms need [`OUTCOMES_LEVEL`].
     FullDisk,
     ClockSkew,
+    /// A log directory is so full that it also refuses replication.
+    ExhaustedDisk,
 }
 
 impl Symptom {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Stalls,
         Self::SlowDisk,
         Self::StalledDisk,
@@ -46,6 +48,7 @@ impl Symptom {
         Self::BrokenLink,
         Self::FullDisk,
         Self::ClockSkew,
+        Self::ExhaustedDisk,
     ];
 
     pub const fn code(self) -> &'static str {
@@ -57,7 +60,7 @@ impl Symptom {
             Self::CannotConnect => "node-cannot-connect",
             Self::NoMetadata => "metadata-stale",
             Self::BrokenLink => "link-broken",
-            Self::FullDisk => "disk-full",
+            Self::FullDisk | Self::ExhaustedDisk => "disk-full",
             Self::ClockSkew => "clock-skew",
         }
     }
@@ -73,7 +76,7 @@ impl Symptom {
                 "check the path from the active controller to its peer port, and its metadata disk"
             }
             Self::BrokenLink => "check the firewall rules, routes and MTU between these nodes",
-            Self::FullDisk => {
+            Self::FullDisk | Self::ExhaustedDisk => {
                 "`kontiki topic list` shows the large topics; never delete segment files by hand"
             }
             Self::ClockSkew => {
@@ -84,12 +87,12 @@ impl Symptom {
 
     /// Whether any number of brokers can be demoted for it. The others are inferred from several views, which can mislead.
     pub fn is_certain(self) -> bool {
-        matches!(self, Self::StalledDisk | Self::FullDisk | Self::ClockSkew)
+        matches!(self, Self::StalledDisk | Self::FullDisk | Self::ExhaustedDisk | Self::ClockSkew)
     }
 
     /// Whether the node would rejoin ISRs, and then delay their writes.
     pub fn delays_writes(self) -> bool {
-        matches!(self, Self::Stalls | Self::SlowDisk | Self::CannotConnect)
+        matches!(self, Self::Stalls | Self::SlowDisk | Self::CannotConnect | Self::ExhaustedDisk)
     }
 }
 

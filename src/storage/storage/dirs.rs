@@ -506,6 +506,13 @@ impl LogDirs {
         (full.iter().map(|it| &*it.path).collect(), others.is_empty())
     }
 
+    /// Whether an online directory had no room even for followers when the housekeeper last checked.
+    #[doc(hidden)]
+    pub fn refuses_replication(&self) -> bool {
+        let mut online = self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none());
+        online.any(|it| it.refuses_replication.load(Ordering::Relaxed))
+    }
+
     /// The online directories in which clients cannot write now. Asks the disks.
     #[doc(hidden)]
     pub fn full(&self) -> Vec<(PathBuf, Shortage)> {

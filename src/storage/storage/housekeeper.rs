@@ -280,7 +280,10 @@ fn watch(dir: &LogDir, due: &mut Timetable) {
     if dir.offline().is_some() {
         return;
     }
-    dir.is_out_of_space.store(dir.room.shortage(&dir.path).is_some(), Ordering::Relaxed);
+    let shortage = dir.room.shortage(&dir.path);
+    dir.is_out_of_space.store(shortage.is_some(), Ordering::Relaxed);
+    let refuses_brokers = shortage.is_some_and(|it| dir.room.refuses_brokers(it));
+    dir.refuses_replication.store(refuses_brokers, Ordering::Relaxed);
     if dir.expiry.take_step() {
         let logs = Vec::from_iter(dir.logs.lock().values().cloned());
         logs.iter().for_each(|log| log.on_time_step());

@@ -111,6 +111,8 @@ pub(super) struct LogDir {
     pub(super) expiry: Expiry,
     /// Whether clients are refused for lack of space, as the housekeeper last found.
     pub(super) is_out_of_space: AtomicBool,
+    /// Whether followers are refused too.
+    pub(super) refuses_replication: AtomicBool,
 }
 
 /// Of one directory.
@@ -250,6 +252,7 @@ impl LogDir {
             producer_expiration_ms: config.producer_expiration_ms.into(),
             expiry: Expiry::default(),
             is_out_of_space: AtomicBool::new(false),
+            refuses_replication: AtomicBool::new(false),
         }
     }
 

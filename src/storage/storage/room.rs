@@ -136,6 +136,11 @@ impl Room {
         is_full.then_some(Shortage { free, floor })
     }
 
+    /// Whether the writes of followers and coordinators no longer fit either.
+    pub(super) fn refuses_brokers(&self, Shortage { free, floor }: Shortage) -> bool {
+        free.saturating_sub(floor / 4) <= self.refused.load(Ordering::Relaxed)
+    }
+
     /// Whether deleted files must go at once. Asks the disk, which another program may have filled.
     pub(super) fn needs_space(&self, dir: &Path) -> bool {
         self.shortage(dir).is_some() || is_exhausted(dir)

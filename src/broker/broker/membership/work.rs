@@ -49,6 +49,7 @@ impl Worker for Work {
         BrokerOutcomes {
             full_directories: full.iter().map(|it| it.display().to_string()).collect(),
             are_all_full,
+            refuses_replication: self.logs.refuses_replication(),
             failing: self.outcomes.failing(&self.logs).into_iter().map(|it| it.0).collect(),
             incomplete: self.outcomes.incomplete.by_partition(),
         }

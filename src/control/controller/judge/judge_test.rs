@@ -428,6 +428,20 @@ fn the_broker_with_room_leads_and_nothing_moves_if_none_has_any() {
 }
 
 #[test]
+fn a_full_broker_leaves_the_isr_only_once_it_cannot_replicate() {
+    let mut world = World::new();
+    world.outcomes[1] = full_disk();
+    world.run(1000);
+    world.expect(1, &[1, 2, 3], &[2]);
+    world.outcomes[1].refuses_replication = true;
+    world.run(1200);
+    world.expect(1, &[1, 3], &[2]);
+    world.outcomes[1] = BrokerOutcomes::default();
+    world.run(3000);
+    world.expect(1, &[1, 3], &[]);
+}
+
+#[test]
 fn an_election_passes_over_a_demoted_broker_unless_it_is_the_last() {
     let mut world = World::new();
     world.outcomes[1] = full_disk();

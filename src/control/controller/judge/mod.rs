@@ -385,7 +385,7 @@ impl Judge {
         // With a single broker at work, no other could take over.
         // A full disk or a wrong clock explains no other node's symptom, and can last for days.
         let may_mislead =
-            |it: &Demotion| !matches!(it.symptom, Symptom::FullDisk | Symptom::ClockSkew);
+            |it: &Demotion| !it.symptom.is_certain() || it.symptom == Symptom::StalledDisk;
         let is_first = working.len() > 1
             && !demotions.iter().any(|(node, it)| image.is_active(*node) && may_mislead(it));
         let is_due = |it: &&Finding| match demotions.get(&it.node) {

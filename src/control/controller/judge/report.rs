@@ -43,6 +43,8 @@ pub struct BrokerOutcomes {
     /// The log directories that refuse clients for lack of space.
     pub full_directories: Vec<String>,
     pub are_all_full: bool,
+    /// Some log directory has no room even for the records of followers.
+    pub refuses_replication: bool,
     /// The partitions whose writes or reads have kept failing while this broker led them.
     pub failing: BTreeSet<TopicIdPartition>,
     /// Of the partitions that it leads.

@@ -240,7 +240,12 @@ impl Views<'_> {
         }
         let describe = |(node, outcomes): (NodeId, &BrokerOutcomes)| {
             let what = format!("is out of disk space in {}", outcomes.full_directories.join(", "));
-            finding(node, Symptom::FullDisk, Vec::new(), true, &what)
+            let symptom = if outcomes.refuses_replication {
+                Symptom::ExhaustedDisk
+            } else {
+                Symptom::FullDisk
+            };
+            finding(node, symptom, Vec::new(), true, &what)
         };
         self.outcomes().filter(|(_, it)| !it.full_directories.is_empty()).map(describe).collect()
     }
