@@ -1,6 +1,7 @@
-//! The broker's part in scheduled backups: the rows that they note, the objects that their pins keep, and their state.
+//! The broker's part in scheduled backups: the tier metadata that a backup pins, the objects that pins
+//! protect, and the backup status.
 //!
-//! Invariant (INV-34): no object of a pinned root is deleted. `storage::remote::pins` has the order of steps.
+//! Invariant (INV-34): no object of a pinned root is deleted. `storage::remote::pins` describes the order of steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,15 +24,15 @@ use crate::types::{ClusterId, NodeId, TimestampMs, Uuid, time};
 
 #[derive(Debug, Default)]
 pub(super) struct Backups {
-    /// Pins never change.
+    /// A cache of the backup pins found in the bucket. A complete pin never changes.
     pins: Mutex<BTreeMap<PinName, Pin>>,
-    /// `None` unless this broker takes the backups now.
+    /// The status of scheduled backups. `None` unless this broker currently takes them.
     pub(super) status: Mutex<Option<BackupStatus>>,
 }
 
 #[derive(Debug, Clone)]
 enum Pin {
-    /// When this broker first saw it.
+    /// A pin that is still being written, with the time at which this broker first saw it.
     Begun(Instant),
     Whole(Arc<Pins>),
 }
@@ -40,33 +41,34 @@ enum Pin {
 pub struct Schedule {
     pub node_id: NodeId,
     pub cluster_id: ClusterId,
-    /// `remote.storage.url`.
+    /// The bucket that backups are written to (`remote.storage.url`).
     pub bucket: Location,
     pub interval: Duration,
     pub keep: usize,
 }
 
-/// Frozen with the call that reports it.
+/// The status of scheduled backups. Its wire layout is frozen together with the call that reports it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct BackupStatus {
     pub interval_ms: u64,
-    /// When this broker began to take them.
+    /// The time at which this broker began to take the scheduled backups.
     pub since_ms: TimestampMs,
-    /// The newest generation, and the time of its cut.
+    /// The newest backup generation, and the point in time that it captures.
     pub newest: Option<(u32, TimestampMs)>,
-    /// Of the last attempt.
+    /// The problem of the last backup attempt, if it had one.
     pub problem: Option<String>,
-    /// Set if that attempt has written a generation. The problem then says the same in words.
+    /// What the last attempt's backup lacks, if that attempt wrote a generation. `problem` then
+    /// describes the same as text.
     #[serde(skip)]
     pub shortfall: Option<Shortfall>,
 }
 
-/// What a generation lacks.
+/// What a backup generation lacks.
 #[derive(Debug, Clone, Default)]
 pub struct Shortfall {
-    /// By topic and number.
+    /// The partitions that were not backed up completely, as topic name and partition number.
     pub partitions: Vec<(String, i32)>,
-    /// Earlier generations with records that the metadata has forgotten.
+    /// The earlier backup generations that are kept because they have records that the cluster's metadata has lost.
     pub kept_generations: Vec<u32>,
 }
 
@@ -78,7 +80,7 @@ impl BackupStatus {
 }
 
 impl Tiering {
-    /// `None` unless this broker is set up to take backups.
+    /// Returns the schedule of backups. `None` unless this broker has a bucket and a backup interval.
     pub(in crate::broker) fn schedule(&self) -> Option<Schedule> {
         let settings = self.settings();
         let bucket = self.bucket.as_ref().filter(|_| !settings.backup_interval.is_zero())?;
@@ -91,7 +93,7 @@ impl Tiering {
         })
     }
 
-    /// All pins in the bucket. `None` while one is being written.
+    /// Returns all backup pins in the bucket. `None` while one is being written, or if one was just released.
     pub(super) async fn pins(&self) -> Result<Option<Vec<Arc<Pins>>>> {
         let (bucket, folder) = (self.bucket()?, format!("{}/{BACKUPS}/{PINS}", self.cluster_id));
         let listed =
@@ -121,7 +123,8 @@ impl Tiering {
         Ok(Some(all))
     }
 
-    /// The rows with records in the bucket, at least as new as any that was committed before the call.
+    /// Returns the tier metadata of all partitions with records in the bucket, at least as new as
+    /// any commit before the call.
     pub(super) async fn current_rows(&self) -> Result<Pins> {
         self.catch_up().await?;
         let rows = self.publication.image().rows::<Tier>();
@@ -140,14 +143,15 @@ impl Broker {
         *self.tiering.backups.status.lock() = status;
     }
 
-    /// Records a generation in the metadata.
+    /// Records `generation` as the latest backup in the cluster metadata.
     #[doc(hidden)]
     pub async fn note_backup(&self, generation: u32) -> std::result::Result<(), Refusal> {
         let (tiering, note) = (self.tiering.clone(), NoteBackup(LastBackup { generation }));
         self.on_tier(boxed(async move { tiering.ask(note).await })).await
     }
 
-    /// What a backup pins, and the mark of the bucket. Fails unless this broker's bucket is the cluster's.
+    /// Returns the tier metadata that a backup pins, and the bucket's identity mark. Fails unless this
+    /// broker's bucket is the cluster's.
     #[doc(hidden)]
     pub async fn rows_to_pin(&self) -> std::result::Result<(Pins, Uuid), Refusal> {
         let tiering = self.tiering.clone();

@@ -1,4 +1,4 @@
-//! Requests to the bucket: counted, paced, and verified.
+//! Requests to the tiered storage bucket, with metrics, rate limits and verification of the data.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use crate::types::{Offset, tasks, time};
 /// An upload is read back in pieces of this size.
 const READ_BACK_SIZE: usize = 8 << 20;
 const CORRUPT_READS: usize = 3;
-/// As many as one request of S3 takes.
+/// The most objects in one delete request, which is S3's limit.
 const DELETIONS_MAX: usize = 1000;
 pub(super) const OPERATIONS: [&str; 4] = ["put", "get", "list", "delete"];
 
 pub struct Bucket {
     store: Arc<dyn Store>,
     pub(super) location: Location,
-    /// By [`OPERATIONS`].
+    /// The number of requests of each kind, in the order of [`OPERATIONS`].
     pub(super) requests: [AtomicU64; 4],
     pub(super) failures: [AtomicU64; 4],
     pub(super) uploaded_bytes: AtomicU64,
@@ -36,12 +36,12 @@ pub struct Bucket {
     pub(super) fetch_pace: Pace,
 }
 
-/// When the bytes that were admitted so far are paid for.
+/// A rate limiter for bucket transfers. It holds the time at which the next transfer may start.
 #[derive(Default)]
 pub(super) struct Pace(Mutex<Option<Instant>>);
 
 impl Pace {
-    /// Waits for earlier transfers. A new rate applies within one transfer.
+    /// Waits until the rate limit allows a transfer of `size` bytes. A changed rate takes effect within one transfer.
     pub(super) async fn admit(&self, size: usize, bytes_per_second: impl Fn() -> u64) {
         loop {
             let (now, rate) = (time::now(), bytes_per_second());
@@ -62,14 +62,14 @@ impl Pace {
     }
 }
 
-/// A stored object of a partition.
+/// An object of a partition, as found in a listing of the bucket.
 #[derive(Debug)]
 pub(super) struct Listed {
     pub(super) id: ObjectId,
-    /// The whole name.
+    /// The full name of the object in the bucket.
     pub(super) name: String,
     pub(super) size: u64,
-    /// Otherwise an unfinished write has left it.
+    /// False if the object is the leftover of an unfinished write.
     pub(super) is_whole: bool,
 }
 
@@ -106,7 +106,7 @@ impl Bucket {
         })
     }
 
-    /// Reads the object back, because local records are deleted on the strength of it.
+    /// Uploads an object and verifies it by reading it back, because local records are deleted once it is uploaded.
     pub(super) async fn put(&self, mark: Option<&str>, name: &str, bytes: Bytes) -> Result<()> {
         let stored = match mark.filter(|_| !regressed!(CommitUnmarkedObjects)) {
             Some(mark) => self.store.put_beside(mark, name, bytes.clone()),
@@ -168,7 +168,8 @@ impl Bucket {
         Ok(listed.into_iter().filter_map(identify).collect())
     }
 
-    /// An object counts as corrupt only if each read gives the same bytes. A repair must not overwrite a sound object.
+    /// Downloads an object and decodes it with `open`. Reports it as corrupt only if repeated reads give the same
+    /// invalid bytes, because a repair must not overwrite a sound object.
     pub(super) async fn read<T>(
         &self,
         name: &str,
@@ -208,7 +209,7 @@ impl Bucket {
         self.read(&name, None, |bytes| Object::of(part, bytes)).await
     }
 
-    /// The batch below `part` that holds `offset`, or else the next one.
+    /// Reads the batch that holds `offset`, or else the next batch, from `part` or the objects that it lists.
     pub(super) async fn read_batch(
         &self,
         mut part: Part,
@@ -231,7 +232,7 @@ impl Bucket {
         Ok(found.map(|it| it.bytes.to_vec()))
     }
 
-    /// The root, its pages, and the data objects of both.
+    /// Returns `root` and everything that it refers to: its pages (nested lists) and all data objects.
     pub async fn read_closure(&self, root: &Part, partition: i32) -> Result<Vec<Part>> {
         let (mut parts, mut next) = (vec![*root], 0);
         while let Some(part) = parts.get(next).copied() {

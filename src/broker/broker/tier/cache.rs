@@ -1,7 +1,7 @@
-//! Lists, indexes and blocks in memory, and who waits for those that are being loaded.
+//! The in-memory cache of tiered storage: object lists, indexes and blocks, and the fetches that wait for them to load.
 //!
-//! Each entry is kept until a time. A load for a reader evicts the entries whose time comes first, and read-ahead only
-//! those whose time has passed. So readers cannot push each other's data out by reading ahead.
+//! Each entry has an expiry time. A load for a reader evicts the entries that expire first, and read-ahead evicts only
+//! expired entries. So readers cannot push each other's data out by reading ahead.
 //!
 //! Invariant: a loaded block stays until it was read once or a grace time has passed, so every reader advances.
 
@@ -15,14 +15,14 @@ use crate::metadata::tier::ObjectId;
 use crate::storage::remote::{BLOCK_SIZE, Block, Index, List};
 use crate::types::TopicIdPartition;
 
-/// After its load or its last use, unless a block was read to its end.
+/// How long a cache entry is kept after its load or its last use, unless it is a block that was read to its end.
 const KEPT_FOR: Duration = Duration::from_secs(30);
 const GRACE: Duration = Duration::from_secs(2);
-/// A block holds a file descriptor.
+/// The least cache capacity that a block is charged, because each block holds a file descriptor.
 const BLOCK_CHARGE_MIN: usize = if cfg!(feature = "simulation") { 32 << 10 } else { 512 << 10 };
 const AHEAD_MAX: usize = 16;
 
-/// An object, and the number of a block. `None` stands for its list or index.
+/// A cache key: an object and a block number. `None` instead of a block number means the object's list or index.
 pub(super) type Key = (ObjectId, Option<usize>);
 
 #[derive(Debug, Clone)]
@@ -32,10 +32,10 @@ pub(super) enum Value {
     Block(Arc<Block>),
 }
 
-/// Of one look at partitions: what it found still loading.
+/// Collects the loads from the bucket that one attempt to read partitions found still in progress.
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Waiting {
-    /// Woken by each of those loads. It is made at the first one, unless the caller has set it.
+    /// Woken when any of the pending loads ends. Created at the first such load, unless the caller has set it.
     pub(in crate::broker) waiter: Option<Arc<FetchWaiter>>,
     pub(in crate::broker) count: usize,
 }
@@ -52,14 +52,14 @@ pub(super) enum Found {
     Ready(Value),
     Loading(Instant),
     Failed(Error),
-    /// The caller must load it now.
+    /// The entry was not in the cache. It is marked as loading, and the caller must load it.
     Absent,
 }
 
 #[derive(Debug)]
 pub(super) struct Cache {
     capacity: usize,
-    /// With the reservations of loads.
+    /// The bytes in use, including those reserved for loads in progress.
     pub(super) used: usize,
     entries: BTreeMap<Key, Entry>,
     order: BTreeSet<(Instant, Key)>,
@@ -94,7 +94,7 @@ impl Cache {
         self.entries.contains_key(key)
     }
 
-    /// An entry that is absent counts as loading from now on.
+    /// Looks up `key`. An absent entry is marked as loading, and `waiting` is registered with any load in progress.
     pub(super) fn find(&mut self, key: Key, waiting: Option<&mut Waiting>, now: Instant) -> Found {
         let mut found = Found::Absent;
         match self.entries.get(&key) {
@@ -122,7 +122,7 @@ impl Cache {
         found
     }
 
-    /// Starts no load.
+    /// Returns the cached value of `key`, without starting a load or extending its expiry.
     pub(super) fn peek(&self, key: &Key) -> Option<Value> {
         match self.entries.get(key)? {
             Entry::Ready { value, .. } => Some(value.clone()),
@@ -139,7 +139,8 @@ impl Cache {
         }
     }
 
-    /// Makes room for a load. Returns false if it has to wait, or to be left out if it `is_ahead` of its reader.
+    /// Reserves `charge` bytes for a load, evicting entries as needed. Returns false if there is no room: the load must
+    /// then wait, or be skipped if it is read-ahead (`is_ahead`).
     pub(super) fn reserve(&mut self, charge: usize, is_ahead: bool, now: Instant) -> bool {
         let is_protected = |key: &Key| {
             matches!(self.entries.get(key), Some(Entry::Ready { unread_since: Some(since), .. })
@@ -169,7 +170,7 @@ impl Cache {
         fits
     }
 
-    /// Ends a load that had reserved so much. Returns who is to be woken.
+    /// Stores the result of a load and releases its `reserved` bytes. Returns the fetches to wake.
     pub(super) fn finish(
         &mut self,
         (key, reserved): (Key, usize),
@@ -201,7 +202,7 @@ impl Cache {
         }
     }
 
-    /// Lets the next reader load it again.
+    /// Removes the cached failure of `key`, so that the next reader retries the load.
     pub(super) fn forget_failure(&mut self, key: &Key) {
         if matches!(self.entries.get(key), Some(Entry::Failed(_))) {
             self.entries.remove(key);
@@ -218,7 +219,8 @@ impl Cache {
         }
     }
 
-    /// Blocks to read ahead of a reader of this partition. All readers together take half of the cache.
+    /// Returns the number of blocks to read ahead for a reader of `partition`. All readers
+    /// together get half of the cache.
     pub(super) fn window(&mut self, partition: TopicIdPartition, now: Instant) -> usize {
         self.readers.insert(partition, now);
         if self.readers_pruned.is_none_or(|at| now >= at + GRACE) {

@@ -20,22 +20,22 @@ use crate::storage::remote::{Folder, object_name};
 use crate::types::tasks::boxed;
 use crate::types::{Offset, TopicIdPartition, time};
 
-/// A call reads no further object after this, so that it is answered in time.
+/// After this time, a check reads no further object, so that its call is answered in time.
 const READ_FOR: Duration = Duration::from_secs(2);
 
-/// Frozen with its call.
+/// The result of `kontiki tier check` for one partition. Its wire layout is frozen together with its call.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Checked {
-    /// Of data, that the root lists.
+    /// The number of data objects that the partition's root lists.
     pub objects: u64,
     pub missing: Vec<Damage>,
     pub corrupt: Vec<Damage>,
     pub unreferenced: u64,
-    /// Where reading goes on.
+    /// The offset at which the next call must continue reading objects. `None` if the check is complete.
     pub next: Option<Offset>,
 }
 
-/// An object, and the offsets that cannot be read without it.
+/// A missing or corrupt object, and the offsets that cannot be read without it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Damage {
     pub start_offset: Offset,
@@ -43,7 +43,7 @@ pub struct Damage {
     pub name: String,
 }
 
-/// The own ones of `parts` that are not listed, or not with their size.
+/// Returns the `parts` of `folder` that are missing from `listed` or have the wrong size there, each with its error.
 pub(super) fn lacking(folder: Folder, parts: &[Part], listed: &[Listed]) -> Vec<(Part, Error)> {
     let mut sizes =
         Vec::from_iter(listed.iter().filter(|it| it.is_whole).map(|it| (it.id, it.size)));
@@ -72,7 +72,7 @@ pub(super) fn lacking(folder: Folder, parts: &[Part], listed: &[Listed]) -> Vec<
 }
 
 impl Bucket {
-    /// The data objects of a root, in order. Fails unless the bucket lists each with its size.
+    /// Returns the data objects of `root` in offset order. Fails unless the bucket's listing has each with the expected size.
     pub async fn find_objects(&self, root: &Part, partition: i32) -> Result<Vec<Part>> {
         let mut parts = self.read_closure(root, partition).await?;
         parts.retain(|it| it.id.kind == Kind::Data);
@@ -88,7 +88,7 @@ impl Bucket {
 }
 
 impl Checked {
-    /// Gives back an error that says nothing about an object.
+    /// Records `part` as missing or corrupt according to `error`. Returns any other kind of error to the caller.
     fn note(&mut self, replica: &Replica, part: &Part, error: Error) -> Result<()> {
         let (found, name) = match &error {
             Error::Missing(name) => (&mut self.missing, name.clone()),
@@ -101,7 +101,8 @@ impl Checked {
     }
 }
 
-/// Without `reads_from`, compares the lists with a listing, and reads what was found corrupt. With it, reads objects from that offset on.
+/// Checks a partition's objects. If `reads_from` is `None`, compares the object lists with a listing of the bucket, and rereads
+/// the objects known as corrupt. Otherwise downloads and verifies the objects from that offset on.
 async fn check(
     partition: &Partition,
     replica: &Replica,
@@ -165,7 +166,8 @@ async fn check(
     Ok(checked)
 }
 
-/// A listing does not show what a read has found corrupt. Goes on past `deadline` only while all is well.
+/// Rereads the data objects that were found damaged earlier, because a listing does not show corruption. Continues past
+/// `deadline` only while none is corrupt.
 async fn read_suspects(
     replica: &Replica,
     parts: &[Part],
@@ -208,7 +210,8 @@ impl Broker {
         .await
     }
 
-    /// Returns whether the row or an object changed. A new row can end the leader epoch, so the objects are left to a second call.
+    /// Runs `kontiki tier repair` on a partition. Returns true if its tier metadata or an object changed. A metadata change can
+    /// end the leader epoch, so the objects are then left to a second call.
     #[doc(hidden)]
     pub async fn repair_tier(
         &self,
@@ -261,7 +264,7 @@ impl Broker {
         })
     }
 
-    /// The work goes on if the caller leaves.
+    /// Runs `work` on the tiered storage runtime. The work continues if the caller is cancelled.
     pub(super) async fn on_tier<T: Send + 'static>(
         &self,
         work: BoxFuture<'static, Result<T>>,

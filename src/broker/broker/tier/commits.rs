@@ -1,4 +1,4 @@
-//! Sends the updates of all partitions to the controller, one request at a time.
+//! Sends the tier metadata updates of all partitions to the controller, one request at a time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::types::LeaderEpoch;
 use crate::types::tasks::{boxed, sleep, timeout};
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Between two requests, so that busy partitions share one batch of the metadata log.
+/// The pause between two requests to the controller, so that busy partitions share one batch of the metadata log.
 const LINGER: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Default)]
@@ -23,7 +23,8 @@ pub(super) struct Commits {
 }
 
 impl Replica {
-    /// Queues the update before it returns. After `Ok`, the partition's row shows whether it applied.
+    /// Queues a change of the partition's tier metadata for the controller, without waiting to be polled. After `Ok`,
+    /// the partition's `Tier` row shows whether the change was applied.
     pub(in crate::broker) fn submit(
         &self,
         leader_epoch: LeaderEpoch,
@@ -66,7 +67,7 @@ impl Tiering {
         self.ask(ChangeTiers::Partitions(Vec::new())).await
     }
 
-    /// Returns once this broker has applied the metadata as of the decision.
+    /// Submits `request` to the controller. Returns once this broker has applied the metadata that results from it.
     pub(super) async fn ask(&self, request: impl Request) -> Result<()> {
         let call = ControllerCall::new(format!("broker-{}", self.node_id), request.to_request());
         let failed = |reason: &str| Error::Failed(format!("cannot update the metadata: {reason}"));

@@ -1,7 +1,7 @@
-//! Compacts the objects of a partition, a group of neighbours per commit, so that uploads go on in between.
+//! Compacts the tiered objects of a partition, one group of adjacent objects per commit, so that uploads continue in between.
 //!
-//! Invariant: lower groups come first, so a tombstone never goes before what it deletes. Each commit raises `cleaned`
-//! over its group, so no replica serves an older record from its own disk afterwards.
+//! Invariant: lower offsets come first, so a tombstone is never removed before the records that it deletes. Each commit
+//! raises the `cleaned` offset over its group, so no replica serves an older record from its own disk afterwards.
 
 use std::time::Duration;
 
@@ -16,20 +16,21 @@ use crate::types::log::debug;
 use crate::types::probes::mark;
 use crate::types::{Offset, time};
 
-/// Between two looks at a list that has not changed, in task intervals.
+/// The most task intervals between two checks for compaction work while the object list is unchanged.
 const LOOK_EVERY: u32 = 15;
 
 pub(super) struct Pass {
     rules: RemotePass,
-    /// The end of the dirty objects, until their keys are mapped.
+    /// The end offset of the uncompacted (dirty) objects. `None` once their keys are mapped.
     unmapped_end: Option<Offset>,
-    /// Of the next object to map or to rewrite.
+    /// The first offset of the next object to map or to rewrite.
     next: Offset,
     _turn: OwnedSemaphorePermit,
 }
 
 impl Lead {
-    /// Returns whether a pass is under way. A failure ends the pass.
+    /// Runs one step of compacting the tiered objects. Returns true while a compaction pass is under
+    /// way. A failure ends the pass.
     pub(super) async fn compact(&mut self) -> Result<bool> {
         let (row, pass, settings) = (self.row()?, self.pass.take(), self.log().settings());
         if !settings.cleanup_policy.compact || row.live_root().is_none() || !self.staged.is_empty()
@@ -95,7 +96,8 @@ impl Lead {
         Ok(pass)
     }
 
-    /// The list, and its data objects from the one with `offset` on that fit into one.
+    /// Returns the current object list, and the consecutive data objects from `offset` on that are small
+    /// enough to merge into one.
     async fn group_at(&self, row: &Tier, offset: Offset) -> Result<(List, Vec<Part>)> {
         let mut list = self.draft(row).await?;
         let (first, mut size) = (self.open_page(&mut list, offset).await?, 0);
@@ -112,7 +114,7 @@ impl Lead {
         if group.is_empty() { Err(Error::Superseded) } else { Ok((list, group)) }
     }
 
-    /// `None` when the pass has ended.
+    /// Compacts and commits the next group of objects. Returns the pass, or `None` once it has ended.
     async fn rewrite_next(&mut self, row: &Tier, mut pass: Box<Pass>) -> Result<Option<Box<Pass>>> {
         let (from, clean_end) = (pass.next.max(row.start), pass.rules.clean_end());
         let mut list = None;
@@ -146,7 +148,7 @@ impl Lead {
         Ok(Some(pass).filter(|_| !has_ended))
     }
 
-    /// Uploads what stays of the group, unless that is its only object as it is.
+    /// Compacts `group` into one object and uploads it. Returns no object if the group is a single object that is unchanged.
     async fn rewrite(
         &mut self,
         group: &[Part],

@@ -1,15 +1,15 @@
-//! What is wrong with this broker's bucket, its scheduled backups and its tiered replicas.
+//! Health conditions of this broker's bucket, scheduled backups and tiered replicas.
 
 use super::backups::BackupStatus;
 use super::status::unkept_lag;
 use crate::broker::Broker;
 use crate::broker::conditions::{Observation, Observations, kinds};
 
-/// In addition to two intervals.
+/// A scheduled backup is reported as overdue after two backup intervals plus this time.
 const BACKUP_GRACE_MS: u64 = 600_000;
 
 impl Broker {
-    /// Asks neither a disk nor the bucket.
+    /// Adds this broker's tiered storage and backup problems to `found`. Accesses neither a disk nor the bucket.
     pub(in crate::broker) fn observe_tiers(&self, found: &mut Observations) {
         let (tiering, node) = (&self.tiering, self.node_id());
         for partition in self.registry.all().values().filter(|it| it.led_epoch().is_some()) {
@@ -81,7 +81,8 @@ fn observe_backups(status: &BackupStatus, found: &mut Observations) {
     }
 }
 
-/// Without the error, which may name any topic or group.
+/// Returns a message if scheduled backups are failing or overdue. It omits the error, which
+/// may name any topic or group.
 fn backup_failure(status: &BackupStatus) -> Option<String> {
     if status.problem.is_some() && status.shortfall.is_none() {
         return Some("the last scheduled backup failed".to_owned());

@@ -21,7 +21,7 @@ use crate::types::log::warn;
 use crate::types::probes::mark;
 use crate::types::tasks::{boxed, sleep};
 
-/// Between the reads of an object that followers were asked to upload.
+/// The pauses before each attempt to read an object that followers were asked to upload again.
 const FOLLOWER_PAUSES_MS: [u64; 4] = [50, 250, 1000, 2000];
 
 impl Replica {
@@ -32,7 +32,7 @@ impl Replica {
         }
     }
 
-    /// The objects that were damaged when they were last looked at.
+    /// Returns the objects that were missing or corrupt when they were last checked.
     pub(super) fn suspects(&self) -> BTreeSet<ObjectId> {
         self.problems.lock().damaged.keys().copied().collect()
     }
@@ -41,7 +41,7 @@ impl Replica {
         self.problems.lock().damaged.retain(|id, _| !is_settled(id));
     }
 
-    /// Stands for the corrupt objects that the row has no room for. No object has generation 0.
+    /// Returns a placeholder id for the corrupt objects that do not fit into the metadata row. No real object has generation 0.
     fn overflow(&self) -> ObjectId {
         self.folder.id(0, 0, Kind::Data)
     }
@@ -50,7 +50,8 @@ impl Replica {
         suspects.contains(&part.id) || suspects.contains(&self.overflow())
     }
 
-    /// Missing objects come last, because any listing finds them again.
+    /// Builds the metadata row of damaged objects. Missing objects are the first to be left out, because any
+    /// listing finds them again.
     fn to_row(&self, damaged: &BTreeMap<ObjectId, Error>) -> DamagedObjects {
         let (missing, others): (Vec<_>, Vec<_>) =
             damaged.iter().partition(|it| matches!(it.1, Error::Missing(_)));
@@ -75,7 +76,8 @@ impl Replica {
         self.read_problem().is_some() || !self.problems.lock().damaged.is_empty()
     }
 
-    /// A new leader takes over the recorded damage, and then keeps the row up to date.
+    /// Publishes the partition's damaged objects in the metadata, if this replica leads. A new leader first
+    /// adopts the recorded ones.
     pub(super) async fn share_damage(&self, partition: &Partition) -> Result<()> {
         let Some(leader_epoch) = partition.led_epoch() else {
             self.forget_damage(|_| true);
@@ -107,7 +109,8 @@ impl Replica {
         Box::pin(self.tiering.ask(ReportDamage { partition: id, leader_epoch, objects })).await
     }
 
-    /// On a follower, in the background. It looks first, because another one may have been faster.
+    /// Uploads `parts` again from this follower's log, in the background. Reads each object first, because another
+    /// follower may have repaired it.
     pub(in crate::broker) fn upload_for_leader(self: Arc<Self>, parts: Vec<Part>) {
         let Some(partition) = self.partition.upgrade().filter(|it| it.is_usable()) else { return };
         self.tiering.clone().spawn(boxed(async move {
@@ -130,7 +133,8 @@ impl Replica {
         }
     }
 
-    /// False if the log no longer has those batches: they were evicted or compacted.
+    /// Rebuilds a damaged data object from the local log and uploads it. Returns false if the log cannot reproduce it, as
+    /// after eviction or compaction.
     pub(super) async fn upload_again(
         &self,
         partition: &Partition,
@@ -178,7 +182,7 @@ impl Lead {
         read
     }
 
-    /// Of the objects that a listing lacks, and those that a check has found corrupt. Returns whether there were any.
+    /// Repairs the objects that a listing lacks, and those that a check has found corrupt. Returns true if there were any.
     pub(super) async fn repair_objects(&mut self) -> Result<bool> {
         let (tiering, row, number) = (self.tiering.clone(), self.row()?, self.folder.partition);
         let Some(root) = row.live_root() else { return Ok(false) };
@@ -194,8 +198,8 @@ impl Lead {
         Ok(has_any)
     }
 
-    /// Adopting a root lets the log drop the records that its `parts` hold, so this verifies and repairs those objects first.
-    /// Returns the first damage that this log cannot repair.
+    /// Verifies and repairs the `parts` that overlap the local log, because adopting their root lets the log drop those
+    /// records. Returns the first damage that could not be repaired.
     pub(super) async fn repair_overlap(
         &mut self,
         mut parts: Vec<Part>,
@@ -208,7 +212,8 @@ impl Lead {
         self.upload_damaged(damaged).await
     }
 
-    /// Compares `parts` with the listing, and downloads the remaining data objects that `reads` selects.
+    /// Returns the `parts` that are missing or corrupt. Compares them with the listing, and downloads the remaining data
+    /// objects that `reads` selects.
     pub(super) async fn find_damaged(
         &self,
         parts: &[Part],
@@ -232,7 +237,7 @@ impl Lead {
         Ok(damaged)
     }
 
-    /// Returns the first damage that this log cannot repair.
+    /// Repairs the `damaged` objects from this log or a follower's. Returns the first damage that could not be repaired.
     pub(super) async fn upload_damaged(
         &mut self,
         damaged: Vec<(Part, Error)>,
@@ -267,7 +272,7 @@ impl Lead {
         Ok(first)
     }
 
-    /// Whether a follower uploads the object in time.
+    /// Waits for a follower to upload `part` again. Returns true if the object becomes readable in time.
     async fn comes_back(&self, part: &Part) -> Result<bool> {
         for pause in FOLLOWER_PAUSES_MS {
             sleep(Duration::from_millis(pause)).await;

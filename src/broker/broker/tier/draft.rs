@@ -1,6 +1,7 @@
-//! The next root of a partition: read, changed, written and committed.
+//! Builds, writes and commits the next root of a tiered partition. The root is the top-level list of its objects.
 //!
-//! Invariant: objects are in the bucket before a list names them, and lists before the row does.
+//! Invariant: objects are in the bucket before a list refers to them, and lists before the
+//! partition's metadata row does.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,16 +19,16 @@ use crate::types::probes::mark;
 use crate::types::tasks::{boxed, timeout};
 use crate::types::{LeaderEpoch, Offset, random};
 
-/// How long a trim waits for the bucket.
+/// How long a trim waits for the bucket to supply the leader epoch of the new log start offset.
 const EPOCH_WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl Lead {
-    /// A new name in the next generation.
+    /// Returns a new random object id in the next generation.
     pub(super) fn next_id(&self, kind: Kind) -> ObjectId {
         self.folder.id(self.generation + 1, random::seed(), kind)
     }
 
-    /// The current list, without the deleted objects.
+    /// Returns an editable copy of the current object list, without the objects below the log start offset.
     pub(super) async fn draft(&self, row: &Tier) -> Result<List> {
         let start = if row.live_root().is_some() { row.start } else { self.log().first_offset() };
         let mut list =
@@ -43,7 +44,8 @@ impl Lead {
         Ok(list)
     }
 
-    /// If a page has `offset`, puts its objects in its place. Returns the position of the object with `offset`.
+    /// If `offset` lies in a page (a nested list), replaces the page in `list` by its objects. Returns the position of
+    /// the object that holds `offset`.
     pub(super) async fn open_page(&self, list: &mut List, offset: Offset) -> Result<usize> {
         let at = list.position(offset);
         if let Some(page) = list.parts.get(at).filter(|it| it.id.kind == Kind::Page) {
@@ -84,7 +86,7 @@ impl Lead {
         Ok(())
     }
 
-    /// Returns the row that would commit it.
+    /// Uploads `list` as a root of `generation`. Returns the metadata row that would commit that root.
     pub(super) async fn write_root(&mut self, mut list: List, generation: u64) -> Result<Tier> {
         if !list.is_contiguous() {
             return Err(Error::failed("INV-33: the next list of objects has a gap or an overlap"));
@@ -109,7 +111,8 @@ impl Lead {
         Ok(Tier { generation, start, start_epoch, cleaned, root, borrowed_end, ..Tier::default() })
     }
 
-    /// NONE if an object that would tell cannot be read.
+    /// Returns the leader epoch at the start offset of `list`, or `NONE` if the object needed
+    /// to find it cannot be read.
     async fn start_epoch(&self, list: &List) -> LeaderEpoch {
         let row = self
             .row()
@@ -130,7 +133,7 @@ impl Lead {
             .unwrap_or(LeaderEpoch::NONE)
     }
 
-    /// Has the root follow the log start offset, so that the sweep finds the deleted objects.
+    /// Commits a root without the objects below the log start offset, so that the sweep can delete them.
     pub(super) async fn prune(&mut self) -> Result<bool> {
         let row = self.row()?;
         if self.staged.is_empty() && row.root.is_some_and(|root| root.base < row.start) {
@@ -141,7 +144,8 @@ impl Lead {
 }
 
 impl Tiering {
-    /// The leader epoch of the batch below `part` that holds `offset`, or of the next one.
+    /// Returns the leader epoch of the batch that holds `offset`, or of the next batch, in `part` or
+    /// the objects that it lists.
     async fn epoch_at(&self, part: Part, partition: i32, offset: Offset) -> Option<LeaderEpoch> {
         let batch = self.bucket().ok()?.read_batch(part, partition, offset).await.ok()??;
         BatchHeader::parse(&batch).ok().map(|it| it.leader_epoch)
@@ -149,8 +153,8 @@ impl Tiering {
 }
 
 impl Replica {
-    /// After a trim to `start`, which is below the end of `root`: gives the row the leader epoch of that offset.
-    /// If the bucket is slow, the next root does.
+    /// Records the leader epoch of the new log start offset `start` in the tier metadata, after a trim to below the end
+    /// of `root`. If the bucket is slow, the next root records it instead.
     pub(in crate::broker) async fn complete_start(
         self: Arc<Self>,
         leader_epoch: LeaderEpoch,

@@ -1,7 +1,7 @@
-//! Deletes the local records that the bucket has.
+//! Evicts (deletes) the local records that are in the bucket.
 //!
-//! Invariant (INV-32): the row alone permits no eviction. Each replica first reads the lists, and the index of each object,
-//! past the cache. While the partition has a damaged object, it reads whole objects.
+//! Invariant (INV-32): the tier metadata alone permits no eviction. Each replica first reads the object lists, and the
+//! index of each object, bypassing the cache. While the partition has a damaged object, it reads whole objects.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use crate::types::Offset;
 use crate::types::log::debug;
 use crate::types::probes::{mark, regressed};
 
-/// Before one eviction, so that the first read is still recent then.
+/// The most bucket reads that verify one eviction, so that the first read is still recent when the records are deleted.
 const READS_MAX: usize = 32;
 
-/// Does what needs no bucket: closes the active segment if it is due, and removes deleted records.
-/// Returns whether an eviction is due.
+/// Runs the eviction steps that need no bucket: rolls the active segment if it is due, and removes the records below the
+/// log start offset. Returns true if an eviction is due.
 pub(super) async fn prepare(
     partition: &Arc<Partition>,
     replica: &Replica,
@@ -39,7 +39,7 @@ pub(super) async fn prepare(
     Ok(due > partition.log().start_offset())
 }
 
-/// Evicts the due records up to the first object that cannot be read, and tries to repair that.
+/// Evicts the local records that are due, up to the first object that cannot be read, and tries to repair that object.
 pub(super) async fn evict(partition: &Arc<Partition>, replica: &Replica) -> Result<()> {
     let log = partition.log();
     let current = || log.tier().filter(|_| partition.is_usable()).ok_or(Error::Superseded);
@@ -70,7 +70,8 @@ pub(super) async fn evict(partition: &Arc<Partition>, replica: &Replica) -> Resu
     if replica.upload_again(partition, part, &damage).await? { Ok(()) } else { Err(damage) }
 }
 
-/// The offset up to which the bucket has `offsets`, and the damaged object there, if that is the reason.
+/// Verifies that the bucket has `offsets`. Returns the offset up to which it does, and the damaged object that
+/// stopped the check, if any.
 async fn find(
     replica: &Replica,
     root: Part,
@@ -104,7 +105,7 @@ async fn find(
     Ok((end, None))
 }
 
-/// The local start offset that is due, and whether the active segment is.
+/// Returns the offset up to which local records are due for eviction, and whether the active segment must be rolled.
 fn plan(partition: &Partition, replica: &Replica, state: &TierState) -> Result<(Offset, bool)> {
     let log = partition.log();
     let spans = log.spans(0).map_err(Error::failed)?;

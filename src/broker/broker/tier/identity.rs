@@ -21,23 +21,24 @@ use crate::types::log::{error, info};
 use crate::types::tasks::{sleep, timeout};
 use crate::types::{Uuid, random, time};
 
-/// Between two checks of a bucket that works, in task intervals.
+/// The number of task intervals between two checks of a healthy bucket.
 const CHECK_EVERY: u32 = 30;
-/// `kontiki tier purge` tells by these checks whether a cluster runs.
+/// The longest pause between two bucket checks. `kontiki tier purge` relies on these checks to tell
+/// whether a cluster is running.
 const CHECK_PAUSE_MAX: Duration = Duration::from_mins(1);
-/// Lifecycle rules count in days.
+/// How often the bucket's identity mark is rewritten. Lifecycle rules, which could expire it, count in days.
 const RENEW_EVERY: Duration = Duration::from_hours(12);
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 const RETRY_MIN: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Default)]
 pub(super) struct BucketState {
-    /// The mark that was last found.
+    /// The identity mark that this broker last found in the bucket.
     found: Mutex<Option<Uuid>>,
-    /// `None` until the first check ends.
+    /// The result of the last bucket check. `None` until the first check ends.
     health: Mutex<Option<Health>>,
     renewed: Mutex<Option<Instant>>,
-    /// Held while this broker proposes the mark in it.
+    /// The identity mark that this broker proposes for the bucket. The lock is held during the proposal.
     proposal: tokio::sync::Mutex<Option<Uuid>>,
 }
 
@@ -45,11 +46,11 @@ pub(super) struct BucketState {
 struct Health {
     result: Result<()>,
     checked: Instant,
-    /// The first check in a row that has passed, or failed, like the last.
+    /// The time of the first check in the current run of passed, or of failed, checks.
     since: Instant,
 }
 
-/// Reports a wrong setting at the start, and an outage while no partition has work.
+/// Checks the bucket periodically, to report a wrong setting at startup, and an outage even while no partition has work.
 pub(super) async fn watch(tiering: Arc<Tiering>) {
     let (mut has_probed, mut due) = (false, time::now());
     while !tiering.is_stopped() {
@@ -79,18 +80,20 @@ impl Tiering {
             .map(|it| it.0)
     }
 
-    /// Whether this process has found the cluster's mark, and not missed it since. An outage changes nothing.
+    /// Returns true if this process has found the cluster's identity mark in the bucket, and not found it missing since. An
+    /// outage does not change the result.
     pub(super) fn knows_bucket(&self) -> bool {
         let found = *self.bucket_state.found.lock();
         found.is_some() && found == self.mark()
     }
 
-    /// `None` without a bucket, and until it was tried.
+    /// Returns the result of the last bucket check. `None` without a bucket, or before the first check ends.
     pub(super) fn bucket_health(&self) -> Option<Result<()>> {
         self.bucket_state.health.lock().as_ref().map(|it| it.result.clone())
     }
 
-    /// Without `remote.storage.url` in a cluster that has a bucket, every check would have failed.
+    /// Summarises the recent bucket checks. If the cluster has a bucket but this broker has no `remote.storage.url`,
+    /// all checks count as failed.
     pub(in crate::broker) fn bucket_checks(&self) -> Option<BucketChecks> {
         if !self.has_bucket() && self.mark().is_some() {
             let (first_age, last_age) = (Duration::MAX, Duration::ZERO);
@@ -135,19 +138,21 @@ impl Tiering {
         if probes { self.probe().await } else { Ok(()) }
     }
 
-    /// Every broker writes one: so each finds out whether it can write, and one is enough to keep `kontiki tier purge` away.
+    /// Writes this broker's `alive` object. This proves that the broker can write, and any such object tells
+    /// `kontiki tier purge` that the cluster is running.
     async fn write_alive(&self) -> Result<()> {
         let name = self.identity_name(format!("alive-{}", self.node_id));
         self.put(&name, Bytes::from_static(b"alive\n")).await
     }
 
-    /// Stores an object in the marked bucket.
+    /// Uploads an object to the bucket that has the cluster's identity mark.
     pub(super) async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
         let mark = self.mark().map(|it| self.identity_name(it));
         self.bucket()?.put(mark.as_deref(), name, bytes).await
     }
 
-    /// For a decision that rests on what a folder lacks.
+    /// Lists `folder` in the bucket that has the cluster's identity mark. Use it when a decision
+    /// depends on objects being absent.
     pub(super) async fn list_marked(&self, folder: &str) -> Result<Vec<Entry>> {
         let mark = self.mark().map(|it| self.identity_name(it));
         self.bucket()?.list_beside(mark.as_deref(), folder).await
@@ -161,7 +166,8 @@ impl Tiering {
         self.bucket()?.put(None, &self.identity_name(mark), self.mark_text()).await
     }
 
-    /// Keeps the mark younger than the records, for a lifecycle rule that expires old objects.
+    /// Rewrites the identity mark periodically, so that a lifecycle rule for old objects does not
+    /// expire it before the records.
     async fn renew_mark(&self, mark: Uuid) -> Result<()> {
         let (renewed, now) = (*self.bucket_state.renewed.lock(), time::now());
         if renewed.is_none_or(|at| now >= at + RENEW_EVERY) {
@@ -202,7 +208,8 @@ impl Tiering {
         Ok(())
     }
 
-    /// Before a commit or a deletion. Marks the bucket if the cluster has none yet.
+    /// Fails unless the bucket has the cluster's identity mark; writes a mark if the cluster has none yet. Call it
+    /// before a commit or a deletion.
     pub(super) async fn confirm_bucket(&self) -> Result<()> {
         let mark = match self.mark() {
             Some(mark) => mark,

@@ -1,4 +1,5 @@
-//! The task of one tiered replica. Retention runs beside the work on the bucket, which may hang.
+//! The background task (keeper) of one tiered replica. Retention runs concurrently with the work on
+//! the bucket, which may hang.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,9 +16,10 @@ use crate::broker::partition::Partition;
 use crate::types::log::warn;
 use crate::types::tasks::{sleep, timeout};
 
-/// The longest pause after failures, in task intervals.
+/// The longest pause after failures of the leader's work on the bucket, in task intervals.
 const BACKOFF_MAX: u32 = 8;
-/// Each attempt may download a corrupt object.
+/// The longest pause after failed evictions, in task intervals. It is long because each attempt may
+/// download a corrupt object.
 const EVICTION_BACKOFF_MAX: u32 = 32;
 const LEADER_CHECK: Duration = Duration::from_secs(1);
 
@@ -79,7 +81,7 @@ pub(super) async fn run(
     join3(local, evicting, remote).await;
 }
 
-/// Returns whether there is more to do at once.
+/// Runs one round of the leader's work on the bucket, if this replica leads. Returns true if more work is due at once.
 async fn step(
     partition: &Arc<Partition>,
     replica: &Arc<Replica>,
@@ -105,7 +107,8 @@ async fn step(
 }
 
 impl Replica {
-    /// Logs the first of a series of failures.
+    /// Stores `result` as the current problem of one activity (`slot`), and logs only the
+    /// first of consecutive failures.
     fn note(
         &self,
         partition: &Partition,

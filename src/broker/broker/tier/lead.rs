@@ -1,7 +1,7 @@
-//! What the leader of a tiered partition does with the bucket, one step at a time.
+//! The work of a tiered partition's leader on the bucket, one step at a time.
 //!
-//! Invariant: all state here belongs to one leader epoch and to the generation that this leader last saw or committed.
-//! Any other change of the row starts it afresh.
+//! Invariant: all state here belongs to one leader epoch and to the tier generation that this leader last saw or
+//! committed. Any other change of the partition's `Tier` metadata row resets the state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,33 +26,34 @@ pub(super) struct Lead {
     pub(super) epoch: LeaderEpoch,
     pub(super) is_enabled: bool,
     pub(super) generation: u64,
-    /// Every follower was told of tiering before it got a record from here on.
+    /// The offset from which on every follower learned that the topic is tiered before it received a record.
     pub(super) told_at: Offset,
-    /// The bucket was compared with the row.
+    /// True once the roots in the bucket were compared with the partition's tier metadata.
     pub(super) is_verified: bool,
-    /// As in the root.
+    /// The progress of compaction and of copying borrowed objects, as recorded in the current root.
     pub(super) progress: Progress,
-    /// Uploaded for the next generation.
+    /// The data objects uploaded for the next generation, and not committed yet.
     pub(super) staged: Vec<Part>,
-    /// Likewise, in place of committed objects.
+    /// The data objects uploaded for the next generation to replace committed objects.
     pub(super) replacements: Vec<Part>,
     pub(super) pass: Option<Box<Pass>>,
-    /// The generation at which compaction last found nothing to do, and when it looks again.
+    /// The tier generation in which compaction last looked for work, and the time of its next check.
     pub(super) clean_until: Option<(u64, Instant)>,
-    /// The row against which the folder is swept, and when.
+    /// The pending sweep: the tier metadata that decides which objects are unreferenced, and the time to delete them.
     pub(super) sweep: Option<(Tier, Instant)>,
-    /// When the next sweep is planned.
+    /// The time at which the next sweep of unreferenced objects will be scheduled.
     pub(super) plan_sweep_at: Instant,
     /// When a rebuild of the lists may be tried again.
     pub(super) rebuild_at: Instant,
-    /// The data objects that were read for it.
+    /// The data objects already downloaded and verified for a rebuild of the object lists.
     pub(super) surveyed: BTreeMap<ObjectId, Part>,
-    /// Until when the controller's last answer allows uploads.
+    /// The time until which the controller's last confirmation of this leader allows uploads.
     confirmed_until: Instant,
 }
 
 impl Lead {
-    /// `None` unless this broker leads.
+    /// Returns the leader state in `slot`, creating it anew if it is absent or outdated. `None` unless this
+    /// replica leads and is usable.
     pub(super) async fn current<'a>(
         slot: &'a mut Option<Self>,
         partition: &Arc<Partition>,
@@ -91,7 +92,8 @@ impl Lead {
         self.partition.log()
     }
 
-    /// Fails unless this broker has led without a break, so its log was not cut either.
+    /// Returns the partition's tier metadata. Fails if the leader epoch, the generation or the tiering switch has
+    /// changed, so success also proves that the log was not truncated.
     pub(super) fn row(&self) -> Result<Tier> {
         let is_own = |it: &crate::storage::TierState| {
             (it.is_enabled, it.row.generation) == (self.is_enabled, self.generation)
@@ -100,7 +102,7 @@ impl Lead {
         self.log().tier().filter(is_own).map(|it| it.row).ok_or(Error::Superseded)
     }
 
-    /// Fails unless the active controller has this broker as the leader.
+    /// Confirms with the active controller that this broker is still the partition's leader, and fails otherwise.
     pub(super) async fn confirm(&mut self) -> Result<()> {
         let asked = time::now();
         self.replica.submit(self.epoch, TierChange::RaiseStart(0, LeaderEpoch::NONE)).await?;
@@ -108,7 +110,8 @@ impl Lead {
         self.row().map(drop)
     }
 
-    /// A broker that is cut off must not go on writing objects of a topic that may be deleted: its purge would miss them.
+    /// Confirms the leadership with the controller before an upload, unless that was done recently. A broker that is cut
+    /// off must not keep writing objects of a topic that may be deleted, because the purge would miss them.
     pub(super) async fn before_upload(&mut self) -> Result<()> {
         if time::now() >= self.confirmed_until {
             self.confirm().await?;
@@ -118,7 +121,8 @@ impl Lead {
         self.row().map(drop)
     }
 
-    /// Returns whether there is more to do at once. A step that fails does not hold up the others.
+    /// Runs one round of upload, pruning, copying, compaction and sweep. Returns true if more work is due at once. A step
+    /// that fails does not hold up the others.
     pub(super) async fn step(&mut self) -> Result<bool> {
         if !self.is_enabled && (self.tiering.mark().is_none() || !self.tiering.has_bucket()) {
             return Ok(false);
@@ -142,8 +146,8 @@ impl Lead {
         }
     }
 
-    /// Makes `next` the row. After an unknown outcome, the row either changes, which starts this state afresh, or another
-    /// commit of the same generation takes its place.
+    /// Commits `next` as the partition's tier metadata. If the outcome is unknown, either the metadata changes, which
+    /// resets this state, or another commit of the same generation takes its place.
     pub(super) async fn commit(&mut self, next: Tier) -> Result<()> {
         let replaced = self.row()?.root.filter(|it| Some(*it) != next.root);
         self.plan_sweep_at = time::now();

@@ -10,7 +10,7 @@ use super::status::LedTier;
 use crate::broker::Broker;
 use crate::types::metrics::{NO_LABELS, counters, gauge};
 
-/// A broker without a bucket and without a tiered partition has no values.
+/// Writes the tiered storage metrics. A broker with neither a bucket nor a tiered partition reports no values.
 pub(in crate::broker) fn encode(
     broker: Option<&Broker>,
     encoder: &mut DescriptorEncoder<'_>,

@@ -76,15 +76,15 @@ use crate::storage::remote::{BLOCK_SIZE, Folder};
 use crate::types::tasks::{boxed, spawn_on};
 use crate::types::{ClusterId, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
-/// Objects that are in memory at a time for uploads.
+/// The most objects held in memory at a time for uploads and their verification.
 const UPLOADS_MAX: usize = 2;
-/// Partitions that list or sweep their folders at a time.
+/// The most partitions that list or sweep their bucket folders at a time.
 const LISTINGS_MAX: usize = 8;
-/// Blocks that are read ahead at a time, by the size of the cache.
+/// The lower bound on the blocks being read ahead at a time. The cache size sets the limit, up to `TRANSFERS_MAX`.
 const TRANSFERS_MIN: usize = 16;
 const TRANSFERS_MAX: usize = 256;
 
-/// Why a step failed. It is tried again.
+/// Why a step of tiered storage failed. Failed steps are retried.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("object {0} is missing from the bucket; see `kontiki tier check`")]
@@ -109,26 +109,26 @@ impl Error {
 
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// What all tiered partitions of a broker share.
+/// The bucket, cache and limits shared by all tiered partitions of a broker.
 pub(super) struct Tiering {
     node_id: NodeId,
     cluster_id: ClusterId,
     control: Arc<dyn ControlPlane>,
     publication: Arc<Publication>,
     settings: ArcSwap<TierSettings>,
-    /// `None` without `remote.storage.url`.
+    /// The tiered storage bucket. `None` without `remote.storage.url`.
     bucket: Option<Bucket>,
     bucket_state: BucketState,
     backups: Backups,
-    /// Partitions that have objects and no row.
+    /// The partitions that have objects in the bucket but no tier metadata.
     unknown: Mutex<BTreeSet<TopicIdPartition>>,
     cache: Mutex<Cache>,
     commits: Mutex<Commits>,
     uploads: Semaphore,
     listings: Semaphore,
-    /// Blocks that are being read ahead.
+    /// The permits that limit the blocks being read ahead, one per block.
     transfers: Arc<Semaphore>,
-    /// One pass of compaction has its map in memory at a time.
+    /// A single permit, so that only one compaction pass has its key map in memory at a time.
     cleaner: Arc<Semaphore>,
     handle: Handle,
     runtime: Mutex<Option<Runtime>>,
@@ -141,18 +141,18 @@ impl fmt::Debug for Tiering {
     }
 }
 
-/// The tiered side of one replica.
+/// The tiered storage state of one replica.
 pub(super) struct Replica {
     tiering: Arc<Tiering>,
     folder: Folder,
     partition: Weak<Partition>,
-    /// Its keeper owns it, because it refers to the partition.
+    /// The leader's tiering state. Weak, because that state refers to the partition; the replica's background task owns it.
     lead: Weak<tokio::sync::Mutex<Option<Lead>>>,
-    /// The bucket has roots that the metadata does not know, so nothing is deleted.
+    /// True if the bucket has roots (object lists) that the metadata does not know. Nothing is deleted meanwhile.
     is_held: AtomicBool,
-    /// This process has found no such roots.
+    /// True once this process has compared the bucket with the metadata, and found no unknown roots.
     is_compared: AtomicBool,
-    /// Of a mirror, by its source.
+    /// The log start offset requested for a mirror partition, following its source.
     wanted_start: AtomicI64,
     wake: Notify,
     skip_proof: Mutex<skip::Proof>,
@@ -166,14 +166,14 @@ struct Problems {
     eviction: Option<String>,
     lead: Option<String>,
     reads: ReadFailures,
-    /// The first offset of the open transaction that holds uploads back, and since when.
+    /// The first offset of the open transaction that holds uploads back, and the time since which it has.
     transaction: Option<(Offset, Instant)>,
     read_logged_at: Option<Instant>,
-    /// Of a leader: the objects that were missing or corrupt, until they are read whole, uploaded again or deleted.
+    /// On a leader: the objects found missing or corrupt, until they are read intact, uploaded again or deleted.
     damaged: BTreeMap<ObjectId, Error>,
-    /// Where the last lost data object ends, if that keeps the lists from being rebuilt.
+    /// The end offset of the last lost data object, if that loss prevents a rebuild of the object lists.
     gap_end: Option<Offset>,
-    /// The last leadership that has taken over the damage in the metadata.
+    /// The last leader epoch in which this replica adopted the damaged objects recorded in the metadata.
     shared_in: Option<LeaderEpoch>,
 }
 
@@ -182,7 +182,7 @@ impl Replica {
         TopicIdPartition { topic_id: self.folder.topic_id, partition: self.folder.partition }
     }
 
-    /// Has the log start offset raised, soon.
+    /// Asks the replica's background task to raise the log start offset to `start`.
     pub(super) fn want_start(&self, start: Offset) {
         if self.wanted_start.fetch_max(start, Ordering::Relaxed) < start {
             self.wake.notify_one();
@@ -244,7 +244,7 @@ impl Tiering {
         }
     }
 
-    /// Abandons the requests in flight.
+    /// Stops tiered storage on this broker, abandoning the requests in flight.
     pub(super) fn stop(&self) {
         self.is_stopped.store(true, Ordering::Release);
         self.runtime.lock().take().into_iter().for_each(Runtime::shutdown_background);
@@ -276,7 +276,7 @@ impl Tiering {
         })
     }
 
-    /// Gives the replicas their rows. Call it before they take new roles. It takes no partition's lock.
+    /// Passes changed tier metadata to the local replicas. Call it before they take their new roles. Takes no partition's lock.
     pub(super) fn follow(
         self: &Arc<Self>,
         (old, new): (&MetadataImage, &MetadataImage),
@@ -303,7 +303,7 @@ impl Tiering {
         }
     }
 
-    /// Starts the keeper of a replica, once.
+    /// Starts the background tiering task of a replica, unless it already has one.
     pub(super) fn attach(self: &Arc<Self>, partition: &Arc<Partition>) {
         let TopicIdPartition { topic_id, partition: number } = partition.id();
         let lead = Arc::default();
@@ -331,7 +331,7 @@ impl Drop for Tiering {
     }
 }
 
-/// `None` for a partition that was never tiered.
+/// Returns the tiering state of partition `id` in `image`. `None` for a partition that was never tiered.
 pub(super) fn state_of(image: &MetadataImage, id: TopicIdPartition) -> Option<TierState> {
     let is_enabled = image.is_tiered(&image.topic_by_id(id.topic_id)?.name);
     let row = image.rows::<Tier>().get(&id);

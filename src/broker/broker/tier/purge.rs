@@ -13,7 +13,8 @@ use crate::types::probes::mark;
 use crate::types::tasks::sleep;
 use crate::types::{TopicId, time};
 
-/// The folder must stay empty for so many delete delays, because an upload may have been in flight.
+/// A deleted topic's folder must stay empty for this many delete delays before its purge ends, because an
+/// upload may have been in flight.
 const QUIET_DELAYS: u32 = 12;
 const QUIET_MIN: Duration = Duration::from_secs(20);
 
@@ -54,7 +55,8 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
 }
 
 impl Tiering {
-    /// Whether a backup or a restored topic may refer to its objects. Either can take over from the other meanwhile.
+    /// Returns true if a backup or a restored topic may refer to objects of `topic_id`. Pins are checked twice, because
+    /// a reference can move from one to the other during the check.
     async fn is_needed(&self, topic_id: TopicId) -> Result<bool> {
         Ok(self.is_pinned(topic_id).await?
             || self.current_rows().await?.may_need(topic_id)
@@ -65,7 +67,8 @@ impl Tiering {
         Ok(self.pins().await?.is_none_or(|all| all.iter().any(|it| it.may_need(topic_id))))
     }
 
-    /// Returns whether the folder was empty.
+    /// Deletes the objects of a deleted topic, unless they are still needed. Returns true if its
+    /// folder was already empty.
     async fn purge(&self, topic_id: TopicId, was_empty: bool) -> Result<bool> {
         let (bucket, folder) = (self.bucket()?, format!("{}/{topic_id}", self.cluster_id));
         if self.mark().is_some() {

@@ -21,19 +21,19 @@ use crate::types::log::warn;
 use crate::types::tasks::{boxed, sleep};
 use crate::types::{Offset, time};
 
-/// After this, readers are told that the bucket does not answer. The load goes on.
+/// Once a load has taken this long, readers get an error saying that the bucket does not answer. The load continues.
 const SLOW_AFTER: Duration = Duration::from_secs(10);
-/// How long readers get a failure before the load is tried again.
+/// How long a failed load stays cached, and is returned to readers, before it is tried again.
 const FAILED_FOR: Duration = Duration::from_millis(250);
 const LOG_EVERY: Duration = Duration::from_mins(1);
 const ROOM_POLL: Duration = Duration::from_millis(5);
-/// Blocks that one request reads ahead.
+/// The most blocks in one read-ahead request to the bucket.
 const RUN: usize = 4;
 
-/// Why the bucket gives nothing now.
+/// Why a read of tiered records cannot return data at the moment.
 #[derive(Debug)]
 pub(in crate::broker) enum Miss {
-    /// The waiter is woken when the load ends.
+    /// The data is being loaded from the bucket. The reader's waiter is woken when the load ends.
     Loading,
     Failed(String),
 }
@@ -50,12 +50,12 @@ impl From<Miss> for PartitionError {
 
 pub(super) type Looked<T> = std::result::Result<T, Miss>;
 
-/// One look at the objects of a partition.
+/// One non-blocking attempt to read the tiered objects of a partition through the cache.
 pub(super) struct Look<'a> {
     tiering: &'a Arc<Tiering>,
     problems: &'a Mutex<Problems>,
     partition: i32,
-    /// `None` for read-ahead and retention.
+    /// Collects the loads that the reader must wait for. `None` for read-ahead and retention, which do not wait.
     waiting: Option<&'a mut Waiting>,
     /// The last key that was not in the cache.
     lacked: Option<Key>,
@@ -67,7 +67,7 @@ impl Replica {
         Look { tiering, problems, partition: self.folder.partition, waiting, lacked: None }
     }
 
-    /// Batches of one block, with their aborted transactions. Reads ahead up to `local_offset`.
+    /// Reads tiered batches from one block, with their aborted transactions. Starts read-ahead up to `local_offset`.
     pub(in crate::broker) fn read(
         &self,
         (row, local_offset): (&Tier, Offset),
@@ -114,7 +114,8 @@ impl Replica {
         miss
     }
 
-    /// Those of the objects that hold the next `blocks`, side by side. Small objects would otherwise be read one at a time.
+    /// Starts concurrent loads of the indexes of the objects that hold the next `blocks` blocks. Small objects would
+    /// otherwise be read one at a time.
     fn load_indexes(
         &self,
         row: &Tier,
@@ -161,7 +162,7 @@ fn absent(offset: Offset) -> Miss {
 }
 
 impl Look<'_> {
-    /// The block that holds `offset`, or the next batch.
+    /// Finds the object, its index and the number of the block that holds `offset`, or else the next batch.
     fn locate(&mut self, row: &Tier, offset: Offset) -> Looked<(Part, Arc<Index>, usize)> {
         let part = self.object_at(row, offset)?;
         let index = self.index(&part)?;
@@ -182,7 +183,7 @@ impl Look<'_> {
         Ok(part)
     }
 
-    /// `Ok(None)`: the caller must start the load.
+    /// Looks up `key` in the cache. `Ok(None)` means that it is absent, and the caller must start the load.
     fn find(&mut self, key: Key) -> Looked<Option<Value>> {
         let now = time::now();
         self.tiering.bucket().map_err(|error| Miss::Failed(error.to_string()))?;
@@ -251,7 +252,7 @@ impl Look<'_> {
 }
 
 impl Tiering {
-    /// Loads the absent ones of `blocks`, as far as there is room.
+    /// Starts loading those of `blocks` that are not cached, as far as the cache and the transfer limit allow.
     fn load_ahead(
         self: &Arc<Self>,
         partition: i32,
@@ -296,7 +297,7 @@ impl Tiering {
         self.finish(vec![(((part.id, None), 0), loaded)]).await;
     }
 
-    /// Their room is reserved.
+    /// Downloads `blocks` of a data object into the cache. The caller has reserved the room for them.
     async fn load_blocks(
         self: Arc<Self>,
         partition: i32,
@@ -341,7 +342,8 @@ impl Tiering {
         }
     }
 
-    /// For the leader's own work, which may wait.
+    /// Returns the object list `part` from the cache, or downloads it. Unlike a client's read, this waits; it is
+    /// for the leader's own work.
     pub(super) async fn list(&self, part: &Part, partition: i32) -> Result<Arc<List>> {
         let cached = self.cache.lock().peek(&(part.id, None));
         if let Some(Value::List(list)) = cached {
@@ -359,10 +361,10 @@ impl Tiering {
     }
 }
 
-/// A key with its reservation, and the value with its charge.
+/// A finished load: the cache key with its reserved bytes, and the loaded value with the bytes to charge for it.
 type Loaded = ((Key, usize), Result<(Value, usize)>);
 
-/// Decoded, with its entry in the cache.
+/// Estimates the cache bytes that the decoded list or index of `part` takes, including its cache entry.
 fn head_charge(part: &Part) -> usize {
     2 * part.index_size as usize + 1024
 }

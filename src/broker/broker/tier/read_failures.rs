@@ -1,6 +1,6 @@
-//! The reads of one partition that have failed in the bucket, each under the list, index or block that it lacked.
+//! Tracks the failed bucket reads of one partition, keyed by the list, index or block that could not be loaded.
 //!
-//! Invariant: a read of other records neither gets such a failure nor ends it.
+//! Invariant: a read of other records neither receives such a failure nor clears it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,18 +9,19 @@ use std::time::{Duration, Instant};
 use super::cache::Key;
 use crate::types::Offset;
 
-/// Above this, the oldest failure is dropped.
+/// The most read failures kept per partition. Above this, the oldest is dropped.
 const COUNT_MAX: usize = 64;
 
 #[derive(Debug)]
 struct Failure {
     reason: String,
-    /// Where the reader is stuck. The object itself can be replaced or deleted.
+    /// The offset at which the reader is stuck. It is tracked because the object itself can be replaced or deleted.
     offset: Offset,
     at: Instant,
 }
 
-/// The key `None` stands for a failure that has no object, such as an offset that no list has.
+/// A partition's failed bucket reads, by cache key. The key `None` is for a failure without an object, such as
+/// an offset that no list has.
 #[derive(Debug, Default)]
 pub(super) struct ReadFailures(BTreeMap<Option<Key>, Failure>);
 
@@ -46,12 +47,12 @@ impl ReadFailures {
         self.0.remove(&Some(key));
     }
 
-    /// Ends the failures at offsets that were read or deleted.
+    /// Clears the failures within `offsets`, which have been read or deleted.
     pub(super) fn end_within(&mut self, offsets: Range<Offset>) {
         self.0.retain(|_, it| !offsets.contains(&it.offset));
     }
 
-    /// Ends the failures whose readers have given up.
+    /// Clears the failures older than `age_max`, whose readers have given up.
     pub(super) fn expire(&mut self, age_max: Duration, now: Instant) {
         self.0.retain(|_, it| now <= it.at + age_max);
     }

@@ -1,4 +1,5 @@
-//! Replaces a lost root, page or mark. They hold nothing that the row, the data objects and the log do not have.
+//! Rebuilds a lost root or page (the object lists of a partition), or a lost identity mark of the bucket. They hold nothing
+//! that the tier metadata, the data objects and the log do not have.
 //!
 //! Invariant: a rebuilt root covers the offsets of the old one, and never mixes two states of a compacted log.
 
@@ -11,11 +12,12 @@ use crate::types::log::warn;
 use crate::types::probes::mark;
 use crate::types::time;
 
-/// Task intervals after a rebuild that lacked objects. Each attempt lists the whole folder.
+/// The task intervals to wait after a rebuild failed for lack of objects. Each attempt lists the whole folder.
 const RETRY_AFTER: u32 = 600;
 
 impl Lead {
-    /// Does nothing if the root and its pages can be read. If they cannot be rebuilt, they stay recorded as damaged.
+    /// Rebuilds the partition's root and pages if they cannot be read. If they cannot be rebuilt, they
+    /// stay recorded as damaged.
     pub(super) async fn rebuild_damaged_lists(&mut self) -> Result<()> {
         let (tiering, row) = (self.tiering.clone(), self.row()?);
         let Some(root) = row.live_root() else { return Ok(()) };
@@ -47,7 +49,8 @@ impl Lead {
         Ok(())
     }
 
-    /// Data objects for the offsets of the root. It uploads those that only the log has.
+    /// Finds data objects that cover the offsets of `root`, uploading the records that only the local log has. `None` if they
+    /// cannot be covered safely.
     async fn find_parts(&mut self, root: &Part) -> Result<Option<Vec<Part>>> {
         let tiering = self.tiering.clone();
         let (bucket, folder) = (tiering.bucket()?, Folder::of(&root.id, self.folder.partition));
@@ -92,8 +95,8 @@ impl Lead {
         Ok(Some(parts))
     }
 
-    /// Writes the mark again if the bucket lacks it, but has the current objects of a partition. While no partition has any, any
-    /// object of the cluster will do. Returns whether it wrote it.
+    /// Rewrites the identity mark if the bucket lacks it but has the current objects of a partition. While no partition has
+    /// objects, any object of the cluster is proof enough. Returns true if it wrote the mark.
     pub(super) async fn restore_mark(&mut self) -> Result<bool> {
         let tiering = self.tiering.clone();
         let Some(mark) = tiering.mark() else { return Ok(false) };

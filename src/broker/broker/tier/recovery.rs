@@ -1,4 +1,5 @@
-//! Compares the row with the roots in the bucket, before a leader writes or deletes anything.
+//! Compares a partition's tier metadata with the roots (object lists) in the bucket, before a leader
+//! writes or deletes anything.
 //!
 //! A root one generation ahead was written by an earlier leader, which may or may not have committed it. A root further
 //! ahead means that older metadata was restored, or that a copy of this cluster uses the same prefix.
@@ -17,7 +18,7 @@ use crate::types::log::warn;
 use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, Offset, random};
 
-/// The roots after `generation`, newest first.
+/// Returns the roots (top-level object lists) in `listed` that are newer than `generation`, newest first.
 fn newer_roots(listed: &[Listed], generation: u64) -> Vec<&Listed> {
     let is_newer =
         |it: &&Listed| it.id.kind == Kind::Root && it.is_whole && it.id.generation > generation;
@@ -26,7 +27,7 @@ fn newer_roots(listed: &[Listed], generation: u64) -> Vec<&Listed> {
     roots
 }
 
-/// `None` if an object is missing or corrupt.
+/// Converts the error for a missing or corrupt object into `Ok(None)`. Other errors are passed on.
 pub(super) fn unless_damaged<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(error) if error.is_damage() => Ok(None),
@@ -98,13 +99,14 @@ impl Lead {
         Ok(())
     }
 
-    /// Whether this log has seen a later row drop the objects without a trim.
+    /// Returns true if this log has seen tier metadata later than `row` that dropped all objects without a trim, as
+    /// turning tiering off does.
     fn was_emptied_after(&self, row: &Tier) -> bool {
         let later = self.log().known_tier().filter(|it| it.generation > row.generation);
         later.is_some_and(|it| it.end <= it.start && it.start < row.end())
     }
 
-    /// The newest that this log has seen committed.
+    /// Returns the newest tier generation that this log has seen committed, or 0.
     fn known_generation(&self) -> u64 {
         self.log().known_tier().map_or(0, |it| it.generation)
     }
@@ -119,7 +121,8 @@ impl Lead {
         }
     }
 
-    /// A log of an earlier release has not recorded its evictions. They would count as deleted.
+    /// Restores the log's record of its evicted offsets from the `newest` root. A log written by an earlier release has
+    /// no such record, so its evicted records would count as deleted.
     async fn recall_evictions(&mut self, newest: &Listed) -> Result<()> {
         let local = self.log().start_offset();
         if local > self.row()?.end()
@@ -133,7 +136,7 @@ impl Lead {
         Ok(())
     }
 
-    /// Always fails.
+    /// Suspends uploads and deletions because generation `newest` is ahead of the metadata. Always returns an error.
     async fn hold(&mut self, newest: u64) -> Result<()> {
         self.is_verified = false;
         // A leader that was replaced without noticing sees the roots of its successor.
@@ -155,7 +158,8 @@ impl Lead {
         Ok((root.ok_or_else(|| corrupt("it lists no object".to_owned()))?, list))
     }
 
-    /// Whether its records are those of this log. Epochs do not tell, because restored metadata gives them out again.
+    /// Returns true if the records of `root` agree with this log. Leader epochs alone cannot prove that, because
+    /// restored metadata assigns them again.
     async fn fits(&self, root: &Part) -> Result<bool> {
         let (log, known_end) = (self.log().clone(), self.row()?.end());
         if root.end > log.end_offset() || self.partition.contradicts(root) {
@@ -171,7 +175,7 @@ impl Lead {
         self.shares_batch(root, root.end).await
     }
 
-    /// Whether this log and the root have the same batch before `end`.
+    /// Returns true if this log and `root` have the same batch at offset `end - 1`.
     pub(super) async fn shares_batch(&self, root: &Part, end: Offset) -> Result<bool> {
         let remote =
             self.tiering.bucket()?.read_batch(*root, self.folder.partition, end - 1).await?;
@@ -185,13 +189,14 @@ impl Lead {
         .await
     }
 
-    /// Whether a log that ends at `end` has nothing but a beginning of the root's records.
+    /// Returns true if this log, which ends at `end`, is a proper prefix of the records of `root`.
     async fn is_continued_by(&self, root: &Part, end: Offset) -> Result<bool> {
         let is_uploaded = end <= self.row()?.end() || end == self.log().start_offset();
         Ok(end < root.end && (is_uploaded || self.shares_batch(root, end).await?))
     }
 
-    /// Removes the records from the end of `row` on. Compaction may have merged them into one object with earlier ones.
+    /// Removes the records at and after the end offset of `row` from `list`. Splits an object if compaction has merged
+    /// them with earlier records.
     async fn cut(&mut self, list: &mut List, row: &Tier, generation: u64) -> Result<()> {
         let end = row.end();
         let at = self.open_page(list, end).await?;
@@ -212,8 +217,8 @@ impl Lead {
         Ok(())
     }
 
-    /// Adopts a newer root. With `discards`, gives up the records that this log contradicts or has not reached.
-    /// Returns whether the row changed.
+    /// Adopts a root that is newer than the metadata. If `discards`, gives up the records that this log contradicts or
+    /// has not reached. Returns true if the tier metadata changed.
     pub(super) async fn repair(&mut self, discards: bool) -> Result<bool> {
         let (tiering, row) = (self.tiering.clone(), self.row()?);
         tiering.confirm_bucket().await?;
@@ -249,20 +254,21 @@ impl Lead {
         )))
     }
 
-    /// Whether this log has evicted records that only a later root lists.
+    /// Returns true if this log has evicted records that only a root later than `root` lists.
     fn has_passed(&self, root: &Part) -> bool {
         let known_end = self.log().known_tier().map_or(0, |it| it.end);
         self.log().unlisted().is_some_and(|it| root.end < it.end.min(known_end))
     }
 
-    /// With everything that it refers to.
+    /// Reads `root`, and returns its summary, its list, and all the objects that it refers to.
     async fn inspect(&self, root: &Listed) -> Result<(Part, List, Vec<Part>)> {
         let (root, list) = self.read_root(root).await?;
         let parts = self.tiering.bucket()?.read_closure(&root, self.folder.partition).await?;
         Ok((root, list, parts))
     }
 
-    /// Takes the newest generation even if it lacks objects: an earlier one would lose their offsets for good.
+    /// Adopts the best root of the newest generation, even if some of its objects are missing: an earlier generation
+    /// would lose their offsets permanently.
     async fn adopt(
         &mut self,
         roots: &[&Listed],
@@ -301,7 +307,8 @@ impl Lead {
         )))
     }
 
-    /// Keeps what this log agrees with: of the data objects, or else of the newest root whose new objects all exist.
+    /// Repairs with `--discard`: keeps only the tiered records that this log agrees with. Takes them from the data
+    /// objects, or else from the newest root whose new objects all exist.
     async fn discard(
         &mut self,
         roots: &[&Listed],
@@ -336,7 +343,7 @@ impl Lead {
         self.verify().await.map(|()| true)
     }
 
-    /// Keeps the row's root, and lets the sweep delete the newer objects.
+    /// Commits the current root again under `generation`, so that the sweep deletes the newer objects.
     async fn give_up(&mut self, generation: u64) -> Result<bool> {
         self.commit(Tier { generation, ..self.row()? }).await?;
         self.verify().await.map(|()| true)

@@ -1,4 +1,5 @@
-//! Lists the data objects again when both are lost: the newer metadata, and the root that it named.
+//! Rebuilds a partition's object list from its data objects when both the newer metadata and the
+//! root that it named are lost.
 //!
 //! Invariant: only for uncompacted topics. Nothing else tells which objects of a compacted log belong together.
 
@@ -11,7 +12,8 @@ use crate::types::log::warn;
 use crate::types::{LeaderEpoch, Offset};
 
 impl Lead {
-    /// False if that is not possible. Fails if it would give up records, unless it `discards`.
+    /// Commits a new root built from the data objects in `listed`. Returns false if that is not possible. Fails if it
+    /// would give up records, unless `discards` is true.
     pub(super) async fn relist(
         &mut self,
         listed: &[Listed],
@@ -62,7 +64,7 @@ impl Lead {
         self.verify().await.map(|()| true)
     }
 
-    /// Stands for a root that may have listed any object from `base` on.
+    /// Builds a placeholder for a lost root that may have listed any object from offset `base` on.
     fn any_root(&self, generation: u64, base: Offset) -> Part {
         Part {
             id: self.folder.id(generation, 0, Kind::Root),

@@ -1,6 +1,8 @@
-//! Uploads committed offsets under new names, where the log cannot give an object's bytes: after a trim or its own compaction.
+//! Replaces a damaged object by uploading its offsets under new names, when the log cannot reproduce the object's exact bytes:
+//! after a trim or local compaction.
 //!
-//! Invariant: below `cleaned`, the bucket has removed other records than the log, so that part is replaced only as a whole.
+//! Invariant: below the `cleaned` offset, compaction has removed different records from the bucket than from the log, so that
+//! range is replaced only as a whole.
 
 use std::ops::Range;
 
@@ -12,7 +14,8 @@ use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, Offset};
 
 impl Lead {
-    /// False unless the current root lists the object, and the log has the records for it.
+    /// Replaces the damaged object `part` with new objects from the local log. Returns false unless the current root lists it
+    /// and the log has its records.
     pub(super) async fn replace(&mut self, part: &Part) -> Result<bool> {
         let row = self.row()?;
         let base = part.base.max(row.start);
@@ -38,7 +41,8 @@ impl Lead {
         Ok(true)
     }
 
-    /// Objects of the next generation for exactly these offsets. After a failure, it goes on where it was.
+    /// Uploads exactly `offsets` from the local log as objects of the next generation. After a failure, the next call
+    /// resumes where it stopped.
     pub(super) async fn upload_range(&mut self, offsets: Range<Offset>) -> Result<Vec<Part>> {
         let (tiering, log) = (self.tiering.clone(), self.log().clone());
         if log.last_stable_offset(log.high_watermark_checkpoint()) < offsets.end {

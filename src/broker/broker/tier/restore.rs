@@ -1,7 +1,8 @@
-//! Gives a partition objects whose records its log lacks: those of a backup, or newer ones after a rollback.
+//! Attaches tiered objects to a partition whose log lacks their records: those of a backup, or newer ones
+//! after a metadata rollback.
 //!
-//! Invariant: the leader takes no write from its look at the log until the next leader epoch, in which the log restarts
-//! at the end of the objects. So no acknowledged record is replaced.
+//! Invariant: the leader accepts no write between its check of the log end and the next leader epoch, in which the log
+//! restarts at the end of the objects. So no acknowledged record is replaced.
 
 use super::lead::Lead;
 use super::{Error, Result, off_worker};
@@ -15,7 +16,8 @@ use crate::types::tasks::{boxed, sleep};
 use crate::types::{Offset, TopicIdPartition};
 
 impl Lead {
-    /// Commits the list, if the log still ends at `log_end`. This state is then out of date.
+    /// Commits `list` and restarts the log at its end in a new leader epoch, provided that the log still ends at
+    /// `log_end`. This `Lead` is outdated afterwards.
     pub(super) async fn restart(
         &mut self,
         list: List,

@@ -14,7 +14,8 @@ use crate::types::log::info;
 use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
-/// Remembers the oldest object, so that its lists need not stay in the cache.
+/// Applies retention to a tiered partition. Remembers the oldest object, so that the object lists
+/// need not stay in the cache.
 #[derive(Debug, Default)]
 pub(super) struct Retention(Option<Oldest>);
 
@@ -25,17 +26,17 @@ struct Oldest {
     remote_after: u64,
 }
 
-/// From the oldest records to the first ones that stay.
+/// A retention scan from the oldest records to the first ones that are retained.
 struct Walk {
     limit: Limit,
     now_ms: TimestampMs,
-    /// Bytes from the walk's position on.
+    /// The bytes of the partition from the scan's current position on.
     size: u64,
     start: Offset,
 }
 
 impl Walk {
-    /// Returns the first object that stays.
+    /// Advances the scan over the expired objects of `part`. Returns the first data object that is retained, if any.
     fn pass(&mut self, look: &mut Look<'_>, part: &Part) -> Looked<Option<Part>> {
         let after = self.size.saturating_sub(part.size);
         let age_ms = self.now_ms.saturating_sub(part.age_base_ms);
@@ -55,8 +56,8 @@ impl Walk {
     }
 }
 
-/// Older metadata may have an older retention too, so a leader first compares it with the bucket.
-/// In an outage it can only compare it with its log.
+/// Returns true if the tier metadata may be a restored older version, with an outdated retention. A leader first
+/// compares it with the bucket; during an outage, it can only compare it with its own log.
 fn may_be_outdated(replica: &Replica, log: &PartitionLog, row: &Tier) -> bool {
     let is_away =
         || !replica.tiering.has_bucket() || matches!(replica.tiering.bucket_health(), Some(Err(_)));
@@ -104,7 +105,7 @@ impl Retention {
         Ok(())
     }
 
-    /// The first offset that stays, and its leader epoch if the bucket's lists have it.
+    /// Returns the first offset that retention keeps, and its leader epoch if the bucket's object lists have it.
     fn expired(
         &mut self,
         log: &PartitionLog,

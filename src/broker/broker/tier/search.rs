@@ -12,7 +12,7 @@ use crate::storage::TimestampedOffset;
 use crate::storage::remote::Index;
 use crate::types::{Offset, TimestampMs};
 
-/// A part, or one block of a data object.
+/// A node of the timestamp search: an object list, a data object, or one block of a data object.
 struct Node {
     part: Part,
     block: Option<(Arc<Index>, usize)>,
@@ -30,14 +30,15 @@ impl Node {
 struct Search<'a> {
     look: Look<'a>,
     offsets: Range<Offset>,
-    /// The first record at or after this time is wanted. `None`: the first with the largest timestamp.
+    /// The search finds the first record at or after this time. If `None`, it finds the first record
+    /// with the largest timestamp.
     from_ms: Option<TimestampMs>,
     best: Option<TimestampedOffset>,
 }
 
 impl Replica {
-    /// Searches `offsets` for the first record at or after `from_ms`, or else for the first that has the largest
-    /// timestamp. `best` is the result of the local search.
+    /// Searches `offsets` for the first record at or after `from_ms`, or, if that is `None`, for the first that has the
+    /// largest timestamp. `best` is the result of the local search.
     pub(in crate::broker) fn search(
         &self,
         (row, offsets): (&Tier, Range<Offset>),
@@ -57,7 +58,7 @@ impl Replica {
     }
 }
 
-/// Orders the records that qualify, the better one higher.
+/// Returns a sort key for records that match the search. The better match has the higher key.
 fn rank(from_ms: Option<TimestampMs>, timestamp_ms: TimestampMs, offset: Offset) -> impl Ord {
     (from_ms.unwrap_or(timestamp_ms), Reverse(offset))
 }

@@ -1,4 +1,4 @@
-//! What the simulator sees of tiered storage.
+//! Hooks and queries with which the simulator checks tiered storage.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -18,18 +18,18 @@ pub struct Eviction {
     root: Part,
     partition: i32,
     offsets: Range<Offset>,
-    /// The leader lets a new replica skip them.
+    /// True if the leader lets a new replica skip these records; false if a replica deletes them.
     pub is_skip: bool,
 }
 
-/// Sees each eviction of the nodes on this thread.
+/// A callback that the simulator runs for each eviction by the nodes on this thread.
 pub type EvictionCheck = Box<dyn Fn(&Eviction)>;
 
 thread_local! {
     static EVICTION_CHECK: RefCell<Option<EvictionCheck>> = const { RefCell::new(None) };
 }
 
-/// Replaces the check.
+/// Installs `check` as this thread's eviction callback, or removes the callback if `None`.
 pub fn check_evictions(check: Option<EvictionCheck>) {
     EVICTION_CHECK.set(check);
 }
@@ -47,7 +47,8 @@ fn note(eviction: &Eviction) {
 }
 
 impl Eviction {
-    /// The names of the objects that a read of these records then needs. `get` has every list that was ever stored.
+    /// Returns the names of the objects needed to read these records after their eviction. `get` must return every
+    /// list that was ever stored.
     pub fn objects(&self, get: &dyn Fn(&str) -> Bytes) -> Vec<String> {
         let (mut open, mut names) = (vec![self.root], Vec::new());
         while let Some(part) = open.pop() {
@@ -74,7 +75,7 @@ pub fn is_purging(image: &MetadataImage) -> bool {
     !image.rows::<Purge>().is_empty()
 }
 
-/// The names of all objects that the rows refer to.
+/// Returns the names of all objects that the tier metadata in `image` refers to.
 ///
 /// # Errors
 /// If one of them is missing or corrupt, or a list has a gap.
@@ -85,21 +86,21 @@ pub fn referenced(
     closure(image.rows::<Tier>().iter(), get)
 }
 
-/// The names of a pin's two files, in the order in which a backup writes them.
+/// Returns the names of a backup pin's two files, in the order in which a backup writes them.
 pub fn pin_names(cluster_id: ClusterId, random: u64) -> [String; 2] {
     let name = PinName { generation: 1, random };
     [name.begun(), name.rows()].map(|it| format!("{cluster_id}/{BACKUPS}/{PINS}/{it}"))
 }
 
-/// The content of the second file, unless the broker cannot tell.
+/// Returns the content of a backup pin's second file: the tier metadata to pin. `None` if the broker cannot provide it.
 pub async fn note_rows(broker: &Broker) -> Option<Bytes> {
     broker.rows_to_pin().await.ok().map(|(pins, _)| pins.encode().into())
 }
 
-/// As [`referenced`], for the rows of a pin.
+/// Like [`referenced`], for the tier metadata in a backup pin.
 ///
 /// # Errors
-/// Likewise.
+/// If the pin cannot be decoded, an object is missing or corrupt, or a list has a gap.
 pub fn pinned(pin: &[u8], get: &dyn Fn(&str) -> Option<Bytes>) -> Result<BTreeSet<String>, String> {
     closure(Pins::decode(pin).map_err(|it| it.to_string())?.rows.into_iter(), get)
 }

@@ -15,9 +15,9 @@ use crate::metadata::tier::Part;
 use crate::types::tasks::{boxed, timeout};
 use crate::types::{NodeId, time};
 
-/// How long a new replica waits for the listing.
+/// How long a new replica waits for the bucket listing that lets it skip tiered records.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// Long enough for a follower to subscribe twice.
+/// How long the result of a bucket listing stays valid: long enough for a follower to subscribe twice.
 const VALID_FOR: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default, Clone, Copy)]
@@ -25,7 +25,7 @@ pub(super) enum Proof {
     #[default]
     Unasked,
     Asked,
-    /// `root` is `None` unless all its objects were found.
+    /// The listing has ended. `root` is `None` unless all of its objects were found in the bucket.
     Ended {
         root: Option<Part>,
         at: Instant,
@@ -33,8 +33,8 @@ pub(super) enum Proof {
 }
 
 impl Replica {
-    /// The root whose records a new replica on `follower` may skip: `current`, a recent one, or none.
-    /// While it is pending, the follower must ask again.
+    /// Returns the root whose tiered records a new replica on `follower` may skip: `current`, a recent one, or none.
+    /// While the result is `Pending`, the follower must ask again.
     pub(in crate::broker) fn skippable(
         self: &Arc<Self>,
         follower: NodeId,

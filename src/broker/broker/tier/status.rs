@@ -1,4 +1,5 @@
-//! What a broker reports of its bucket and of the tiered partitions that it leads. Frozen with the call.
+//! A broker's report on its bucket and on the tiered partitions that it leads. The wire layouts are
+//! frozen together with the call.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use crate::broker::{Broker, disk_watch};
 use crate::types::{Offset, TopicId, TopicIdPartition, time};
 
 const READ_PROBLEM_FOR: Duration = Duration::from_mins(5);
-/// In task intervals. Shorter waits for a transaction are normal.
+/// The task intervals for which an open transaction must hold uploads back before it is reported.
+/// Shorter waits are normal.
 const TRANSACTION_PATIENCE: u32 = 10;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -20,7 +22,7 @@ pub struct TierReport {
     pub url: Option<String>,
     pub problem: Option<String>,
     pub led: Vec<LedTier>,
-    /// Of the broker that takes the scheduled backups.
+    /// The status of scheduled backups. `None` unless this broker takes them.
     pub backup: Option<BackupStatus>,
 }
 
@@ -33,9 +35,10 @@ pub struct LedTier {
     pub high_watermark: Offset,
     pub remote_bytes: u64,
     pub local_bytes: u64,
-    /// Of closed segments that are not uploaded.
+    /// The bytes of closed segments that are not uploaded yet.
     pub lag_bytes: u64,
-    /// Above the end of the tier: what a new replica copies.
+    /// The bytes that a new replica copies: those above the end of the tier if it may skip tiered records, or
+    /// else the whole local log.
     pub tail_bytes: u64,
     pub objects: u64,
     pub is_borrowing: bool,
@@ -48,7 +51,7 @@ impl Replica {
         self.current_problems().reads.newest().cloned()
     }
 
-    /// Without the failed reads that are out of date.
+    /// Locks and returns the replica's problems, after dropping the read failures that are out of date.
     pub(super) fn current_problems(&self) -> MutexGuard<'_, Problems> {
         // A read that failed in an outage says nothing once the bucket is back.
         let passing = self.tiering.bucket_checks().filter(|it| it.passed);
@@ -82,7 +85,8 @@ impl Replica {
     }
 }
 
-/// The controller refuses these configs on a topic, but a broker's default can still bring them together.
+/// Returns a warning if `remote.log.copy.disable=true` keeps `max.compaction.lag.ms` from being met. The controller
+/// refuses that combination on a topic, but a broker's default can still produce it.
 pub(super) fn unkept_lag(partition: &Partition) -> Option<String> {
     let settings = partition.log().settings();
     let has_deadline = settings.cleanup_policy.compact && settings.max_compaction_lag_ms < i64::MAX;
@@ -91,7 +95,8 @@ pub(super) fn unkept_lag(partition: &Partition) -> Option<String> {
 }
 
 impl LedTier {
-    /// Counts a segment that is partly uploaded as a whole. Takes no partition's lock.
+    /// Builds the status of a tiered partition that this broker leads. Counts a partly uploaded segment in full.
+    /// Takes no partition's lock.
     pub(super) fn of(partition: &Partition) -> Option<Self> {
         let log = partition.log();
         let unlisted = partition.led_epoch().map(|_| partition.unlisted_problem())?;

@@ -1,6 +1,6 @@
-//! Finds the data objects of a root without its lists.
+//! Finds the data objects that belonged to a root when its object lists are lost.
 //!
-//! A folder also has objects that were replaced or never committed. An object gives its first offset, but not the gap that
+//! A folder also has objects that were replaced or never committed. An object reveals its first offset, but not the gap that
 //! compaction may have left before it.
 
 use std::cmp::Reverse;
@@ -22,7 +22,8 @@ pub(super) struct Survey {
 }
 
 impl Lead {
-    /// `listed` is the folder of the root. A leader downloads each sound object once, however many attempts it needs.
+    /// Finds the readable data objects that `root` may have listed; `listed` is the listing of its folder. A leader downloads
+    /// each sound object only once across attempts.
     pub(super) async fn survey(&mut self, root: Part, listed: &[Listed]) -> Result<Survey> {
         let mut objects = Vec::new();
         for Listed { id, name, .. } in listed.iter().filter(|it| may_list(&root, it)) {
@@ -38,8 +39,8 @@ impl Lead {
 }
 
 impl Bucket {
-    /// For a restore: the data objects of a root in order, some of which may be damaged. In place of a lost list it takes
-    /// the objects of that time in its folder, which it downloads.
+    /// Returns the data objects of `root` in order, for a restore; some may be damaged. If a list is lost, downloads the
+    /// objects of its folder up to its generation and uses those instead.
     pub async fn trace_objects(
         &self,
         root: Part,
@@ -94,8 +95,8 @@ impl Survey {
         Self { root, objects }
     }
 
-    /// For an uncompacted topic. Where a later generation has uploaded an offset again, the earlier objects from there on were
-    /// abandoned or discarded, and may hold other records.
+    /// Drops the objects that a later generation superseded. Only for an uncompacted topic: where an offset was uploaded
+    /// again, the earlier objects from there on were abandoned or discarded, and may hold other records.
     pub(super) fn drop_superseded(&mut self) {
         let mut sorted = self.objects.clone();
         sorted.sort_by_key(|it| it.base);
@@ -121,7 +122,7 @@ impl Survey {
         by_end.into_values().collect()
     }
 
-    /// The newest objects, if they add up to the summary in the root.
+    /// Returns the newest objects if their count, size, offsets, epochs and timestamp match the root's summary.
     pub(super) fn exact(&self) -> Option<Vec<Part>> {
         let (mut parts, root) = (self.without_emptied(self.newest())?, &self.root);
         let mut end = root.base;
@@ -134,8 +135,8 @@ impl Survey {
         ((size_of_all(&parts), end, epochs, newest) == expected).then_some(parts)
     }
 
-    /// Leaves the root's number of objects. Those that compaction has emptied lie just before the object that replaced them.
-    /// `None` unless exactly one such run explains the surplus.
+    /// Reduces `parts` to the root's object count by removing the objects that compaction emptied, which lie just before the
+    /// object that replaced them. `None` unless exactly one such run explains the surplus.
     fn without_emptied(&self, mut parts: Vec<Part>) -> Option<Vec<Part>> {
         let count = parts.len().checked_sub(self.root.count.try_into().ok()?)?;
         let size = size_of_all(&parts).checked_sub(self.root.size)?;
@@ -150,7 +151,7 @@ impl Survey {
         Some(parts)
     }
 
-    /// As [`Survey::contiguous`], continued behind each gap.
+    /// Like [`Survey::contiguous`], but continues after each gap.
     pub(super) fn covering(&self, start: Offset) -> Vec<Part> {
         let mut parts = self.contiguous(start);
         loop {
@@ -164,7 +165,8 @@ impl Survey {
         }
     }
 
-    /// The longest sequence without a gap from `start`. In a compacted topic, it could revive a key.
+    /// Returns the longest sequence of objects without a gap from `start`. Unsafe for a compacted topic, where it
+    /// could revive a deleted key.
     pub(super) fn contiguous(&self, start: Offset) -> Vec<Part> {
         let (mut sorted, mut by_end) = (self.objects.clone(), BTreeMap::new());
         sorted.sort_by_key(|it| it.end);
@@ -184,7 +186,8 @@ fn size_of_all(parts: &[Part]) -> u64 {
     parts.iter().map(|it| it.size).sum()
 }
 
-/// Verifies all of it, because an upload that failed its read-back stays in the folder until the next sweep.
+/// Builds the summary of a data object from its bytes. Verifies every block, because an upload that failed its read-back stays
+/// in the folder until the next sweep.
 fn summarise(
     id: ObjectId,
     bytes: &[u8],
@@ -209,7 +212,7 @@ mod tests {
     use crate::storage::remote::Folder;
     use crate::types::{LeaderEpoch, Uuid};
 
-    /// Of a root for the offsets 0 to 30. Objects come newest first, and have a byte for each offset.
+    /// Builds a survey for a root of the offsets 0 to 30. `objects` are offset ranges, newest first, with one byte per offset.
     fn survey(count: u64, size: u64, objects: &[(i64, i64)]) -> Survey {
         let folder = Folder { cluster_id: Uuid::ZERO, topic_id: Uuid::ZERO, partition: 0 };
         let part = |&(base, end): &(i64, i64)| Part {

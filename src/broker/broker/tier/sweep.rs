@@ -1,8 +1,10 @@
-//! Deletes the objects of a partition that no root needs. It is the only deletion, whatever has left them.
+//! The sweep: deletes the objects of a partition that no root needs. It is the only way in which a partition's objects
+//! are deleted, whatever left them behind.
 //!
-//! Invariant (INV-34): an object is deleted only if a committed row has reached its generation and does not refer to it.
-//! No later row can then, so even a deposed leader sweeps safely. That row is older than `remote.log.delete.delay.ms`,
-//! so readers of earlier rows have finished. The roots that backups have pinned stay too, with their objects.
+//! Invariant (INV-34): an object is deleted only if a committed `Tier` metadata row has reached its generation and
+//! does not refer to it. No later row can refer to it then, so even a deposed leader sweeps safely. That row is
+//! older than `remote.log.delete.delay.ms`, so readers of earlier rows have finished. The roots that backups have
+//! pinned stay too, with their objects.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,12 +16,13 @@ use crate::types::log::debug;
 use crate::types::probes::{mark, regressed};
 use crate::types::time;
 
-/// A sweep lists every object, so a large partition waits longer for it.
+/// The delay before a sweep, per object of the partition. A sweep lists every object, so large
+/// partitions are swept less often.
 const WAIT_PER_OBJECT_MS: u64 = if cfg!(feature = "simulation") { 1 } else { 100 };
 const WAIT_MAX: Duration = Duration::from_hours(1);
-/// Without a commit, a sweep for late uploads comes after so many delete delays: a day by default.
+/// The number of delete delays after which an idle partition is swept for late uploads: a day by default.
 const IDLE_DELAYS: u32 = 288;
-/// Likewise while a backup keeps objects: an hour.
+/// The number of delete delays between sweeps while a backup keeps unreferenced objects: an hour by default.
 const PINNED_DELAYS: u32 = 12;
 const IDLE_MIN: Duration = Duration::from_secs(20);
 
@@ -39,7 +42,8 @@ impl Lead {
         Ok(false)
     }
 
-    /// The objects of the pinned roots other than the row's. `None` while a pin is being written.
+    /// Returns the objects that backups have pinned through roots other than that of `row`. `None`
+    /// while a pin is being written.
     async fn pinned(&self, row: &Tier) -> Result<Option<BTreeSet<ObjectId>>> {
         let Some(pins) = self.tiering.pins().await? else { return Ok(None) };
         let (id, mut pinned) = (self.partition.id(), BTreeSet::new());

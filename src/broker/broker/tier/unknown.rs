@@ -1,6 +1,7 @@
-//! Finds the objects of partitions that older metadata has forgotten, or does not know to be tiered.
+//! Finds the objects of partitions that restored older metadata has forgotten, or does not know to be tiered.
 //!
-//! Metadata goes back only while brokers are stopped, so the broker that purges lists the cluster's folder once per process.
+//! Metadata reverts only while brokers are stopped, so the broker that purges deleted topics lists the
+//! cluster's folder once per process.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::types::log::warn;
 use crate::types::tasks::sleep;
 use crate::types::text::count;
 
-/// In task intervals.
+/// The task intervals to wait after a failed listing of the cluster's folder.
 const RETRY_AFTER: u32 = 60;
 const NAMED_MAX: usize = 5;
 
@@ -49,7 +50,8 @@ pub(super) async fn watch(tiering: Arc<Tiering>) {
 }
 
 impl Tiering {
-    /// A topic may be created or purged during the listing, so it must be unknown both `before` and after.
+    /// Lists the partitions that have a root in the bucket but no tier metadata. A topic may be created or purged during the
+    /// listing, so it must be unknown both in `before` and afterwards.
     async fn find_unknown(&self, before: &MetadataImage) -> Result<BTreeSet<TopicIdPartition>> {
         let listed = self.bucket()?.list(&self.cluster_id.to_string()).await?;
         let objects = listed.into_iter().filter_map(|it| Folder::find(self.cluster_id, &it.name));
@@ -67,7 +69,8 @@ impl Tiering {
         Ok(found)
     }
 
-    /// Names topics by id, because the caller may not describe them.
+    /// Describes the partitions with unknown objects, if any. Names topics by id, because the caller may lack
+    /// permission to describe them.
     pub(super) fn describe_unknown(&self) -> Option<String> {
         let unknown = self.unknown.lock();
         let mut topics = Vec::from_iter(unknown.iter().map(|it| it.topic_id));

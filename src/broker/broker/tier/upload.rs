@@ -1,4 +1,5 @@
-//! Uploads closed segments whose transactions have ended, and copies the objects that a clone or a restore has borrowed.
+//! Uploads closed segments whose transactions have ended, and copies the objects that a cloned or restored partition still
+//! borrows from another folder.
 //!
 //! Replicas roll at different offsets, so an upload begins at the end of the tier, wherever that is in a segment.
 
@@ -11,11 +12,11 @@ use crate::types::log::{debug, error};
 use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, Offset, time};
 
-/// Of one commit, so that a backlog is evicted as it is uploaded.
+/// The most objects uploaded for one commit, so that a backlog can be evicted while it is being uploaded.
 const OBJECTS_MAX: usize = 8;
 
 impl Lead {
-    /// Returns whether more is due.
+    /// Uploads and commits the segments that are due. Returns true if more are due.
     pub(super) async fn upload(&mut self) -> Result<bool> {
         let (row, log) = (self.row()?, self.log().clone());
         let from = row.live_root().map_or_else(|| log.first_offset(), |root| root.end);
@@ -66,15 +67,15 @@ impl Lead {
         Ok(next < until)
     }
 
-    /// Whether replicas may differ in the tombstones that they have removed. Below format level 6, only a log keeps a
-    /// trace of an earlier policy.
+    /// Returns true if the topic may ever have been compacted, so that replicas may differ in the tombstones that they
+    /// have removed. Below format level 6, only the log keeps a trace of an earlier cleanup policy.
     pub(super) fn may_be_compacted(&self) -> bool {
         let image = self.tiering.publication.image();
         image.was_ever_compacted(self.folder.topic_id) || self.log().has_been_compacted()
     }
 
-    /// No follower has deleted records from here on. One may be ahead of this log by its own retention or by a trim that
-    /// timed out, and would lead with a gap if the tier ended below its start.
+    /// Returns an offset from which on no follower has deleted records. A follower's log may start later than this one,
+    /// through its own retention or a trim that timed out, and it would lead with a gap if the tier ended below its start.
     async fn deleted_end(&self, from: Offset, spans: &[Span]) -> Result<Offset> {
         let partition = self.partition.clone();
         let start = off_worker(move || Ok(partition.highest_follower_start())).await?;
@@ -102,7 +103,8 @@ impl Lead {
         due.last().map_or(0, |span| span.offsets.end)
     }
 
-    /// An object ends with its segment, so retention is as exact as on a local log.
+    /// Uploads one data object from offset `from` to the segment end `end`. Objects end with their segment, so that
+    /// retention is as exact as on a local log.
     async fn upload_object(&mut self, from: Offset, end: Offset, until: Offset) -> Result<Part> {
         let tiering = self.tiering.clone();
         let _memory = tiering.uploads.acquire().await;
@@ -122,8 +124,8 @@ impl Lead {
         self.put_data(&id, bytes).await.map(|()| part)
     }
 
-    /// Neither this log nor a root in the bucket has the records from `from` on. An operator has accepted their loss, or a
-    /// follower's retention has deleted them during the first upload. Consumers skip them.
+    /// Commits an empty object for the offsets from `from` on that neither this log nor the bucket has, so that consumers
+    /// skip them. An operator has accepted their loss, or a follower's retention deleted them during the first upload.
     async fn skip_gap(&mut self, from: Offset) -> Result<()> {
         self.verify().await?;
         let (row, to) = (self.row()?, self.log().start_offset());
@@ -144,7 +146,8 @@ impl Lead {
         Ok(())
     }
 
-    /// Copies the next object of another cluster or topic into the own folder. Returns whether there was one.
+    /// Copies the next object borrowed from another cluster or topic into this partition's folder.
+    /// Returns true if there was one.
     pub(super) async fn copy_borrowed(&mut self) -> Result<bool> {
         let row = self.row()?;
         let from = self.progress.borrowed.start.max(row.start);
