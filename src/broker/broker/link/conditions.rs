@@ -1,4 +1,5 @@
-//! What is wrong with links. A leader reports its stalled copies, and the link coordinator all the rest.
+//! Health conditions of cluster links. Partition leaders report their stalled mirrors; the link coordinator
+//! reports the other problems.
 
 use std::sync::Weak;
 
@@ -8,7 +9,7 @@ use crate::broker::Broker;
 use crate::broker::conditions::{Observation, Observations, Scope, kinds};
 use crate::metadata::link::MirrorState;
 
-/// For each link. `kontiki link describe` has the others.
+/// The most sync problems reported as conditions per link. `kontiki link describe` shows the rest.
 const NOTES_MAX: usize = 5;
 
 impl Broker {

@@ -1,4 +1,5 @@
-//! The ACLs with which a link stops writes at its source. It lifts only those that it has set.
+//! Fences: the ACLs with which a cluster link stops writes to topics at its source. A link removes only
+//! the fences that it has set.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,8 @@ use crate::metadata::link::ADDITIONS_LEVEL;
 use crate::protocol::ErrorCode;
 
 impl Broker {
-    /// Format level 6 cannot record fences, so all count as the link's there.
+    /// Returns those of `topics` that `link` itself has fenced at the source. Format level 6 cannot record
+    /// fences, so it returns all.
     pub(super) fn own_fences(&self, link: &str, topics: &[String]) -> BTreeSet<String> {
         let (image, all) = (self.image(), topics.iter().cloned().collect());
         if image.format_level() < ADDITIONS_LEVEL {

@@ -1,4 +1,5 @@
-//! Looks at a source before a link is created or altered: what would be mirrored, what would not, and what stands in the way.
+//! Inspects a source cluster before a link is created or altered: what would be mirrored, what would not,
+//! and what prevents the link.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,20 +27,20 @@ use crate::types::{TopicIdPartition, time};
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct InspectSource {
     pub access: SourceAccess,
-    /// `None` asks only for the cluster id.
+    /// The link options to evaluate. If `None`, only the source's cluster id is looked up.
     pub options: Option<LinkOptions>,
-    /// Local topics that may have records.
+    /// The local topics that may become mirrors although they have records, as when a link is reversed.
     pub taken_over: Vec<String>,
 }
 
-/// What an inspection can have from format level 7 on.
+/// A request to inspect a source cluster, with the fields that format level 7 adds to [`InspectSource`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct InspectSourceV2 {
     pub asked: InspectSource,
     pub options: AddedOptions,
-    /// The link that is altered. Its address and credentials apply unless others are given.
+    /// The name of the link being altered, if any. Its address and credentials apply unless the request gives others.
     pub link: Option<String>,
-    /// Its topics are selected anew, as for a new link.
+    /// If true, the link's topics are selected again, as for a new link.
     pub selects: bool,
 }
 
@@ -60,11 +61,11 @@ pub type Factors = Vec<usize>;
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Inspection {
     pub cluster_id: String,
-    /// Those that are to become mirrors.
+    /// The source topics that would become mirrors.
     pub topics: Vec<InspectedTopic>,
     pub group_count: usize,
     pub acl_count: usize,
-    /// Each problem is a reason to refuse the link.
+    /// The findings of the inspection. Each note marked as a problem is a reason to refuse the link.
     pub notes: Vec<Note>,
     /// The empty local topics that become mirrors.
     pub adopted: BTreeMap<String, Start>,
@@ -74,7 +75,7 @@ pub struct Inspection {
 pub struct InspectedTopic {
     pub name: String,
     pub partitions: usize,
-    /// Of one replica.
+    /// The size in bytes of one replica of all the topic's partitions, if the source reports it.
     pub size: Option<u64>,
 }
 
@@ -106,7 +107,7 @@ impl Broker {
         })
     }
 
-    /// The link as it would be, and its options so far.
+    /// Returns the link as it would be after `call`, and the link's options before the change.
     fn inspected_link(&self, call: &InspectSourceV2) -> Result<(Link, LinkOptions), Refusal> {
         let (asked, image) = (&call.asked, self.image());
         let mut link = match &call.link {
@@ -291,7 +292,8 @@ async fn inspect_topics(
     Ok(())
 }
 
-/// Every broker is asked for its groups, so this finds one that this cluster cannot reach.
+/// Inspects the source's consumer groups. Every source broker is asked, so this also finds brokers that
+/// this cluster cannot reach.
 async fn inspect_groups(
     source: &Source,
     plan: &Plan<'_>,

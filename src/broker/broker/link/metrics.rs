@@ -17,7 +17,7 @@ use crate::types::{TimestampMs, time};
 #[derive(Debug, Default)]
 pub(in crate::broker) struct LinkMetrics(pub(in crate::broker) OnceLock<Weak<Broker>>);
 
-/// Of one link on this broker.
+/// The metric values of one link on this broker.
 #[derive(Default)]
 struct Figures {
     states: BTreeMap<MirrorState, usize>,
@@ -26,7 +26,7 @@ struct Figures {
     stalled: usize,
     skipped: i64,
     copied_bytes: u64,
-    /// Only on the link coordinator.
+    /// The metrics of the link's metadata sync. `None` unless this broker is the link coordinator.
     sync: Option<SyncFigures>,
 }
 
@@ -38,7 +38,7 @@ struct SyncFigures {
 }
 
 impl Figures {
-    /// Takes no partition's lock, so a hung disk cannot delay a scrape.
+    /// Collects the metric values of one link. Takes no partition's lock, so a hung disk cannot delay a scrape.
     fn of(broker: &Broker, view: &View, running: &Running) -> Self {
         let now_ms = time::wall_ms();
         let mut own =

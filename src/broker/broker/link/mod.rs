@@ -44,7 +44,7 @@ use crate::types::{TimestampMs, TopicId, TopicIdPartition, TopicPartition, time}
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// An image that the local partitions have followed, with its link tables.
+/// A metadata image that has been applied to the local partitions, with its link and mirror tables.
 #[derive(Debug, Clone, Default)]
 pub(super) struct View {
     pub(super) image: Arc<MetadataImage>,
@@ -82,16 +82,17 @@ pub(super) struct Links {
     running: Mutex<BTreeMap<String, Arc<Running>>>,
 }
 
-/// What the tasks of one link share. A new one takes its place when the link's source changes.
+/// The state shared by the tasks of one link. It is replaced when the source's address, credentials or cluster id change.
 #[derive(Debug)]
 struct Running {
     name: String,
-    /// Only the address, credentials and cluster id are current.
+    /// The link as it was when this state was created. Only its address, credentials and cluster
+    /// id are sure to be current.
     link: Arc<Link>,
     source: Result<Arc<Source>, Refusal>,
     progress: Mutex<BTreeMap<TopicIdPartition, Weak<Mutex<Progress>>>>,
     copied_bytes: AtomicU64,
-    /// Held while a rollback writes to the source's partition.
+    /// One lock per source partition, held while a rollback writes to that partition.
     writers: Mutex<BTreeMap<TopicPartition, Arc<tokio::sync::Mutex<()>>>>,
     started_ms: TimestampMs,
     sync: SyncState,
@@ -102,12 +103,12 @@ impl Links {
         Self { make_connector, view: watch::Sender::default(), running: Mutex::default() }
     }
 
-    /// Ends all tasks. Call it once the reconciler has ended.
+    /// Ends all link tasks. Call it once the reconciler has ended.
     pub(super) fn stop(&self) {
         self.publish(&Arc::default(), &Mirrors::default());
     }
 
-    /// Called by the reconciler for every image.
+    /// Passes `image` and its mirror tables to the link tasks. The reconciler calls this for every image.
     pub(super) fn publish(&self, image: &Arc<MetadataImage>, mirrors: &Mirrors) {
         if mirrors.is_empty() {
             self.view.send_if_modified(|view| !std::mem::take(view).mirrors.is_empty());
@@ -145,7 +146,7 @@ impl Links {
     }
 }
 
-/// Ends when it is dropped.
+/// A spawned task that is aborted when this handle is dropped.
 struct Task(JoinHandle<()>);
 
 impl Drop for Task {
@@ -160,7 +161,7 @@ struct LinkTasks {
     sync: Option<Task>,
 }
 
-/// Starts and ends the tasks as links come and go.
+/// Starts and stops the tasks of each cluster link as links are created and deleted.
 pub(super) async fn supervise(broker: Weak<Broker>) {
     let Some(mut views) = broker.upgrade().map(|it| it.links.view.subscribe()) else { return };
     let (mut tasks, mut stopping) = (BTreeMap::<String, LinkTasks>::new(), None);
@@ -204,7 +205,7 @@ impl Broker {
         Plan { name, link, source, here, default_factor }
     }
 
-    /// Returns once every live broker has the result.
+    /// Submits `request` to the controller on behalf of `link`. Returns once every live broker has applied the result.
     async fn submit_for_link<R: Request>(
         &self,
         link: &str,
@@ -214,7 +215,7 @@ impl Broker {
         R::read_reply(&self.admin(&principal, request, CONTROLLER_TIMEOUT).await?)
     }
 
-    /// A view with everything that the controller had decided when this was called.
+    /// Returns a view of the links that includes everything the controller had committed when this was called.
     async fn current_link_view(&self) -> Result<View, Refusal> {
         let is_current = self.catch_up_with_controller(CONTROLLER_TIMEOUT).await;
         is_current.then(|| self.links.view()).ok_or_else(|| {
@@ -224,7 +225,7 @@ impl Broker {
         })
     }
 
-    /// Returns the row of each partition afterwards.
+    /// Sends updates of mirror partitions to the controller. Returns each partition's resulting metadata row.
     async fn update_mirrors(
         &self,
         updates: Vec<MirrorUpdate>,

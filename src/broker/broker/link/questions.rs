@@ -1,7 +1,8 @@
-//! What the commands of a cut-over ask of a link's source. They go through a broker, because only brokers have its
-//! credentials.
+//! The requests (questions) that cut-over commands send to a link's source cluster. They go through a broker, because
+//! only brokers have the source's credentials.
 //!
-//! Invariant: a question reaches only the link's own mirror topics, and writes only to those that are rolled back.
+//! Invariant: a question reaches only the link's own mirror topics, and writes only to topics
+//! that are being rolled back.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,9 +19,9 @@ use crate::record::batches;
 use crate::types::tasks::timeout;
 use crate::types::{Offset, ProducerId, TopicPartition, time};
 
-/// For all requests of one question or inspection.
+/// The timeout for all requests to the source that belong to one [`Question`] or one inspection.
 pub const ANSWER_MAX: Duration = Duration::from_mins(5);
-/// After this, a write returns how far it came.
+/// After this time, a write to the source stops between two batches and returns the offset reached.
 const WRITE_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -36,10 +37,10 @@ pub enum Question {
         topics: Vec<String>,
         is_fenced: bool,
     },
-    /// Whether [`Question::SetFence`] would be allowed.
+    /// Checks whether the source would allow [`Question::SetFence`].
     CheckFence,
     NewProducer,
-    /// Batches of an idempotent producer, the first of which must get `offset`.
+    /// Writes batches of an idempotent producer to a source partition. The first batch must be assigned `offset`.
     Write {
         partition: TopicPartition,
         offset: Offset,
@@ -58,7 +59,8 @@ pub enum Question {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Answer {
-    /// Of every partition that the source has. A topic that cannot be read has an error for partition 0.
+    /// The offsets of each source partition of the requested topics. A topic that cannot be read
+    /// has an error for partition 0.
     Ends(BTreeMap<TopicPartition, Result<SourceEnds, Refusal>>),
     Read(SourceRead),
     Producer(ProducerId, i16),
@@ -75,11 +77,11 @@ pub struct SourceEnds {
     pub high_watermark: Offset,
 }
 
-/// What a topic at the source demands of a writer.
+/// The configs and write fence of a source topic, which determine whether a rollback can write to it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct WriteRules {
     pub configs: BTreeMap<String, String>,
-    /// It has a fence that the link did not set.
+    /// True if the topic has a write fence that the link did not set, and so will not remove.
     pub stays_fenced: bool,
 }
 
@@ -130,7 +132,8 @@ impl Broker {
         Ok(rules)
     }
 
-    /// `metadata` belongs to the offsets of a commit.
+    /// Runs `question` against the source cluster of `link`. For a `Commit`, `metadata` holds the
+    /// metadata string of each offset.
     #[doc(hidden)]
     pub async fn ask_source(
         &self,

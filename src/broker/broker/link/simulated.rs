@@ -1,4 +1,4 @@
-//! What the simulator's operator does with a link, and sees of it.
+//! The link commands that the simulator issues as an operator, and the mirror state that it observes.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::metadata::MetadataImage;
 use crate::metadata::link::{Link, LinkOptions, Mirror, MirrorTopic, SourceAccess, Start};
 use crate::types::{HostPort, LeaderEpoch, Offset, TopicIdPartition};
 
-/// An empty list of topics stands for the whole link.
+/// An operator's command for a link. If its list of topics is empty, the command applies to the whole link.
 #[derive(Debug, Clone)]
 pub enum Command {
     Create { address: HostPort, cluster_id: String, settings: Vec<(&'static str, &'static str)> },
@@ -21,7 +21,8 @@ pub enum Command {
 }
 
 impl Command {
-    /// As `kontiki mirror resync --truncate`. `None` unless the topic is cut over.
+    /// Builds the equivalent of `kontiki mirror resync --truncate` for topic `name`. `None`
+    /// unless the topic is cut over.
     pub fn rejoin(image: &MetadataImage, name: &str) -> Option<Self> {
         let topic = image.topic(name)?;
         let ids = (0..)
@@ -42,6 +43,8 @@ impl Command {
         ))
     }
 
+    /// Converts the command into a controller request for `link`.
+    ///
     /// # Panics
     /// If a setting is invalid.
     pub fn request(self, link: &str) -> ControllerRequest {
@@ -84,18 +87,19 @@ impl Command {
     }
 }
 
-/// A mirror partition as the metadata has it.
+/// The state of a mirror partition according to the cluster metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MirrorFacts {
-    /// As `kontiki mirror list` prints it.
+    /// The name of the mirror's state, as `kontiki mirror list` prints it.
     pub state: &'static str,
     pub failure: Option<String>,
-    /// A resync is about to replace the topic.
+    /// True if a resync is about to replace the topic.
     pub is_pending: bool,
     pub skipped: i64,
-    /// The local leader epoch in which it last became a mirror.
+    /// The local leader epoch in which the partition last became a mirror.
     pub first_epoch: LeaderEpoch,
-    /// Of a complete cut-over: the end of the mirrored records, and the first offset of clients.
+    /// The end offset of the mirrored records, and the first offset that local clients write. `None` until
+    /// the cut-over is complete.
     pub cut_over: Option<(Offset, Offset)>,
 }
 

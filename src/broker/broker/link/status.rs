@@ -24,12 +24,12 @@ use crate::types::{NodeId, Offset, TimestampMs, TopicId, TopicIdPartition, Topic
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the copy of one partition knows.
+/// The progress of copying one mirror partition from its source.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Progress {
     pub source_start: Option<Offset>,
     pub source_end: Option<Offset>,
-    /// `None` if the last fetch reached the source's end.
+    /// The time since which the mirror has lagged behind its source. `None` if the last fetch reached the source's end.
     pub behind_since_ms: Option<TimestampMs>,
     pub converted: u64,
     pub problem: Option<String>,
@@ -46,7 +46,7 @@ pub struct LeaderReport {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct BrokerReport {
     pub(super) led: BTreeMap<TopicIdPartition, LeaderReport>,
-    /// Only from the link coordinator.
+    /// The status of the link's metadata sync. `None` unless the reporting broker is the link coordinator.
     sync: Option<SyncStatus>,
 }
 
@@ -65,7 +65,7 @@ impl PeerCall for ReportLink {
     }
 }
 
-/// Holds no credentials.
+/// The status of a cluster link and its mirrors, as shown to clients. Holds no credentials.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct LinkStatus {
     pub name: String,
@@ -76,27 +76,28 @@ pub struct LinkStatus {
     pub is_paused: bool,
     pub is_cut_over: bool,
     pub pending: Vec<String>,
-    /// `None` if the link coordinator does not answer, or has not reached the source yet.
+    /// The status of the metadata sync. `None` if the link coordinator does not answer, or has
+    /// not reached the source yet.
     pub sync: Option<SyncStatus>,
-    /// In the order of their names.
+    /// The link's mirror partitions, sorted by topic name and partition.
     pub mirrors: Vec<MirrorStatus>,
-    /// The topics that the caller may not describe.
+    /// The number of mirror topics omitted because the caller may not describe them.
     pub hidden_topics: usize,
     /// The ACLs that were copied, and have been removed here since the cut-over.
     pub revoked_acls: Vec<AclBinding>,
-    /// Sent beside this frozen layout.
+    /// The fields added in format level 7. They are sent separately, because this struct's layout is frozen.
     #[serde(skip)]
     pub added: AddedStatus,
 }
 
-/// What a status has from format level 7 on.
+/// The fields that format level 7 adds to a [`LinkStatus`].
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct AddedStatus {
     /// The topics that this link has fenced at the source.
     pub fenced: Vec<String>,
     /// The topics that were cut over and then deleted here. They may have been created again.
     pub deleted: Vec<String>,
-    /// The copies that were changed or removed here since the cut-over.
+    /// The copied users, quotas and group configs that were changed or removed in this cluster since the cut-over.
     pub changed_settings: Vec<(Setting, LinkedSetting)>,
 }
 
@@ -105,14 +106,15 @@ pub struct MirrorStatus {
     pub name: TopicPartition,
     pub topic_id: TopicId,
     pub state: MirrorState,
-    /// `None` without a leader that answers.
+    /// The offsets and copy progress that the mirror's leader reports. `None` if no leader answers.
     pub leader: Option<LeaderReport>,
     pub source_end: Option<Offset>,
     pub failure: Option<String>,
     pub skipped: i64,
     pub converted: u64,
     pub cut_over: Option<CutOver>,
-    /// After the cut-over, its time.
+    /// The last recorded time at which the mirror was up to date with its source. After the cut-over,
+    /// the time of the cut-over.
     pub current_ms: TimestampMs,
 }
 
@@ -156,7 +158,8 @@ impl Broker {
         })?
     }
 
-    /// The reports of all brokers that answer, as one.
+    /// Asks the link coordinator and the leaders of the mirrors of link `name` for reports, and
+    /// merges those that arrive.
     pub(super) async fn gather_link(&self, view: &View, name: &str) -> BrokerReport {
         let leaders =
             view.partitions_of(name).filter_map(|(id, _)| view.image.partition(id)?.leader.known());
@@ -170,7 +173,7 @@ impl Broker {
         all
     }
 
-    /// A broker that is starting may not know a link that exists.
+    /// Fails while this broker is starting, because its metadata may still lack links that exist.
     #[doc(hidden)]
     pub fn check_knows_links(&self) -> Result<(), Refusal> {
         match self.signals.phase() {
@@ -262,7 +265,8 @@ impl MirrorStatus {
 }
 
 impl LinkStatus {
-    /// The mirror topics that the patterns select, or all, in order.
+    /// Returns the sorted names of the mirror topics that match the patterns in `topics`, or all if `topics` is empty.
+    /// Fails if a pattern matches nothing.
     pub fn choose(&self, topics: &[String]) -> Result<Vec<String>, Refusal> {
         let all: BTreeSet<&str> = self.mirrors.iter().map(|it| &*it.name.topic).gather();
         if let Some(unknown) =
@@ -279,7 +283,7 @@ impl LinkStatus {
         Ok(chosen.map(str::to_owned).collect())
     }
 
-    /// `topics` must be in order.
+    /// Returns the mirror partitions of `topics`, which must be sorted.
     pub fn mirrors_of<'a>(
         &'a self,
         topics: &'a [String],

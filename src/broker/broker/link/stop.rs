@@ -1,8 +1,8 @@
 //! Completes the cut-over of the mirror partitions that this broker leads.
 //!
 //! Once its log is committed, the leader records its end. It then aborts the source's open transactions (INV-30), and
-//! records the end of their markers. Each step follows from the row and the log, so a new leader continues
-//! where the last one stopped.
+//! records the end of their markers. Each step follows from the partition's metadata row and its log, so a new leader
+//! continues where the last one stopped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +16,9 @@ use crate::types::log::{info, warn};
 use crate::types::probes::regressed;
 use crate::types::tasks::timeout;
 
-/// Between two looks at partitions that wait for their followers.
+/// The interval between checks of the partitions whose cut-over waits for their followers.
 const POLL: Duration = Duration::from_millis(20);
-/// Aborted transactions that a row lists.
+/// The most aborted transactions listed in the cut-over metadata of a partition.
 const LISTED_MAX: usize = 100;
 
 pub(super) async fn run(broker: Arc<Broker>) {
@@ -60,7 +60,7 @@ fn stopping(broker: &Broker, view: &View) -> Vec<(Arc<Partition>, LeaderEpoch)> 
     led.collect()
 }
 
-/// The next row, if the partition is ready for one.
+/// Advances the cut-over of a partition. Returns its next metadata row, or `None` if there is nothing to record yet.
 fn step(partition: &Partition, epoch: LeaderEpoch) -> Option<Mirror> {
     let role =
         partition.mirror().filter(|it| !it.topic.intent.follows() && !partition.is_blocked())?;

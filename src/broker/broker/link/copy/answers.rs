@@ -1,4 +1,4 @@
-//! What the copier does with the answers of the source and of the controller.
+//! Handles the responses that a link's copier receives from the source cluster and from the controller.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,13 +13,15 @@ use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{FetchResponse, Records};
 use crate::types::{LeaderEpoch, TopicId, TopicIdPartition, time};
 
-/// After a failed request to a source broker, and after the controller did not take a row.
+/// The backoff after a failed request to a source broker, or after the controller did not accept a
+/// mirror's metadata update.
 const RETRY: Duration = Duration::from_millis(200);
-/// After a fetch that brought nothing, so that a source which answers at once is not asked in a busy loop.
+/// The pause after a fetch that appended nothing, so that a source which answers at once is not polled in a busy loop.
 const EMPTY_PAUSE: Duration = Duration::from_millis(2);
-/// The longest pause that a source's quota or the link's limit can ask for at a time.
+/// The longest pause between fetches that the source's quota throttling can impose.
 const THROTTLE_MAX: Duration = Duration::from_secs(30);
-/// A deposed leader can serve old metadata for this many times longer than a deleted topic is doubted.
+/// Multiplies the time for which the source must report an older leader epoch before the mirror fails, compared with a
+/// deleted topic. A deposed leader can serve stale metadata for that long.
 const EPOCH_PATIENCE: u32 = 6;
 
 impl Copier {
@@ -105,7 +107,8 @@ impl Copier {
         self.lanes.retain(|broker, lane| lane.is_busy || used.contains(broker));
     }
 
-    /// The cursor that an entry of a response is for, unless it has moved on since the request.
+    /// Returns the cursor of a partition in a response. `None` if the cursor was removed or reset
+    /// since the request was sent.
     fn cursor(
         &mut self,
         asked: &Asked,
@@ -116,7 +119,7 @@ impl Copier {
         self.cursors.get_mut(&id).filter(|it| asked.tickets.get(&id) == Some(&it.ticket))
     }
 
-    /// Returns the pause before the lane's next request.
+    /// Handles a response from source broker `broker`. Returns the pause before the next request to that broker.
     fn on_answer(
         &mut self,
         broker: i32,
@@ -201,7 +204,7 @@ impl Copier {
         }
     }
 
-    /// Returns the bytes appended.
+    /// Appends the records of a fetch response to their mirror partitions. Returns the number of bytes appended.
     fn on_fetched(&mut self, asked: &Asked, response: FetchResponse) -> usize {
         let (mut received, mut appended) = (0, 0);
         for topic in response.responses {

@@ -1,7 +1,8 @@
-//! How far the copy of one partition is, under one leader epoch here.
+//! The copy position and state of one mirror partition, within one local leader epoch.
 //!
-//! Invariant: nothing is appended or deleted until the log was checked against the source's current leader, on the
-//! current connection. Nothing is appended until the row has the batch's source epoch.
+//! Invariant: nothing is appended or deleted until the log was checked against the source's current leader,
+//! on the current connection. No batch is appended until its source leader epoch is recorded in the
+//! partition's `Mirror` metadata row.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,16 +22,18 @@ use crate::record::{BatchHeader, FOREIGN_OFFSET_MAX, ForeignBatches};
 use crate::types::log::{error, warn};
 use crate::types::{LeaderEpoch, Offset, TimestampMs, TopicId, time};
 
-/// After a problem that another source leader does not solve.
+/// The backoff after a problem that a change of the source's leader would not solve.
 const RETRY: Duration = Duration::from_millis(500);
-/// Metadata may be old, so a suspicion must last this long.
+/// How long the source's metadata must indicate a failure, such as a deleted topic, before the mirror fails.
+/// The metadata may be stale.
 const DOUBT: Duration = Duration::from_secs(5);
-/// A source may return nothing for a moment. A gap at its end must last this long, and for this many answers.
+/// The time and the number of empty fetch responses after which an offset gap at the end of the source's log is
+/// accepted as real. A source may return nothing for a moment.
 const GAP_PROOF: (Duration, u32) = (Duration::from_secs(2), 3);
-/// The least time between two writes of a row that only refresh its bookkeeping.
+/// The least time between two updates of a mirror's metadata row that only refresh its timestamp and counters.
 const BOOKKEEPING_MS: TimestampMs = 10_000;
 
-/// Changes whenever an answer in flight would no longer apply.
+/// Identifies the state of a cursor. It changes whenever a response in flight would no longer apply to the cursor.
 pub(super) type Ticket = u64;
 
 fn new_ticket() -> Ticket {
@@ -40,28 +43,29 @@ fn new_ticket() -> Ticket {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// Asks where the source epoch of the last batch ends.
+    /// Asks the source for the end offset of the leader epoch of the last mirrored batch (OffsetForLeaderEpoch).
     Epoch,
-    /// Fetches the last batch again.
+    /// Fetches the last mirrored batch again, to compare it with the local copy.
     Compare,
     Copy,
-    /// Asks for the source's log start, because this offset was out of range.
+    /// Asks for the source's log start offset, because a fetch at this offset was out of range.
     OutOfRange(Offset),
 }
 
-/// Whether a gap in the source's offsets can come from compaction, if the mirror itself is not compacted. Redpanda
-/// leaves gaps in other topics too.
+/// Whether the source topic is compacted, which would explain a gap in its offsets. Matters only if the mirror itself
+/// is not compacted. Redpanda also leaves gaps in topics that are not compacted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Compaction {
     Unknown,
-    /// The source is asked, because the mirror's configs may be as old as its records.
+    /// The source's `cleanup.policy` is being requested, because the mirror's configs may
+    /// be as outdated as its records.
     Asked,
     Known(bool),
 }
 
 pub(super) enum Trouble {
     Failed(Failure),
-    /// The source's leader may have changed.
+    /// A problem at the source. The partition's leader there may have changed, so it is looked up again.
     Source(String),
     Local(String),
 }
@@ -78,24 +82,26 @@ pub(super) struct Cursor {
     pub(super) topic: Arc<MirrorTopic>,
     pub(super) progress: Arc<Mutex<Progress>>,
     pub(super) ticket: Ticket,
-    /// With the topic's id at the source.
+    /// The partition's leader and the topic's id in the source cluster. `None` until they are known.
     pub(super) route: Option<(Leader, TopicId)>,
     pub(super) stage: Stage,
-    /// The copier's turn of its last append.
+    /// The copier's `turn` counter at this partition's last append. Partitions with lower values are fetched first.
     pub(super) served: u64,
-    /// When it was last checked or fetched.
+    /// When the partition was last checked against the source or fetched.
     pub(super) heard_at: Instant,
     pub(super) compaction: Compaction,
     row: Mirror,
-    /// The source's log start, as far as it applies here.
+    /// The source's log start offset, up to which local records are deleted. Advances only if the mirror
+    /// follows that offset or is empty.
     start: Offset,
-    /// The source has deleted all before it.
+    /// The lowest offset to fetch, because the source has deleted all records before it.
     resume_at: Offset,
     retry_at: Instant,
     doubt_since: Option<Instant>,
-    /// Since when, in how many answers, and up to where the source has returned nothing.
+    /// A suspected gap at the end of the source's log: when it was first seen, the number of empty responses
+    /// since, and its end offset.
     gap: Option<(Instant, u32, Offset)>,
-    /// The end and size of each append above the high watermark.
+    /// The end offset and the size in bytes of each append above the high watermark.
     uncommitted: VecDeque<(Offset, usize)>,
     // What the row is to get.
     new_epochs: Option<SourceEpochs>,
@@ -148,19 +154,19 @@ impl Cursor {
         self.partition.log().end_offset()
     }
 
-    /// Of the source's leader.
+    /// Returns the leader epoch of the partition's leader at the source, or `NONE` if that leader is unknown.
     pub(super) fn source_epoch(&self) -> LeaderEpoch {
         self.route.map_or(LeaderEpoch::NONE, |(leader, _)| leader.epoch)
     }
 
-    /// The source epoch of the last batch, if it has one.
+    /// Returns the source's leader epoch for the last mirrored batch, if it is known.
     pub(super) fn last_epoch(&self) -> Option<LeaderEpoch> {
         let last = self.end() - 1;
         let local = self.partition.log().epoch_of(last).unwrap_or(self.leader_epoch);
         self.row.source_epochs.at(last, local).filter(|epoch| epoch.0 >= 0)
     }
 
-    /// Has the log checked against the source again.
+    /// Restarts the check of the local log against the source, and invalidates the responses in flight.
     pub(super) fn recheck(&mut self) {
         (self.ticket, self.stage, self.resume_at, self.gap) = (new_ticket(), Stage::Epoch, 0, None);
     }
@@ -193,7 +199,8 @@ impl Cursor {
         progress.problem = Some(problem);
     }
 
-    /// Metadata suggests `failure`. `patience` multiplies the time for which it must do so.
+    /// Notes that the source's metadata indicates `failure`. The mirror fails once that has lasted
+    /// `patience` times [`DOUBT`].
     pub(super) fn suspect(&mut self, failure: Failure, patience: u32) {
         let since = *self.doubt_since.get_or_insert_with(time::now);
         self.on_trouble(Trouble::Source(format!("it seems that {failure}")));
@@ -209,7 +216,8 @@ impl Cursor {
         self.doubt_since = None;
     }
 
-    /// Takes a row from the metadata or from the controller, unless a newer one is known.
+    /// Adopts the partition's metadata row from the image or from a controller reply, unless the
+    /// known row is at least as new.
     pub(super) fn on_row(&mut self, row: &Mirror) {
         if row.version > self.row.version {
             self.row = row.clone();
@@ -218,7 +226,7 @@ impl Cursor {
         }
     }
 
-    /// The row that the controller must get, if any.
+    /// Returns the updated metadata row to send to the controller, or `None` if no update is due.
     pub(super) fn update(&self) -> Option<Mirror> {
         let settings = self.partition.log().settings();
         let age_ms = self.current_ms - self.row.current_ms;
@@ -237,7 +245,8 @@ impl Cursor {
         })
     }
 
-    /// Whether a request may include it. Its followers may lack up to `uncommitted_max` bytes.
+    /// Returns true if the next request to the source may include this partition. Copying pauses once `uncommitted_max`
+    /// bytes are above the high watermark.
     pub(super) fn is_ready(&mut self, now: Instant, uncommitted_max: usize) -> bool {
         let waits =
             self.failure.is_some() || self.row.failure.is_some() || self.new_epochs.is_some();
@@ -276,7 +285,8 @@ impl Cursor {
         if self.stage == Stage::Compare { self.end() - 1 } else { self.end().max(self.resume_at) }
     }
 
-    /// The source's log starts at `start`, and the offset `asked` was out of range.
+    /// Handles the source's log start offset `start`, which was requested because a fetch at offset
+    /// `asked` was out of range.
     pub(super) fn on_start(&mut self, asked: Offset, start: Offset) -> Result<(), Trouble> {
         let end = self.end();
         if asked < start && start <= FOREIGN_OFFSET_MAX {
@@ -291,7 +301,8 @@ impl Cursor {
         }
     }
 
-    /// `is_starved`: earlier partitions took room in the response. Returns the bytes appended.
+    /// Handles this partition's part of a fetch response, and returns the bytes appended. `is_starved` is true if
+    /// earlier partitions took up room in the response.
     pub(super) fn on_fetched(
         &mut self,
         answer: FetchPartitionResponse,
@@ -362,7 +373,8 @@ impl Cursor {
         read.map_err(|error| Trouble::Local(error.to_string())).map(|()| bytes)
     }
 
-    /// Where a gap at the source's end ends, or 0. Only compaction leaves one (KAFKA-17076).
+    /// Returns the end offset of a confirmed gap at the end of the source's log, or 0. Only compaction leaves
+    /// such a gap (KAFKA-17076).
     fn proven_gap(&mut self, is_silent: bool, is_starved: bool, high_watermark: Offset) -> Offset {
         if !is_silent || !self.partition.log().settings().cleanup_policy.compact {
             self.gap = None;

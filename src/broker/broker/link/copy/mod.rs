@@ -24,41 +24,43 @@ use crate::protocol::kafka::{FetchResponse, ListOffsetsResponse, OffsetForLeader
 use crate::types::tasks::sleep;
 use crate::types::{Backoff, HostPort, TimestampMs, TopicId, TopicIdPartition, time};
 
-/// Between two requests for metadata while some partition has no source leader.
+/// The backoff between metadata requests to the source while the source leader of some partition is unknown.
 const REROUTE: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
 struct Copier {
     broker: Arc<Broker>,
     running: Arc<Running>,
     cursors: BTreeMap<TopicIdPartition, Cursor>,
-    /// By the source's broker id.
+    /// The connection to each source broker, keyed by its broker id.
     lanes: BTreeMap<i32, Lane>,
     in_flight: FuturesUnordered<BoxFuture<'static, Done>>,
-    /// When metadata last arrived, and the pause before the next request. `None` while one is in flight.
+    /// When the source's metadata last arrived, and the pause before the next metadata request. `None`
+    /// while a request is in flight.
     routed: Option<(Instant, Duration)>,
     reroute: Backoff,
-    /// When rows may be sent to the controller next. `None` while some are in flight.
+    /// The earliest time for the next update of mirror metadata at the controller. `None` while an update is in flight.
     update_at: Option<Instant>,
-    /// This broker's share of the link's limit.
+    /// This broker's share of the link's bandwidth limit. `None` if the link has no limit.
     bytes_per_second: Option<u64>,
     fetch_at: Instant,
-    /// Counts appends, to order partitions by their last one.
+    /// A counter that increases with each fetched partition, used to order partitions by their last append.
     turn: u64,
 }
 
-/// The requests to one source broker.
+/// The connection to one source broker, which carries one request at a time.
 struct Lane {
     address: HostPort,
-    /// `None` until it is connected, and while a request is in flight.
+    /// The connection to the source broker. `None` until it is established, and while a request is in flight.
     channel: Option<Channel>,
     is_busy: bool,
     ready_at: Instant,
 }
 
-/// The partitions of one request.
+/// The partitions in one request to the source, kept to match the response to their cursors.
 #[derive(Default)]
 struct Asked {
-    /// The state of each cursor that the answer is for.
+    /// Each cursor's ticket when the request was sent. The response is ignored for a cursor whose
+    /// ticket has changed since.
     tickets: BTreeMap<TopicIdPartition, cursor::Ticket>,
     by_name: BTreeMap<Arc<str>, TopicId>,
     by_source_id: BTreeMap<TopicId, TopicId>,
@@ -73,7 +75,8 @@ enum Answer {
 }
 
 enum Done {
-    /// With whether the source compacts each topic that asked.
+    /// A metadata request ended: the requested topics, the source's layout, and whether the source compacts each
+    /// topic whose cursor asked.
     Routed(Vec<String>, Result<Layout, Refusal>, BTreeMap<String, bool>),
     Updated(Vec<TopicIdPartition>, Result<Vec<Option<Mirror>>, Refusal>),
     Lane(i32, Asked, Result<(Channel, Answer), Refusal>),

@@ -1,4 +1,4 @@
-//! What the copier asks of the source and of the controller next.
+//! Builds and sends the next requests of a link's copier to the source cluster and to the controller.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -16,30 +16,36 @@ use crate::protocol::kafka::{
 use crate::types::gather::Gather;
 use crate::types::{TopicId, TopicIdPartition, time};
 
-/// Between two looks while nothing waits, and while a partition waits for its followers or the controller.
+/// The copier's polling interval. `WAITING_TICK` applies instead while a partition waits for its
+/// followers or the controller.
 const TICK: Duration = Duration::from_millis(100);
 const WAITING_TICK: Duration = Duration::from_millis(5);
-/// Metadata is read this often even without an error.
+/// The interval at which the source's metadata is refreshed even without an error.
 const ROUTE_INTERVAL: Duration = Duration::from_secs(5);
-/// How long the source may hold a fetch; shorter while some of its partitions are left out.
+/// The `max_wait_ms` of a fetch from the source. `PARTIAL_FETCH_WAIT_MS` applies instead if the fetch omits
+/// partitions that are not ready.
 const FETCH_WAIT_MS: i32 = 250;
 const PARTIAL_FETCH_WAIT_MS: i32 = 20;
-/// For a whole response, over a slow network.
+/// The timeout for a whole fetch response from the source, allowing for a slow network.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
-/// The responses of all source brokers together, and the bounds of one. A larger batch arrives all the same.
+/// The byte budget for the fetch responses of all source brokers together; `RESPONSE_SIZES` bounds each broker's share.
+/// A larger batch is still delivered.
 const RESPONSES_SIZE: u64 = 32 << 20;
 const RESPONSE_SIZES: (u64, u64) = (1 << 20, 8 << 20);
-/// The bytes that followers may lack in all partitions together, and the bounds for one.
+/// The budget for bytes above the high watermark in all of a copier's partitions; `UNCOMMITTED_SIZES`
+/// bounds each partition's share.
 const UNCOMMITTED_SIZE: usize = 64 << 20;
 const UNCOMMITTED_SIZES: (usize, usize) = (256 << 10, 16 << 20);
 /// The first version of Fetch with topic ids.
 const FETCH_BY_ID: i16 = 13;
-/// Without topic ids, a topic can be re-created unseen while it is not fetched.
+/// A partition that is fetched by name is checked against the source again after this long without a fetch. Without
+/// topic ids, its topic could have been re-created unnoticed.
 const UNSEEN_MAX: Duration = Duration::from_secs(2);
 
 type Sent = BoxFuture<'static, Result<(Channel, Answer), Refusal>>;
 
-/// The partitions of one source broker.
+/// The partitions that are ready for a request to one source broker, and whether that broker leads
+/// others that are not ready.
 #[derive(Default)]
 struct Candidates {
     ready: Vec<TopicIdPartition>,
@@ -47,7 +53,7 @@ struct Candidates {
 }
 
 impl Copier {
-    /// Sends what is due. Returns when to look again.
+    /// Sends all requests that are due. Returns how long to wait before the next call.
     pub(super) fn launch(&mut self) -> Duration {
         let now = time::now();
         let uncommitted_max = (UNCOMMITTED_SIZE / self.cursors.len().max(1))
@@ -120,7 +126,7 @@ impl Copier {
         }));
     }
 
-    /// False if the lane stays idle.
+    /// Sends the next request to source broker `broker`, or connects to it. Returns false if nothing was started.
     fn launch_lane(&mut self, broker: i32, candidates: Candidates, now: Instant) -> bool {
         let Candidates { mut ready, some_wait } = candidates;
         let Some(lane) =
@@ -159,7 +165,8 @@ impl Copier {
         true
     }
 
-    /// Whether some partition must be checked again before it is fetched by name.
+    /// Restarts the log check of the `ready` partitions that are fetched by name and have been idle for longer than
+    /// [`UNSEEN_MAX`]. Returns true if there were any.
     fn recheck_unseen(
         &mut self,
         channel: &Channel,
@@ -210,7 +217,7 @@ impl Asked {
     }
 }
 
-/// Leaves out the topics whose configs the source does not tell.
+/// Returns whether the source compacts each of `topics`. Omits the topics whose configs cannot be read.
 async fn compacted(
     source: &Source,
     layout: &Layout,
@@ -239,7 +246,7 @@ fn is_by_id(channel: &Channel, cursors: &[&Cursor]) -> bool {
         && cursors.iter().all(|it| !source_id(it).is_zero())
 }
 
-/// The runs of partitions that belong to one topic.
+/// Splits `cursors` into runs of consecutive partitions of the same topic.
 fn by_topic<'a>(cursors: &'a [&'a Cursor]) -> impl Iterator<Item = &'a [&'a Cursor]> {
     cursors.chunk_by(|a, b| a.partition.id().topic_id == b.partition.id().topic_id)
 }

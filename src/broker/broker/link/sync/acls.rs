@@ -1,4 +1,5 @@
-//! Has the controller add the source's ACLs, and remove those that the source no longer has.
+//! Copies the source cluster's ACLs through the controller, and removes the copies of ACLs that
+//! the source no longer has.
 
 use super::{Note, Pass, Subject};
 use crate::controller::Refusal;
@@ -9,7 +10,7 @@ use crate::metadata::MetadataImage;
 use crate::security::acl::AclSettings;
 use crate::types::text::count;
 
-/// A node without an authorizer refuses to start in a cluster that has ACLs.
+/// Returns true if every broker has an authorizer. A node without one refuses to start in a cluster that has ACLs.
 fn enforces_acls(image: &MetadataImage) -> bool {
     image.brokers.values().all(|it| AclSettings::fingerprint_of(&it.registration).is_some())
 }

@@ -1,4 +1,5 @@
-//! Has the controller copy users, quotas and group configs, or names those that are missing here.
+//! Copies the source cluster's users, quotas and group configs through the controller, or reports
+//! those that are missing here.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
-//! On the link coordinator: keeps topics, configs, ACLs and group offsets in step with the source, and samples its ends.
+//! The metadata sync of a link, run on the link coordinator: copies topics, configs, ACLs and group offsets from the
+//! source, and samples the source's high watermarks.
 //!
-//! One task makes all passes of a link, so that an older pass never overtakes a newer one. A command asks for a full pass
-//! under a ticket of its own, and asks again until that pass has ended.
+//! One task runs all sync passes of a link, so that an older pass never overtakes a newer one. A command requests a full
+//! pass with a ticket (a unique id), and polls with that ticket until the pass has ended.
 
 mod acls;
 mod clients;
@@ -38,33 +39,35 @@ use crate::types::log::{info, warn};
 use crate::types::tasks::timeout;
 use crate::types::{Offset, TimestampMs, TopicIdPartition, Uuid, time};
 
-/// Between two passes of a link that only watches its source.
+/// The interval between sync passes of a paused or cut-over link, which only monitors its source.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
-/// How long one call waits for its pass.
+/// How long one [`AwaitSync`] call waits for its sync pass to end.
 const AWAIT_MAX: Duration = Duration::from_secs(3);
-/// Passes that commands can have asked for at a time.
+/// The most full sync passes that commands can have pending at a time.
 const TICKETS_MAX: usize = 8;
-/// Of each kind, so that a status stays small.
+/// The most problems, and the most remarks, kept for each kind of subject (link, group, topic), so that a
+/// link's status stays small.
 const NOTES_MAX: usize = 200;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct SyncStatus {
     /// Why the source cannot be read at all.
     pub source_problem: Option<String>,
-    /// Problems first.
+    /// The problems and remarks from the last sync pass, problems first.
     pub notes: Vec<Note>,
-    /// The groups with offsets in mirror topics.
+    /// The number of source groups with offsets in mirror topics.
     pub group_count: usize,
-    /// When the offsets that were last committed here had been read.
+    /// The time at which the group offsets last committed in this cluster were read from the source.
     pub offsets_read_ms: Option<TimestampMs>,
-    /// The topic and the reason, while newer offsets wait for a mirror.
+    /// The mirror topic that newly read group offsets are waiting for, and the reason. `None` if no offsets are waiting.
     pub offsets_held_by: Option<(String, String)>,
     pub(super) source_ends: BTreeMap<TopicIdPartition, Offset>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct SyncState {
-    /// With the topics whose group offsets matter; all if there are none. The first one may be running.
+    /// The requested full passes: a ticket, and the topics whose group offsets to sync (all if empty). The
+    /// first pass may be running.
     wanted: Mutex<VecDeque<(Uuid, Vec<String>)>>,
     news: Notify,
     ended: watch::Sender<VecDeque<(Uuid, SyncStatus)>>,
@@ -77,7 +80,7 @@ impl SyncState {
     }
 }
 
-/// Asks for a full pass that begins after the first call with this ticket.
+/// Asks the link coordinator for a full sync pass that begins after the first call with this `ticket`, and waits for it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AwaitSync {
     pub link: String,
@@ -90,7 +93,7 @@ impl Message for AwaitSync {
 }
 
 impl PeerCall for AwaitSync {
-    /// `None` while the pass has not ended.
+    /// The sync status after the requested pass. `None` while the pass has not ended.
     type Reply = Option<SyncStatus>;
 
     async fn serve(self, broker: &Broker) -> Result<Self::Reply, Refusal> {
@@ -125,14 +128,14 @@ impl Broker {
     }
 }
 
-/// What one pass works with.
+/// The inputs of one sync pass of a link.
 struct Pass<'a> {
     broker: &'a Broker,
     name: &'a str,
     link: &'a Link,
     source: &'a Source,
     layout: &'a Layout,
-    /// The topics of a command that asked for a full pass.
+    /// The topics named by the command that requested this full pass (all if empty). `None` for a periodic pass.
     wanted: Option<&'a [String]>,
 }
 
@@ -149,7 +152,8 @@ impl Pass<'_> {
         LinkOptions::selects(self.wanted.unwrap_or_default(), topic)
     }
 
-    /// Whether a step with this interval must run now. If so, it counts as having run.
+    /// Returns true if `interval_ms` has passed since `last`, or a command requested this pass. If so, sets
+    /// `last` to the current time.
     fn is_due(&self, last: &mut Option<Instant>, interval_ms: u32) -> bool {
         let (now, interval) = (time::now(), Duration::from_millis(interval_ms.into()));
         let is_due = self.wanted.is_some() || last.is_none_or(|at| now >= at + interval);
@@ -176,7 +180,7 @@ impl Pass<'_> {
 struct Syncer {
     configs_at: Option<Instant>,
     acls_at: Option<Instant>,
-    /// By topic, from the last time that its configs were read.
+    /// The notes on each topic's configs, from the last time that they were read.
     config_notes: BTreeMap<String, Vec<Note>>,
     acl_notes: Vec<Note>,
     client_notes: Vec<Note>,
@@ -270,7 +274,7 @@ impl Syncer {
     }
 }
 
-/// Keeps the first problems and remarks of each kind of subject, and says how many are left out.
+/// Keeps the first [`NOTES_MAX`] problems and remarks for each kind of subject, and adds a note with the number omitted.
 pub(super) fn bounded(notes: Vec<Note>) -> Vec<Note> {
     let (problems, remarks): (Vec<_>, Vec<_>) = notes.into_iter().partition(|it| it.is_problem);
     let mut kept = Vec::new();

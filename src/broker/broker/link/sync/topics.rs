@@ -1,4 +1,4 @@
-//! Has the controller create mirror topics, add their partitions and set their configs.
+//! Creates mirror topics, adds their partitions and sets their configs, through the controller.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::link::verdict::Failure;
 use crate::metadata::link::Intent;
 use crate::types::random;
 
-/// One request must stay within the controller's limit on records, and short.
+/// The most topics in one `SyncTopics` request, which must stay short and within the controller's limit on records.
 const TOPICS_MAX: usize = 50;
 const NEW_PARTITIONS_MAX: usize = 2000;
 
@@ -77,7 +77,8 @@ pub(super) async fn sync(
     notes
 }
 
-/// Acts once a leader has made sure of the deletion, and only if this pass sees it too.
+/// Reports mirror topics that the source has deleted or re-created to the controller, once a mirror's leader has
+/// confirmed the deletion and this pass sees it too.
 async fn follow_deletions(pass: &Pass<'_>, view: &View, notes: &mut Vec<Note>) {
     let causes = [Failure::Deleted, Failure::Recreated].map(|it| it.to_string());
     for (topic_id, row) in Vec::from_iter(view.mirrors.topics_of(pass.name)) {

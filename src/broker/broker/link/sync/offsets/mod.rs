@@ -1,7 +1,8 @@
-//! Copies the offsets of the source's groups (INV-31).
+//! Copies the committed offsets of the source's groups (INV-31).
 //!
-//! Offsets are read first, then the source's ends. They are committed here once every active mirror has passed those ends,
-//! so whatever a group wrote before its commit is here too. After a failover it repeats work, and skips none.
+//! The offsets are read first, then the source's high watermarks. The offsets are committed here once every active mirror
+//! has reached those watermarks, so whatever a group wrote before its commit is here too. After a failover, a group may
+//! repeat work but skips none.
 
 #[cfg(test)]
 mod offsets_test;
@@ -30,13 +31,13 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::types::tasks::sleep;
 use crate::types::{NodeId, Offset, TimestampMs, TopicIdPartition, TopicPartition, time};
 
-/// How long one pass waits for the mirrors, and between two looks.
+/// How long one sync pass waits for the mirrors to catch up before it postpones the group offsets. It checks every `POLL`.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 const POLL: Duration = Duration::from_millis(50);
-/// Unchanged offsets are sent again this often, because they expire and can be deleted here.
+/// Unchanged group offsets are copied again at this interval, because the local copies can expire or be deleted.
 const RESEND_INTERVAL: Duration = Duration::from_secs(60);
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(6);
-/// Groups of one call.
+/// The most groups in one [`CopyOffsets`] call.
 const GROUPS_MAX: usize = 200;
 
 type Ends = BTreeMap<TopicIdPartition, Result<Offset, Refusal>>;
@@ -49,7 +50,7 @@ struct LinkedGroup {
     offsets: Vec<LinkedOffset>,
 }
 
-/// To the groups' coordinator.
+/// Asks a group coordinator to commit the group offsets that a link has read from its source.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(in crate::broker) struct CopyOffsets(Vec<LinkedGroup>);
 
@@ -83,7 +84,7 @@ impl PeerCall for CopyOffsets {
     }
 }
 
-/// Offsets that wait for the mirrors.
+/// Group offsets read from the source, held back until the mirrors reach the source's high watermarks (`ends`).
 struct Held {
     groups: Vec<LinkedGroup>,
     ends: Ends,
@@ -95,7 +96,7 @@ struct Held {
 pub(super) struct OffsetSync {
     held: Option<Held>,
     read_at: Option<Instant>,
-    /// What the coordinators are known to have, and since when that is remembered.
+    /// The offsets that the local coordinators are known to have, by group. Cleared periodically, last at `copied_since`.
     copied: BTreeMap<String, LinkedGroup>,
     copied_since: Option<Instant>,
     removal: Removal,
@@ -103,7 +104,7 @@ pub(super) struct OffsetSync {
 }
 
 impl OffsetSync {
-    /// Returns the source's ends.
+    /// Runs the group offset step of a sync pass. Returns the source's high watermark of each mirror partition.
     pub(super) async fn sync(&mut self, pass: &Pass<'_>, status: &mut SyncStatus) -> Ends {
         let view = pass.broker.links.view();
         self.held.take_if(|_| pass.wanted.is_some());
@@ -152,7 +153,8 @@ impl OffsetSync {
         ends
     }
 
-    /// Keeps the offsets of mirrors that take them, up to the reported ends, unless a group is known to have them.
+    /// Keeps only the offsets of active or paused mirrors, capped at their reported high watermarks. Drops groups
+    /// that are already up to date.
     fn select(&self, groups: &mut Vec<LinkedGroup>, view: &View, reports: &Reports) {
         for group in groups.iter_mut() {
             group.offsets.retain_mut(|it| {
@@ -231,12 +233,13 @@ fn is_active(view: &View, id: TopicIdPartition) -> bool {
     view.mirrors.state(id) == Some(MirrorState::Active)
 }
 
-/// The source's offsets may not mean the records of a failed mirror.
+/// Returns true if group offsets are copied for mirror `id`: it is active or paused. In a failed mirror, the source's
+/// offsets may refer to other records.
 fn takes_offsets(view: &View, id: TopicIdPartition) -> bool {
     matches!(view.mirrors.state(id), Some(MirrorState::Active | MirrorState::Paused))
 }
 
-/// An active mirror that has not passed its end yet, as its topic and the reason.
+/// Finds an active mirror that has not reached its source offset in `ends`, and returns its topic and the reason.
 fn holder(view: &View, ends: &Ends, reports: &Reports) -> Option<(String, String)> {
     ends.iter().filter(|(id, _)| is_active(view, **id)).find_map(|(id, end)| {
         let name = view.name(*id)?;
@@ -255,7 +258,7 @@ fn holder(view: &View, ends: &Ends, reports: &Reports) -> Option<(String, String
     })
 }
 
-/// Leaves the ends empty.
+/// Reads the offsets of the source's groups. The `ends` of the result are left empty for the caller to fill in.
 async fn read(pass: &Pass<'_>, view: &View) -> Held {
     let mut held =
         Held { groups: Vec::new(), ends: Ends::new(), read_ms: time::wall_ms(), notes: Vec::new() };
@@ -287,7 +290,8 @@ async fn read(pass: &Pass<'_>, view: &View) -> Held {
     held
 }
 
-/// The mirror of a source partition that takes offsets in this pass, and where it was adopted.
+/// Returns the mirror of source partition `name` and, if it was adopted, the offset at which mirroring began. `None` if
+/// this pass copies no group offsets for it.
 fn mirror_of(
     pass: &Pass<'_>,
     view: &View,
@@ -303,7 +307,7 @@ fn mirror_of(
 }
 
 impl Held {
-    /// False if the group has no offset in a mirror.
+    /// Adds the offsets that `group` has in mirror partitions. Returns false if it has none.
     fn add(
         &mut self,
         pass: &Pass<'_>,
@@ -342,6 +346,6 @@ impl Held {
     }
 }
 
-/// The remark of a full pass on a group whose consumers have not moved yet.
+/// The remark that a full sync pass makes about a group that still has consumers at the source.
 pub const HAS_MEMBERS: &str =
     "it still has members at the source; what they commit after a cut-over is not copied";

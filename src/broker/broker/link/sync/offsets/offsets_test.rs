@@ -1,4 +1,4 @@
-//! Copied offsets on real brokers, one of which gets its metadata late.
+//! Tests the copying of group offsets by a link, on real brokers of which one gets its metadata late.
 
 use tokio::net::TcpListener;
 
@@ -26,7 +26,7 @@ async fn change(nodes: &Nodes, change: LinkChange) {
     submit(nodes, ChangeLink { name: "l".to_owned(), change, dry_run: false }).await;
 }
 
-/// A mirror of a source that never answers.
+/// Creates a link and one mirror partition of a source that never answers.
 async fn create_mirror(nodes: &Nodes, source: &TcpListener) -> TopicIdPartition {
     nodes.set_format_level(LINK_LEVEL);
     let address = source.local_addr().expect("bound").to_string();
@@ -64,7 +64,7 @@ async fn group_coordinated_by(broker: &Broker) -> String {
     panic!("it coordinates no group");
 }
 
-/// Copies an offset of 100, after the leader has reported `end`. Returns the notes.
+/// Copies offset 100 for `group`, given a leader that reported the high watermark `end`. Returns the sync's notes.
 async fn copy(broker: &Broker, group: &str, id: TopicIdPartition, end: Offset) -> Vec<Note> {
     let offset =
         LinkedOffset { partition: id, offset: 100, metadata: String::new(), adopted_at: None };

@@ -1,4 +1,5 @@
-//! Removes the copies of offsets that the source has deleted, and hands a group's own offsets back to the link.
+//! Removes the copies of group offsets that the source has deleted, and lets a link replace offsets
+//! that a group committed locally.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -21,7 +22,7 @@ use crate::types::{TopicId, TopicIdPartition, time};
 
 type Partitions = BTreeSet<TopicIdPartition>;
 
-/// To every group coordinator.
+/// Asks a group coordinator for the groups that have offsets in the given topics. Sent to every coordinator.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(in crate::broker) struct ListOffsetsIn(BTreeSet<TopicId>);
 
@@ -30,7 +31,7 @@ impl Message for ListOffsetsIn {
 }
 
 impl PeerCall for ListOffsetsIn {
-    /// A group, a partition, and whether the offset is a copy.
+    /// One entry per committed offset: the group, the partition, and whether a link copied the offset.
     type Reply = Vec<(String, TopicIdPartition, bool)>;
 
     async fn serve(self, broker: &Broker) -> Result<Self::Reply, Refusal> {
@@ -45,7 +46,8 @@ impl PeerCall for ListOffsetsIn {
     }
 }
 
-/// To the group's coordinator.
+/// Asks a group's coordinator to remove the group's copied offsets, or to let the link replace
+/// its locally committed ones.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(in crate::broker) struct EditOffsets {
     group: String,
@@ -83,7 +85,7 @@ impl PeerCall for EditOffsets {
 }
 
 impl Broker {
-    /// Lets the link replace the group's own offsets in these topics.
+    /// Lets `link` replace the offsets that `group` has committed locally in `topics`.
     #[doc(hidden)]
     pub async fn release_group(
         &self,
@@ -131,14 +133,15 @@ impl Broker {
 
 #[derive(Default)]
 pub(super) struct Removal {
-    /// The offsets that the source had in the last pass.
+    /// The partitions in which each source group had offsets in the last sync pass.
     seen: BTreeMap<String, Partitions>,
     compared_at: Option<Instant>,
     notes: Vec<Note>,
 }
 
 impl Removal {
-    /// Returns the groups that have lost offsets.
+    /// Removes the copied offsets that the source no longer has, if a comparison is due. Returns the groups
+    /// that may have lost offsets.
     pub(super) async fn follow(
         &mut self,
         pass: &Pass<'_>,
@@ -227,7 +230,8 @@ impl Removal {
     }
 }
 
-/// A listing can miss a group, so its coordinator must confirm that the offsets are gone.
+/// Removes the copied offsets of `group` in `ids`. A listing can miss a group, so the group's coordinator at the source
+/// must first confirm that the offsets are gone.
 async fn remove(
     pass: &Pass<'_>,
     view: &View,
