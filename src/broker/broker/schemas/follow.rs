@@ -14,7 +14,8 @@ use crate::types::tasks::{sleep, spawn_blocking, timeout};
 use crate::types::{LeaderEpoch, Offset, time};
 
 const POLL_MS: u32 = 10_000;
-/// A mirror or a restore can bring more than `schema.registry.max.bytes`. So many times that is still loaded.
+/// The registry loads up to this multiple of `schema.registry.max.bytes`, because a mirror or a
+/// restore can exceed that limit.
 const OVERDRAFT: usize = 4;
 
 #[derive(Debug, Clone, Default)]
@@ -23,9 +24,9 @@ struct Progress {
     start: Offset,
     next: Offset,
     last_epoch: Option<LeaderEpoch>,
-    /// The last one whose end was reached; `None` during a load.
+    /// The last leader of `_schemas` whose high watermark this copy reached. `None` during a load.
     leader: Option<Leader>,
-    /// The leader, and the revision of its log, at the first read.
+    /// The leader of `_schemas`, and the revision of its log, at the first read of this load.
     origin: Option<(Leader, u64)>,
 }
 

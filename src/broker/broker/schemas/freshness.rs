@@ -23,11 +23,13 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::types::tasks::{boxed, sleep, spawn_on, timeout};
 use crate::types::{PartitionEpoch, TopicIdPartition, time};
 
-/// Of the replicas, so that a healthy cluster's requests do not reach the controller.
+/// How long the replicas of `_schemas` get to confirm its leader before the controller is asked too, so that a healthy
+/// cluster's requests do not reach the controller.
 const HEAD_START: Duration = Duration::from_millis(50);
 
 impl Broker {
-    /// Afterwards the image names a leader that has every change which was acknowledged before the call.
+    /// Confirms that this broker's metadata names a leader of `_schemas` that has every change
+    /// acknowledged before the call.
     pub(super) async fn confirm_schemas_leader(&self) -> Result<(), Failure> {
         let image = self.image();
         let partition = Leader::of(&image)
@@ -57,7 +59,8 @@ impl Broker {
         )))
     }
 
-    /// Concurrent requests share one call, so that they cannot fill the controller's queue.
+    /// Catches up with the controller's metadata, and returns true on success. Concurrent requests share one call, so
+    /// that they cannot fill the controller's queue.
     async fn share_catch_up(&self) -> bool {
         let arrived = time::now();
         let mut caught_up = self.schemas.caught_up.clone().lock_owned().await;
@@ -75,7 +78,7 @@ impl Broker {
     }
 }
 
-/// To a replica, which refuses if it may have known a later partition epoch.
+/// Asks a replica of `_schemas` to confirm a partition epoch. The replica refuses if it may have known a later one.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(in crate::broker) struct ConfirmSchemasLeader(TopicIdPartition, PartitionEpoch);
 

@@ -38,7 +38,7 @@ async fn submit(nodes: &Nodes, request: ControllerRequest) {
     nodes.controller.submit(call, LONG).await.expect("answered").expect("decided");
 }
 
-/// The first replica leads afterwards.
+/// Reassigns `_schemas` to `replicas`, and makes the first of them the leader.
 async fn assign(nodes: &Nodes, replicas: &[i32]) {
     let partition = Leader::of(&nodes.controller.image()).expect("a topic").partition;
     let replicas = Vec::from_iter(replicas.iter().copied().map(NodeId));

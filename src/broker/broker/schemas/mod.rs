@@ -1,9 +1,10 @@
-//! The schema registry on a broker: a copy of `_schemas` in memory, and requests that are decided on it.
+//! The schema registry on a broker: an in-memory copy of `_schemas`, against which requests are evaluated.
 //!
-//! Every broker follows the partition's leader (`follow`). A request first confirms who leads (`freshness`), and waits
-//! until the copy has all that is committed. If it needs a change, the leader decides it again and appends the records (`write`).
+//! Every broker reads the partition from its leader (`follow`). A request first confirms which broker leads (`freshness`),
+//! and waits until the copy has all committed records. If the request changes something, the leader evaluates it again and
+//! appends the records (`write`).
 //!
-//! Invariant: records are appended only directly after those that their decision has seen.
+//! Invariant: a request's records are appended only directly after the records that it was evaluated against.
 
 mod follow;
 pub(super) mod freshness;
@@ -35,21 +36,21 @@ use crate::net::BoxFuture;
 use crate::types::tasks::{boxed, sleep, spawn_on, timeout};
 use crate::types::{LeaderEpoch, Offset, TopicId, time};
 
-/// For a whole request.
+/// The timeout for a whole schema registry request.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request looks for a leader that can serve it; long enough for a failover.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// The same, for a request that an old copy may answer.
+/// Replaces [`PATIENCE`] for a request that may be answered from an outdated copy of `_schemas`.
 const SHORT_PATIENCE: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(50);
-/// So that one slow request does not hold up all others.
+/// The number of jobs that may parse schemas at once. More than one, so that a slow request does not hold up all others.
 const WORKER_COUNT: usize = 2;
 const RESTORING: &str = "the restore of _schemas is unfinished";
 
 /// Whether the caller may see a subject in a list.
 pub type Visibility = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
-/// An offset of `_schemas`, as the leader of that epoch has it.
+/// An offset in `_schemas`, with the topic id and the leader epoch in which it is valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Position {
     topic_id: TopicId,
@@ -57,7 +58,8 @@ pub(super) struct Position {
     offset: Offset,
 }
 
-/// The committed records up to a position; none while the topic is absent or not loaded.
+/// The registry state built from the committed records of `_schemas` up to `end`. Empty while the
+/// topic is absent or not loaded.
 #[derive(Debug, Default)]
 struct Snapshot {
     state: State,
@@ -67,7 +69,7 @@ struct Snapshot {
 #[derive(Debug)]
 pub(super) struct Schemas {
     snapshot: watch::Sender<Arc<Snapshot>>,
-    /// Since when the copy has not advanced, and why.
+    /// The time since which this broker's copy of `_schemas` has failed to advance, and the cause.
     fault: Mutex<Option<(Instant, String)>>,
     writing: tokio::sync::Mutex<()>,
     /// When the last catch-up with the controller began, if it succeeded.
@@ -123,7 +125,8 @@ fn unconfirmed(cause: impl Display) -> Failure {
         .because(format!("The request is not confirmed, and a change may have been made: {cause}"))
 }
 
-/// Repeats `attempt` while it has changed nothing or, if `is_repeatable`, may have.
+/// Retries `attempt` for up to `patience` while it fails without having changed anything. If `is_repeatable`, also retries
+/// after a timeout, when a change may have been made.
 async fn persist<T, F: Future<Output = Result<T, Failure>>>(
     patience: Duration,
     is_repeatable: bool,
@@ -146,7 +149,7 @@ async fn persist<T, F: Future<Output = Result<T, Failure>>>(
 }
 
 impl Broker {
-    /// The body of the answer to an authorized request. Call it on any runtime.
+    /// Serves an authorized schema registry request, and returns the response body. Call it on any runtime.
     #[doc(hidden)]
     pub fn call_registry(
         self: &Arc<Self>,
@@ -205,7 +208,7 @@ impl Broker {
         .await
     }
 
-    /// Only the data runtime may wait for a partition's lock.
+    /// Runs `work` on the data runtime, which is the only runtime that may wait for a partition's lock.
     async fn on_data<T: Send + 'static, F>(
         self: &Arc<Self>,
         work: impl FnOnce(Arc<Self>) -> F,
@@ -218,7 +221,7 @@ impl Broker {
             .map_err(|_| unconfirmed("the broker is stopping"))?
     }
 
-    /// Has every change that was acknowledged before the call.
+    /// Returns a registry snapshot with every change that was acknowledged before the call.
     async fn current_snapshot(&self, patience: Duration) -> Result<Arc<Snapshot>, Failure> {
         let deadline = time::now() + patience;
         persist(patience, true, || self.confirm_schemas_leader()).await?;
@@ -245,7 +248,7 @@ impl Broker {
         .await
     }
 
-    /// Whether clients may only read this topic.
+    /// Returns true if `topic` is `_schemas` and the built-in registry owns it, so that clients may only read it.
     #[doc(hidden)]
     pub fn is_registry_topic(&self, topic: &str) -> bool {
         topic == SCHEMAS_TOPIC

@@ -138,7 +138,8 @@ impl Broker {
         }
     }
 
-    /// One broker reports what needs a registry that does not run.
+    /// Reports the topics and listeners that need the schema registry while it is off. Only the link coordinator
+    /// reports, to avoid duplicates.
     fn observe_absence(&self, found: &mut Observations) {
         let image = self.image();
         if image.link_coordinator() != Some(self.node_id()) {

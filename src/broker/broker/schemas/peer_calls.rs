@@ -20,7 +20,8 @@ use crate::types::simulation::tokio;
 use crate::types::tasks::timeout;
 use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
-/// Each chunk of a load makes the reader copy much of its indexes.
+/// The most bytes in one read of `_schemas`. Large, because each chunk of a load makes the reader
+/// copy much of its indexes.
 const CHUNK_SIZE: usize = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +32,7 @@ pub(super) struct Leader {
 }
 
 impl Leader {
-    /// `None` if the registry is off or has no topic yet.
+    /// Returns the leader of `_schemas` in `image`. `None` if the registry is off or has no topic yet.
     pub(super) fn of(image: &MetadataImage) -> Option<Self> {
         let topic = image.topic(SCHEMAS_TOPIC).filter(|_| schemas::is_on(image))?;
         let (state, partition) =
@@ -43,7 +44,7 @@ impl Leader {
         Position { topic_id: self.partition.topic_id, leader_epoch: self.epoch, offset }
     }
 
-    /// The end of what is committed, on the leader itself.
+    /// Returns the `_schemas` partition and the position of its high watermark. Succeeds only on the leader.
     pub(super) fn committed(self, broker: &Broker) -> Result<(Arc<Partition>, Position), Refusal> {
         let partition = broker.find_partition(self.partition).map_err(refusal)?;
         let end = partition.committed_under(&(self.epoch..=self.epoch)).map_err(refusal)?;
@@ -59,7 +60,8 @@ fn refusal(error: PartitionError) -> Refusal {
 }
 
 impl Broker {
-    /// Gives up when the leader changes, because a frozen one never answers.
+    /// Sends `call` to the leader of `_schemas`. Gives up when the leader changes, because a
+    /// frozen leader never answers.
     pub(super) async fn ask_writer<C: PeerCall>(
         &self,
         leader: Leader,
@@ -81,7 +83,7 @@ impl Broker {
         reply.map_err(|cause| format!("broker {node}, the leader of {SCHEMAS_TOPIC}: {cause}"))
     }
 
-    /// `node` may be this broker.
+    /// Runs `call` on broker `node`, which may be this broker.
     pub(super) async fn ask_any<C: PeerCall>(
         &self,
         node: NodeId,
@@ -116,7 +118,7 @@ impl PeerCall for FindSchemasEnd {
 pub(in crate::broker) struct ReadSchemas {
     pub(super) leader: Leader,
     pub(super) from: Offset,
-    /// Of the batch before `from`.
+    /// The leader epoch of the batch before `from`.
     pub(super) last_epoch: LeaderEpoch,
     pub(super) wait_ms: u32,
 }
@@ -128,7 +130,8 @@ pub(in crate::broker) struct Batches {
     pub(super) start: Offset,
     pub(super) next: Offset,
     pub(super) high_watermark: Offset,
-    /// Of the leader's log, before and after this read. Compaction changes it.
+    /// The revision of the leader's log before this read; `revision_after` is the one after it.
+    /// Compaction changes the revision.
     pub(super) revision_before: u64,
     pub(super) revision_after: u64,
 }
@@ -139,7 +142,7 @@ impl Message for ReadSchemas {
 }
 
 impl PeerCall for ReadSchemas {
-    /// `None` if the caller has read what the log no longer has.
+    /// The batches read. `None` if the caller's position has diverged from the leader's log or is out of range.
     type Reply = Option<Batches>;
 
     async fn serve(self, broker: &Broker) -> Result<Self::Reply, Refusal> {
@@ -201,7 +204,7 @@ impl PeerCall for WriteSchemas {
     }
 }
 
-/// From the leader: answers when the copy has reached this position.
+/// Sent by the leader of `_schemas` to another broker, which answers once its copy has reached this position.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker) struct AwaitSchemas(pub(super) Position);
 

@@ -1,7 +1,8 @@
 //! Validation of schema ids on produce.
 //!
-//! A batch is checked against this broker's copy while it is opened, so appends keep their order. The copy may be behind,
-//! so a refusal becomes final only after a look at the current one; otherwise the producer is told to retry.
+//! A batch is checked against this broker's copy of `_schemas` while it is parsed, so appends keep their order. The
+//! copy may be behind, so a refusal becomes final only after a check against an up-to-date copy; otherwise the
+//! producer is told to retry.
 
 mod dry_run;
 pub(super) mod retries;
@@ -24,23 +25,23 @@ use crate::types::time;
 
 const PARTS: [&str; 2] = ["key", "value"];
 
-/// Of one batch.
+/// Validates the schema ids of one produced batch.
 pub(in crate::broker) struct Validator {
     broker: Arc<Broker>,
     snapshot: Arc<Snapshot>,
     topic: Arc<str>,
     rules: [Validation; 2],
     sequence: Option<Sequence>,
-    /// Of the confirmation. It runs from the append, so that the batches of a request share it.
+    /// The deadline for confirming a refusal. It counts from the append, so that the batches of a request share the wait.
     deadline: Instant,
-    /// The last ones, which most records repeat.
+    /// The last accepted key and value schema ids, cached because most records repeat them.
     accepted: SchemaIds,
-    /// By part.
+    /// The refused schema ids, each with the part of the record (0 for the key, 1 for the value).
     refused: BTreeSet<(usize, SchemaId)>,
 }
 
 impl Validator {
-    /// `None` if the topic has no validation.
+    /// Creates the validator for `batch`. `None` if the topic does not validate schema ids.
     pub(in crate::broker) fn of(
         broker: &Broker,
         partition: &Partition,
@@ -78,7 +79,7 @@ impl Validator {
         })))
     }
 
-    /// Why a record is refused.
+    /// Checks the key and value schema ids of one record. Returns the reason if the record is refused.
     pub(in crate::broker) fn check(&mut self, ids: &SchemaIds) -> Option<String> {
         for (part, id) in ids.iter().enumerate() {
             if !self.rules[part].is_on || *id == self.accepted[part] || *id == SchemaId::Null {
@@ -93,7 +94,8 @@ impl Validator {
         None
     }
 
-    /// Ends the check of the batch. Returns itself if a refusal has to be confirmed.
+    /// Ends the check of the batch. Returns the validator if a record was refused, so that the
+    /// caller can confirm the refusal.
     pub(in crate::broker) fn finish(self: Box<Self>) -> Option<Box<Self>> {
         self.refused.first()?;
         self.sequence.inspect(|it| self.broker.schemas.retries.expect(*it));
@@ -130,7 +132,8 @@ impl Validator {
         format!("the {name}'s {schema} is not registered under {subject}")
     }
 
-    /// What the producer is told of a batch that has been refused with `error`.
+    /// Checks a refusal against the up-to-date registry. Returns `error` if the refusal stands, and a
+    /// retriable error otherwise.
     pub(in crate::broker) async fn confirm(
         mut self: Box<Self>,
         error: PartitionError,
@@ -177,7 +180,8 @@ impl Validator {
     }
 }
 
-/// Producers retry this error, and know that nothing was written.
+/// Builds the error for a batch that cannot be validated yet. Producers retry this error, and know
+/// that nothing was written.
 fn retry(cause: &str) -> PartitionError {
     PartitionError::new(
         ErrorCode::NotEnoughReplicas,
@@ -185,7 +189,7 @@ fn retry(cause: &str) -> PartitionError {
     )
 }
 
-/// Those that are not deleted.
+/// Returns the schema versions that have `id` and are not deleted.
 fn versions(state: &State, id: SchemaId) -> impl Iterator<Item = &Version> {
     let (by_number, by_guid) = match id {
         SchemaId::Number(number) => (Some(state.with_id(number)), None),

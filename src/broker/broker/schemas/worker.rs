@@ -1,4 +1,5 @@
-//! Runs decisions. Those that parse schemas take turns on threads with a large stack, which bounds their CPU and memory.
+//! Evaluates schema registry requests. Those that parse schemas run on a few threads with a large stack, which bounds
+//! their CPU and memory use.
 
 use std::sync::Arc;
 use std::thread;

@@ -1,4 +1,4 @@
-//! Changes: forwarded to the leader of `_schemas`, which makes one at a time.
+//! Writes to the schema registry. They are forwarded to the leader of `_schemas`, which makes one change at a time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +18,13 @@ use crate::record::{BatchBuilder, Compression};
 use crate::types::settings::keys::REGISTRY_TAKEOVER;
 use crate::types::{NodeId, time};
 
-/// How long a change waits for the copies of the other brokers. Without it, validation would have to ask for a retry.
+/// How long a change waits for the other brokers to apply it. Without this wait, validation there
+/// would ask producers to retry.
 const SPREAD_WAIT: Duration = Duration::from_millis(250);
 
 impl Broker {
-    /// The first change creates the topic, so that an unused registry leaves the name to a link or a restore.
+    /// Forwards a write request to the leader of `_schemas`. Only the first write creates that topic, so that an unused
+    /// registry leaves the name free for a link or a restore.
     pub(super) async fn forward(&self, request: &Request) -> Result<String, Failure> {
         let image = self.image();
         if image.topic(SCHEMAS_TOPIC).is_none() {
@@ -107,7 +109,8 @@ fn read_only(cause: &str) -> Failure {
     Code::NotPermitted.because(format!("The registry is read-only: {cause}"))
 }
 
-/// Why the registry makes no changes, even if its partition takes them.
+/// Returns the reason why the registry must refuse changes even if its partition accepts
+/// writes. `None` if there is none.
 pub(super) fn obstacle(image: &MetadataImage, snapshot: &Snapshot) -> Option<String> {
     let is_foreign = snapshot.end.is_some_and(|it| it.offset > 0)
         && snapshot.state.writer().is_none()
@@ -125,7 +128,8 @@ pub(super) fn obstacle(image: &MetadataImage, snapshot: &Snapshot) -> Option<Str
     topic_problem(image, Leader::of(image)?.node)
 }
 
-/// Why a topic that the registry has not created cannot keep schemas.
+/// Returns the reason why the partition count or configs of `_schemas` make it unsafe for schemas, as when the
+/// registry did not create it.
 pub(super) fn topic_problem(image: &MetadataImage, leader: NodeId) -> Option<String> {
     let count = image.topic(SCHEMAS_TOPIC)?.partitions.len();
     if count > 1 {

@@ -1,4 +1,4 @@
-//! The verdict of validation on a record that is not produced.
+//! Validates the schema ids of a record without producing it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use crate::record::schema_ids::{SchemaId, SchemaIds};
 use crate::types::time;
 
 impl Broker {
-    /// Why a record with these ids would be refused. Call it on any runtime.
+    /// Returns the reason why a record with these schema ids would be refused, or `None` if it would be
+    /// accepted. Call it on any runtime.
     #[doc(hidden)]
     pub async fn check_schema_ids(
         self: &Arc<Self>,

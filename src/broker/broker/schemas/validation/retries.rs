@@ -1,4 +1,5 @@
-//! Keeps the order of a new idempotent producer that is told to retry. The log cannot: such a producer may start at any sequence.
+//! Keeps the batches of a new idempotent producer in order when schema validation tells it to retry one. The log cannot do
+//! that, because it lets an unknown producer start at any sequence.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,11 +9,11 @@ use parking_lot::Mutex;
 use crate::record::BatchHeader;
 use crate::types::{ProducerId, TopicIdPartition, time};
 
-/// After this time, the producer is taken to have given the batch up.
+/// How long the retry of a refused batch is awaited. After that, the producer is assumed to have given the batch up.
 const LIFETIME: Duration = Duration::from_secs(10);
 const PRODUCERS_MAX: usize = 10_000;
 
-/// With its epoch.
+/// A partition, a producer id and the producer's epoch.
 type Producer = (TopicIdPartition, ProducerId, i16);
 
 #[derive(Debug, Clone, Copy)]
@@ -45,7 +46,7 @@ impl Retries {
         self.0.lock().remove(&producer);
     }
 
-    /// Whether the batch would overtake one that is expected again.
+    /// Returns true if this batch would overtake an earlier batch of its producer whose retry is awaited.
     pub(super) fn holds_back(&self, Sequence(producer, number): Sequence) -> bool {
         let mut expected = self.0.lock();
         let overtakes = expected
