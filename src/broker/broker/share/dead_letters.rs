@@ -26,27 +26,28 @@ use crate::types::metrics::shortened;
 use crate::types::{Offset, TimestampMs, TopicIdPartition, random, time};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Bytes that are read from the source at a time, and after which a batch of dead letters is sent.
+/// The bytes read from the source partition at a time, and the size at which a batch of dead letters is sent.
 const BATCH_SIZE: usize = 256 << 10;
-/// Runs that are taken from the window at a time.
+/// The most offset ranges of dead letters taken from the share-partition's window at a time.
 const RUNS_MAX: usize = 256;
 const WARNING_PAUSE_MS: TimestampMs = 30_000;
 
 #[derive(Debug)]
 enum Trouble {
     Retry(String),
-    /// Only an operator can mend it.
+    /// A failure that only an operator can fix. The records are archived without a dead letter.
     Drop(String),
 }
 
 /// The next batch of dead letters.
 struct Letters {
     batch: BatchBuilder,
-    /// The source offsets before this one are covered.
+    /// The source offset up to which (exclusive) this batch covers the due records.
     end: Offset,
 }
 
-/// How a batch is made; a topic that refuses one for its size gets the next plainer kind.
+/// The contents of a dead-letter batch. If the topic refuses a batch as too large or invalid, the
+/// next smaller form is tried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Form {
     Many,
@@ -54,7 +55,8 @@ enum Form {
     OneWithoutCopy,
 }
 
-/// Runs beside the task of the share-partition. Returns only when that has ended.
+/// Writes the dead letters of one share-partition, alongside its persistence task. Returns only when the
+/// share-partition has ended.
 pub(super) async fn keep(
     broker: &Weak<Broker>,
     shared: &Arc<SharePartition>,
@@ -112,7 +114,8 @@ pub(super) async fn keep(
 }
 
 impl Broker {
-    /// Writes one batch. Returns the offset before which `due` is dealt with, and how many were written.
+    /// Writes one batch of dead letters. Returns the offset up to which `due` has been handled, and the
+    /// number of records written.
     async fn write_dead_letters(
         &self,
         shared: &SharePartition,
@@ -143,7 +146,8 @@ impl Broker {
         Err(Trouble::Drop(format!("the topic refuses them with {}", code.name())))
     }
 
-    /// Creates the topic if that is enabled.
+    /// Returns the partition of the dead-letter topic to write to. Creates the topic if it is missing and
+    /// auto-creation is enabled.
     async fn dead_letter_partition(
         &self,
         shared: &SharePartition,
@@ -206,7 +210,8 @@ impl Broker {
         }
     }
 
-    /// Reads the source, so that an offset without a record gets no dead letter. May block.
+    /// Builds the next batch of dead letters. Reads the source partition, so that an offset without a record gets
+    /// no dead letter. May block.
     fn letters(
         &self,
         shared: &SharePartition,
@@ -284,7 +289,7 @@ impl Broker {
         }
     }
 
-    /// The side of the dead-letter partition's leader.
+    /// Appends a batch of dead letters with `acks=all`. Runs on the leader of the dead-letter partition.
     pub(super) async fn append_dead_letters(
         &self,
         partition: TopicIdPartition,

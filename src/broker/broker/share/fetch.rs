@@ -21,7 +21,7 @@ use crate::storage::{ReadError, Slice};
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition, time};
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
-/// Bytes that one fetch takes from one partition, unless a batch is larger.
+/// The most bytes that one share fetch takes from one partition, unless a single batch is larger.
 const READ_SIZE_MAX: usize = 8 << 20;
 /// Bytes that are read at a time in search of batch headers.
 const SCAN_SIZE: usize = 4096;
@@ -35,14 +35,16 @@ pub struct ShareQuery {
     pub is_strict: bool,
 }
 
-/// Records that may be sent. The slice may hold others too.
+/// Acquired records that are confirmed and may be sent to the consumer. The slice may also hold
+/// records outside `ranges`.
 #[derive(Debug)]
 pub struct Delivered {
     pub slice: Slice,
     pub ranges: Vec<AcquiredRecords>,
 }
 
-/// Acquired records that may not be sent yet. Dropping this makes them available again, without counting an attempt.
+/// Acquired records that await the coordinator's confirmation before they may be sent. Dropping this makes them
+/// available again, without counting a delivery attempt.
 #[derive(Debug)]
 pub struct Delivery {
     shared: Arc<SharePartition>,
@@ -64,7 +66,7 @@ impl Drop for Delivery {
 
 type Found = Vec<(TopicIdPartition, Result<Delivery, PartitionError>)>;
 
-/// One look at the partitions of a fetch.
+/// One attempt to acquire records from the partitions of a share fetch.
 struct Pass<'a> {
     broker: &'a Arc<Broker>,
     member: &'a ShareMember,
@@ -72,7 +74,7 @@ struct Pass<'a> {
     /// What is left of the query's limits.
     left: ShareQuery,
     has_records: bool,
-    /// A load that keeps failing is reported when the wait is over.
+    /// True for the last attempt before the fetch's deadline. Only that attempt reports a load that keeps failing.
     is_last: bool,
     waiter: Arc<FetchWaiter>,
 }
@@ -85,7 +87,8 @@ struct Candidate {
 }
 
 impl Broker {
-    /// Waits until records are acquired or a partition fails. Returns only those partitions.
+    /// Waits until records are acquired, a partition fails or the query's wait ends. Returns only the partitions
+    /// with records or an error.
     #[doc(hidden)]
     pub async fn acquire_shared(
         self: &Arc<Self>,
@@ -117,7 +120,8 @@ impl Broker {
         }
     }
 
-    /// Waits until the coordinator has confirmed that this broker still serves the share-partition.
+    /// Waits until the coordinator has stored the acquisition, which proves that this broker still serves the
+    /// share-partition. `None` on failure.
     #[doc(hidden)]
     pub async fn confirm_delivery(&self, mut delivery: Delivery) -> Option<Delivered> {
         delivery.receipt.take()?.stored().await.ok()?;
@@ -131,7 +135,7 @@ impl Broker {
 }
 
 impl Pass<'_> {
-    /// Whether `min_bytes` can be had, or waiting would not bring more.
+    /// Returns true if the fetch's `min_bytes` are available, or if waiting would not bring more.
     async fn has_enough(&self, partitions: &[TopicIdPartition]) -> bool {
         let mut size = 0;
         for id in partitions {
@@ -168,7 +172,8 @@ impl Pass<'_> {
         found
     }
 
-    /// Also arranges for the waiter to be woken when there may be another one.
+    /// Finds the batches of partition `id` from which records can be acquired. Also registers the waiter, to be
+    /// woken when there may be more.
     async fn candidate(&self, id: TopicIdPartition) -> Result<Option<Candidate>, PartitionError> {
         let (shared, log_start) = self.broker.share_partition(&self.member.group, id)?;
         let limits = &self.config.limits;
@@ -259,7 +264,8 @@ fn part(slice: &Slice, bytes: Range<usize>) -> Slice {
     part
 }
 
-/// The batches of the slice up to the one that reaches `until`, and where in the slice each ends.
+/// Reads the batch headers of the fetched slice up to offset `until`. Returns the batches, and the byte position in
+/// the slice where each ends.
 async fn scan(
     fetched: &FetchedSlice,
     until: Offset,

@@ -21,7 +21,7 @@ const EVENTS: [&str; 7] = [
 
 #[derive(Debug, Default)]
 pub(super) struct ShareMetrics {
-    /// In the order of [`EVENTS`].
+    /// The number of records for each event, in the order of [`EVENTS`].
     records: [AtomicU64; EVENTS.len()],
     pub(super) dead_letters_written: AtomicU64,
     pub(super) dead_letters_dropped: AtomicU64,

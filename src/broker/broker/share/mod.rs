@@ -41,9 +41,9 @@ use crate::types::quota::{Asker, Claim};
 use crate::types::tasks::boxed;
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition, time};
 
-/// Share-partitions that one broker keeps in memory. Each has a task.
+/// The most share-partitions that one broker keeps in memory. Each has a task.
 const PARTITIONS_MAX: usize = 100_000;
-/// What each counts against `max.broker.member.bytes`.
+/// The bytes that each share-partition counts against `max.broker.member.bytes`.
 const PARTITION_SIZE: u64 = 3 << 10;
 
 /// Everything that this broker keeps for share consumers.
@@ -83,7 +83,7 @@ impl Shares {
 }
 
 impl Broker {
-    /// The partition and the start of its log. Fails unless this broker leads it.
+    /// Returns the partition and its log start offset. Fails unless this broker leads it.
     fn led_partition(
         &self,
         id: TopicIdPartition,
@@ -93,7 +93,8 @@ impl Broker {
         Ok((partition, earliest.offset))
     }
 
-    /// The share-partition, which may still be loading, and the start of the log. Fails unless this broker leads.
+    /// Finds or creates the share-partition, which may still be loading, and returns it with the log start offset.
+    /// Fails unless this broker leads the partition.
     fn share_partition(
         self: &Arc<Self>,
         group: &Arc<str>,
@@ -131,7 +132,7 @@ impl Broker {
         Ok((shared.clone(), log_start))
     }
 
-    /// Takes effect in memory at once. The receipt tells when it is durable.
+    /// Applies a share consumer's acknowledgements in memory at once. The receipt tells when they are durable.
     #[doc(hidden)]
     pub fn acknowledge_shared(
         &self,

@@ -1,4 +1,5 @@
-//! One share-partition on its leader: the window, and what requests and the partition's task tell each other.
+//! One share-partition on its leader: the window of in-flight records, and the state shared between requests
+//! and its persistence task.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,17 +23,17 @@ pub(super) struct SharePartition {
     pub(super) group: Arc<str>,
     pub(super) partition: Arc<Partition>,
     pub(super) state: Mutex<State>,
-    /// The last version that the coordinator has committed, or why no more will be.
+    /// The last version of the window that the coordinator has committed, or the error that ended the share-partition.
     pub(super) stored: watch::Sender<Result<i64, ErrorCode>>,
-    /// Wakes the partition's task.
+    /// Wakes the share-partition's persistence task.
     pub(super) work: Notify,
 }
 
 #[derive(Debug)]
 pub(super) struct State {
-    /// `None` before it is loaded and after the end.
+    /// The in-flight records. `None` before the share-partition is loaded and after it has ended.
     pub(super) window: Option<Window>,
-    /// Counts the changes of the window.
+    /// The number of changes to the window of in-flight records, used to tell which are stored.
     pub(super) version: i64,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) used_ms: TimestampMs,
@@ -72,7 +73,7 @@ impl SharePartition {
         follows
     }
 
-    /// Wakes `waiter` when other records become available than now.
+    /// Registers `waiter` to be woken when more records become available for acquisition.
     pub(super) fn watch(&self, waiter: &Arc<FetchWaiter>) {
         let (now_ms, mut state) = (time::steady_ms(), self.state.lock());
         state.used_ms = now_ms;
@@ -92,7 +93,8 @@ impl SharePartition {
         self.state.lock().window.as_ref().map(look)
     }
 
-    /// Runs `change`, which says whether it changed the window. `None` if there is no window.
+    /// Applies `change` to the window; the closure returns whether it modified the window. Returns its result and a
+    /// receipt for the write, or `None` if no window is loaded.
     pub(super) fn change<R>(
         self: &Arc<Self>,
         limits: &Limits,
@@ -113,7 +115,7 @@ impl SharePartition {
         Some((result, receipt))
     }
 
-    /// Drops the window. The next fetch loads the share-partition again.
+    /// Ends the share-partition and drops its in-flight state. The next fetch loads it again.
     pub(super) fn end(&self, code: ErrorCode) {
         self.state.lock().end();
         self.stored.send_modify(|stored| *stored = stored.and(Err(code)));
@@ -132,7 +134,8 @@ impl State {
     }
 }
 
-/// A change in memory. Its write starts when this is awaited or dropped, so that the changes of a request share one.
+/// A handle to an in-memory change of a share-partition. The write to the coordinator starts when the receipt is
+/// awaited or dropped, so that the changes of a request share one write.
 #[derive(Debug)]
 pub struct Receipt {
     shared: Arc<SharePartition>,
@@ -141,7 +144,7 @@ pub struct Receipt {
 }
 
 impl Receipt {
-    /// After an error the change may still become durable.
+    /// Waits until the coordinator has stored the change. After an error, the change may still become durable.
     pub async fn stored(mut self) -> Result<(), PartitionError> {
         self.send();
         let mut stored = self.shared.stored.subscribe();

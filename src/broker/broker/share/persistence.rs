@@ -1,4 +1,5 @@
-//! The task of one share-partition: loads its state from the group's coordinator, stores each change, and ends locks.
+//! The task of one share-partition: loads its state from the group's coordinator, stores each change, and
+//! expires acquisition locks.
 //!
 //! One write is in flight at a time and carries the whole state. While the coordinator moves, writes are retried and
 //! locks stay valid.
@@ -28,12 +29,12 @@ pub(super) const BACKOFF: Backoff =
     Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 /// A share-partition without fetches or locks is dropped after this time.
 const IDLE_MS: TimestampMs = 60_000;
-/// A load is given up this long after the last fetch.
+/// A failing load of a share-partition is abandoned this long after the last fetch.
 const LOAD_IDLE_MS: TimestampMs = 5_000;
-/// How often a share-partition with fetches but no writes asks whether its state is still current.
+/// How often a share-partition with fetches but no writes asks the coordinator whether its state is still current.
 const CHECK_MS: TimestampMs = 5_000;
 
-/// Runs until the share-partition is idle, fenced, or led by another broker.
+/// Loads and persists a share-partition until it is idle, fenced, or led by another broker.
 pub(super) async fn keep(broker: Weak<Broker>, shared: Arc<SharePartition>) {
     let mut task = Task { broker: &broker, shared: &shared, writer: 0, backoff: BACKOFF };
     let code = tokio::select! {
@@ -106,7 +107,8 @@ impl Task<'_> {
         self.broker.upgrade().filter(|_| leads).ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
-    /// Ends the locks that are due. Returns the next call with the version that it confirms, or how long to wait.
+    /// Expires the acquisition locks that are due. Returns the next coordinator call with the window version that it
+    /// confirms, or how long to wait.
     fn next(
         &self,
         broker: &Broker,
@@ -171,7 +173,7 @@ impl Task<'_> {
         Ok(())
     }
 
-    /// Applies `share.auto.offset.reset`.
+    /// Returns the start offset of a new share-partition, according to `share.auto.offset.reset`.
     async fn reset_offset(
         &self,
         broker: &Broker,
@@ -221,7 +223,7 @@ impl Task<'_> {
 }
 
 impl Broker {
-    /// The coordinator's side of a call.
+    /// Serves a share state request (load, write or check) on the group's coordinator.
     pub(super) async fn share_state_here(&self, request: ShareStateRequest) -> ShareStateReply {
         let shards = &self.coordinators.groups;
         let partition = shards.partition_of(&request.group);

@@ -16,9 +16,9 @@ use crate::protocol::kafka::{SHARE_SESSION_CLOSE, SHARE_SESSION_OPEN};
 use crate::types::TopicIdPartition;
 use crate::types::quota::{Asker, Claim};
 
-/// A session keeps partitions that this broker has not heard of yet, but only so many.
+/// The most partitions in one share session that are not in this broker's metadata yet.
 const UNKNOWN_MAX: usize = 1024;
-/// Bytes for each partition of a session, including the fetch that waits for it.
+/// The bytes charged for each partition of a share session, including the fetch that waits for it.
 const PARTITION_SIZE: usize = 128;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -35,14 +35,14 @@ pub(super) struct Sessions {
 
 #[derive(Debug)]
 struct Session {
-    /// Tells it from a later session of the same member.
+    /// Distinguishes this session from a later session of the same member.
     number: u64,
-    /// Of the next request.
+    /// The share session epoch expected in the next request.
     epoch: i32,
     partitions: BTreeSet<TopicIdPartition>,
-    /// How many fetches it has had.
+    /// The number of fetches in this session, used to rotate the order of its partitions.
     turn: usize,
-    /// Its part of `max.broker.member.bytes`.
+    /// The memory that this session counts against `max.broker.member.bytes`.
     claim: Option<Claim>,
 }
 
@@ -84,7 +84,8 @@ impl Drop for ShareConnection {
 }
 
 impl Broker {
-    /// Opens or continues the session of a fetch. Returns its partitions, a different one first each time.
+    /// Opens or continues the share session of a ShareFetch. Returns the session's partitions, rotated so that a
+    /// different one is first each time.
     #[doc(hidden)]
     pub fn update_share_session(
         self: &Arc<Self>,
@@ -150,7 +151,8 @@ impl Broker {
         self.metrics.workload.shares.sessions.lock().advance(member, epoch).map(drop)
     }
 
-    /// With a number, only that session of the member is closed.
+    /// Closes the member's share session and releases its records. If `number` is given, does so only if that
+    /// session is still the open one.
     #[doc(hidden)]
     pub fn close_share_session(&self, member: &ShareMember, number: Option<u64>) {
         let shares = &self.metrics.workload.shares;

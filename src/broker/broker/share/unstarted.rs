@@ -8,11 +8,11 @@ use crate::metadata::config::OffsetReset;
 use crate::protocol::native::OffsetQuery;
 use crate::types::{NodeId, Offset, TopicIdPartition, time};
 
-/// The position of a group that will start at the end, wherever that is by then. Its lag is 0.
+/// The position of a group that will start at the latest offset, whatever that is at its first fetch. Its lag is 0.
 const AT_END: Offset = Offset::MAX;
 
 impl Broker {
-    /// What `share.auto.offset.reset` asks of a log now.
+    /// Returns the offset query that the group's `share.auto.offset.reset` stands for at the current time.
     pub(super) fn reset_query(&self, group: &str) -> OffsetQuery {
         match self.group_settings(group).share.offset_reset {
             OffsetReset::Earliest => OffsetQuery::Earliest,
@@ -23,8 +23,8 @@ impl Broker {
         }
     }
 
-    /// Gives unstarted partitions the offset that a first fetch would start at now. Those stay unstarted whose leader does
-    /// not answer or is in `silent`, also if this is cancelled.
+    /// Gives each partition that a share group has never fetched the offset at which a first fetch would start. A
+    /// partition stays unstarted if its leader does not answer or is in `silent`, or if the call is cancelled first.
     #[doc(hidden)]
     pub async fn locate_starts(&self, all: &mut [Positions], silent: &mut BTreeSet<NodeId>) {
         let mut questions = Vec::new();
