@@ -10,7 +10,8 @@ use super::state::State;
 use crate::broker::disk_watch::{self, PATIENCE, TICK};
 use crate::types::tasks::boxed;
 
-/// A mutex whose waiters do not keep a worker of a watched runtime from its other tasks.
+/// The lock of a partition's state. With several log directories, a thread that has to wait for it first moves its
+/// worker's tasks to another thread.
 pub(super) struct StateLock(Mutex<State>);
 
 impl StateLock {
@@ -28,12 +29,13 @@ impl StateLock {
 }
 
 impl Partition {
-    /// Whether its log directory is known to hang.
+    /// Returns true if the partition's log directory is known to hang.
     pub(in crate::broker) fn is_blocked(&self) -> bool {
         !self.log.blocked_for().is_zero()
     }
 
-    /// Waits until a write in progress has ended (true) or is known to hang (false). For the partitions thread.
+    /// Waits until a write in progress has ended (returns true) or is known to hang (returns false). Called
+    /// on the partitions thread.
     pub(in crate::broker) fn is_responsive(&self) -> bool {
         while !self.is_blocked() {
             if self.state.0.try_lock_for(TICK).is_some() {

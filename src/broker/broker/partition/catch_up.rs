@@ -14,25 +14,26 @@ use crate::types::log::info;
 use crate::types::probes::{mark, regressed};
 use crate::types::{LeaderEpoch, Offset};
 
-/// A log that was copied from one leader, from empty and without a step back. That leader has removed no tombstone or
-/// marker ahead of it.
+/// Marks a log that was copied from one leader, starting empty and without truncation. That leader has removed no
+/// tombstone or transaction marker that this log has yet to copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FreshCopy {
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) end_offset: Offset,
 }
 
-/// The one sync that a follower makes before it joins the ISR, whatever `log.durability` says.
+/// The state of the one fsync that a follower makes before it joins the ISR, regardless of `log.durability`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum JoinSync {
-    /// It has not reached the leader's high watermark yet.
+    /// The fsync is not due yet, because the follower has not reached the leader's high watermark.
     Later,
     Until(Offset),
     Done,
 }
 
 impl Partition {
-    /// At the start of a subscription in `leader_epoch`. Returns the sync that is needed.
+    /// Prepares a follower's new subscription in `leader_epoch`. Returns whether it must fsync its
+    /// log before it joins the ISR.
     pub(super) fn begin_catch_up(&self, state: &mut State, leader_epoch: LeaderEpoch) -> JoinSync {
         let copy = Some(FreshCopy { leader_epoch, end_offset: self.log.end_offset() });
         if state.fresh_copy != copy {
@@ -45,9 +46,12 @@ impl Partition {
         }
     }
 
-    /// Before the first message of a subscription is applied. If this log ends at the leader's log start, the leader
-    /// had no epochs to compare it with. Records that are not known to be committed may then differ from the deleted
-    /// ones, and so may the producers and transactions that follow from them. They do not if this replica `is_complete`.
+    /// Empties this follower's log if its tail cannot be verified. Call it before the first message
+    /// of a subscription is applied.
+    ///
+    /// If this log ends at the leader's log start, the leader had no epochs to compare it with. Records that are not
+    /// known to be committed may then differ from the ones that the leader deleted, and so may the producer and
+    /// transaction state derived from them. They cannot differ if this replica `is_complete`.
     pub(super) fn drop_unverified_log(
         &self,
         state: &mut State,
@@ -75,8 +79,8 @@ impl Partition {
         ))
     }
 
-    /// Before `batches` are appended. If compaction has removed a tombstone or marker from them, this log may hold
-    /// the records that it ended.
+    /// Empties this follower's log if compaction has removed a tombstone or transaction marker from `batches`, because
+    /// the log may still hold the records that it deleted or ended. Call it before `batches` are appended.
     pub(super) fn drop_outdated_log(
         &self,
         state: &mut State,
@@ -101,8 +105,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Empties the log during a subscription. The error asks for a new one, because the leader keeps the highest
-    /// offsets that a subscription has reported.
+    /// Empties the follower's log and restarts it at offset `at`. The returned error forces a new subscription, because
+    /// the leader keeps the highest offsets that a subscription has reported.
     pub(super) fn start_over(&self, state: &mut State, at: Offset, reason: &str) -> FollowerError {
         let gap = FollowerRefusal::Gap { offset: self.log.end_offset(), end_offset: at };
         self.empty_log(state, at, reason).err().unwrap_or_else(|| gap.into())
@@ -131,7 +135,8 @@ impl Partition {
         Ok(emptied?)
     }
 
-    /// After a push was applied.
+    /// Updates the follower's catch-up state after a push from the leader was applied, and starts the fsync before
+    /// an ISR join when it is due.
     pub(super) fn on_copied(&self, state: &mut State, high_watermark: Offset) {
         let end_offset = self.log.end_offset();
         if let Some(copy) = &mut state.fresh_copy {
@@ -149,7 +154,7 @@ impl Partition {
         }
     }
 
-    /// The durable offset that this follower reports.
+    /// Returns the durable offset that this follower reports to its leader.
     pub(super) fn vouched_offset(&self, state: &mut State) -> Offset {
         let flushed = self.log.flushed_offset();
         if let Some(acks) = &mut state.acks {

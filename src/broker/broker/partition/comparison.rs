@@ -11,12 +11,16 @@ use crate::types::log::{error, warn};
 use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, NodeId, Offset};
 
-/// Leader epochs in a report. Logs that differ by more are told apart by their high watermarks.
+/// The most leader epochs in a log position report. Logs that differ by more epochs are told apart
+/// by their high watermarks.
 const EPOCHS_MAX: usize = 16;
 
 impl Partition {
-    /// Older metadata can elect this replica in an epoch that its log has passed, and its batches would then count as
-    /// damage. Returns `image` without a leader in that case: the report of the log leads to an election in a later epoch.
+    /// Returns `image` without a leader if it elects this replica in an epoch older than its log's
+    /// latest; otherwise `None`.
+    ///
+    /// Older metadata can do that, and the log's batches would then count as damaged. Reporting the log position instead
+    /// leads to an election in a later epoch.
     pub(super) fn decline_outdated_epoch(&self, image: &PartitionImage) -> Option<PartitionImage> {
         let is_outdated = image.leader == self.me
             && image.leader_epoch < self.log.latest_epoch()
@@ -34,7 +38,8 @@ impl Partition {
         self.state.lock().awaits_comparison()
     }
 
-    /// `None` unless the controller needs it and the position is durable and known.
+    /// Returns the log position to report for an election. `None` if the controller does not need it, or it is
+    /// not yet durable or known.
     pub(crate) fn log_position(&self) -> Option<LogPosition> {
         let mut state = self.state.lock();
         let ends = self.log_ends();
@@ -66,7 +71,8 @@ impl Partition {
         })
     }
 
-    /// After the first push since a comparison, which found this log to end at `end`.
+    /// Warns if this follower has just received records of an earlier leader epoch from offset `end` on, where its log
+    /// ended when an election compared it. Call it after the first push since that election.
     pub(super) fn warn_if_stale(&self, state: &State, end: Offset) {
         let epoch = self.log.epoch_of(end).filter(|_| end < self.log.end_offset());
         if epoch.is_some_and(|epoch| epoch < state.replica.leader_epoch()) {
@@ -83,8 +89,8 @@ impl Partition {
         self.log.epoch_of(self.log.end_offset() - 1).unwrap_or(LeaderEpoch::NONE)
     }
 
-    /// Whether a follower must keep its log for now: it is longer than this leader's, the election missed it, and
-    /// nothing has been written since. The leader then asks for a new comparison, once per follower.
+    /// Returns true if `follower` must keep its log for now: the log is longer than this leader's, the election missed it,
+    /// and nothing has been written since. The leader then requests a new election by log comparison, once per follower.
     pub(super) fn is_contested_by(
         &self,
         state: &mut State,
@@ -118,8 +124,9 @@ impl Partition {
         true
     }
 
-    /// Before a follower truncates records that an election did not see, saves them: they may have been acknowledged.
-    /// Returns whether the log is of that kind, and may be cut below its high watermark.
+    /// Saves the records that a follower is about to truncate if an election did not see them: they may
+    /// have been acknowledged. Returns true if there are such records, in which case the log may be
+    /// truncated below its high watermark.
     pub(super) fn save_uncompared(
         &self,
         state: &State,

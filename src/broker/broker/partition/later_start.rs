@@ -19,7 +19,8 @@ use crate::types::log::warn;
 use crate::types::probes::mark;
 use crate::types::{NodeId, Offset};
 
-/// A leader that may not delete for so long stops waiting for its retention, and keeps the records.
+/// If a leader's retention has been suspended for this long, the leader stops waiting for it and keeps the
+/// records that a follower lacks.
 const CHECK_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Tells a follower to empty its log, and to copy it from the leader's log start.
@@ -51,7 +52,8 @@ impl Push for CopyAgain {
 }
 
 impl Partition {
-    /// Call before the leader's state machine hears of a follower's log start.
+    /// Flags `follower` if the log start offset that it reports is later than this leader's. Call it before the leader's state
+    /// machine receives that offset.
     #[inline]
     pub(super) fn on_follower_start(&self, state: &mut State, follower: NodeId, start: Offset) {
         if self.is_later_start(follower, start)
@@ -61,8 +63,11 @@ impl Partition {
         }
     }
 
-    /// Tiered logs differ in what they have evicted. A follower of an earlier release could not be told to copy again; a later
-    /// one can before format level 8 is finalised, because nothing new is stored.
+    /// Returns true if a follower's log start offset is later than this leader's, and the follower can be
+    /// told to copy the log again.
+    ///
+    /// Tiered logs are exempt, because replicas differ in what they have evicted. The follower's release must support
+    /// [`CopyAgain`], but format level 8 need not be finalised, because nothing new is stored.
     #[inline]
     fn is_later_start(&self, follower: NodeId, start: Offset) -> bool {
         start > self.log.start_offset()
@@ -71,7 +76,8 @@ impl Partition {
             && self.events.supports_level(follower, CopyAgain::SCHEMA.level)
     }
 
-    /// On each tick of a leader.
+    /// Handles the followers whose log starts later than this leader's: applies retention first, then tells those that still
+    /// lack records to copy the log again. Runs on each tick of a leader.
     pub(super) fn settle_later_starts(&self, state: &mut State) {
         let Some(leader) = state.replica.leader_mut().filter(|it| it.has_later_starts()) else {
             return;

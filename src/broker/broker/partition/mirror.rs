@@ -1,6 +1,7 @@
-//! A partition that is, or was, a mirror: who may write to it, and the link's appends.
+//! A partition that is, or was, a mirror: whether the link or clients may write to it, and the link's appends.
 //!
-//! Invariant: the role is read under the partition's lock by every write, so the link and clients never both write (INV-29).
+//! Invariant: every write reads the mirror role under the partition's lock, so the link and clients
+//! never both write (INV-29).
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::storage::inspect::ProducerEntry;
 use crate::storage::{PartitionLog, TransactionMarker};
 use crate::types::{LeaderEpoch, Offset, time};
 
-/// Followers learn the age of a producer from the leader if its batches are older than this.
+/// If a mirrored batch's timestamp is older than this, the leader tells its followers how long each producer has been idle.
 const FRESH_MS: i64 = 60_000;
 
 #[derive(Debug)]
@@ -28,7 +29,8 @@ pub(in crate::broker) struct MirrorRole {
 }
 
 impl MirrorRole {
-    /// The recorded cut-over, unless it must be repeated for this log.
+    /// Returns the cut-over recorded in the metadata. `None` if there is none, or if it does not fit
+    /// `log` and must be repeated.
     pub(in crate::broker) fn cut_over(&self, log: &PartitionLog) -> Option<&CutOver> {
         let (cut_over, end) = (self.row.cut_over.as_ref()?, log.end_offset());
         cut_over.fits(end, log.epoch_of(end - 1)).then_some(cut_over)
@@ -41,7 +43,7 @@ impl MirrorRole {
 }
 
 impl Partition {
-    /// Takes no lock, so a hung disk cannot delay it.
+    /// Sets or clears the partition's mirror role. Takes no lock, so a hung disk cannot delay it.
     pub(in crate::broker) fn set_mirror(&self, role: Option<MirrorRole>) {
         self.log.set_mirrored_end(role.as_ref().map(|it| it.row.own_from().unwrap_or(0)));
         self.mirror.store(role.map(Arc::new));
@@ -55,7 +57,8 @@ impl Partition {
         self.mirror()?.truncation.clone()
     }
 
-    /// A damaged replica takes no role, and is truncated by its repair.
+    /// Returns true if this replica must be truncated before it becomes a mirror. False if it is offline or damaged: a
+    /// damaged replica is truncated by its repair.
     pub(in crate::broker) fn awaits_truncation(&self) -> bool {
         self.log.can_set_tail_aside()
             && self
@@ -63,12 +66,14 @@ impl Partition {
                 .is_some_and(|it| self.log.has_tail_before(it.offset, it.leader_epoch))
     }
 
-    /// Whether a truncation since this log's last batch can have removed committed records.
+    /// Returns true if the partition was truncated to become a mirror after this log's last batch, which can have
+    /// removed committed records.
     pub(super) fn predates_truncation(&self) -> bool {
         self.truncation().is_some_and(|it| self.log.latest_epoch() < it.leader_epoch)
     }
 
-    /// Refuses a client's write or trim. Call it under the lock, as leader.
+    /// Refuses a client's write or trim if the partition is a mirror that is not cut over. Call it on the leader,
+    /// under the partition's lock.
     pub(in crate::broker) fn check_not_mirror(&self) -> Result<(), PartitionError> {
         let role = self.mirror.load();
         let Some(role) = &*role else { return Ok(()) };
@@ -96,12 +101,14 @@ impl Partition {
         Err(PartitionError::new(code, message))
     }
 
-    /// Whether no local transaction can have records here, so that its marker must not take an offset.
+    /// Returns true for a mirror that is not cut over. No local transaction can have records in it, so transaction
+    /// markers are not appended.
     pub(super) fn ignores_markers(&self) -> bool {
         self.mirror.load().as_ref().is_some_and(|role| !role.is_cut_over(&self.log))
     }
 
-    /// As the log's answer. An epoch of the source ends with the mirrored records, so consumers that know one go on.
+    /// Returns the end offset of leader epoch `epoch` for a client. On a mirror, an epoch of the source ends with the
+    /// mirrored records, so that consumers which last saw such an epoch can continue.
     pub(super) fn client_epoch_end(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         let is_shortened = |role: &MirrorRole| {
             role.truncation.iter().flat_map(|it| &it.shortened).any(|it| it.contains(&epoch))
@@ -129,7 +136,7 @@ impl Partition {
         ))
     }
 
-    /// Appends checked batches of the source, and does not wait for followers.
+    /// Appends validated batches from the link's source. Does not wait for followers.
     pub(in crate::broker) fn append_mirrored(
         &self,
         epoch: LeaderEpoch,
@@ -153,7 +160,7 @@ impl Partition {
         })
     }
 
-    /// Raises the log start to the source's, as far as the log is committed.
+    /// Raises the log start offset to the source's `start`, but not above the high watermark.
     pub(in crate::broker) fn follow_start(
         &self,
         epoch: LeaderEpoch,
@@ -180,7 +187,7 @@ impl Partition {
         producers
     }
 
-    /// Aborts the source's open transactions, unless clients can have begun theirs.
+    /// Aborts the open transactions mirrored from the source. Does nothing once local clients may have begun their own.
     pub(in crate::broker) fn abort_mirrored(
         &self,
         epoch: LeaderEpoch,
@@ -210,7 +217,7 @@ impl Partition {
         })
     }
 
-    /// The answer to a marker that [`Partition::ignores_markers`].
+    /// Returns the successful response for a transaction marker that is not appended; see [`Partition::ignores_markers`].
     pub(super) fn ignored_marker(
         &self,
         state: &mut State,

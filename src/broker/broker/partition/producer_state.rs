@@ -1,4 +1,4 @@
-//! What a leader tells a follower about producers, because the batches do not say it (format level 6).
+//! The producer state that a leader sends to a follower because it cannot be derived from the batches (format level 6).
 //!
 //! Invariant: each message is posted before the batches that it concerns are handed to the stream, so it arrives first.
 
@@ -17,24 +17,27 @@ use crate::types::log::warn;
 use crate::types::probes::{mark, regressed};
 use crate::types::{LeaderEpoch, NodeId, Offset, ProducerId, time};
 
-/// A follower that lags can take a producer for so much younger than it is.
+/// How long the producer idle times sent to a follower stay valid. A lagging follower can underestimate
+/// an idle time by this much.
 pub(super) const AGES_VALID_FOR: Duration = Duration::from_millis(500);
 
-/// For a follower that begins at the leader's log start, where it has no records to learn from or to compare with.
+/// A push to a follower that begins at the leader's log start offset, and so has no earlier records to derive producer
+/// state from or to compare.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker) struct LogStart {
     log_start_offset: Offset,
-    /// The follower is known to have the committed records, and no others below the log start.
+    /// True if the follower is known to have the committed records, and no others below the log start.
     is_complete: bool,
-    /// The producers of the deleted records, so that the follower knows a retry. A producer snapshot.
+    /// A producer snapshot of the deleted records, so that the follower can recognise a retried batch.
     producers: Option<Vec<u8>>,
 }
 
-/// For a follower that is about to get old batches: the producers below `end_offset` that have not expired.
+/// A push to a follower that is about to get old batches. It lists the producers below
+/// `end_offset` that have not expired.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker) struct LiveProducers {
     end_offset: Offset,
-    /// Milliseconds since each last wrote.
+    /// Each producer's id, and the milliseconds since its last write.
     idle_ms: Vec<(ProducerId, i64)>,
 }
 
@@ -88,7 +91,8 @@ impl Push for LiveProducers {
 }
 
 impl FollowerStream {
-    /// Whether the batches that were just read may be old, although the follower would take them for new.
+    /// Returns true if the producer idle times last sent to the follower are too old to cover the batches that were
+    /// just read. The follower would then treat old batches as new writes.
     pub(super) fn has_outdated_ages(&self) -> bool {
         let (end_offset, told_at) = self.ages_told;
         self.next_offset > end_offset && time::now() >= told_at + AGES_VALID_FOR
@@ -96,7 +100,8 @@ impl FollowerStream {
 }
 
 impl Partition {
-    /// Before the first push of a subscription, which begins at `from`.
+    /// Sends [`LogStart`] to `follower` if it needs one. Call it before the first push of a subscription,
+    /// which begins at offset `from`.
     pub(super) fn tell_log_start(
         &self,
         state: &State,
@@ -118,8 +123,11 @@ impl Partition {
         }
     }
 
-    /// Below format level 6, no [`LogStart`] tells a follower that it is complete, and its image may not say so yet. A
-    /// first push that names the follower's own log start keeps it from emptying its log.
+    /// Returns the follower's own log start offset if it is electable and the format level is
+    /// below 6; otherwise `None`.
+    ///
+    /// At such a level, no [`LogStart`] tells a follower that it is complete, and its image may not say so yet. A first
+    /// push that names the follower's own log start keeps it from emptying its log.
     pub(super) fn start_of_complete_follower(
         &self,
         state: &State,
@@ -133,7 +141,7 @@ impl Partition {
         leader.remotes().iter().find(|remote| remote.node == follower)?.start_offset()
     }
 
-    /// Before old batches are pushed.
+    /// Sends the live producers and their idle times to a follower. Call it before old batches are pushed.
     pub(super) fn tell_live_producers(&self, stream: &mut FollowerStream) {
         // The copy of the table is not free.
         if self.events.format_level() >= LiveProducers::SCHEMA.level {

@@ -15,7 +15,8 @@ use crate::replication::Leader;
 use crate::storage::Appended;
 use crate::types::Offset;
 
-/// Streams of larger batches are woken together, so that they can send in parallel.
+/// For a batch larger than this, all follower streams are woken at once instead of one after another, so
+/// that they send in parallel.
 const RELAYED_SIZE_MAX: usize = 32 << 10;
 
 /// Passes an append on to the followers. `batch` is what was written, or empty if it has to be read from the log.

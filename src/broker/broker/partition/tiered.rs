@@ -1,6 +1,8 @@
-//! A replica whose older records are in the bucket: where followers begin, and what a new leader must accept.
+//! A replica whose older records are in tiered storage: where followers start copying, and how a new leader
+//! aligns its log with the tier.
 //!
-//! Invariant: the tier holds only committed records, so it wins. A replica leads only with a log that continues it.
+//! Invariant: the tier holds only committed records, so it overrides a local log. A replica leads only with a
+//! log that continues the tier.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -84,8 +86,8 @@ impl Push for UploadAgain {
 }
 
 impl Partition {
-    /// As leader. Returns the `parts` whose records a follower has. Each follower gets one push, because a second one
-    /// would replace it in the outbox.
+    /// Asks the followers to upload damaged `parts` again, and returns the parts whose records some follower has. Call
+    /// it on the leader. Each follower gets one push, because a second one would replace it in the outbox.
     pub(in crate::broker) fn ask_for_upload(&self, mut parts: Vec<Part>) -> Vec<Part> {
         self.update(|state, _, _| {
             let can_ask = self.events.format_level() >= UploadAgain::SCHEMA.level;
@@ -107,7 +109,8 @@ impl Partition {
         })
     }
 
-    /// The cause and the remedy, if this log has evicted records that the metadata does not list.
+    /// Returns an error message with the remedy if this log has evicted records that the
+    /// metadata does not list as tiered.
     pub(in crate::broker) fn unlisted_problem(&self) -> Option<String> {
         let (Range { start, end }, topic) = (self.log.unlisted()?, &self.name().topic);
         let first = match self.log.is_tiered() {
@@ -121,13 +124,15 @@ impl Partition {
         ))
     }
 
-    /// Clients retry this error, where they would skip offsets that are out of range.
+    /// Fails if `offsets` overlap evicted records that the metadata does not list. The error is retriable, because
+    /// clients would skip offsets that are reported as out of range.
     fn check_listed(&self, offsets: &Range<Offset>) -> Result<(), PartitionError> {
         let met = self.log.unlisted().filter(|it| it.start < offsets.end && offsets.start < it.end);
         met.and_then(|_| self.unlisted_problem()).map_or(Ok(()), |it| Err(Miss::Failed(it).into()))
     }
 
-    /// Without a row, only the replicas can record that a trim gives up unlisted records.
+    /// Records a trim to `start` in this replica and its followers if the partition has no tier metadata. Only the
+    /// replicas can then remember that uploaded but unlisted records were deleted.
     pub(super) fn trim_unlisted(&self, state: &State, start: Offset) {
         if self.log.tier().is_none()
             && let Some(known) = self.log.known_tier()
@@ -137,7 +142,7 @@ impl Partition {
         }
     }
 
-    /// The epoch in which this replica leads. Takes no lock.
+    /// Returns the leader epoch in which this replica leads, or `None` if it is not the leader. Takes no lock.
     pub(in crate::broker) fn led_epoch(&self) -> Option<LeaderEpoch> {
         Some(LeaderEpoch(self.led_epoch.load(Ordering::Acquire)))
             .filter(|it| *it != LeaderEpoch::NONE)
@@ -147,7 +152,8 @@ impl Partition {
         self.is_closed.load(Ordering::Acquire)
     }
 
-    /// Whether its log can be read and changed now.
+    /// Returns true if the replica's log can be read and changed: it is online, undamaged and
+    /// not blocked by a hung disk.
     pub(in crate::broker) fn is_usable(&self) -> bool {
         !self.is_blocked() && !self.log.is_damaged() && self.log.is_online()
     }
@@ -156,14 +162,16 @@ impl Partition {
         self.mirror.load().as_ref().is_some_and(|it| it.topic.intent.follows())
     }
 
-    /// With the log start offset that followers and clients are told.
+    /// Returns the log's offsets with the log start offset that followers and clients are told,
+    /// which includes tiered records.
     #[inline]
     pub(super) fn leader_ends(&self) -> LogEnds {
         let ends = self.log_ends();
         LogEnds { start: self.log.first_offset().min(ends.start), ..ends }
     }
 
-    /// Deletes the local records below `start`, unless the log was cut below that meanwhile.
+    /// Deletes the local records below `start`. Does nothing if `start` is above the high
+    /// watermark, as after a truncation.
     pub(in crate::broker) fn evict(&self, start: Offset) -> Result<(), AppendError> {
         self.update(|state, _, _| {
             let is_committed = start <= state.replica.high_watermark();
@@ -171,7 +179,8 @@ impl Partition {
         })
     }
 
-    /// Refuses appends for the rest of the leader epoch. Returns false unless it leads in that, and ends at `end`.
+    /// Refuses appends for the rest of leader epoch `epoch`. Returns false and does nothing unless this replica leads
+    /// in `epoch` and its log ends at `end`.
     pub(in crate::broker) fn seal(&self, epoch: LeaderEpoch, end: Offset) -> bool {
         self.update(|state, _, _| {
             let is_unchanged = self.led_epoch() == Some(epoch) && self.log.end_offset() == end;
@@ -182,7 +191,8 @@ impl Partition {
         })
     }
 
-    /// As leader. Returns the offset from which on every follower gets this before the records.
+    /// Sends the tiering state to all followers. Returns the log end offset: every follower gets the state before any
+    /// record from that offset on.
     pub(in crate::broker) fn tell_tiered(&self) -> Offset {
         self.update(|state, _, _| {
             state.streams.iter().for_each(|stream| self.tell_tiered_to(stream));
@@ -190,7 +200,8 @@ impl Partition {
         })
     }
 
-    /// As leader: the highest local start offset of a follower. `None` until all have reported theirs.
+    /// Returns the highest local log start offset among the followers. `None` unless this replica leads and
+    /// all have reported theirs.
     pub(in crate::broker) fn highest_follower_start(&self) -> Option<Offset> {
         let mut state = self.state.lock();
         let mut followers = state.replica.leader_mut()?.remotes().iter();
@@ -206,8 +217,9 @@ impl Partition {
         }
     }
 
-    /// Where a follower is to start again, if it is empty or ends below the local records. It begins with the last
-    /// tiered batch, which gives it a leader epoch.
+    /// Returns the offset at which a follower must restart its log, if that log is empty or ends below the
+    /// leader's local records. A follower that skips tiered records begins with the last tiered batch,
+    /// which gives it a leader epoch.
     pub(super) fn restart_point(
         &self,
         follower: NodeId,
@@ -228,7 +240,8 @@ impl Partition {
         Poll::Ready((end < point).then_some(point))
     }
 
-    /// Before the log restarts at `at`. While an object is damaged, the records below may exist nowhere else.
+    /// Saves the local records before the log restarts at `at`, if the bucket has a damaged object. They
+    /// may then exist nowhere else.
     pub(super) fn save_if_last_copy(&self, at: Offset) -> Result<(), FollowerError> {
         let from = self.log.start_offset().max(self.log.first_offset());
         if from < self.log.end_offset().min(at)
@@ -241,14 +254,15 @@ impl Partition {
         Ok(())
     }
 
-    /// Whether this log has another record at the last offset of `root`.
+    /// Returns true if this log and the tier's `root` have different leader epochs at the root's last offset.
     pub(in crate::broker) fn contradicts(&self, root: &Part) -> bool {
         let is_local = (self.log.start_offset()..self.log.end_offset()).contains(&(root.end - 1));
         let own = self.log.epoch_of(root.end - 1).filter(|_| is_local);
         own.is_some_and(|own| own != root.epochs[1] && root.epochs[1] != LeaderEpoch::NONE)
     }
 
-    /// Before a leadership begins. Returns `image` without a leader if the log cannot be made to continue the tier.
+    /// Aligns the log with the tiered records before this replica becomes leader. Returns `image` without a leader if
+    /// that fails; otherwise `None`.
     pub(super) fn yield_to_tier(
         &self,
         state: &mut State,
@@ -290,8 +304,8 @@ impl Partition {
         self.empty_log(state, row.end(), "the bucket has later committed records")
     }
 
-    /// Batches from the local log or from the bucket. Nothing while those of the bucket are loaded, except that a
-    /// compacted partition fails then: a link would take its silence for a gap.
+    /// Reads batches from the local log or from the bucket. Returns no batches while the bucket's data is loading. A
+    /// compacted partition returns an error instead, because a link would take an empty response for an offset gap.
     pub(super) fn read_batches(
         &self,
         offsets: Range<Offset>,
@@ -335,7 +349,8 @@ impl Partition {
         }
     }
 
-    /// The first record below `upper` at or after `from_ms`, or else the first that has the largest timestamp.
+    /// Finds the first record below offset `upper` whose timestamp is at least `from_ms`. If `from_ms` is `None`, finds
+    /// the first record with the largest timestamp.
     pub(super) fn search(
         &self,
         from_ms: Option<TimestampMs>,
@@ -355,7 +370,7 @@ impl Partition {
         Ok(replica.search((&state.row, offsets), from_ms, local, waiting)?)
     }
 
-    /// The log start offset.
+    /// Returns the log start offset, including tiered records, with its leader epoch.
     pub(super) fn earliest(&self) -> ListedOffset {
         let offset = self.log.first_offset();
         let tiered =

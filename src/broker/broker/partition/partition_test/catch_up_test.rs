@@ -15,7 +15,7 @@ fn alone(leader: i32, epoch: i32) -> PartitionImage {
     image(&[leader], leader, epoch, epoch)
 }
 
-/// One replica in sync is enough.
+/// Creates three replicas of a partition with `min.insync.replicas=1`, led by broker 1.
 fn cluster(isr: &[i32], compact: bool) -> [Broker; 3] {
     let brokers = brokers(Durability::PageCache, &image(isr, 1, 0, 0));
     let config = Arc::new(TopicConfig {
@@ -36,7 +36,8 @@ fn apply(brokers: &[&Broker], image: &PartitionImage) {
 }
 
 impl Broker {
-    /// `producer` is an id and a sequence; ids from 100 on are transactional. Returns the batch's offset.
+    /// Produces one record and returns its offset. `producer` is a producer id and a sequence; ids from
+    /// 100 on are transactional.
     fn put(&self, producer: Option<(i64, i32)>, key: &str, value: Option<&str>) -> Offset {
         let mut builder = BatchBuilder::new(Compression::None);
         let mut admission = Admission::default();
@@ -63,14 +64,14 @@ impl Broker {
         drop(self.partition.write_marker(&marker, &Demand::lasting(), time::now() + SOON));
     }
 
-    /// Until every tombstone and marker that may go is gone.
+    /// Compacts the log until every removable tombstone and transaction marker is gone.
     fn compact(&self) {
         for pass in 1..=4 {
             self.partition.log().compact_at(pass * DAY_MS);
         }
     }
 
-    /// The offsets of its records and markers.
+    /// Returns the base offsets of the log's non-empty batches, including transaction markers.
     fn offsets(&self) -> Vec<Offset> {
         let log = self.partition.log();
         let (mut next, mut bytes) = (log.start_offset(), Vec::new());
@@ -98,7 +99,7 @@ impl Broker {
     }
 }
 
-/// As if the first of `brokers` had uploaded its whole log, and evicted it.
+/// Simulates that the first of `brokers` has uploaded its whole log to tiered storage and evicted it locally.
 fn tier_and_evict(brokers: &[&Broker]) {
     let (log, id) = (brokers[0].partition.log(), Uuid([1; 16]));
     let root = Part {
@@ -127,8 +128,8 @@ fn tier_and_evict(brokers: &[&Broker]) {
     brokers[0].partition.evict(root.end).unwrap();
 }
 
-/// Does what the stream's task does, until the follower has everything. Returns the number of subscriptions.
-/// The sync before an ISR join is not reported: no controller answers here, so a pending join would hold the high watermark.
+/// Replicates from `leader` until `follower` has every record. Returns the number of subscriptions. The sync before an ISR
+/// join is not reported: no controller answers here, so a pending join would hold the high watermark.
 fn follow(leader: &Broker, follower: &Broker) -> usize {
     'subscribe: for subscriptions in 1..=5 {
         match subscribe(leader, follower) {
@@ -157,7 +158,7 @@ fn follow(leader: &Broker, follower: &Broker) -> usize {
     panic!("the follower does not catch up");
 }
 
-/// Ends what was written at offset 0 in one of three ways, and writes on.
+/// Commits (`Some(true)`), aborts (`Some(false)`) or tombstones (`None`) the record at offset 0, then writes more records.
 fn end_and_go_on(leader: &Broker, ending: Option<bool>) {
     match ending {
         Some(commits) => leader.end_transaction(100, commits),
@@ -269,7 +270,7 @@ fn a_dead_leaders_transaction_goes_when_the_log_start_has_passed_it() {
     assert_eq!(one.last_stable_offset(), 12);
 }
 
-/// Otherwise it would join the ISR on what it reported of the log that is gone.
+/// Without a new subscription, the follower would join the ISR on the offsets that it reported for the dropped log.
 #[test]
 fn a_follower_that_drops_its_tail_subscribes_again() {
     for is_before_level_6 in [false, true] {

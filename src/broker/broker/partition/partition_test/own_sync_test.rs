@@ -1,4 +1,4 @@
-//! A request's timeout does not cover the leader's own sync.
+//! Tests that a produce request's timeout does not apply to the leader's own fsync.
 
 use super::*;
 

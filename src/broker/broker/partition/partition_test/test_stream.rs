@@ -29,7 +29,8 @@ pub(super) fn stream<'a>(leader: &'a Broker, follower: &'a Broker) -> Stream<'a>
 }
 
 impl Stream<'_> {
-    /// One push, if there is something to push; its acknowledgement reaches the leader if it comes at once.
+    /// Delivers one push to the follower, and its ack to the leader if that is immediate. Returns false if
+    /// there was nothing to push.
     pub(super) fn push(&self) -> bool {
         self.try_push().unwrap()
     }
@@ -38,7 +39,8 @@ impl Stream<'_> {
         self.try_push_vouching(Offset::MAX)
     }
 
-    /// As if the follower's sync had not passed `durable_max` yet.
+    /// Delivers one push, and caps the durable offset in the follower's ack at `durable_max`,
+    /// as if its fsync were behind.
     pub(super) fn try_push_vouching(&self, durable_max: Offset) -> Result<bool, FollowerError> {
         let read = self.leader.partition.read_for_follower(self.follower.id, self.slot, 1 << 20);
         for frame in self.outbox.take_posted() {
@@ -69,7 +71,7 @@ impl Stream<'_> {
         Ok(true)
     }
 
-    /// Includes the sync of a follower that is about to join the ISR.
+    /// Pushes until the follower has every record, and waits for its fsync if it is about to join the ISR.
     pub(super) fn catch_up(&self) {
         while self.push() {}
         let (follower, deadline) = (&self.follower.partition, time::now() + SOON);
