@@ -1,7 +1,7 @@
 //! Consumer lag of the groups that this broker coordinates: high watermarks minus committed offsets, summed by topic.
 //!
-//! High watermarks come from the partition leaders, by `ClientListOffsets` between nodes. So does the start of a share group
-//! in a partition that it never fetched. A release that does not serve that counts as unavailable.
+//! High watermarks come from the partition leaders, by `ClientListOffsets` between nodes. So does a share group's start
+//! offset in a partition that it never fetched. If the leader's release cannot answer, the lag counts as unavailable.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -22,9 +22,9 @@ use crate::types::log::debug;
 use crate::types::metrics::{gauges, label_value};
 use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
-/// How long a shard or a leader may take.
+/// The timeout for reading a coordinator shard's offsets, and for a partition leader's answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Partitions of one question.
+/// The most partitions in one ListOffsets request to a leader.
 const PARTITIONS_MAX: usize = 1000;
 
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ struct Lags {
     unavailable: usize,
 }
 
-/// The high watermarks that one round has asked for; `None` where no leader answered.
+/// The high watermarks requested during one lag measurement; `None` where no leader answered.
 type Ends = HashMap<TopicIdPartition, Option<Offset>>;
 
 impl GroupLag {
@@ -69,7 +69,8 @@ impl GroupLag {
 }
 
 impl Lags {
-    /// A sum that lacks a partition would look like progress, so such a topic is left out.
+    /// Adds the lags of one coordinator shard, keeping the `series_max` highest. A topic is left out if a partition's high
+    /// watermark is unknown, because the partial sum would look like progress.
     fn add(&mut self, shard: Vec<Positions>, ends: &Ends, series_max: usize) {
         for it in shard {
             let topic_id = it.topic_id;
@@ -85,7 +86,8 @@ impl Lags {
 }
 
 impl Broker {
-    /// Takes one shard at a time, which bounds the offsets that are copied.
+    /// Measures the lag of the groups that this broker coordinates. Reads one shard at a time, to bound the
+    /// offsets copied in memory.
     async fn measure_lag(&self, series_max: usize) -> Lags {
         let (mut lags, mut ends, mut silent) = (Lags::default(), Ends::new(), BTreeSet::new());
         // An older release tells ends, but no starts.
@@ -116,7 +118,7 @@ impl Broker {
         ends.into_iter().filter_map(|(id, end)| Some((id, end?))).collect()
     }
 
-    /// Asks for the partitions that `ends` lacks.
+    /// Fetches the high watermarks of the `partitions` that are not in `ends` yet, and adds them to `ends`.
     async fn complete_ends(
         &self,
         ends: &mut Ends,
@@ -134,7 +136,8 @@ impl Broker {
         ends.extend(questions.into_iter().map(|(id, _)| id).zip(answers));
     }
 
-    /// One answer for each question. A leader that does not answer joins `silent` and is not asked again.
+    /// Asks the partition leaders for offsets, and returns one result per question. A leader that does not answer is added
+    /// to `silent` and not asked again.
     pub(in crate::broker) async fn offsets_at_leaders(
         &self,
         questions: &[(TopicIdPartition, OffsetQuery)],

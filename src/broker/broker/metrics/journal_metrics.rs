@@ -13,7 +13,7 @@ use prometheus_client::registry::Unit;
 use crate::storage::LogDirs;
 use crate::storage::journal::JournalFigures;
 
-/// Empty until a broker has opened its logs.
+/// Exports the journal metrics of the log directories. Exports nothing until the broker has opened its logs.
 #[derive(Debug, Clone, Default)]
 pub(in crate::broker) struct JournalMetrics(Arc<OnceLock<Vec<Arc<JournalFigures>>>>);
 

@@ -1,4 +1,4 @@
-//! The recent rates of a few counters. It needs no timer: the first addition in each second notes the totals.
+//! Computes the recent rates of three counters. Needs no timer: the first increment in each second records the totals.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -12,12 +12,13 @@ type Totals = [u64; 3];
 #[derive(Debug, Default)]
 pub(super) struct RateWindow {
     next_mark_ms: AtomicI64,
-    /// Each recent second that had an addition, with the totals before it.
+    /// Each recent second in which the counters increased, with their totals at its start.
     marks: Mutex<VecDeque<(i64, Totals)>>,
 }
 
 impl RateWindow {
-    /// Call this before each addition to the counters.
+    /// Records the totals if this is the first call in the current second. Call it before each
+    /// increment of the counters.
     #[inline]
     pub(super) fn mark(&self, now_ms: i64, totals: impl FnOnce() -> Totals) {
         if now_ms < self.next_mark_ms.load(Ordering::Relaxed) {
@@ -31,7 +32,7 @@ impl RateWindow {
         }
     }
 
-    /// Thousandths per second, over the last ten whole seconds and the current one.
+    /// Returns each counter's rate in thousandths per second, over the last ten whole seconds and the current one.
     pub(super) fn milli_rates(&self, now_ms: i64, totals: Totals) -> Totals {
         let first = now_ms / 1000 - WINDOW_SECONDS;
         let span_ms = (now_ms - first * 1000).unsigned_abs();

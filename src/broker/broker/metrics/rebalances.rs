@@ -9,7 +9,7 @@ use crate::coordinator::group::rebalance::{Cause, Rebalance, RebalanceObserver};
 use crate::types::log::info;
 use crate::types::metrics::{counters, shortened};
 
-/// Counts by cause.
+/// The number of group rebalances, by cause.
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Rebalances([AtomicU64; Cause::NAMES.len()]);
 

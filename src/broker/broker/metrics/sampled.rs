@@ -9,12 +9,12 @@ use tokio::time::{sleep, timeout};
 
 use crate::types::time;
 
-/// A refresh follows each scrape, and comes at least this often.
+/// The interval between refreshes of a sampled value. A scrape triggers a refresh sooner.
 const INTERVAL: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Refreshing stops this long after the last scrape.
 const IDLE_AFTER: Duration = Duration::from_secs(600);
-/// An older value is not reported.
+/// A sampled value that is older than this is not reported.
 const AGE_MAX: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Default)]
@@ -24,14 +24,15 @@ pub(in crate::broker) struct Sampled<T> {
 }
 
 impl<T> Sampled<T> {
-    /// The latest value, if it is recent. Asks for the next one.
+    /// Returns the latest value unless it is older than [`AGE_MAX`], and triggers a refresh.
     pub(in crate::broker) fn scrape(&self) -> Option<Arc<T>> {
         self.scraped.notify_one();
         let latest = self.latest.lock().clone();
         latest.filter(|(at, _)| time::now() < *at + AGE_MAX).map(|(_, value)| value)
     }
 
-    /// Runs until `sample` returns `None`.
+    /// Keeps the value up to date by calling `sample` while metrics are being scraped. Ends
+    /// when `sample` returns `None`.
     pub(in crate::broker) async fn refresh<F: Future<Output = Option<T>>>(
         &self,
         sample: impl Fn() -> F,

@@ -1,4 +1,4 @@
-//! The log directories that refuse clients for lack of space, which any node can ask every broker for.
+//! Lets any node ask a broker which of its log directories refuse client writes for lack of space.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -18,7 +18,8 @@ use crate::storage::LogDirs;
 use crate::types::NodeId;
 use crate::types::tasks::{spawn_blocking, timeout};
 
-/// Bounds the delay that a frozen broker or a hung disk adds.
+/// The timeout for listing a broker's full log directories. It bounds the delay that a frozen
+/// broker or a hung disk adds.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -58,11 +59,13 @@ async fn full_directories(logs: LogDirs) -> Option<Vec<FullDirectory>> {
     Some(full.collect())
 }
 
-/// Asks over the lasting connections between nodes, so that a poll costs no handshake.
+/// Asks brokers for their full log directories. Uses the persistent connections between nodes, so that
+/// a poll costs no handshake.
 #[derive(Debug)]
 pub struct SpaceReader {
     node_id: NodeId,
-    /// A node need not have a route to its own advertised address. Weak, so that it does not keep the logs open.
+    /// This node's own logs, read directly because it may have no route to its advertised address. Weak, so
+    /// that it does not keep them open.
     own: Weak<OnceLock<Observed>>,
     peers: Peers,
 }
@@ -72,7 +75,8 @@ impl SpaceReader {
         Arc::new(Self { node_id, own: Arc::downgrade(&metrics.observed), peers })
     }
 
-    /// `None` if the broker does not answer, or cannot at this format level.
+    /// Returns the full log directories of `broker`. `None` if the broker does not answer, or the format
+    /// level is too low for the call.
     pub async fn full_directories(
         &self,
         image: &MetadataImage,

@@ -19,9 +19,10 @@ use crate::broker::registry::Registry;
 use crate::types::metrics::{counters, gauges};
 use crate::types::time;
 
-/// Not a valid topic name.
+/// The `topic` label shared by the topics beyond `metrics.max.series`. It is not a valid topic
+/// name, so it cannot collide.
 const OTHER: &str = "(other)";
-/// Position of the record count in a batch.
+/// The byte position of the record count in a batch header.
 const RECORD_COUNT_AT: usize = 57;
 
 #[derive(Debug, Default)]
@@ -57,7 +58,8 @@ pub(in crate::broker) struct BatchSize {
 }
 
 impl BatchSize {
-    /// Meaningful only if the batch turns out to be valid.
+    /// Reads the size and record count of `batch` without validating it. The result is
+    /// meaningful only for a valid batch.
     pub(in crate::broker) fn of(batch: &[u8]) -> Self {
         let count = batch.get(RECORD_COUNT_AT..).and_then(<[u8]>::first_chunk);
         let records = count.map_or(0, |count| u32::from_be_bytes(*count).into());
@@ -67,7 +69,8 @@ impl BatchSize {
 
 #[derive(Debug, Default)]
 pub(in crate::broker) struct TopicMetrics {
-    /// The partitions own the counters, so a topic's entry ends with its last local replica.
+    /// The traffic counters by topic name. The partitions own the counters, so a topic's entry ends
+    /// with its last local replica.
     named: Mutex<BTreeMap<Arc<str>, Weak<Traffic>>>,
     other: Arc<Traffic>,
     sizes: Sampled<Vec<(Arc<str>, u64)>>,
@@ -82,7 +85,8 @@ impl TopicMetrics {
         partition.traffic.get_or_init(|| self.find_or_add(&partition.name().topic, series_max))
     }
 
-    /// The rates of a topic, from the counters of its partitions. `None` if other topics add to them too.
+    /// Returns a topic's rates in thousandths per second, from its partitions' counters. `None` if it
+    /// shares the [`OTHER`] counters.
     pub(in crate::broker) fn milli_rates(&self, counters: &[Arc<Traffic>]) -> Option<[u64; 3]> {
         if counters.iter().any(|it| Arc::ptr_eq(it, &self.other)) {
             return None;
@@ -106,7 +110,7 @@ impl TopicMetrics {
         traffic
     }
 
-    /// Sizes are sampled on another thread, because reading them can wait for a disk.
+    /// Keeps the topic sizes up to date. They are sampled on another thread, because reading them can wait for a disk.
     pub(in crate::broker) async fn keep_sizes(&self, registry: Weak<Registry>, series_max: usize) {
         let sample = || {
             let partitions = registry.upgrade().map(|registry| registry.all());
@@ -141,7 +145,7 @@ impl TopicMetrics {
     }
 }
 
-/// The sums of the largest topics, and of the rest as [`OTHER`].
+/// Sums the replica sizes by topic. Returns the `series_max` largest topics, and the total of the rest as [`OTHER`].
 fn largest<'a>(
     replicas: impl Iterator<Item = (&'a Arc<str>, u64)>,
     series_max: usize,

@@ -21,7 +21,8 @@ use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
 use crate::types::metrics::Latency;
 use crate::types::{NodeId, TimestampMs, time};
 
-/// A frozen broker delays every reading by this much, until it is fenced.
+/// The timeout for reading a broker's traffic counters. A frozen broker delays every reading by this
+/// much, until it is fenced.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -31,10 +32,10 @@ impl Message for ReadTraffic {
     const SCHEMA: Schema = Schema { name: "ReadTraffic", number: 20, version: 1, level: 6 };
 }
 
-/// Totals since the broker started.
+/// A broker's client traffic totals since it started.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct TrafficCounters {
-    /// The broker's monotonic clock.
+    /// The time of the reading, on the broker's monotonic clock.
     pub clock_ms: TimestampMs,
     pub produced_bytes: u64,
     pub fetched_bytes: u64,
@@ -51,7 +52,7 @@ impl PeerCall for ReadTraffic {
 }
 
 impl Metrics {
-    /// The client listeners measure the latency, with one histogram per protocol.
+    /// Creates the metrics with the produce latency histograms of the client listeners, one per protocol.
     #[doc(hidden)]
     pub fn with_produce_latency(produce_latency: Vec<Arc<Latency>>) -> Self {
         Self { produce_latency, ..Self::default() }
@@ -66,7 +67,7 @@ impl Metrics {
     }
 }
 
-/// Unlike [`Metrics`], this does not keep the broker's logs open.
+/// Handles to the client traffic counters. Unlike [`Metrics`], this does not keep the broker's logs open.
 #[derive(Debug)]
 struct Meters {
     produced_bytes: Counter,
@@ -89,11 +90,12 @@ impl Meters {
     }
 }
 
-/// Reads counters over the lasting connections between nodes, so that a poll costs no handshake.
+/// Reads the traffic counters of brokers. Uses the persistent connections between nodes, so
+/// that a poll costs no handshake.
 #[derive(Debug)]
 pub struct TrafficReader {
     node_id: NodeId,
-    /// A node need not have a route to its own advertised address.
+    /// This node's own counters, read directly because it may have no route to its advertised address.
     own: Meters,
     peers: Peers,
 }

@@ -17,7 +17,7 @@ use crate::broker::partition::Partition;
 use crate::broker::share::Shares;
 use crate::types::tasks::boxed;
 
-/// Cheap to clone: all clones count together.
+/// The metrics of topics, groups, clients and links. Cheap to clone: all clones share the same counters.
 #[derive(Debug, Clone, Default)]
 pub(in crate::broker) struct WorkloadMetrics {
     pub(in crate::broker) rebalances: Arc<Rebalances>,
@@ -30,7 +30,7 @@ pub(in crate::broker) struct WorkloadMetrics {
 }
 
 impl WorkloadMetrics {
-    /// Sets the limit and starts the samplers. Call it before the broker serves clients.
+    /// Applies `metrics.max.series` and starts the sampling tasks. Call it before the broker serves clients.
     pub(in crate::broker) fn start(&self, broker: &Arc<Broker>) {
         let series_max = broker.settings.series_max;
         self.series_max.store(series_max, Ordering::Relaxed);
