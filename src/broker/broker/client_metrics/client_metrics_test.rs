@@ -1,4 +1,4 @@
-//! The protocol of client metrics against a clock that the test moves, and what a scrape then shows.
+//! Tests the client metrics protocol (KIP-714) and the resulting scrape output, with a clock that the test advances.
 
 use prometheus_client::collector::Collector;
 use prometheus_client::registry::Registry;
@@ -31,7 +31,7 @@ fn client() -> Client {
 }
 
 impl Bench {
-    /// With a subscription to `a.` every second.
+    /// Creates a fixture with one subscription: metrics with the prefix `a.`, pushed every second.
     fn new() -> Self {
         let mut bench = Self::default();
         bench.set("first", &[("metrics", "a."), ("interval.ms", "1000")]);

@@ -31,20 +31,20 @@ use crate::types::log::debug;
 use crate::types::metrics::{counters, gauge, label_value};
 use crate::types::{Agenda, TimestampMs, Uuid, random, time};
 
-/// As in Kafka. A further instance replaces the one that expires first.
+/// The most client instances that a broker tracks, as in Kafka. A further instance replaces the one that expires first.
 const INSTANCES_MAX: usize = 16_384;
 /// An instance expires after three push intervals without a request, and no sooner than this.
 const LIFETIME_MIN_MS: TimestampMs = 60_000;
-/// In order of preference.
+/// The compression codecs accepted for pushed metrics, in order of preference.
 const CODECS: [Compression; 4] =
     [Compression::Zstd, Compression::Lz4, Compression::Gzip, Compression::Snappy];
 
-/// The sender of a request. The broker keeps its texts, so they must be short.
+/// The client that sent a telemetry request. The broker retains these strings, so they must be short.
 #[derive(Debug, Clone, Default)]
 pub struct Client {
     pub principal: String,
     pub id: Option<String>,
-    /// Name and version.
+    /// The name and version of the client software.
     pub software: Option<(String, String)>,
     pub address: String,
     pub port: Option<u16>,
@@ -58,18 +58,18 @@ impl Client {
     }
 }
 
-/// What a request is decided on.
+/// The metadata, time and limits against which a telemetry request is handled.
 struct Situation<'a> {
     image: &'a MetadataImage,
-    /// Monotonic.
+    /// The current time on the monotonic clock.
     now_ms: TimestampMs,
-    /// `telemetry.max.bytes`
+    /// The largest accepted push in bytes (`telemetry.max.bytes`).
     size_max: usize,
     series_max: usize,
 }
 
 impl Broker {
-    /// GetTelemetrySubscriptions.
+    /// Handles a GetTelemetrySubscriptions request. If `instance` is zero, assigns a new client instance id.
     #[doc(hidden)]
     pub fn telemetry_subscription(
         &self,
@@ -81,7 +81,7 @@ impl Broker {
         self.metrics.workload.clients.subscribe(id, client, &self.telemetry_situation(&image))
     }
 
-    /// PushTelemetry.
+    /// Handles a PushTelemetry request: validates it and stores the pushed values.
     #[doc(hidden)]
     pub fn push_telemetry(
         &self,
@@ -114,14 +114,14 @@ struct State {
     subscriptions: Vec<Subscription>,
     /// Counts the changes of `subscriptions`.
     version: u64,
-    /// Instances that are asked for the same metrics share one list.
+    /// The distinct lists of metric prefixes, shared by the client instances that are asked for the same metrics.
     prefix_lists: BTreeSet<Arc<[String]>>,
     instances: BTreeMap<Uuid, Instance>,
     expiries: Agenda<Uuid, TimestampMs>,
-    /// Of all instances.
+    /// The number of series stored for all client instances together.
     series_count: usize,
     dropped: u64,
-    /// By the name of their error.
+    /// The number of pushes, keyed by the name of the error code returned.
     pushes: BTreeMap<&'static str, u64>,
 }
 
@@ -134,15 +134,17 @@ struct Instance {
     values: Arc<BTreeMap<Series, f64>>,
 }
 
-/// What an instance is asked for, and how it has followed that since the subscriptions last changed.
+/// The metrics and push interval requested from a client instance, and its protocol state since the
+/// subscriptions last changed.
 #[derive(Debug, Default)]
 struct Terms {
     subscription_id: i32,
     prefixes: Arc<[String]>,
     interval_ms: i32,
-    /// Of the last accepted request of either kind.
+    /// The time of the last accepted GetTelemetrySubscriptions or PushTelemetry request.
     last_request_ms: Option<TimestampMs>,
-    /// The first push after GetTelemetrySubscriptions may come at any time.
+    /// True if the client has pushed since its last GetTelemetrySubscriptions. The first push is
+    /// exempt from the push interval.
     has_pushed: bool,
     /// The last error told the client to ask for its subscription again.
     must_resubscribe: bool,
@@ -268,7 +270,8 @@ impl ClientMetrics {
 }
 
 impl State {
-    /// The current terms of an instance, which is created if need be and lives on.
+    /// Returns the current subscription terms of client instance `id`. Creates the instance if needed,
+    /// and postpones its expiry.
     fn terms(
         &mut self,
         id: Uuid,
@@ -325,7 +328,8 @@ impl State {
         self.series_count -= removed.map_or(0, |instance| instance.values.len());
     }
 
-    /// Replaces the values of an instance. Series that it already has go first when there is not room for all.
+    /// Replaces the stored values of client instance `id`. If `series_max` leaves too little room, its
+    /// existing series take priority.
     fn store(&mut self, id: Uuid, pushed: Pushed, series_max: usize) {
         let Some(instance) = self.instances.get_mut(&id) else { return };
         let (before, count) = (std::mem::take(&mut instance.values), pushed.values.len());
@@ -366,7 +370,8 @@ impl Terms {
         self.last_request_ms.is_some_and(|last_ms| now_ms - last_ms < self.interval_ms.into())
     }
 
-    /// Kafka's checks of a push, in its order. Returns the codec, and the prefixes that were asked for.
+    /// Validates a push with Kafka's checks, in Kafka's order. Returns the push's codec and the
+    /// subscribed metric prefixes.
     fn admit(
         &mut self,
         request: &PushTelemetryRequest,

@@ -2,7 +2,7 @@
 
 use prost::{Message, Oneof};
 
-/// `AGGREGATION_TEMPORALITY_DELTA`
+/// The value of OTLP's `AGGREGATION_TEMPORALITY_DELTA`.
 pub(super) const DELTA: i32 = 1;
 
 #[derive(Clone, PartialEq, Message)]
@@ -31,7 +31,7 @@ pub(super) struct ScopeMetrics {
     pub(super) metrics: Vec<Metric>,
 }
 
-/// A histogram or summary has neither `gauge` nor `sum`.
+/// An OTLP metric. For a histogram or summary, both `gauge` and `sum` are `None`.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Metric {
     #[prost(string, tag = "1")]
@@ -42,7 +42,7 @@ pub(super) struct Metric {
     pub(super) sum: Option<Points>,
 }
 
-/// A `Sum`, or a `Gauge`, which has only the first field.
+/// The data points of an OTLP `Sum` or `Gauge`. A `Gauge` has only the `points` field.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Points {
     #[prost(message, repeated, tag = "1")]

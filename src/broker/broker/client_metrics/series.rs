@@ -9,10 +9,10 @@ use prost::Message;
 use super::otlp::{DELTA, KeyValue, MetricsData, Number, Point, Scalar};
 use crate::types::metrics::label_value;
 
-/// So that one client cannot take all series of a broker with the default limit.
+/// The most series kept from one push, so that one client cannot use up the broker's default series limit.
 const SERIES_PER_CLIENT_MAX: usize = 2000;
 const ATTRIBUTES_MAX: usize = 16;
-/// Bytes of a series' name and attributes.
+/// The most bytes that the name and attributes of one series may take together.
 const SERIES_SIZE_MAX: usize = 1024;
 /// The labels that the broker or Prometheus sets.
 const RESERVED: [&str; 8] =
@@ -21,20 +21,20 @@ const RESERVED: [&str; 8] =
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Series {
     pub(super) is_counter: bool,
-    /// Sorted, with the metric's name as `name`.
+    /// The label names and values, sorted by name. The metric's name is the label `name`.
     pub(super) labels: Vec<(String, String)>,
 }
 
 /// The contents of one push.
 #[derive(Debug, Default)]
 pub(super) struct Pushed {
-    /// Each value, and whether it is to be added to the previous one.
+    /// The value of each series, and whether it is a delta to add to the previous value.
     pub(super) values: BTreeMap<Series, (f64, bool)>,
     /// Data points that were left out.
     pub(super) dropped: u64,
 }
 
-/// Keeps the metrics whose names start with one of `prefixes`.
+/// Decodes an OTLP payload, keeping the metrics whose names start with one of `prefixes`. The prefix `*` matches all.
 pub(super) fn decode(payload: &[u8], prefixes: &[String]) -> Result<Pushed, prost::DecodeError> {
     let mut pushed = Pushed::default();
     for resource in MetricsData::decode(payload)?.resources {
@@ -70,7 +70,7 @@ fn float(number: Number) -> f64 {
     }
 }
 
-/// `None` if they are too many or too long.
+/// Builds the Prometheus labels of a data point. `None` if its attributes are too many or too long.
 fn labels(name: &str, common: &[KeyValue], point: &Point) -> Option<Vec<(String, String)>> {
     if common.len() + point.attributes.len() > ATTRIBUTES_MAX {
         return None;
