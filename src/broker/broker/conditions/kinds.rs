@@ -1,6 +1,8 @@
-//! The codes of conditions, beside those of the controller's findings. Each has a row in `docs/troubleshooting.md`.
+//! The kinds of health conditions, in addition to the controller's findings. Each has a row in
+//! `docs/troubleshooting.md`.
 //!
-//! Rolling restarts wait for `healthy`. So the failure of an outside system, such as a bucket, is only a warning.
+//! Rolling restarts wait until the cluster is `healthy`, so the failure of an external system, such as a
+//! bucket, is only a warning.
 
 use std::borrow::Cow;
 
@@ -8,14 +10,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::metadata::demotion::Symptom;
 
-/// Sent as a whole, so that a command can show the codes of a newer node.
+/// The code, severity and remedy of a health condition. All are sent, so that the CLI can show kinds
+/// that only a newer node knows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConditionKind {
-    /// Stable.
+    /// The identifier of the kind, such as `no-controller`. Stable across releases.
     pub code: Cow<'static, str>,
-    /// It makes the cluster unhealthy.
+    /// True if a condition of this kind makes the cluster unhealthy.
     pub is_error: bool,
-    /// Stopping a node that is not at fault may stop writes or the quorum.
+    /// True if, during such a condition, stopping an unaffected node may stop writes or the quorum.
     pub blocks_stop: bool,
     pub remedy: Cow<'static, str>,
 }
@@ -42,7 +45,8 @@ impl ConditionKind {
         kind
     }
 
-    /// By code, because another release may word the remedy differently.
+    /// Returns true if both kinds have the same code. The remedy is ignored, because another
+    /// release may word it differently.
     pub fn is(&self, other: &Self) -> bool {
         self.code == other.code
     }
@@ -51,7 +55,7 @@ impl ConditionKind {
 macro_rules! kinds {
     ($($name:ident = $severity:ident $code:literal, $remedy:expr;)*) => {
         $(pub static $name: ConditionKind = ConditionKind::$severity($code, $remedy);)*
-        /// Worst first.
+        /// All condition kinds, the most severe first.
         pub static ALL: &[&ConditionKind] = &[$(&$name),*];
     };
 }

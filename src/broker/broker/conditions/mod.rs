@@ -1,6 +1,8 @@
-//! Observations: what one source finds wrong, before `service` filters them by ACLs and merges them into conditions.
+//! Observations: the problems that one source reports, before `service` filters them by ACLs and merges
+//! them into health conditions.
 //!
-//! Invariant: a cause names no topic or group but that of its scope, and no transactional id.
+//! Invariant: the cause text of an observation names no transactional id, and no topic or group other
+//! than the one in its scope.
 
 pub mod kinds;
 pub(super) mod outcomes;
@@ -14,16 +16,18 @@ pub use self::kinds::ConditionKind;
 use super::Broker;
 use crate::types::NodeId;
 
-/// A shorter suspension of expiry is part of a start or a failover.
+/// A suspension of retention and other expiry is reported once it lasts this long. Shorter ones are normal
+/// during a start or failover.
 const SUSPENSION_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Observation {
     pub kind: ConditionKind,
-    /// The nodes that it is about.
+    /// The nodes that the observation is about.
     pub nodes: Vec<NodeId>,
     pub scope: Scope,
-    /// Of several partitions, that of the first. Empty if the kind says it all.
+    /// The cause of the problem; with several partitions, that of the first partition. Empty if the
+    /// kind needs no explanation.
     pub cause: String,
 }
 
@@ -36,7 +40,7 @@ pub enum Scope {
         topic: String,
         numbers: Vec<i32>,
     },
-    /// So many, in topics that the caller may not describe.
+    /// The number of affected partitions in topics that the caller may not describe.
     HiddenPartitions(usize),
 }
 
@@ -68,7 +72,7 @@ impl Observation {
     }
 }
 
-/// Keeps one observation for each kind and topic, however many partitions are affected.
+/// Collects observed health problems. Affected partitions are merged into one observation per kind, node and topic.
 #[derive(Debug, Default)]
 pub struct Observations {
     all: Vec<Observation>,
@@ -90,7 +94,7 @@ impl Observations {
         self.add_on(kind, None, (topic, number), cause);
     }
 
-    /// For a fault of the partition's replica on `node`.
+    /// Records a problem with the replica of `partition` on `node`.
     fn add_replica(
         &mut self,
         kind: &'static ConditionKind,
@@ -130,7 +134,8 @@ impl Observations {
 }
 
 impl Broker {
-    /// Log directories, coordinators, tiers, backups, links, schemas and transactions. Call it on the data runtime.
+    /// Adds this broker's problems with log directories, coordinators, tiered storage, backups, links, schemas and
+    /// transactions to `found`. Call it on the data runtime.
     #[doc(hidden)]
     pub async fn observe(&self, found: &mut Observations) {
         let node = self.node_id();
@@ -184,7 +189,7 @@ impl Broker {
         }
     }
 
-    /// As last measured; asks no disk.
+    /// Returns true if a log directory was full when last measured. Does no disk I/O.
     #[doc(hidden)]
     pub fn has_full_directory(&self) -> bool {
         self.logs.full_count() > 0

@@ -1,4 +1,5 @@
-//! The followers that lack this leader's first records, kept where they can be read without a partition's lock.
+//! Tracks the followers that lack the first records of this leader's log. The list can be read
+//! without a partition's lock.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +12,7 @@ use crate::metadata::MetadataImage;
 use crate::metadata::incomplete::IncompleteReplicas;
 use crate::types::{NodeId, Offset, TopicIdPartition, time};
 
-/// A partition repeats its note many times within this.
+/// How long a follower stays listed as incomplete. Its partition renews the entry many times within this period.
 const MEMORY: Duration = Duration::from_secs(3);
 
 type Replica = (TopicIdPartition, NodeId);

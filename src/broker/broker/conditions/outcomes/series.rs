@@ -1,4 +1,4 @@
-//! The series of failures of each partition, and which errors count as one.
+//! Tracks consecutive read and write failures of each partition, and defines which errors count as failures.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,13 +10,14 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::PartitionError;
 use crate::types::TopicIdPartition;
 
-/// Failures without a success in between last once they span this time.
+/// Consecutive failures are reported once the first and the last are at least this far apart.
 const LASTING: Duration = Duration::from_secs(1);
-/// A failure after a longer pause begins a new series.
+/// If two failures of a partition are further apart than this, the second starts a new failure series.
 const GAP_MAX: Duration = Duration::from_secs(10);
-/// A series stays reported for so long, also after the leader has moved.
+/// How long a failure series stays reported after its last failure, even if leadership has moved.
 const MEMORY: Duration = Duration::from_secs(15);
-/// Bounds the work report. Further partitions follow when these have moved and are forgotten.
+/// The most failure series tracked, which bounds the work report. Further partitions are tracked once
+/// earlier series have expired.
 const SERIES_MAX: usize = 4000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,7 +27,7 @@ pub(in crate::broker) enum Access {
 }
 
 impl Access {
-    /// Whether the error says nothing against this broker.
+    /// Returns true if the error `code` does not indicate a fault of this broker.
     pub(super) fn excuses(self, code: ErrorCode) -> bool {
         use ErrorCode::*;
         match code {
@@ -67,15 +68,15 @@ impl Access {
 pub(in crate::broker) struct Series {
     first: Instant,
     last: Instant,
-    /// Of the last failure.
+    /// The error message of the last failure.
     pub(super) message: String,
-    /// A log directory was full then, which has a condition of its own.
+    /// True if a log directory was full at the last failure. A full disk is reported as a separate condition.
     pub(super) is_of_full_disk: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Failures {
-    /// Spares successful requests the lock.
+    /// If false, `series` is empty, and a successful request need not take its lock.
     has_failures: AtomicBool,
     series: Mutex<BTreeMap<(TopicIdPartition, Access), Series>>,
 }
@@ -88,7 +89,7 @@ impl Failures {
         }
     }
 
-    /// For an error that is not excused.
+    /// Records a failed read or write. The caller leaves out the errors that [`Access::excuses`] accepts.
     pub(super) fn on_error(
         &self,
         (id, access): (TopicIdPartition, Access),
@@ -106,7 +107,8 @@ impl Failures {
         }
     }
 
-    /// The lasting series. Those of a full disk end with it.
+    /// Returns the failure series that span at least [`LASTING`]. Drops expired series, and those of a
+    /// disk that is no longer full.
     pub(super) fn failing(
         &self,
         has_full_disk: bool,
@@ -126,7 +128,8 @@ mod tests {
     use crate::metadata::test_support::uuid;
     use crate::types::time;
 
-    /// Takes the second and the code of each request. Returns whether the partition fails at second `at`.
+    /// Replays `requests`, each a time in seconds and an error code. Returns true if the partition counts
+    /// as failing at second `at`.
     fn fails(access: Access, requests: &[(u64, ErrorCode)], at: u64) -> bool {
         let (failures, start) = (Failures::default(), time::now());
         let id = TopicIdPartition { topic_id: uuid(1), partition: 0 };
