@@ -1,4 +1,4 @@
-//! Enveloped calls from one broker to another. A call is answered with `Result<Reply, Refusal>`.
+//! Broker-to-broker calls sent in versioned envelopes. A call is answered with `Result<Reply, Refusal>`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::protocol::envelope::{FRAME_KIND, Message, Registry, Schema, Sealed};
 use crate::protocol::native::Frame;
 use crate::types::NodeId;
 
-/// Every version of every call.
+/// The handlers of all broker-to-broker calls, one for each version of a call.
 const CALLS: Registry<Handler> = Registry::new(&[
     call::<ReadTraffic>(),
     call::<ListFullDirectories>(),
@@ -41,10 +41,10 @@ const CALLS: Registry<Handler> = Registry::new(&[
 ]);
 
 pub(in crate::broker) trait PeerCall: Message {
-    /// Frozen with the version of the call.
+    /// The reply to the call. Its layout must not change within a version of the call.
     type Reply: Serialize + DeserializeOwned;
 
-    /// Runs on the data runtime.
+    /// Handles the call on the receiving broker's data runtime.
     fn serve(self, broker: &Broker) -> impl Future<Output = Result<Self::Reply, Refusal>> + Send;
 }
 
@@ -60,8 +60,8 @@ const fn call<C: PeerCall>() -> (Schema, Handler) {
 }
 
 impl Broker {
-    /// Sends nothing before the call's level is finalised. The other broker refuses the call until it has applied that
-    /// level too.
+    /// Sends `call` to broker `node_id` and waits for the reply. Sends nothing before the call's format level is
+    /// finalised. The other broker refuses the call until it has applied that level too.
     pub(in crate::broker) async fn ask_peer<C: PeerCall>(
         &self,
         node_id: NodeId,

@@ -1,4 +1,4 @@
-//! Test kinds between brokers on loopback: a call, a push and a report.
+//! Tests envelopes between brokers on loopback, with a test-only call, push and report.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use crate::types::{NodeId, Offset, TopicIdPartition};
 
 const LONG: Duration = Duration::from_secs(120);
 
-/// Answered with its token and the id of the broker.
+/// A test call that carries a token. The reply is the token and the id of the receiving broker.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskNodeId(u8);
 
@@ -38,7 +38,7 @@ impl PeerCall for AskNodeId {
     }
 }
 
-/// Token 0 ends the subscription instead.
+/// A test push that asks a follower for its log end offset. With token 0, it ends the follower's subscription instead.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskLogEnd(u8);
 
@@ -62,7 +62,8 @@ impl Message for LogEndReport {
     const SCHEMA: Schema = schema("LogEndReport", 60_000);
 }
 
-/// What the leaders of all tests received, with the follower and its slot. Topic ids are random.
+/// The reports that leaders received in all tests, with the follower and its slot. Random topic
+/// ids keep the tests apart.
 static RECEIVED: Mutex<Vec<(TopicIdPartition, NodeId, u32, LogEndReport)>> = Mutex::new(Vec::new());
 
 impl Report for LogEndReport {
@@ -111,7 +112,7 @@ impl Pair {
         until("the leader has the report", || RECEIVED.lock().contains(&expected)).await;
     }
 
-    /// Bypasses the sender's check of the level.
+    /// Sends `sealed` from broker 1 to broker 2, bypassing the sender's check of the format level.
     async fn call(&self, sealed: &Sealed) -> Result<(u8, NodeId), Refusal> {
         let broker = self.nodes.broker(NodeId(1));
         broker.call_peer(NodeId(2), FRAME_KIND, sealed, LONG).await.unwrap().0

@@ -1,4 +1,4 @@
-//! Envelopes between brokers: the place for new calls, and for new messages on a replica stream.
+//! Versioned message envelopes between brokers. New calls and new replica stream messages are added here.
 
 #![cfg_attr(not(test), expect(dead_code, reason = "reports have no user yet"))]
 

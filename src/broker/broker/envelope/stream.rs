@@ -23,7 +23,7 @@ use crate::protocol::native::{FRAME_HEADER_SIZE, Frame, Kind, WireError};
 use crate::types::NodeId;
 use crate::types::log::warn;
 
-/// Every version of every push.
+/// The handlers of all leader-to-follower messages (pushes), one for each version of a push.
 const PUSHES: Registry<PushHandler> = Registry::new(&[
     push::<LogStart>(),
     push::<LiveProducers>(),
@@ -35,22 +35,23 @@ const PUSHES: Registry<PushHandler> = Registry::new(&[
     push::<super::envelope_test::AskLogEnd>(),
 ]);
 
-/// Every version of every report, including the answers to pushes.
+/// The handlers of all follower-to-leader messages (reports, including answers to pushes), one for each version.
 const REPORTS: Registry<ReportHandler> = Registry::new(&[
     #[cfg(test)]
     report::<super::envelope_test::LogEndReport>(),
 ]);
 
-/// From the leader of a partition to a follower.
+/// A message from the leader of a partition to a follower, sent on the replica stream.
 pub(in crate::broker) trait Push: Message {
-    /// Runs in the follower's stream task, and may answer with a [`Report`] of the same level or an earlier one. `Err`
-    /// ends the subscription and says when to make the next one.
+    /// Handles the push in the follower's stream task. May answer with a [`Report`] of the same or an earlier format
+    /// level. `Err` ends the follower's subscription and says when to subscribe again.
     fn apply(self, partition: &Partition, slot: u32) -> Result<Option<Sealed>, NextStep>;
 }
 
-/// From a follower to the leader, unasked or in answer to a push.
+/// A message from a follower to the partition's leader, sent unsolicited or in answer to a push.
 pub(in crate::broker) trait Report: Message {
-    /// Runs in the leader's stream task. As with an ack, `slot` may belong to an earlier leadership.
+    /// Handles the report in the leader's stream task. As with an ack, `slot` may identify a subscription
+    /// of an earlier leadership.
     fn apply(self, partition: &Partition, follower: NodeId, slot: u32);
 }
 
@@ -68,7 +69,7 @@ const fn report<R: Report>() -> (Schema, ReportHandler) {
 }
 
 impl Partition {
-    /// Returns `false` if the follower is not subscribed.
+    /// Queues `push` on the replica stream to `follower`. Returns `false` if the follower is not subscribed.
     pub(in crate::broker) fn send_push<P: Push>(
         &self,
         image: &MetadataImage,
@@ -80,7 +81,8 @@ impl Partition {
         post(&outbox, slot, &Sealed::new(push)).map(|()| true)
     }
 
-    /// Returns `false` if this replica is not subscribed at a leader.
+    /// Queues `report` on the replica stream to the leader. Returns `false` if this replica is
+    /// not subscribed to a leader.
     pub(in crate::broker) fn send_report<R: Report>(
         &self,
         image: &MetadataImage,
@@ -104,21 +106,22 @@ pub(in crate::broker) fn post(outbox: &Outbox, slot: u32, sealed: &Sealed) -> Re
     Ok(())
 }
 
-/// For the simulator, which carries the messages of a stream itself.
+/// Hooks for the simulator, which delivers the messages of a replica stream itself.
 #[cfg(feature = "simulation")]
 impl Partition {
-    /// The pushes that wait in a leader's outbox. Each belongs to the slot that is its request id.
+    /// Takes the pushes queued in a leader's `outbox`. Each frame's request id is the slot of the
+    /// subscription that it belongs to.
     pub fn take_simulated_pushes(outbox: &Outbox) -> Vec<Frame> {
         outbox.take_posted()
     }
 
-    /// Applies one of them at the follower.
+    /// Applies a push from [`Self::take_simulated_pushes`] on the follower.
     pub fn on_simulated_push(&self, frame: &Frame, slot: u32) -> NextStep {
         on_push(frame, slot, self, &Outbox::default())
     }
 }
 
-/// The slot of a frame that holds an envelope, or the error reply to one. `None` for any other frame.
+/// Returns the subscription slot of a frame that holds an envelope or an error reply. `None` for any other frame.
 pub(in crate::broker) fn slot_of(frame: &Frame) -> Option<u32> {
     let is_ours = Sealed::is_in(frame) || frame.kind == Kind::Error;
     u32::try_from(frame.request_id).ok().filter(|_| is_ours)
@@ -143,7 +146,7 @@ pub(in crate::broker) fn on_push(
     next
 }
 
-/// As [`on_push`], on the leader.
+/// Handles a follower's report on the leader; the counterpart of [`on_push`].
 pub(in crate::broker) fn on_report(
     frame: &Frame,
     slot: u32,
