@@ -24,11 +24,11 @@ use crate::types::{NodeId, java_double};
 /// own keys once per change.
 pub(crate) type LiveSettings = Arc<BTreeMap<String, String>>;
 
-/// The range in which the cleaner works. Kafka accepts values beyond it.
+/// The range to which the log cleaner's memory setting is clamped, in bytes. Kafka accepts values beyond it.
 const CLEANER_MEMORY_RANGE: (usize, usize) = (16 << 20, u32::MAX as usize);
 
 impl Broker {
-    /// Changes only when a value changes.
+    /// Subscribes to this broker's dynamic settings. The receiver is notified only when a value changes.
     #[doc(hidden)]
     pub fn live_settings(&self) -> watch::Receiver<LiveSettings> {
         self.live_settings.clone()
@@ -39,7 +39,7 @@ impl Broker {
         &self.settings
     }
 
-    /// For config descriptions.
+    /// Returns the static configuration as text, for describing configs.
     #[doc(hidden)]
     pub fn static_config(&self) -> &StaticConfig {
         &self.publication.statics
@@ -59,12 +59,13 @@ pub(in crate::broker) struct SettingsFollower {
     static_producer_expiration_ms: i64,
     tiering: Arc<Tiering>,
     static_tier: TierSettings,
-    /// The election settings of this node that other nodes overrule, as last logged.
+    /// The static election and retention settings of this node that other nodes overrule, as last logged.
     overruled: Vec<&'static str>,
 }
 
 impl SettingsFollower {
-    /// Starts with the stored metadata, so that limits hold before the quorum is reached.
+    /// Creates the follower and applies the settings in the stored metadata, so that limits hold
+    /// before the quorum is reached.
     pub(in crate::broker) fn new(
         node_id: NodeId,
         config: &BrokerConfig,
@@ -134,7 +135,8 @@ impl SettingsFollower {
     }
 }
 
-/// The controller has validated the value. Committed metadata must not stop a broker, so an invalid one is only logged.
+/// Parses the dynamic setting `key`. `None` if it is absent or invalid. The controller has validated the value, and
+/// committed metadata must not stop a broker, so an invalid one is only logged.
 pub(super) fn dynamic<T>(
     settings: &BTreeMap<String, String>,
     key: &str,

@@ -1,7 +1,7 @@
-//! What a broker is set up with, parsed once. The rest of `broker` reads typed fields and never a setting's text.
+//! The settings of a broker, parsed once. The rest of `broker` reads typed fields and never a setting's text.
 //!
-//! [`BrokerConfig`] is released and cannot take a field. A new static setting is a field of [`BrokerSettings`]; one that
-//! changes at run time is applied in [`live`].
+//! [`BrokerConfig`] is released API and cannot gain a field. A new static setting is a field of [`BrokerSettings`]; one
+//! that changes at run time is applied in [`live`].
 
 pub(super) mod live;
 pub(super) mod rates;
@@ -18,21 +18,21 @@ use crate::storage::journal;
 use crate::types::settings::keys::*;
 use crate::types::settings::{self, INT_MAX, Reader, Support};
 
-/// Everything that a broker starts from.
+/// The configuration and resources needed to start a broker.
 #[derive(Debug)]
 pub struct BrokerSetup {
     pub config: BrokerConfig,
     pub settings: BrokerSettings,
-    /// `None`: the broker has no limits.
+    /// The broker's resource limits. If `None`, it has no limits.
     pub quotas: Option<Quotas>,
-    /// How links reach their sources.
+    /// Creates the connector with which a cluster link reaches its source.
     pub make_connector: MakeConnector,
-    /// Of tiered storage.
+    /// The location of the tiered storage bucket, if one is configured.
     pub bucket: Option<Location>,
 }
 
 impl BrokerSetup {
-    /// Converts the released type. The error lists every invalid entry of `static_configs`.
+    /// Builds the setup from a [`BrokerConfig`]. The error lists every invalid entry of `static_configs`.
     pub(super) fn parse(config: BrokerConfig) -> Result<Self, Vec<String>> {
         let read = |reader: &mut Reader<'_>| (BrokerSettings::read(reader), read_bucket(reader));
         let (settings, bucket) = Reader::read(&config.static_configs, read)?;
@@ -59,32 +59,33 @@ impl BrokerSetup {
 /// The static settings of a broker that have no field in [`BrokerConfig`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerSettings {
-    /// Of each log directory; 0 turns the journal off.
+    /// The size of each log directory's journal; 0 turns the journal off.
     pub(crate) journal_bytes: u64,
     /// How long a write of the group coordinator waits for replication.
     pub commit_timeout: Duration,
     /// The `min.insync.replicas` with which the transaction log is created, if the operator set it.
     pub(crate) transactions_min_isr: Option<u32>,
-    /// Series of each metric with a topic or group label.
+    /// The most series of each metric with a topic or group label (`metrics.max.series`).
     pub series_max: usize,
-    /// Series of the metrics that clients push.
+    /// The most series kept of the metrics that clients push (`metrics.max.client.series`).
     pub(crate) client_series_max: usize,
-    /// Size of one push of client metrics.
+    /// The largest accepted push of client metrics (`telemetry.max.bytes`).
     pub(crate) telemetry_bytes_max: usize,
-    /// Of an auto-created topic. `None`: the controller's default.
+    /// The number of partitions of an auto-created topic. If `None`, the controller's default applies.
     pub partition_count: Option<i32>,
-    /// Of an auto-created topic. `None`: the controller's default.
+    /// The replication factor of an auto-created topic. If `None`, the controller's default applies.
     pub replication_factor: Option<i16>,
-    /// For the comparison with the source of a link.
+    /// The value of `auto.create.topics.enable`, kept for comparison with the source cluster of a link.
     pub(crate) creates_topics: bool,
-    /// To each other broker.
+    /// The configured number of replica streams to each other broker.
     pub(crate) replica_streams: u32,
     pub(crate) schemas_size_max: usize,
     pub(crate) tier: TierSettings,
 }
 
 impl BrokerSettings {
-    /// Also validates the Kafka settings that have not been reported yet, so call it after other reads.
+    /// Parses the settings from `reader`. Also validates the Kafka settings that have no reported problem yet, so call
+    /// it after all other reads.
     pub fn read(reader: &mut Reader<'_>) -> Self {
         let settings = Self {
             journal_bytes: journal_bytes(reader),
@@ -116,7 +117,8 @@ fn journal_bytes(reader: &mut Reader<'_>) -> u64 {
     size
 }
 
-/// The defaults of topics and groups stay text until they are combined with the metadata, which is too late to refuse one.
+/// Validates the Kafka settings at startup. Topic and group defaults stay text until they are combined with the metadata,
+/// which would be too late to refuse one.
 fn check_kafka_settings(reader: &mut Reader<'_>) {
     for (key, value) in &reader.set {
         let Some(reason) = find_problem(key, value) else { continue };

@@ -6,12 +6,12 @@ use crate::metadata::MetadataImage;
 use crate::metadata::config::{MOVE_RATE, THROTTLED_RATES};
 use crate::types::NodeId;
 
-/// In bytes per second. `None` is no limit.
+/// The throttle rates of one broker, in bytes per second. `None` means no limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(in crate::broker) struct Rates {
     pub(in crate::broker) leader: Option<u64>,
     pub(in crate::broker) follower: Option<u64>,
-    /// Between log directories.
+    /// The rate for moving replicas between log directories.
     pub(in crate::broker) moves: Option<u64>,
 }
 
@@ -19,7 +19,7 @@ pub(in crate::broker) struct Rates {
 pub(in crate::broker) struct ThrottleRates(BTreeMap<NodeId, Rates>);
 
 impl ThrottleRates {
-    /// `None` if the rates are those of the previous image.
+    /// Parses the throttle rates of image `new`. `None` if its configs and broker registrations are unchanged from `old`.
     pub(in crate::broker) fn changed(old: &MetadataImage, new: &MetadataImage) -> Option<Self> {
         // Registrations hold the static rates.
         if old.configs.ptr_eq(&new.configs) && old.brokers.ptr_eq(&new.brokers) {
@@ -34,7 +34,7 @@ impl ThrottleRates {
         Some(Self(rates))
     }
 
-    /// A broker that is not registered holds no replicas, and has no limits.
+    /// Returns the throttle rates of `broker`. An unregistered broker holds no replicas, and has no limits.
     pub(in crate::broker) fn of(&self, broker: NodeId) -> Rates {
         self.0.get(&broker).copied().unwrap_or_default()
     }

@@ -16,32 +16,34 @@ const LIST_TIMEOUT: &str = "remote.list.offsets.request.timeout.ms";
 const COPY_RATE: &str = "remote.log.manager.copy.max.bytes.per.second";
 const FETCH_RATE: &str = "remote.log.manager.fetch.max.bytes.per.second";
 const CACHE_DEFAULT: usize = 256 << 20;
-/// Of a request that waits for the bucket.
+/// The upper bound on the settings for how long a fetch or ListOffsets request waits for the bucket.
 const WAIT_MAX_MS: i64 = 60_000;
-/// Each sweep reads the lists of every kept backup.
+/// The most scheduled backups that can be kept. It is limited because each sweep reads the object
+/// lists of every kept backup.
 const BACKUPS_KEPT_MAX: i64 = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TierSettings {
     pub(crate) cache_bytes: usize,
     pub(crate) delete_delay: Duration,
-    /// Between two looks at a tiered replica.
+    /// The interval between two runs of a tiered replica's background work (the *task interval*).
     pub(crate) interval: Duration,
-    /// How long a fetch that has nothing waits for a load, at least.
+    /// The least time that a fetch without records waits for data to be loaded from the bucket.
     pub(crate) fetch_wait: Duration,
     pub(crate) list_timeout: Duration,
-    /// Bytes per second.
+    /// The limit on uploads to the bucket, in bytes per second. `fetch_rate` limits downloads in the same unit.
     pub(crate) copy_rate: u64,
     pub(crate) fetch_rate: u64,
-    /// A new replica begins at the end of the tier (KIP-1023).
+    /// If true, a new replica skips the records that are already in tiered storage (KIP-1023).
     pub(crate) skips_tiered: bool,
-    /// Zero for no scheduled backups.
+    /// The interval between scheduled backups. Zero disables them.
     pub(crate) backup_interval: Duration,
     pub(crate) backups_kept: usize,
 }
 
 impl TierSettings {
-    /// Kafka's settings take every number, as they did while they had no effect.
+    /// Parses the tiered storage settings. Out-of-range numbers in Kafka's settings are clamped instead of refused,
+    /// because earlier releases accepted any number.
     pub(super) fn read(reader: &mut Reader<'_>) -> Self {
         let mut millis =
             |name, usable| Duration::from_millis(reader.clamped(name, i64::MIN, usable));
@@ -83,7 +85,7 @@ impl TierSettings {
     }
 }
 
-/// Where tiered records go. It reads key files and trust stores, and sends nothing.
+/// Parses the location of the tiered storage bucket. Reads key files and trust stores, but sends no request.
 pub fn read_bucket(reader: &mut Reader<'_>) -> Option<Location> {
     let is_on = (!reader.text(TIER_SWITCH).is_empty()).then(|| reader.boolean(TIER_SWITCH));
     let given = reader.set.iter().map(|(key, value)| ((*key).to_owned(), value.trim().to_owned()));
