@@ -1,4 +1,4 @@
-//! Tells the streams between two brokers apart.
+//! Identifies each of the replica streams between two brokers.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,13 +6,13 @@ use crate::metadata::demotion::schema;
 use crate::protocol::envelope::{Error, FRAME_KIND, Message, Schema, Sealed};
 use crate::protocol::native::Frame;
 
-/// Regular streams from one leader. Each can have a catch-up stream beside it.
+/// The most regular replica streams from one leader broker. Each can have an additional catch-up stream.
 pub(super) const STREAMS_MAX: u32 = 8;
 pub(in crate::broker) const CONNECTIONS_MAX: usize = 2 * STREAMS_MAX as usize;
-/// Above every slot, and not that of a ping.
+/// The request id of a [`StreamNumber`] frame. It is above every subscription slot, and differs from that of a ping.
 const REQUEST_ID: u64 = u64::MAX - 1;
 
-/// The follower's first frame on every stream but [`StreamNumber::FIRST`].
+/// Identifies a replica stream. The follower sends it as the first frame on every stream but [`StreamNumber::FIRST`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(in crate::broker) struct StreamNumber {
     pub(in crate::broker) index: u32,
@@ -24,7 +24,7 @@ impl Message for StreamNumber {
 }
 
 impl StreamNumber {
-    /// The only stream below format level 7.
+    /// The first regular stream, and the only one below format level 7.
     pub(in crate::broker) const FIRST: Self = Self::regular(0);
 
     pub(in crate::broker) const fn regular(index: u32) -> Self {

@@ -1,4 +1,4 @@
-//! A follower's question whether its replica stream still delivers. It belongs to no subscription.
+//! The ping with which a follower checks that its replica stream still delivers data. It belongs to no subscription.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,12 +7,12 @@ use crate::metadata::demotion::schema;
 use crate::protocol::envelope::{Error, FRAME_KIND, Message, Schema, Sealed};
 use crate::protocol::native::Frame;
 
-/// Above every slot.
+/// The request id of a ping frame. It is above every subscription slot.
 const REQUEST_ID: u64 = u64::MAX;
-/// Larger than a jumbo frame.
+/// The payload of a padded ping reply. It is larger than a jumbo frame, to detect a path that drops large packets.
 static PADDING: [u8; 16 << 10] = [0; 16 << 10];
 
-/// The leader sends it back.
+/// A follower's liveness check on a replica stream. The leader echoes it, with padding if requested.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Ping {
     pub(super) wants_padding: bool,

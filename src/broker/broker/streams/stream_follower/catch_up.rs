@@ -17,13 +17,15 @@ use crate::types::probes::mark;
 use crate::types::simulation::tokio;
 use crate::types::{Offset, TopicIdPartition};
 
-/// The estimated bytes that a replica must lack. The simulator's logs are small.
+/// The estimated lag in bytes at which a replica moves to the catch-up stream. Low in the simulator, whose logs are small.
 const LAG_MIN: u64 = if cfg!(feature = "simulation") { 300 } else { 512 << 10 };
-/// A replica that came back stays for so long, because each move discards the batches in flight.
+/// How long a replica stays on the regular stream after returning from the catch-up stream. Each move
+/// discards the batches in flight.
 const STAY: Duration = Duration::from_secs(30);
 
 impl Stream {
-    /// `size` bytes were appended at the offset `from`.
+    /// Moves the replica to or from the catch-up stream if its lag calls for it, after `size` bytes were
+    /// appended at offset `from`.
     pub(super) fn on_appended(
         &self,
         partition: &Partition,
@@ -40,7 +42,8 @@ impl Stream {
         }
     }
 
-    /// The regular stream may still work, as behind a port that takes no new connections.
+    /// Moves all replicas of this failed catch-up stream back to the regular stream, which may still work, for example if
+    /// the leader only refuses new connections.
     pub(super) fn give_up_catch_up(&self) {
         let followed = Vec::from_iter(self.state.lock().followed.keys().copied());
         followed.into_iter().for_each(|id| _ = self.switch(id));

@@ -1,18 +1,20 @@
-//! The deadline for progress on one replica stream.
+//! Detects a replica stream that makes no progress.
 //!
-//! It counts ticks of the stream's own task, so time in which this broker did not run is not held against the leader.
+//! The watchdog counts ticks of the stream's own task, so time in which this broker did not run is
+//! not held against the leader.
 
 use std::time::Duration;
 
 use crate::broker::streams::ping::Ping;
 use crate::controller::judge::StreamFailure;
 
-/// Ticks without progress until the stream is reported, and until its connection is replaced. A session has three.
+/// The ticks without progress until a stream is reported as failing. After `RESET` silent ticks, its connection is
+/// replaced. A broker session lasts three ticks.
 const FAILING: u32 = 6;
 const RESET: u32 = 24;
-/// The leader answers no ping while it takes subscriptions. It gets a tick for so many.
+/// The leader answers no ping while it processes subscriptions, so it gets one extra tick for this many of them.
 const SUBSCRIPTIONS_PER_TICK: usize = 500;
-/// Keeps a report within one packet.
+/// The most bytes of an error message that are kept, so that a stream failure report fits into one packet.
 const ERROR_SIZE_MAX: usize = 160;
 
 #[derive(Debug, Default)]
@@ -20,7 +22,8 @@ pub(super) struct Watchdog {
     connection: Option<Connection>,
     /// Ticks since the stream last worked, on any connection.
     failing: u32,
-    /// A connection fell silent, perhaps at a large packet. Small ones prove nothing until a ping comes back.
+    /// True after a connection fell silent, perhaps at a large packet. Small packets then do not count as progress
+    /// until a padded ping returns.
     has_stalled: bool,
     last_error: Option<String>,
 }
@@ -44,7 +47,7 @@ impl Watchdog {
         self.last_error = Some(error[..error.floor_char_boundary(ERROR_SIZE_MAX)].to_owned());
     }
 
-    /// The leader was away, or no stream was wanted.
+    /// Resets the count of failing ticks, for example when the leader changes or no stream is needed.
     pub(super) fn start_over(&mut self) {
         self.failing = 0;
     }
@@ -68,7 +71,7 @@ impl Watchdog {
         Some(Ping { wants_padding: self.has_stalled })
     }
 
-    /// Returns whether the connection is to be replaced.
+    /// Counts one tick. Returns true if the connection has been silent for so long that it must be replaced.
     pub(super) fn on_tick(&mut self) -> bool {
         let Some(connection) = &mut self.connection else {
             self.failing = self.failing.saturating_add(1);
