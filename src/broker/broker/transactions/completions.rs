@@ -1,9 +1,9 @@
-//! Lets a producer's next transaction wait at its coordinator until the last one is complete.
+//! Lets a producer's next transaction wait at its coordinator until the previous one is complete.
 //!
-//! EndTxn is answered before the markers are written, so a busy producer nearly always comes back too early.
+//! EndTxn is answered before the markers are written, so a busy producer nearly always sends its next request too early.
 //!
-//! Invariant: additions are parked and resumed only inside operations of their shard. So none misses its completion, and
-//! the shard can append the completion and the new partitions as one batch.
+//! Invariant: requests to add partitions are parked and resumed only inside operations of their shard. So none misses
+//! the completion, and the shard can append the completion and the new partitions as one batch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +18,11 @@ use crate::protocol::ErrorCode;
 use crate::types::tasks::timeout_at;
 use crate::types::{TopicPartition, time};
 
-/// After this long the producer gets `CONCURRENT_TRANSACTIONS`, and retries.
+/// How long a request waits for the producer's previous transaction. The producer then gets
+/// `CONCURRENT_TRANSACTIONS`, and retries.
 pub(super) const CONCURRENT_WAIT_MAX: Duration = Duration::from_millis(100);
-/// Ids share these lists. Parking drops a list's abandoned entries, so they do not accumulate.
+/// The number of lists of parked requests; transactional ids are hashed onto them. Parking drops a list's abandoned
+/// entries, so they do not accumulate.
 const SLOTS: u16 = 256;
 
 /// A request to add partitions to a transaction.
@@ -35,7 +37,8 @@ pub(super) struct Addition {
 #[derive(Debug)]
 pub(super) enum Attempt {
     Decided(Result<(), ErrorCode>),
-    /// Receives the next attempt. Dropping it abandons the addition.
+    /// The request waits for the previous transaction. The receiver yields its next attempt; dropping the
+    /// receiver abandons the request.
     Parked(oneshot::Receiver<Pending<Attempt>>),
 }
 
@@ -98,7 +101,7 @@ impl Completions {
         Attempt::Parked(resumed)
     }
 
-    /// Queues the parked additions of `id` again. Called by the operation that completes its transaction.
+    /// Retries the parked requests of transactional id `id`. Called by the operation that completes its transaction.
     pub(super) fn resume(&self, shards: &Shards<TransactionShard>, id: &str) {
         let due: Vec<_> =
             self.slot(id).lock().extract_if(.., |it| &*it.addition.id == id).collect();

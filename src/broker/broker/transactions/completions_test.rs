@@ -1,4 +1,4 @@
-//! A producer's next transaction meets its last one at the coordinator.
+//! Tests a producer that starts its next transaction while the coordinator is still completing the previous one.
 
 use std::sync::Arc;
 

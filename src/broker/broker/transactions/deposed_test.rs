@@ -1,4 +1,4 @@
-//! A coordinator that was replaced, and whose metadata does not say so yet.
+//! Tests a deposed coordinator whose own metadata does not show yet that it was replaced.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::protocol::kafka::{
 };
 use crate::types::{NodeId, TopicId, TopicIdPartition, TopicPartition};
 
-/// Coordinates the key at first, and leads partition 0 of `t` throughout.
+/// The broker that is deposed as the coordinator of the test's key. It leads partition 0 of `t` throughout.
 const OLD: NodeId = NodeId(3);
 
 struct Site {
@@ -68,14 +68,14 @@ impl Site {
         held
     }
 
-    /// A producer with an open transaction.
+    /// Creates a producer with an open transaction.
     async fn client(&self, version: i16) -> Client {
         let mut client = Client::begin(&self.nodes, self.topic_id, &self.key, version).await;
         client.write(&self.nodes, "first").await.expect("written");
         client
     }
 
-    /// Waits for the markers too.
+    /// Commits the client's transaction, and waits until its markers are written.
     async fn commit(&self, client: &mut Client) {
         client.end(&self.nodes, true).await.expect("committed");
         let complete = ask(&self.nodes, &self.key, async |broker| {
@@ -87,7 +87,8 @@ impl Site {
         complete.await.expect("complete");
     }
 
-    /// The old coordinator learns of the change once it has appended.
+    /// Asserts that the deposed coordinator answers `request` with a retriable coordinator error. It gets its held-back
+    /// metadata once it has appended.
     async fn assert_redirects<R>(
         &self,
         held: OwnedMutexGuard<()>,
@@ -113,7 +114,7 @@ fn first_partition() -> Vec<TopicPartition> {
     vec![TopicPartition { topic: "t".into(), partition: 0 }]
 }
 
-/// Before KIP-890, it looks like a retry of the previous commit.
+/// Before KIP-890, the commit of a later transaction looks like a retry of the previous commit.
 #[tokio::test]
 async fn it_does_not_acknowledge_the_commit_of_a_later_transaction() {
     let site = Site::start(InternalTopic::TransactionState).await;
@@ -139,7 +140,7 @@ async fn it_does_not_take_a_partition_of_an_ended_transaction_for_added() {
     site.assert_redirects(held, add).await;
 }
 
-/// No marker would follow it, so the last stable offset would stay there.
+/// No transaction marker would follow the late batch, so the last stable offset would be stuck at it.
 #[tokio::test]
 async fn it_does_not_admit_a_late_batch_of_an_ended_transaction() {
     let site = Site::start(InternalTopic::TransactionState).await;
@@ -169,7 +170,7 @@ async fn it_does_not_fence_a_producer_with_a_later_epoch() {
     }
 }
 
-/// Its successor may have an offset that it has never seen.
+/// The new coordinator may have a committed offset that the deposed one has never seen.
 #[tokio::test]
 async fn it_does_not_acknowledge_an_offset_deletion_that_changes_nothing() {
     let site = Site::start(InternalTopic::ConsumerOffsets).await;

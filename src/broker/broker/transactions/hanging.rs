@@ -1,4 +1,5 @@
-//! Transactions that a partition holds open and that no coordinator will end, as after the loss of a marker.
+//! Finds and aborts hanging transactions: those that are open in a partition and that no coordinator will end, as
+//! after the loss of a marker.
 //!
 //! A coordinator knows a partition before the first batch, and forgets it only after the marker. So a transaction hangs
 //! if it is open both before and after an answer of its coordinator that lacks the partition. No clock is involved.
@@ -29,7 +30,8 @@ use crate::types::{NodeId, Offset, ProducerId, TopicIdPartition, TopicPartition}
 const LIST_TIMEOUT: Duration = Duration::from_secs(1);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Blocks `read_committed` consumers, compaction and uploads of its partition from `first_offset` on.
+/// An open transaction that no coordinator will end. It blocks `read_committed` consumers, compaction and uploads of its
+/// partition from `first_offset` on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HangingTransaction {
     pub topic: String,
@@ -37,22 +39,22 @@ pub struct HangingTransaction {
     pub producer_id: ProducerId,
     pub producer_epoch: i16,
     pub first_offset: Offset,
-    /// `None` if no coordinator knows the producer.
+    /// The producer's transactional id. `None` if no coordinator knows the producer.
     pub transactional_id: Option<String>,
 }
 
 impl HangingTransaction {
-    /// What `kontiki txn abort` takes.
+    /// Returns the id that `kontiki txn abort` takes: the transactional id, or else `producer:ID`.
     pub fn id(&self) -> String {
         self.transactional_id.clone().unwrap_or_else(|| format!("producer:{}", self.producer_id))
     }
 }
 
-/// What one broker finds in the partitions that it leads.
+/// The hanging transactions that one broker finds in the partitions that it leads.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HangingSearch {
     pub found: Vec<HangingTransaction>,
-    /// Why there may be more, as sentences without a topic's name.
+    /// The reasons why the search may be incomplete, as sentences that name no topic.
     pub gaps: Vec<String>,
 }
 
@@ -61,7 +63,7 @@ pub struct HangingSearch {
 pub(in crate::broker) struct FindOwners {
     shards: Vec<i32>,
     producers: BTreeSet<ProducerId>,
-    /// Each shard commits a record first, which a deposed coordinator cannot.
+    /// If true, each shard commits a record before it answers, which a deposed coordinator cannot do.
     is_confirmed: bool,
 }
 
@@ -69,7 +71,7 @@ pub(in crate::broker) struct FindOwners {
 pub(in crate::broker) struct Owner {
     producer_id: ProducerId,
     transactional_id: String,
-    /// Those that will get a marker.
+    /// The partitions of the producer's open transaction, which will get a marker.
     partitions: Vec<TopicPartition>,
 }
 
@@ -78,7 +80,7 @@ impl Message for FindOwners {
 }
 
 impl PeerCall for FindOwners {
-    /// For each shard; `None` if it cannot answer.
+    /// The owners found in each requested shard; `None` for a shard that cannot answer.
     type Reply = Vec<Option<Vec<Owner>>>;
 
     async fn serve(self, broker: &Broker) -> Result<Self::Reply, Refusal> {
@@ -106,7 +108,7 @@ fn owners_in(transactions: &Transactions, producers: &BTreeSet<ProducerId>) -> V
     owners.collect()
 }
 
-/// What the coordinators answered.
+/// The combined answers of the transaction coordinators to [`FindOwners`].
 #[derive(Default)]
 struct Owners {
     by_producer: BTreeMap<ProducerId, Owner>,
@@ -114,7 +116,7 @@ struct Owners {
 }
 
 impl Owners {
-    /// The transaction, if it is certain that no coordinator has it.
+    /// Returns the `open` transaction of partition `name` as hanging, if it is certain that no coordinator will end it.
     fn disowned(&self, name: &TopicPartition, open: &ProducerEntry) -> Option<HangingTransaction> {
         let owner = self.by_producer.get(&open.producer_id);
         let may_end = owner.map_or(self.lacks_shards, |it| it.partitions.contains(name));
@@ -130,7 +132,8 @@ impl Owners {
 }
 
 impl Broker {
-    /// Waits a second for the coordinators. Below format level 7, only this broker's answer. Call it on the data runtime.
+    /// Finds the hanging transactions in the partitions that this broker leads, waiting up to a second for the
+    /// coordinators. Below format level 7, only this broker's own coordinator shards answer. Call it on the data runtime.
     #[doc(hidden)]
     pub async fn hanging_transactions(&self) -> HangingSearch {
         let mut open: Vec<(Arc<Partition>, ProducerEntry)> = Vec::new();
