@@ -15,16 +15,17 @@ use tokio::task::block_in_place;
 use super::disk_watch;
 use crate::storage::{ReadError, Slice};
 
-/// Cold reads of clients that may be in progress at once. Each occupies a thread.
+/// The most client reads that may wait for the disk (cold reads) at once. Each occupies a thread.
 const READS_MAX: usize = 16;
-/// Eight times a thread's stack.
+/// The memory limit required per thread: eight times a thread's stack size.
 const MEMORY_PER_THREAD: u64 = 16 << 20;
 
 thread_local! {
     static PERMITS: OnceCell<Arc<Semaphore>> = const { OnceCell::new() };
 }
 
-/// Shared by the threads of one multi-threaded runtime.
+/// The permits that limit concurrent cold reads (reads that may miss the page cache). Shared by the threads of
+/// one multi-threaded runtime.
 #[derive(Debug)]
 pub struct ColdReads(Arc<Semaphore>);
 
@@ -34,23 +35,25 @@ impl ColdReads {
         Self(Arc::new(Semaphore::new(READS_MAX)))
     }
 
-    /// The bound on the runtime's threads beside its workers.
+    /// Returns the most threads that the runtime may start in addition to its workers.
     ///
-    /// Each hand-over starts a thread unless one is idle, so on busy cores they far outnumber the reads. Their stacks stay
-    /// mostly untouched, and cost memory only under an rlimit. Otherwise the bound is high, for calls into a hung disk.
+    /// Each cold read moves its worker's tasks to a new thread unless one is idle, so on busy cores the threads far
+    /// outnumber the reads. Their stacks stay mostly untouched, and cost memory only under an rlimit. Without an rlimit
+    /// the bound is high, to allow for calls that are stuck on a hung disk.
     pub fn threads_max() -> usize {
         let limits = [Resource::Data, Resource::As].map(|it| getrlimit(it).current);
         let bytes = limits.into_iter().flatten().min().unwrap_or(u64::MAX);
         usize::try_from(bytes / MEMORY_PER_THREAD).unwrap_or(usize::MAX).clamp(2 * READS_MAX, 512)
     }
 
-    /// Called by each thread of the runtime when it starts.
+    /// Enables cold-read handling on the calling thread. Each thread of the runtime calls this when it starts.
     pub fn enrol_thread(&self) {
         PERMITS.with(|permits| _ = permits.set(self.0.clone()));
     }
 }
 
-/// Runs a client's read, off the worker if it `is_cold`.
+/// Runs a client's read. If `is_cold` (it may miss the page cache), first moves the worker's
+/// other tasks to another thread.
 pub async fn run<R>(is_cold: bool, read: impl FnOnce() -> R) -> R {
     let permits = is_cold.then(|| PERMITS.with(|permits| permits.get().cloned())).flatten();
     let Some(permits) = permits else { return read() };
@@ -62,8 +65,8 @@ pub async fn run<R>(is_cold: bool, read: impl FnOnce() -> R) -> R {
     run_now(permit.is_some(), read)
 }
 
-/// A connection polls a request once and may then wait for its socket. A permit granted meanwhile would lie unused, so
-/// the first poll does not join the queue.
+/// Waits for a cold-read permit, but joins the queue only on the second poll. A connection polls a request once and may
+/// then wait for its socket, and a permit granted meanwhile would stay unused.
 async fn acquire(permits: &Semaphore) -> Option<SemaphorePermit<'_>> {
     if let Ok(permit) = permits.try_acquire() {
         return Some(permit);
@@ -72,7 +75,7 @@ async fn acquire(permits: &Semaphore) -> Option<SemaphorePermit<'_>> {
     permits.acquire().await.ok()
 }
 
-/// As [`run`], without a permit. For replica streams, of which there are only a few per broker.
+/// Like [`run`], but takes no cold-read permit. For replica streams, of which there are only a few per broker.
 pub(super) fn run_now<R>(is_cold: bool, read: impl FnOnce() -> R) -> R {
     if is_cold && PERMITS.with(|permits| permits.get().is_some()) {
         block_in_place(|| disk_watch::off_worker(read))
@@ -81,7 +84,7 @@ pub(super) fn run_now<R>(is_cold: bool, read: impl FnOnce() -> R) -> R {
     }
 }
 
-/// Fills `out` with a slice for a client.
+/// Reads a log slice into `out` for a client. Falls back to a cold read if the bytes are not in the page cache.
 pub async fn read_slice(slice: &Slice, out: &mut [u8]) -> Result<(), ReadError> {
     if disk_watch::on_file(|| slice.read_cached(out)) {
         return Ok(());

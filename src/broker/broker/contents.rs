@@ -1,6 +1,6 @@
-//! What this broker holds: offsets, sizes and rates by topic, and the use of its disks.
+//! Reports this broker's offsets, sizes and rates by topic, and its disk usage.
 //!
-//! The reports are sent to clients, so they are frozen with their calls in `service::content_calls`.
+//! The reports are sent to clients, so their layouts are frozen together with their calls in `service::content_calls`.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -15,7 +15,8 @@ use crate::metadata::TopicImage;
 use crate::protocol::native::OffsetQuery;
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition};
 
-/// A disk that has stalled for longer is not asked, so that polls do not pile up threads.
+/// If a disk has stalled for longer than this, disk usage is not queried, so that repeated polls do
+/// not pile up blocked threads.
 const STALL_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -24,7 +25,8 @@ pub struct TopicReport {
     pub led: Vec<LedPartition>,
     pub is_compacted: bool,
     pub has_transactions: bool,
-    /// Produced bytes, produced records and fetched bytes, in thousandths per second. `None` beyond `metrics.max.series`.
+    /// Produced bytes, produced records and fetched bytes, in thousandths per second. `None` for a topic
+    /// beyond `metrics.max.series`.
     pub milli_rates: Option<[u64; 3]>,
 }
 
@@ -34,11 +36,11 @@ pub struct LedPartition {
     pub start_offset: Offset,
     pub high_watermark: Offset,
     pub size: u64,
-    /// `None` unless it is tiered.
+    /// The partition's size in tiered storage, in bytes. `None` if the partition is not tiered.
     pub remote_size: Option<u64>,
 }
 
-/// Of the online log directories.
+/// The disk usage of a broker's online log directories.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct DiskReport {
     pub log_bytes: u64,
@@ -47,7 +49,8 @@ pub struct DiskReport {
 }
 
 impl Broker {
-    /// Reads no records.
+    /// Reports the offsets and sizes of the partitions of `topic` that this broker leads, and the
+    /// topic's rates. Reads no records.
     #[doc(hidden)]
     pub async fn report_topic(&self, topic: &TopicImage) -> TopicReport {
         let mut report = TopicReport::default();
@@ -89,7 +92,8 @@ impl Broker {
         });
     }
 
-    /// `None` if a disk does not respond. Directories on one file system count its space once.
+    /// Reports this broker's disk usage. `None` if a disk does not respond. A file system with several
+    /// log directories counts once.
     #[doc(hidden)]
     pub fn report_disks(&self) -> Option<DiskReport> {
         if self.logs.stall() > STALL_MAX {

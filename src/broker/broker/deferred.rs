@@ -1,6 +1,6 @@
 //! Metadata changes that the reconciler postpones because the replica's log directory hangs.
 //!
-//! For such a replica it is as if the images in between had been skipped, which they may be at any time.
+//! Such a replica skips the intermediate metadata images, which is allowed at any time.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::types::{TopicId, TopicIdPartition, TopicPartition};
 
 #[derive(Debug, Default)]
 pub(super) struct Deferred {
-    /// With the state that each replica followed last.
+    /// The partitions with a postponed change, each with the partition state that its replica applied last.
     partitions: BTreeMap<TopicIdPartition, Option<Arc<PartitionImage>>>,
     /// Topics with a replica that still lacks the current config.
     pub(super) configs: BTreeSet<TopicId>,
@@ -22,7 +22,8 @@ impl Deferred {
         self.partitions.is_empty() && self.configs.is_empty()
     }
 
-    /// Adds the postponed changes to `delta`, which leads to `image`, and takes out those that must wait.
+    /// Adds the postponed changes to `delta`, which leads to `image`, then postpones the
+    /// changes of unresponsive replicas.
     pub(super) fn exchange(
         &mut self,
         delta: &mut MetadataDelta,
@@ -41,7 +42,7 @@ impl Deferred {
         self.postpone(delta, image, registry, &blocked);
     }
 
-    /// Takes the changes of replicas with these names out of `delta`.
+    /// Moves the changes of the `blocked` partitions out of `delta`, to be applied later.
     pub(super) fn postpone(
         &mut self,
         delta: &mut MetadataDelta,

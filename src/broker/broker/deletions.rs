@@ -49,13 +49,14 @@ impl Removal {
 /// The removals in one log directory.
 struct Job {
     logs: Vec<Arc<PartitionLog>>,
-    /// Disconnects when they have ended.
+    /// Disconnects when all removals of this job have ended.
     ended: Receiver<()>,
 }
 
 pub(super) struct Deletions {
     logs: LogDirs,
-    /// `None` with one log directory, which is not watched.
+    /// The data runtime, on whose watched threads removals run. `None` with a single log
+    /// directory, which is not watched.
     data: Option<Handle>,
     hung: Vec<Job>,
 }
@@ -89,7 +90,7 @@ impl Deletions {
         }
     }
 
-    /// The names that are not free yet.
+    /// Returns the partitions whose removal still hangs. Their names cannot be reused yet.
     pub(super) fn unfinished(&mut self) -> HashSet<TopicPartition> {
         self.hung.retain(|job| job.ended.try_recv() == Err(TryRecvError::Empty));
         self.hung.iter().flat_map(|job| &job.logs).map(|log| log.name().clone()).collect()

@@ -1,8 +1,8 @@
 //! Keeps one hung log directory from stalling the others.
 //!
 //! Data threads do file I/O inline, and a call into a hung disk cannot be cancelled. With several log directories:
-//! - The data runtime has one worker more than may be in disk calls. A call that finds no turn hands its worker's tasks
-//!   to another thread first, so the runtime keeps running however many calls hang.
+//! - The data runtime has one worker more than may be in disk calls. A call that gets no *turn* (a permit to block a
+//!   worker) hands its worker's tasks to another thread first, so the runtime keeps running however many calls hang.
 //! - Each thread publishes the directory of its current call. A watchdog marks the directory as *blocked* while a call
 //!   makes no progress. Tasks that serve many partitions skip those of a blocked directory.
 //! - A task that was caught before the mark is reported by [`run_until_blocked`], so that its owner can replace it.
@@ -29,34 +29,35 @@ use crate::types::tasks::boxed;
 use crate::types::time;
 
 const TICK_MS: u64 = 50;
-/// How often the watchdog looks.
+/// The interval between two checks of the disk watchdog.
 pub(super) const TICK: Duration = Duration::from_millis(TICK_MS);
-/// A call that is seen on so many ticks blocks its directory. Ticks, unlike time, do not pass in a suspended process.
+/// A disk call without progress for this many watchdog ticks marks its directory as blocked. Ticks, unlike time, do not
+/// pass in a suspended process.
 const BLOCKED_TICKS: u64 = 5;
-/// How long a worker waits for a turn or a lock before it hands its tasks over.
+/// How long a worker thread waits for a disk-call permit or a lock before it moves its tasks to another thread.
 pub(super) const PATIENCE: Duration = Duration::from_millis(1);
-/// Clients wait for a blocked directory this long; later requests are refused.
+/// Once a log directory has been blocked for this long, client requests for it are refused instead of left waiting.
 const CLIENT_WAIT_MAX: Duration = Duration::from_secs(2);
-/// They are refused sooner once so many extra threads are waiting.
+/// Client requests for a blocked directory are refused at once if this many extra threads are already in disk calls.
 const WAITING_THREADS_MAX: usize = 32;
 
 thread_local! {
     static THREAD: OnceCell<Arc<DataThread>> = const { OnceCell::new() };
-    /// The thread has handed its worker over, so its calls need no turn.
+    /// True if this thread has moved its worker's tasks to another thread, so its disk calls need no permit (turn).
     static IS_OFF_WORKER: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Shared by the threads of one data runtime.
+/// Tracks the disk calls in progress, to detect a hung log directory. Shared by the threads of one data runtime.
 #[derive(Debug)]
 pub struct DiskWatch {
-    /// How many more disk calls may begin on a worker.
+    /// The free permits (turns) for making a disk call on a worker thread.
     turns: AtomicUsize,
-    /// No turn has come free since a thread gave up waiting for one.
+    /// True if no disk-call permit has been released since a thread gave up waiting for one.
     is_congested: AtomicBool,
-    /// Calls in progress that got no turn.
+    /// The number of disk calls in progress without a permit, each on a thread that has given up its worker's tasks.
     handed_over: AtomicUsize,
     threads: Mutex<Vec<Weak<DataThread>>>,
-    /// Changes on every tick while a directory is blocked.
+    /// Signalled on every watchdog tick while a log directory is blocked.
     alarm: watch::Sender<()>,
 }
 
@@ -65,9 +66,10 @@ struct DataThread {
     watch: Arc<DiskWatch>,
     /// The directory of the call in progress, or [`IDLE`] or [`UNKNOWN_DIR`].
     dir_key: AtomicUsize,
-    /// Ticks since that call began.
+    /// The watchdog ticks since the current disk call began.
     ticks: AtomicU64,
-    /// Where Linux counts the reads and writes that this thread has completed, and what it said on the last tick.
+    /// The path of the Linux file that counts this thread's completed reads and writes. `io_seen` holds its
+    /// content at the last tick.
     io_counters: Option<PathBuf>,
     io_seen: Mutex<Option<Vec<u8>>>,
 }
@@ -86,7 +88,8 @@ const IDLE: usize = 0;
 const UNKNOWN_DIR: usize = usize::MAX;
 
 impl DiskWatch {
-    /// For a multi-threaded runtime with more than `turns` workers.
+    /// Creates a watch that allows `turns` disk calls on worker threads at once. The runtime must have
+    /// more than `turns` workers.
     pub fn new(turns: usize) -> Arc<Self> {
         Arc::new(Self {
             turns: turns.into(),
@@ -97,7 +100,7 @@ impl DiskWatch {
         })
     }
 
-    /// Called by each thread of the runtime when it starts.
+    /// Registers the calling thread with the watchdog. Each thread of the runtime calls this when it starts.
     pub fn enrol_thread(self: &Arc<Self>) {
         let new = DataThread {
             watch: self.clone(),
@@ -128,7 +131,7 @@ impl DiskWatch {
         }
     }
 
-    /// Adds a tick to every call in progress. Returns the age of the oldest call by directory.
+    /// Adds a tick to every disk call in progress. Returns the age in ticks of the oldest call in each log directory.
     fn age_calls(&self) -> HashMap<usize, u64> {
         let mut enrolled = self.threads.lock();
         enrolled.retain(|thread| thread.strong_count() > 0);
@@ -202,12 +205,12 @@ pub(super) fn on_log<R>(log: &PartitionLog, run: impl FnOnce() -> R) -> R {
     watched(|| log.dir_key(), run)
 }
 
-/// As [`on_log`], where the log is not known. Marks no directory as blocked.
+/// Like [`on_log`], for a disk call whose log is not known. Marks no directory as blocked.
 pub fn on_file<R>(run: impl FnOnce() -> R) -> R {
     watched(|| UNKNOWN_DIR, run)
 }
 
-/// Runs disk calls on a thread that has handed its worker over already.
+/// Runs disk calls on a thread that is not a runtime worker, or has already moved its worker's tasks to another thread.
 pub(super) fn off_worker<R>(run: impl FnOnce() -> R) -> R {
     let before = IS_OFF_WORKER.replace(true);
     let result = run();
@@ -223,13 +226,13 @@ fn watched<R>(dir_key: impl FnOnce() -> usize, run: impl FnOnce() -> R) -> R {
     })
 }
 
-/// The watch of the calling thread.
+/// Returns the disk watch that the calling thread is enrolled with, if any.
 pub(super) fn current() -> Option<Arc<DiskWatch>> {
     THREAD.with(|thread| thread.get().map(|thread| thread.watch.clone()))
 }
 
-/// Runs the appends of one request, and wakes the flusher only after the last.
-/// With several log directories each append wakes its own at once, because a later one may hang.
+/// Runs the appends of one request, and wakes the flusher only after the last. With several log directories, each
+/// append wakes its directory's flusher at once, because a later append may hang.
 pub(super) fn append_together<R>(append: impl FnOnce() -> R) -> R {
     if current().is_some() { append() } else { crate::storage::append_together(append) }
 }
@@ -241,7 +244,8 @@ pub(super) fn refuses_clients(log: &PartitionLog) -> bool {
     !blocked_for.is_zero() && (blocked_for >= CLIENT_WAIT_MAX || current().is_some_and(is_crowded))
 }
 
-/// Runs `work` to its end, unless it stops responding while a directory is blocked: then returns its task.
+/// Runs `work` to completion and returns `None`. If `work` stops responding while a log directory is blocked, returns
+/// its still running task instead.
 pub(super) async fn run_until_blocked(
     work: impl Future<Output = ()> + Send + 'static,
 ) -> Option<JoinHandle<()>> {

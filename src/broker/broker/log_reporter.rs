@@ -23,20 +23,20 @@ use crate::types::tasks::{sleep, timeout};
 use crate::types::{BrokerEpoch, NodeId, TopicIdPartition};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// The pause between reports doubles from the first value to the second.
+/// The first pause between log position reports. It doubles up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// Partitions in one request.
+/// The most partitions in one `ReportLogs` request.
 const BATCH_MAX: usize = 2000;
 
-/// One per broker process.
+/// Reports this broker's log positions in leaderless partitions to the controller. There is one per broker process.
 #[derive(Debug)]
 #[cfg_attr(not(feature = "simulation"), expect(unreachable_pub, reason = "the simulator runs it"))]
 pub struct LogReporter {
     identity: Arc<Identity>,
     /// The metadata that this node found on its disk.
     metadata_at_start: Arc<MetadataImage>,
-    /// The registration that the log directories name, if they name one.
+    /// The broker epoch recorded in the log directories at startup, or `NONE` if they record none.
     previous_broker_epoch: BrokerEpoch,
     stopped_cleanly: bool,
     empty_at_stop: Arc<EmptyAtStop>,
@@ -67,13 +67,13 @@ impl LogReporter {
         Self { empty_at_stop, ..self }
     }
 
-    /// Reports the partition until it has a leader.
+    /// Starts reporting the log position of `partition`, until the partition has a leader.
     pub fn want(&self, partition: TopicIdPartition) {
         self.wanted.lock().insert(partition);
         self.news.notify_one();
     }
 
-    /// Never returns. `find` looks up this broker's replicas.
+    /// Runs the reporting loop, and never returns. `find` looks up this broker's replicas.
     pub async fn run(
         &self,
         control: &dyn ControlPlane,

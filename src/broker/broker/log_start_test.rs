@@ -1,4 +1,5 @@
-//! Only the leader moves the log start, and a follower that starts later gets the records again.
+//! Tests that only the leader moves the log start offset, and that a follower whose log starts later
+//! copies the records again.
 
 use std::sync::Arc;
 
@@ -11,12 +12,12 @@ use crate::types::{NodeId, Offset, TopicIdPartition};
 struct Site {
     nodes: Nodes,
     id: TopicIdPartition,
-    /// The leader first.
+    /// The brokers that hold the partition's replicas, the leader first.
     replicas: Vec<NodeId>,
 }
 
 impl Site {
-    /// Three replicas with ten committed records.
+    /// Starts a partition with three replicas and ten committed records.
     async fn start() -> Self {
         let nodes = Nodes::start(3, Durability::PageCache).await;
         let topic_id = nodes.create_topic(NodeId(1), "t", 1, 3).await;

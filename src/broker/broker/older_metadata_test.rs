@@ -1,4 +1,4 @@
-//! Older metadata wins, and lists replicas that their brokers have deleted since.
+//! Tests a cluster that reverts to older metadata, which lists replicas that their brokers have since deleted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ async fn move_to(nodes: &Nodes, partition: TopicIdPartition, replicas: &[i32]) {
     .await;
 }
 
-/// Three brokers and a partition on `replicas`.
+/// Starts three brokers, and a partition on `replicas` that holds `values`.
 async fn start(replicas: &[i32], values: &[&str]) -> (Nodes, TopicIdPartition) {
     let nodes = Nodes::start(3, Durability::Fsync).await;
     let topic_id = nodes.create_topic(NodeId(1), "t", 1, 1).await;

@@ -18,10 +18,11 @@ use crate::types::quota::{Exceeded, Quota};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 
-/// The pause between two recounts, and what each replica adds to it.
+/// The base pause between two recounts of producer ids. Each replica adds `PAUSE_PER_REPLICA_US` to it.
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_PER_REPLICA_US: u64 = 200;
-/// A log that is busy on so many attempts, a millisecond apart, is left out of one recount.
+/// The number of attempts, a millisecond apart, to count the producers of a busy log before it
+/// is left out of one recount.
 const ATTEMPTS: usize = 20;
 
 /// Refuses the batch of a producer that is new to the partition, if the quota is used up.
@@ -37,7 +38,8 @@ pub(super) fn admit(quota: &Quota, partition: &Partition, batch: &[u8]) -> Resul
     quota.try_add(disk_watch::on_log(log, is_new).into())
 }
 
-/// Runs until the broker is gone. Also expires the producers of partitions that receive no writes.
+/// Recounts the producer ids of all replicas periodically, until the broker is gone. Also expires the producers of
+/// partitions that receive no writes.
 pub(super) async fn keep_counted(quota: Arc<Quota>, registry: Weak<Registry>, metrics: Metrics) {
     let mut counted_at = None;
     while let Some(partitions) = registry.upgrade().map(|registry| registry.all()) {

@@ -17,16 +17,16 @@ use crate::types::simulation::tokio;
 
 const REPORT_EVERY: Duration = Duration::from_secs(2);
 
-/// Cheap to clone: all clones count together.
+/// The resource limits of one broker and their current use. Cheap to clone: all clones share the same counters.
 #[derive(Debug, Clone)]
 pub struct Quotas {
-    /// Enforced by the active controller.
+    /// The limit on partitions (`max.partitions`). The active controller enforces it.
     pub partitions_max: u32,
     pub groups: Arc<Quota>,
     pub offsets: Arc<Quota>,
     pub producer_ids: Arc<Quota>,
     pub transactional_ids: Arc<Quota>,
-    /// Bytes.
+    /// The limit on the memory of group members, in bytes (`max.broker.member.bytes`).
     pub members: Arc<Quota>,
     pub transaction_partitions: Arc<Quota>,
 }
@@ -39,7 +39,7 @@ impl super::Broker {
 }
 
 impl Quotas {
-    /// Whether the coordinators hold more than they would admit.
+    /// Returns true if the group members or the transaction partitions that the coordinators hold exceed their limit.
     pub(super) fn are_overdrawn(&self) -> bool {
         [&self.members, &self.transaction_partitions].into_iter().any(|it| it.used() > it.max)
     }
@@ -55,7 +55,8 @@ impl Quotas {
         ]
     }
 
-    /// Most coordinator responses have no field for a message, so the log names the limit.
+    /// Periodically logs a warning for each limit that has refused requests. Most coordinator responses have no
+    /// field for an error message.
     pub(super) async fn report_refusals(self) {
         let mut reported = [0; 6];
         loop {

@@ -21,7 +21,8 @@ use crate::types::probes::mark;
 use crate::types::simulation::tokio;
 use crate::types::{NodeId, TopicIdPartition, TopicPartition, time};
 
-/// Whether `change` elects the replica of `me` although the controller knows that it is offline. Only an operator does that.
+/// Returns true if `change` elects the replica on broker `me` although the controller knows that it is offline.
+/// Only an operator does that.
 pub(super) fn is_ordered(change: &PartitionDelta, image: &MetadataImage, me: NodeId) -> bool {
     change.new.as_ref().is_some_and(|new| {
         new.leader == me
@@ -31,15 +32,15 @@ pub(super) fn is_ordered(change: &PartitionDelta, image: &MetadataImage, me: Nod
     })
 }
 
-/// After a failed truncation.
+/// The backoff before a failed truncation is retried.
 const RETRY: Duration = Duration::from_secs(5);
-/// A replica that is closed for longer is reported as offline. Shorter truncations cause no election.
+/// A replica that stays closed for truncation this long is reported as offline. Shorter truncations cause no election.
 const CLOSED_MAX: Duration = Duration::from_secs(2);
 
 /// Replicas that await their truncation, each with its name and why the last attempt failed, if one did.
 pub(super) type Closed = BTreeMap<TopicIdPartition, (TopicPartition, Option<String>)>;
 
-/// With the time from which it is handed back.
+/// A log whose recovery or truncation has ended, and the time from which [`Salvages::take_ended`] returns it.
 type Ended = (Arc<PartitionLog>, Instant);
 
 #[derive(Debug, Default)]
@@ -58,7 +59,8 @@ struct Attempts {
 }
 
 impl Salvages {
-    /// Sends `news` when [`Salvages::take_ended`] has the log.
+    /// Starts to recover a damaged `log` on a blocking thread, accepting its loss. Signals `news` when
+    /// [`Salvages::take_ended`] can return the log.
     pub(super) fn begin(&mut self, log: Arc<PartitionLog>, news: Arc<watch::Sender<()>>) {
         self.running.insert(log.id());
         let ended = Arc::clone(&self.ended);
@@ -74,7 +76,7 @@ impl Salvages {
         });
     }
 
-    /// Closes the replica, and then sets its void records aside.
+    /// Closes the replica on a blocking thread, then saves and truncates its records from offset `to.offset` on.
     pub(super) fn begin_truncation(
         &mut self,
         partition: Arc<Partition>,
@@ -111,12 +113,14 @@ impl Salvages {
         });
     }
 
-    /// Whether something comes due without further news.
+    /// Returns true if a truncation or an ended log is pending, so the caller must poll on a timer
+    /// instead of waiting for a signal.
     pub(super) fn needs_tick(&self) -> bool {
         !self.truncations.is_empty() || !self.ended.lock().is_empty()
     }
 
-    /// The replicas that have been closed for too long. Call it after failed truncations were begun again.
+    /// Returns the replicas that have been closed for truncation for at least [`CLOSED_MAX`]. Call it after failed
+    /// truncations were restarted.
     pub(super) fn overdue(&mut self) -> Closed {
         self.truncations.retain(|id, _| self.running.contains(id));
         let overdue =

@@ -42,7 +42,7 @@ use crate::types::cluster_clock::ClusterClock;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 
-/// What several parts of a broker share.
+/// The components that several parts of a broker share, held while the broker is being built.
 pub(super) struct Wiring<'a> {
     setup: &'a BrokerSetup,
     identity: Arc<Identity>,
@@ -51,7 +51,8 @@ pub(super) struct Wiring<'a> {
     logs: LogDirs,
     offline: Arc<Offline>,
     lives: Arc<Lives>,
-    /// The epoch of the previous registration, if no record that counted under it can be lost.
+    /// The broker epoch of the previous registration, if no record acknowledged under it can have
+    /// been lost; otherwise `NONE`.
     previous_broker_epoch: BrokerEpoch,
     registry: Arc<Registry>,
     publication: Arc<Publication>,
@@ -70,7 +71,7 @@ pub(super) struct Wiring<'a> {
 }
 
 impl<'a> Wiring<'a> {
-    /// Recovers the logs.
+    /// Opens and recovers the logs, and creates the shared components.
     pub(super) async fn open(
         setup: &'a BrokerSetup,
         identity: Arc<Identity>,
