@@ -1,7 +1,7 @@
-//! Decides from survey rounds whether a restarted process may hold its identity at its address.
+//! Decides from surveys of its peers whether a restarted process may use its node identity at its address.
 //!
-//! A node at an address that the quorum does not list has either moved or is a copy. It has moved only if the holder of
-//! the old address is gone and, where the cluster still runs, its log has everything that the holder stored.
+//! A node at an address that the quorum does not list has either moved or is a copy. It has moved only if the process
+//! at the old address is gone and, if the cluster still runs, its log has everything that this process stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ const ADVICE: &str = "to make the copy an independent cluster, stop it and run `
 pub(super) enum Verdict {
     Admitted,
     Waits(String),
-    /// The original runs. Final for this process.
+    /// This data directory is a copy of a node that is still running. The verdict is final for this process.
     Copy(String),
 }
 
@@ -39,9 +39,9 @@ impl Verdict {
 #[derive(Debug)]
 pub(super) struct AddressCheck {
     started: Instant,
-    /// The directory was found to be a copy, now or at an earlier start.
+    /// True if the data directory was found to be a copy, in this process or at an earlier start.
     pub(super) is_known_copy: bool,
-    /// Admitted with the answers of a leader or a majority.
+    /// True once the node was admitted on the answers of a leader or of a majority of the voters.
     pub(super) is_vetted: bool,
     silent_since: Option<Instant>,
     /// When a majority of a running cluster first answered.
@@ -140,8 +140,9 @@ impl AddressCheck {
     }
 }
 
-/// When the whole cluster moves, `--peers` also gives the addresses of members that have not started yet. The old ones
-/// must not be used again: the original cluster may come back there.
+/// Returns the old and new address of each member if the whole cluster is moving. `--peers` then also gives the
+/// addresses of members that have not started yet. The old addresses must not be used again: the original
+/// cluster may come back there.
 pub(super) fn relocations(view: &View<'_>) -> BTreeMap<RaftNodeId, (HostPort, HostPort)> {
     if view.former_address().is_none() || view.cluster_runs() {
         return BTreeMap::new();

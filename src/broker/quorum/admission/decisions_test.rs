@@ -14,7 +14,7 @@ fn at(index: u64) -> Option<Position> {
     Some(Position { term: 1, index })
 }
 
-/// Of a voter whose membership lists nodes 1 to 3 at ports 1 to 3.
+/// Builds the survey report of a voter whose membership lists nodes 1 to 3 at ports 1 to 3.
 fn report(last_index: u64) -> Report {
     let seat = |id: u16| Seat { node_id: NodeId(id.into()), peer: address(id), is_voter: true };
     let seats = (1..=3).map(|id| (id.into(), seat(id))).collect();
@@ -30,7 +30,8 @@ struct Scene {
 }
 
 impl Scene {
-    /// Node 1 has 10 entries. Node N is at a port that ends in N; all listed addresses refuse.
+    /// Sets up node 1 with 10 log entries. Node N is at the port in `seeds` that ends in N; all listed
+    /// addresses refuse connections.
     fn new(seeds: [u16; 3]) -> Self {
         Self {
             address: address(seeds[0]),
@@ -57,7 +58,7 @@ impl Scene {
         check.decide(&self.view(after), false, self.start + after)
     }
 
-    /// After one round at the start and another so much later.
+    /// Returns the address verdict after one survey round at the start and another one `after` that.
     fn verdict(&self, after: Duration) -> Verdict {
         let mut check = AddressCheck::new(false, self.start);
         check.decide(&self.view(AT_ONCE), self.start);

@@ -1,4 +1,5 @@
-//! The gate between the network and Raft: what this process may do so far, and the checks on each message.
+//! The gate between the network and Raft: tracks how far this process is admitted to the quorum, and checks each
+//! Raft message against that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,32 +14,34 @@ use crate::protocol::native::WireError;
 use crate::quorum::raft::{LogId, Raft, TypeConfig, Vote};
 use crate::types::{HostPort, MetadataIndex, RaftNodeId, tasks};
 
-/// How long a message waits for the first survey, so that a quick restart costs the leader no back-off.
+/// How long a Raft message waits for this node's first survey of its peers, so that a quick restart
+/// costs the leader no back-off.
 const OPENING_WAIT: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Default)]
 pub(in crate::quorum) struct State {
-    /// Raft messages and calls are served.
+    /// True if this node serves Raft messages and controller calls.
     pub(in crate::quorum) follows: bool,
-    /// Enough peers agree that this process may hold its identity at its address.
+    /// True once enough peers agree that this process may use its node identity at its address.
     pub(in crate::quorum) may_join: bool,
-    /// Votes are cast and requested for logs that reach `vote_floor`.
+    /// True if this node casts and requests votes, for candidates whose logs reach `vote_floor`.
     pub(super) votes: bool,
     pub(super) vote_floor: Option<Position>,
-    /// The log has held everything that a leader had committed. Votes are unrestricted.
+    /// True once this node's log has held everything that a leader had committed. Its votes are then unrestricted.
     pub(super) has_caught_up: bool,
-    /// The history was checked too. Requests go to the active controller.
+    /// True once the node is fully admitted: it has caught up, and its history matches the leader's. It may then send
+    /// requests to the active controller.
     pub(in crate::quorum) is_confirmed: bool,
     pub(super) is_copy: bool,
-    /// A leader's log contradicts an entry that this node applied.
+    /// True if a leader's log contradicts an entry that this node applied.
     pub(super) has_diverged: bool,
     pub(super) has_seeds: bool,
-    /// Another node has sent a frame to this process.
+    /// True once another node has sent a frame to this process.
     pub(super) was_reached: bool,
     pub(super) was_asked_to_vote: bool,
-    /// A peer has a log, so an empty one here does not mean that the cluster is still forming.
+    /// True if a peer has a metadata log. An empty local log then does not mean that the cluster is still forming.
     pub(in crate::quorum) cluster_has_log: bool,
-    /// Where members answered the last survey.
+    /// The addresses at which members answered the last survey.
     pub(in crate::quorum) answering: BTreeSet<HostPort>,
     /// The addresses in the newest membership that a peer reported, until this node has caught up.
     pub(in crate::quorum) listed: BTreeMap<RaftNodeId, HostPort>,
@@ -51,11 +54,11 @@ pub(in crate::quorum) struct State {
 #[derive(Debug)]
 pub(in crate::quorum) struct Gate {
     state: watch::Sender<State>,
-    /// The last committed entry that each disk was seen to store.
+    /// The index of the last committed entry that each member's disk is known to have stored.
     stored: Mutex<BTreeMap<RaftNodeId, MetadataIndex>>,
 }
 
-/// What a successful append proves about both of its ends.
+/// What a successful Raft append proves about the logs of its sender and its receiver.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::quorum) struct AppendProof {
     leader: RaftNodeId,
@@ -79,7 +82,8 @@ impl AppendProof {
 }
 
 impl Gate {
-    /// Open for a new disk, which has nothing to forget and no earlier holder.
+    /// Creates the gate. It is open at once for a new disk, which cannot have forgotten anything
+    /// and had no earlier process.
     pub(in crate::quorum) fn new(is_new_disk: bool) -> Self {
         let gate = Self { state: watch::Sender::default(), stored: Mutex::default() };
         if is_new_disk {
@@ -134,7 +138,8 @@ impl Gate {
         tasks::timeout(OPENING_WAIT, self.wait_for(is_open)).await.map_err(|_| self.refusal())
     }
 
-    /// Whether a candidate with this last entry gets this node's vote. The candidate may be this node.
+    /// Returns true if this node may vote for a candidate whose last log entry is `last`. The
+    /// candidate may be this node.
     pub(in crate::quorum) fn supports(&self, last: Option<impl Into<Position>>) -> bool {
         let state = self.state.borrow();
         let reaches_floor = state.votes && last.map(Into::into) >= state.vote_floor;
@@ -146,7 +151,8 @@ impl Gate {
         if self.supports(last) { Ok(()) } else { Err(self.refusal()) }
     }
 
-    /// Refuses a leader whose log ids rule out the last committed entry. Raft would skip them without comparing.
+    /// Refuses a leader, and marks this node as diverged, if its `log_ids` contradict this node's last committed entry.
+    /// Raft would skip them without comparing.
     pub(in crate::quorum) fn admit_log_ids(
         &self,
         raft: &Raft,
@@ -165,7 +171,7 @@ impl Gate {
         Err(self.refusal())
     }
 
-    /// This node accepted the append.
+    /// Records that this node accepted an append from the leader.
     pub(in crate::quorum) fn on_appended(&self, proof: AppendProof) {
         self.on_stored(proof.leader, proof);
         if proof.catches_up {
@@ -173,7 +179,7 @@ impl Gate {
         }
     }
 
-    /// That disk sent or accepted the append.
+    /// Records that the member `disk` has stored the committed entries of an append that it sent or accepted.
     pub(in crate::quorum) fn on_stored(&self, disk: RaftNodeId, proof: AppendProof) {
         if let Some(index) = proof.stored {
             let mut stored = self.stored.lock();
@@ -192,7 +198,7 @@ impl Gate {
     }
 }
 
-/// Terms never decrease along a log, so these two entries cannot be in the same one.
+/// Returns true if `entry` and `committed` cannot be in the same log, because terms never decrease along a log.
 fn contradicts(entry: Position, committed: Position) -> bool {
     (entry.index <= committed.index && entry.term > committed.term)
         || (entry.index >= committed.index && entry.term < committed.term)

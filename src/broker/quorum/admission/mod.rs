@@ -42,14 +42,14 @@ use crate::net::ProbeOutcome;
 use crate::types::log::{error, info, warn};
 use crate::types::{HostPort, NodeId, RaftNodeId, tasks, time};
 
-/// Between survey rounds, at first and once the wait has become long.
+/// The pause between survey rounds. `LONG_PAUSE` applies once the wait for admission has become long.
 const PAUSE: Duration = Duration::from_millis(25);
 const LONG_PAUSE: Duration = Duration::from_millis(250);
 /// How long a node at its listed address waits to be given `--peers`.
 const SEEDS_WAIT: Duration = Duration::from_millis(250);
-/// Shorter waits are not logged.
+/// A wait for admission is logged only once it has lasted this long.
 const QUIET_START: Duration = Duration::from_secs(1);
-/// No disk has this id. A vote for it uses up a term.
+/// A Raft node id that no disk has. Voting for it uses up this node's vote in a term.
 const NO_CANDIDATE: RaftNodeId = 0;
 
 /// Admits the node, and then watches for divergence.
@@ -106,7 +106,7 @@ impl Admission {
         }
     }
 
-    /// One round and the pause after it. Progress of Raft cuts both short.
+    /// Runs one survey round and the pause after it. Both end early if this node catches up, diverges or is elected.
     async fn step(&mut self, node: &Inner) -> io::Result<()> {
         let had_caught_up = node.gate.state().has_caught_up;
         let has_news = |state: &State| {
@@ -177,7 +177,8 @@ impl Admission {
         Ok(())
     }
 
-    /// Whether the process may take part. Closes the gate if not.
+    /// Returns true if this process may take part in the quorum at its address. Otherwise closes
+    /// the gate to Raft messages.
     fn check_address(
         &mut self,
         node: &Inner,
@@ -250,7 +251,8 @@ impl Admission {
         }
     }
 
-    /// Logs and returns the reason if no election can succeed without an operator.
+    /// Logs and returns the reason if so many voters have lost their metadata that no election can
+    /// succeed without an operator.
     fn report_wiped_majority(&mut self, view: &View<'_>) -> Option<String> {
         let wiped = view.wiped_majority().filter(|_| time::now() - self.started > QUIET_START)?;
         let reason = format!(
@@ -288,7 +290,8 @@ impl Admission {
         Ok(())
     }
 
-    /// Moves past every term in which this node may have cast a vote that it forgot. False if Raft refused.
+    /// Raises this node's term past every term in which it may have cast a vote that it has forgotten.
+    /// Returns false if Raft refused.
     async fn pass_forgotten_terms(
         &mut self,
         node: &Inner,
@@ -323,7 +326,8 @@ impl Admission {
         Ok(true)
     }
 
-    /// Replaces metadata that the quorum has forgotten.
+    /// Sets diverged local metadata aside and rejoins with an empty log. Fails if the node was already admitted or has
+    /// done this once; the next start then does it.
     async fn start_over(&mut self, node: &Inner, images: &ImageSender) -> Result<(), Error> {
         error!(
             applied_index = node.images.borrow().index,
@@ -358,7 +362,7 @@ fn confirm(node: &Inner) -> io::Result<()> {
     Marker::Copy.clear(node.config.directory.path())
 }
 
-/// Returns when this node leads.
+/// Completes when this node becomes the Raft leader.
 async fn elected(node: &Inner) {
     let mut server = node.raft.server_metrics();
     while server.borrow_watched().current_leader != Some(node.me) {

@@ -34,7 +34,7 @@ const QUERY: Envelope =
 const REPORT: Envelope =
     Envelope { what: "survey report", magic: *b"KTsr", version: 1, size_max: 4 << 20 };
 
-/// An entry of the metadata log. The order is Raft's "more up to date".
+/// The term and index of a metadata log entry. The ordering is Raft's "more up to date".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(in crate::quorum) struct Position {
     pub(super) term: u64,
@@ -47,7 +47,8 @@ impl From<LogId> for Position {
     }
 }
 
-/// Identifies the asker's process, and its history by the last batch that it applied.
+/// The survey request. It identifies the asking process, and that node's history by the last
+/// metadata batch that it applied.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(in crate::quorum) struct Query {
     incarnation: IncarnationId,
@@ -61,14 +62,14 @@ impl Query {
     }
 }
 
-/// Whether the leader's log contains the asker's last batch.
+/// Whether the leader's log contains the last metadata batch that the surveying node applied.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum History {
-    /// The peer is not a confirmed leader.
+    /// Not checked, because the answering peer is not a confirmed leader.
     #[default]
     Unchecked,
     Shared,
-    /// The log begins after that batch.
+    /// The leader's log was purged and begins after the surveying node's last batch.
     Purged,
     Forgotten,
 }
@@ -82,34 +83,36 @@ pub(super) struct Seat {
 
 pub(super) type Seats = BTreeMap<RaftNodeId, Seat>;
 
-/// A node's metadata log and what it knows about the asker.
+/// The answer to a survey: the state of a node's metadata log, and what that node knows about the asker.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(in crate::quorum) struct Report {
-    /// `None` from a level 1 release.
+    /// The incarnation id of the answering process. `None` from a release with format level 1.
     pub(super) incarnation: Option<IncarnationId>,
     pub(super) term: u64,
     pub(super) last: Option<Position>,
     pub(super) committed: Option<Position>,
     pub(super) seats: Seats,
-    /// Its own membership lists it at another address.
+    /// True if the answering node's own membership lists it at another address.
     pub(super) is_moving: bool,
     pub(in crate::quorum) is_copy: bool,
-    /// It accepts Raft messages.
+    /// True if the answering node accepts Raft messages.
     pub(super) follows: bool,
-    /// This process has led or caught up with a leader, so its disk is not an old copy.
+    /// True if the answering process has led or caught up with a leader, so its disk is not an old copy.
     pub(super) stayed_up: bool,
     pub(super) is_leader: bool,
-    /// A majority acknowledged its leadership: just now, or within the lease in earlier releases.
+    /// True if a majority acknowledged the answering node's leadership: just now, or within the
+    /// lease in earlier releases.
     pub(super) has_lease: bool,
     pub(super) history: History,
-    /// A committed entry that the asker's node is known to have stored.
+    /// The index of a committed entry that the asking node is known to have stored.
     pub(super) asker_stored: Option<MetadataIndex>,
     /// Milliseconds since a message from another live process with the asker's node id.
     pub(super) rival_silence_ms: Option<u64>,
 }
 
 impl Report {
-    /// A level 1 release does not report its lease.
+    /// Returns true if the answering node leads with a majority. A release with format level 1 reports no lease, so
+    /// its claim to lead is enough.
     pub(in crate::quorum) fn is_active_leader(&self) -> bool {
         self.has_lease || (self.is_leader && self.incarnation.is_none())
     }
@@ -131,7 +134,7 @@ pub(in crate::quorum) struct Peer {
 pub(in crate::quorum) struct Presence {
     pub(in crate::quorum) node_id: NodeId,
     pub(in crate::quorum) disk: RaftNodeId,
-    /// `None` from a level 1 release.
+    /// The incarnation id of the answering process. `None` from a release with format level 1.
     pub(in crate::quorum) incarnation: Option<IncarnationId>,
     pub(in crate::quorum) is_admitted: bool,
     pub(in crate::quorum) is_moving: bool,
@@ -146,20 +149,20 @@ impl Peer {
     }
 }
 
-/// What was found at one address.
+/// The result of surveying one peer address.
 #[derive(Debug, Clone)]
 pub(in crate::quorum) enum Found {
     Peer(Box<Peer>),
     /// Another process with the asker's node id.
     Rival,
-    /// A refused connection, another cluster, or the asker itself.
+    /// No peer is at this address: the connection was refused, or another cluster or the asker itself answered.
     Vacant,
     Silent,
 }
 
 pub(super) type Round = BTreeMap<HostPort, Found>;
 
-/// Asks one address.
+/// Sends a survey query to one address, and classifies the answer.
 pub(in crate::quorum) async fn ask(
     transport: &Transport,
     address: &HostPort,
@@ -240,7 +243,8 @@ impl Inner {
         found
     }
 
-    /// Asks all addresses at once. Ends early when a leader lists this disk at this address.
+    /// Surveys all `addresses` concurrently. Ends early when a leader answers that lists this node's
+    /// disk at its current address.
     pub(super) async fn survey(&self, addresses: &BTreeSet<HostPort>, query: Query) -> Round {
         let mut asking = FuturesUnordered::new();
         for address in addresses {
@@ -297,7 +301,7 @@ impl Inner {
         Ok(Reply { payload, ..Reply::new(&self.on_form(&asker)?) })
     }
 
-    /// The part of the report that does not depend on the asker.
+    /// Builds the part of this node's survey report that does not depend on the asker.
     pub(super) async fn report(&self) -> io::Result<Report> {
         let mut store = self.store.clone();
         let last = store.get_log_state().await?.last_log_id;

@@ -42,13 +42,14 @@ impl View<'_> {
         &newest.unwrap_or(self.own).seats
     }
 
-    /// Where the quorum lists this disk, if that is not where it runs.
+    /// Returns the address at which the quorum lists this node's disk, if it differs from the node's current address.
     pub(super) fn former_address(&self) -> Option<&HostPort> {
         let seat = self.seats().get(&self.disk).or(self.own.seats.get(&self.disk))?;
         (seat.peer != *self.address).then_some(&seat.peer)
     }
 
-    /// Whether most voters answered. Counts node ids, because disks may have been replaced.
+    /// Returns true if a majority of the voters answered, counting this node. Counts node ids, because
+    /// disks may have been replaced.
     pub(super) fn has_majority(&self) -> bool {
         let voters = self.seats().values().filter(|seat| seat.is_voter);
         let voters: BTreeSet<_> = voters.map(|seat| seat.node_id).gather();
@@ -56,7 +57,8 @@ impl View<'_> {
         voters.intersection(&present).count() > voters.len() / 2
     }
 
-    /// The voters that run on another disk than their seat names, if the rest are too few to elect a leader.
+    /// Returns the voters that run on another disk than the membership lists, if the remaining voters are
+    /// too few to elect a leader.
     pub(super) fn wiped_majority(&self) -> Option<Vec<NodeId>> {
         let running =
             || self.peers().map(|it| (it.node_id, it.disk)).chain([(self.node_id, self.disk)]);
@@ -71,12 +73,12 @@ impl View<'_> {
         (is_stuck && self.leader().is_none()).then_some(wiped)
     }
 
-    /// Whether any member runs at its listed address.
+    /// Returns true if any other member runs at its listed address, with a metadata log.
     pub(super) fn cluster_runs(&self) -> bool {
         self.peers().any(|peer| !peer.report.is_moving && peer.report.last.is_some())
     }
 
-    /// An entry that this node once stored and that its log does not reach.
+    /// Returns the index of an entry that peers know this node once stored, if its log no longer reaches that entry.
     pub(super) fn lost_entry(&self) -> Option<MetadataIndex> {
         let stored = self.peers().filter_map(|peer| peer.report.asker_stored).max();
         stored.filter(|index| Some(*index) > self.own.last.map(|last| last.index))

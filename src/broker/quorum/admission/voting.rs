@@ -11,16 +11,17 @@ use crate::types::NodeId;
 /// How long a cold start waits for absent voters once a majority is present.
 pub(super) const GRACE: Duration = Duration::from_secs(5);
 
-/// More than a cluster that commits anything sustains.
+/// An upper bound on the Raft terms per second of a cluster that still commits entries.
 const TERMS_PER_SECOND: u64 = 2;
-/// Covers a burst of elections.
+/// The fewest terms skipped when voting without all voters present. It covers a burst of elections.
 const TERMS_SKIPPED_MIN: u64 = 5;
-/// Keeps a wrong clock from using up the 31 bits that Kafka's protocol has for the term.
+/// The longest gap for which terms are skipped. It keeps a wrong clock from using up the 31 bits that Kafka's
+/// protocol has for the term.
 const GAP_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Voting {
-    /// There is a leader to catch up with, or no majority.
+    /// This node does not vote, because there is a leader to catch up with, or no majority has answered.
     Abstains,
     Awaits {
         absent: Vec<NodeId>,
@@ -33,13 +34,14 @@ pub(super) enum Voting {
 
 #[derive(Debug, Default)]
 pub(super) struct VotingCheck {
-    /// The newest committed entry that any voter has reported. It binds even after that voter is gone.
+    /// The newest committed entry that any voter has reported. Candidates must have it, even after that voter is gone.
     committed: Option<Position>,
     waiting_since: Option<Instant>,
 }
 
 impl VotingCheck {
-    /// `was_asked`: a candidate counts on this node, perhaps under a membership that it has not seen.
+    /// Decides from one survey round whether this node may vote. `was_asked` is true if a candidate has requested its
+    /// vote, perhaps under a membership that it has not seen.
     pub(super) fn decide(&mut self, view: &View<'_>, was_asked: bool, now: Instant) -> Voting {
         let seats = view.seats();
         let voters = || {
