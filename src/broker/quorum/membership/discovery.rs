@@ -27,26 +27,27 @@ use crate::types::roles::Roles;
 use crate::types::{ClusterId, HostPort, NodeId, tasks, time};
 
 const INTRODUCTION_INTERVAL: Duration = Duration::from_millis(500);
-/// Running members of an existing cluster call several times within this.
+/// How long a node listens for an existing cluster before it forms a new one. Running members call several
+/// times within this period.
 const LISTEN_BEFORE_FORMING: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(50);
 
-/// The part that a node is configured to play.
+/// A node's configured roles and quorum settings, by which it finds or forms its cluster.
 #[derive(Debug, Clone)]
 pub struct Plan {
     pub roles: Roles,
     pub voters: Vec<(NodeId, HostPort)>,
-    /// Used only if `voters` is empty.
+    /// The addresses of controllers to contact (`controller.quorum.bootstrap.servers`). Used only if `voters` is empty.
     pub bootstrap_servers: Vec<HostPort>,
     pub cluster_id: Option<ClusterId>,
-    /// A controller that joins an existing cluster makes itself a voter.
+    /// If true, a controller that joins an existing cluster makes itself a voter.
     pub auto_join: bool,
-    /// A log directory has belonged to a cluster, so this node must not form one.
+    /// True if a log directory has belonged to a cluster, so this node must not form a new one.
     pub has_logs: bool,
 }
 
 impl Plan {
-    /// The configured controllers. A bootstrap server has a negative id until it has answered.
+    /// Returns the ids and addresses of the configured controllers. Bootstrap servers get negative placeholder ids.
     pub fn seeds(&self) -> Vec<(NodeId, HostPort)> {
         if !self.voters.is_empty() {
             return self.voters.clone();
@@ -92,7 +93,8 @@ fn answers(round: &Round) -> impl Iterator<Item = (&HostPort, &Introduced)> {
 }
 
 impl Quorum {
-    /// As [`Quorum::form_or_join`], by the plan if [`Quorum::set_plan`] was called.
+    /// Forms or joins a cluster like [`Quorum::form_or_join`], but follows the [`Plan`] if
+    /// [`Quorum::set_plan`] was called.
     #[doc(hidden)]
     pub async fn enter(&self, voters: &[(NodeId, HostPort)]) -> Result<(), Error> {
         let inner = &self.inner;
@@ -132,7 +134,8 @@ impl Inner {
         asking.collect().await
     }
 
-    /// Returns the last round of introductions once this node's cluster is on disk.
+    /// Finds or forms this node's cluster. Returns the last round of introductions once the cluster's
+    /// identity is stored on disk.
     async fn find_cluster(&self, plan: &Plan) -> Result<Round, Error> {
         if self.config.directory.cluster().is_some() {
             return Ok(self.introduce_to_all(plan.addresses()).await);
@@ -277,7 +280,8 @@ impl Inner {
         other.node.cluster.as_ref().map(|it| it.cluster_id) == self.identity.cluster_id()
     }
 
-    /// Whether the node belongs to a separately formed cluster with the same id, which `cluster.id` makes possible.
+    /// Returns true if `other` belongs to a separately formed cluster with the same id, which the
+    /// `cluster.id` setting makes possible.
     fn is_namesake(&self, other: &Introduced) -> bool {
         let founders = |cluster: &FormedCluster| -> BTreeSet<_> {
             cluster.voters.iter().map(|voter| voter.directory_id).collect()
@@ -309,7 +313,8 @@ fn namesake_error(address: &HostPort) -> Error {
     ))
 }
 
-/// Each controller behind such a name could reach itself, and take itself for the only one.
+/// Returns true if `address` resolves to several hosts. Each controller behind such a name could reach itself, and
+/// assume that it is the only one.
 async fn has_several_hosts(address: &HostPort) -> bool {
     let found = tokio::net::lookup_host((address.host.as_str(), address.port)).await;
     let ips = found.into_iter().flatten().map(|found| found.ip()).filter(|ip| !ip.is_loopback());

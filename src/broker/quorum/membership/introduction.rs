@@ -27,7 +27,7 @@ pub(in crate::quorum) struct Profile {
     pub(in crate::quorum) roles: Roles,
     pub(in crate::quorum) peer: HostPort,
     pub(in crate::quorum) format_level_max: i16,
-    /// The controllers that this node is ready to form or join a cluster with. Empty until it is.
+    /// The controllers that this node is ready to form or join a cluster with. Empty until it is ready.
     pub(in crate::quorum) founders: BTreeSet<NodeId>,
 }
 
@@ -38,11 +38,11 @@ impl Profile {
     }
 }
 
-/// The answer of the node at one address.
+/// A node's answer to an introduction: its identity, cluster and profile.
 #[derive(Debug, Clone)]
 pub(in crate::quorum) struct Introduced {
     pub(in crate::quorum) node: FormReply,
-    /// `None` from a release without roles.
+    /// The node's roles, address and format level. `None` from a release without roles.
     pub(in crate::quorum) profile: Option<Profile>,
 }
 

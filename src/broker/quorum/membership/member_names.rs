@@ -13,7 +13,7 @@ use crate::types::tasks;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Runs until Raft stops.
+/// Keeps the host names of all quorum members resolved, until Raft stops.
 pub(in crate::quorum) async fn keep_resolved(mut members: Members, peers: Peers) {
     loop {
         let membership = members.borrow_watched().membership_config.clone();

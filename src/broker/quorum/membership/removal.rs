@@ -1,7 +1,8 @@
 //! How a running node learns that it was decommissioned.
 //!
-//! Normally it reads that in the metadata. One that was paused or cut off has left the quorum meanwhile: it gets no
-//! metadata, and does not hear of new controllers. So a node without a controller asks every member that it knows.
+//! Normally it reads that in the metadata. A node that was paused or cut off has been removed from the quorum
+//! meanwhile: it gets no metadata, and does not hear of new controllers. So a node without a controller asks
+//! every member that it knows.
 
 use std::time::Duration;
 

@@ -22,7 +22,8 @@ const RETRY: Duration = Duration::from_millis(200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Quorum {
-    /// Checks the plan against the stored metadata. Call once, before frames are served.
+    /// Sets the node's configured roles and quorum settings, after checking them against the stored metadata. Call it
+    /// once, before frames are served.
     #[doc(hidden)]
     pub fn set_plan(&self, plan: Plan) -> Result<(), Error> {
         let inner = &self.inner;
@@ -99,7 +100,8 @@ impl Inner {
         self.submit(call, REQUEST_TIMEOUT).await.ok()?.ok()
     }
 
-    /// `None`: try again.
+    /// Makes one attempt to align this node's broker registration and voter status with its roles. `None` means
+    /// that the caller must retry.
     async fn try_to_settle(&self, plan: &Plan) -> Option<()> {
         let node_id = self.identity.node_id;
         let ControllerReply::Quorum(status) =
@@ -157,7 +159,8 @@ impl ControllerLoop {
         profiles.iter().any(|(id, profile)| *id == node_id && profile.roles == Roles::Broker)
     }
 
-    /// Asks each of these members for its roles before it becomes a voter.
+    /// Asks the members `disks` for their roles before they become voters. Fails if one is a broker
+    /// only, or does not answer.
     pub(in crate::quorum) fn check_may_vote(
         &self,
         disks: &[RaftNodeId],

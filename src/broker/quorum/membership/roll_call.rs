@@ -21,23 +21,23 @@ use crate::quorum::{Error, Inner, Quorum, QuorumReport};
 use crate::types::gather::Gather;
 use crate::types::{NodeId, RaftNodeId, tasks, time};
 
-/// For each answer of the active controller.
+/// The timeout for each report from the active controller during a roll call.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a node has to answer and to store the committed log, unless elections are set to take longer.
+/// The least time that a node gets to answer a roll call and store the committed log. Longer election timeouts raise it.
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
 
-/// Why a voter does not count. Its text follows "node N".
+/// Why a voter cannot be counted on to vote. The `Display` text completes a sentence that starts with "node N".
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Absence {
-    /// Its broker is fenced, so it is down, stopping or starting.
+    /// The voter's broker is fenced, so the node is down, stopping or starting.
     Fenced,
-    /// The active controller gets no answer from it.
+    /// The active controller gets no answer from the voter.
     Silent,
     NewDirectory,
     Moving,
     NotAdmitted,
     Behind,
-    /// The active controller hears it, but it does not answer this node.
+    /// The active controller hears from the voter, but the voter does not answer this node.
     Unconfirmed,
 }
 
@@ -56,16 +56,17 @@ impl fmt::Display for Absence {
 
 #[derive(Debug, Default)]
 pub struct RollCall {
-    /// Each voter, and why it does not count. While a disk is replaced, its node may be listed twice.
+    /// Each voter, with the reason if it cannot vote at the moment. While a disk is replaced, its
+    /// node may be listed twice.
     pub voters: Vec<(NodeId, Option<Absence>)>,
-    /// A change of voters is in progress, and needs a majority of both the old and the new ones.
+    /// True if a change of voters is in progress, which needs a majority of both the old and the new voters.
     pub is_changing: bool,
     /// Brokers that are not fenced yet, although their registered process does not answer.
     pub silent_brokers: BTreeSet<NodeId>,
 }
 
 impl RollCall {
-    /// For a broker that is embedded without its quorum, and so has only the active controller's status.
+    /// Derives a roll call from the active controller's status alone, for a broker that is embedded without its quorum.
     pub fn of_status(status: &QuorumStatus, image: &MetadataImage) -> Self {
         let absence = |voter: &QuorumMember| match image.broker(voter.node_id) {
             Some(broker) => broker.fenced.then_some(Absence::Fenced),
@@ -79,7 +80,7 @@ impl RollCall {
 /// What the active controller knows of one voter.
 #[derive(Debug, Clone, Copy)]
 struct Progress {
-    /// `None` if it has never answered this controller.
+    /// The time since the voter last answered the active controller. `None` if it never has.
     silence: Option<Duration>,
     log_end: u64,
 }
@@ -98,8 +99,8 @@ impl Progress {
     }
 }
 
-/// `waited` is the time from the start of the roll call to the controller's answer, and
-/// `log_end` what a voter must have stored.
+/// Returns why the voter `disk` cannot vote, or `None` if it can. `waited` is the time from the start of the roll call to
+/// the controller's answer, and `log_end` is the offset up to which a voter must have stored the log.
 fn absence(
     disk: RaftNodeId,
     presence: Option<Presence>,
@@ -119,7 +120,8 @@ fn absence(
 }
 
 impl Quorum {
-    /// Takes about one heartbeat if all nodes work, and a second or two if one has just failed.
+    /// Finds the voters that cannot vote and the brokers that do not answer. Takes about one heartbeat if all nodes work,
+    /// and a second or two if one has just failed.
     #[doc(hidden)]
     pub async fn roll_call(&self) -> Result<RollCall, Error> {
         let (node, image, began) = (&self.inner, self.image(), time::now());
