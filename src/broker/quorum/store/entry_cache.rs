@@ -1,18 +1,19 @@
-//! Large log entries in decoded form. Raft reads an entry once per follower, once to apply it, and again at every retry.
+//! A cache of large Raft log entries in decoded form. Raft reads an entry once per follower, once to apply it,
+//! and again at every retry.
 //!
-//! Invariant: an entry is found by its first stored chunk, which holds its term and index. One that was truncated and
-//! replaced therefore never matches.
+//! Invariant: an entry is looked up by its first stored chunk, which holds its term and index. An entry that was
+//! truncated and replaced therefore never matches.
 
 use std::collections::VecDeque;
 
 use crate::quorum::raft::Entry;
 
-/// Encoded bytes of the cached entries. The newest one stays whatever its size.
+/// The limit on the total encoded size of the cached entries. The newest entry stays whatever its size.
 const SIZE_MAX: usize = 2 << 20;
 
 #[derive(Debug, Default)]
 pub(in crate::quorum) struct EntryCache {
-    /// Oldest first.
+    /// The cached entries, oldest first.
     entries: VecDeque<Cached>,
     size: usize,
 }
@@ -25,7 +26,7 @@ struct Cached {
 }
 
 impl EntryCache {
-    /// The entry and its encoded size.
+    /// Returns the cached entry at `index` and its encoded size, if its first stored chunk equals `first_chunk`.
     pub(in crate::quorum) fn get(&self, index: u64, first_chunk: &[u8]) -> Option<(Entry, usize)> {
         let is_it = |it: &&Cached| it.entry.log_id.index == index && it.first_chunk == first_chunk;
         self.entries.iter().rev().find(is_it).map(|it| (it.entry.clone(), it.size))
@@ -41,7 +42,7 @@ impl EntryCache {
         self.entries.push_back(Cached { first_chunk: first_chunk.to_vec(), entry, size });
     }
 
-    /// Drops an entry that exceeds the limit by itself.
+    /// Empties the cache if its only entry exceeds the size limit.
     pub(in crate::quorum) fn trim(&mut self) {
         if self.size > SIZE_MAX {
             *self = Self::default();
@@ -62,7 +63,7 @@ mod tests {
     use crate::quorum::raft::{LogId, Proposal};
     use crate::quorum::store::log_store::LogStore;
 
-    /// About 110 bytes per partition.
+    /// Builds a log entry that creates a topic. Its encoded size is about 110 bytes per partition.
     fn entry(term: u64, index: u64, partitions: usize) -> Entry {
         let records = topic_records("t", 1, vec![partition(&[1, 2, 3]); partitions]);
         let proposal = Proposal(Arc::new(batch(&MetadataImage::default(), records)));

@@ -18,7 +18,7 @@ const LOG_SIZE_MAX: u64 = 16 << 20;
 const TAIL_SIZE: u64 = 2 << 20;
 const SNAPSHOT_POLL: Duration = Duration::from_millis(100);
 
-/// Runs until Raft stops.
+/// Takes a snapshot and purges the metadata log whenever it has grown by [`LOG_SIZE_MAX`]. Runs until Raft stops.
 pub(in crate::quorum) async fn snapshot_by_size(
     raft: Raft,
     store: LogStore,

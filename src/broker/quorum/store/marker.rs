@@ -8,7 +8,7 @@ use super::directory::write_durably;
 
 #[derive(Debug, Clone, Copy)]
 pub(in crate::quorum) enum Marker {
-    /// The original of this directory ran after it was copied.
+    /// This directory is a copy, and the original node ran after the copy was made.
     Copy,
     /// The log and the snapshot must be set aside before Raft starts.
     Diverged,

@@ -1,4 +1,4 @@
-//! The database across interrupted starts, I/O errors, power loss and compaction.
+//! Tests the metadata log's database across interrupted starts, I/O errors, power loss and compaction.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,7 +21,7 @@ fn content(tree: &Tree) -> Content {
     items.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
 }
 
-/// A closed database with one key.
+/// Writes one key to the database in `path`, closes it, and returns its content.
 fn written(path: &Path) -> Content {
     let (database, tree) = open(path);
     tree.insert(&[1; 8], vec![2]).unwrap();
@@ -99,7 +99,7 @@ fn reads_see_staged_and_stored_writes() {
     assert_eq!(content(&open(directory.path()).1), model);
 }
 
-/// What a power loss leaves: each page written since the last sync is kept or lost.
+/// Simulates the file after a power loss: each page written since the last sync is randomly kept or lost.
 fn torn(synced: &[u8], written: &[u8], random: &mut Seeded) -> Vec<u8> {
     const PAGE: usize = 4096;
     let (mut torn, odds) = (written.to_vec(), [2, 20, 200][random.below(3)]);
@@ -114,7 +114,8 @@ fn torn(synced: &[u8], written: &[u8], random: &mut Seeded) -> Vec<u8> {
     torn
 }
 
-/// sled shortens its file on another thread. A read beside that ends inside a segment, which no crash leaves.
+/// Reads sled's data file, and retries if its length changed meanwhile. sled shortens the file on another thread, and a
+/// concurrent read can end inside a segment, which no crash would cause.
 fn data_file(path: &Path) -> Vec<u8> {
     loop {
         let file = fs::read(path.join("db")).unwrap();

@@ -1,4 +1,5 @@
-//! Looks after sled's files at start: leftovers of an interrupted start, access, and a data file that never shrinks.
+//! Prepares sled's files at startup: removes the leftovers of an interrupted start, checks access, and compacts the
+//! data file, which would otherwise never shrink.
 //!
 //! Invariant: after a crash at any point, [`prepare`] leaves an ordinary sled database with the same content.
 
@@ -12,9 +13,9 @@ use crate::types::log::{info, warn};
 
 pub(super) const DATA_FILE: &str = "db";
 const CONFIG_FILE: &str = "conf";
-/// Where the compacted copy is built.
+/// The subdirectory in which the compacted copy of the database is built.
 const COPY_DIRECTORY: &str = "compacting";
-/// The copy's data file, in that directory, once it is complete and synced.
+/// The name that the compacted copy's data file gets in [`COPY_DIRECTORY`] once it is complete and synced.
 const COMPLETE_COPY: &str = "complete";
 /// The data file is compacted when it exceeds its live bytes by this factor, plus the slack.
 const GROWTH_MAX: u64 = 4;
@@ -92,7 +93,8 @@ pub(super) fn finish(database: sled::Db, path: &Path) -> io::Result<sled::Db> {
     open_sled(path)
 }
 
-/// Replaces the data file. A start repeats this after a crash: the old file may be unreadable without its snapshot.
+/// Replaces the data file with the complete compacted copy. The next start repeats this after a crash, because the old
+/// file may be unreadable without its snapshot.
 fn install_copy(path: &Path) -> io::Result<()> {
     // A snapshot of sled indexes one data file. Without one, sled scans the file.
     snapshots(path, "")?.into_iter().try_for_each(fs::remove_file)?;
@@ -128,7 +130,7 @@ fn snapshots(path: &Path, suffix: &str) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// The digits in the name of a snapshot: the position in sled's log up to which it reaches.
+/// Parses the name of a sled snapshot file. Its digits are the position in sled's log up to which the snapshot reaches.
 fn snapshot_end(path: &Path, suffix: &str) -> Option<u64> {
     let digits = path.file_name()?.to_str()?.strip_prefix("snap.")?.strip_suffix(suffix)?;
     u64::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 16)

@@ -1,7 +1,8 @@
 //! `overflow`: a preallocated file that takes the writes of the metadata log while the disk has no room for sled.
 //!
-//! It holds one checksummed frame for each sync. A start reads them back on top of sled's content. When there is room again,
-//! they are copied into sled and the file is cleared. Frames only set and remove keys, so copying them twice does no harm.
+//! It holds one checksummed frame for each sync. At startup, the frames are applied on top of sled's content. When
+//! there is room again, they are copied into sled and the file is cleared. Frames only set and remove keys, so
+//! copying them twice does no harm.
 //!
 //! Invariant: while the file has frames, every later write follows them there. It gets frames only from format level 8
 //! on, so that no release which would ignore them opens the directory.
@@ -26,17 +27,17 @@ const LEVEL: u16 = 8;
 const FRAME: Envelope =
     Envelope { what: "overflow of the metadata log", magic: *b"KTro", version: 1, size_max: SIZE };
 
-/// The changes of one tree, by its name. `None` removes the key.
+/// The changes to one sled tree, identified by its name. A value of `None` removes the key.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct StoredWrite {
     pub(super) tree: Vec<u8>,
     pub(super) changes: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
-/// Stored after its length, which is a big-endian `u32`.
+/// The writes of one sync in the overflow file. Each frame is preceded by its length as a big-endian `u32`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Frame {
-    /// Tells the frames since the file was last cleared from older ones behind them.
+    /// Distinguishes the frames written since the file was last cleared from stale frames that follow them.
     series: Uuid,
     writes: Vec<StoredWrite>,
 }
@@ -44,16 +45,16 @@ pub(super) struct Frame {
 #[derive(Debug)]
 pub(super) struct Overflow {
     directory: PathBuf,
-    /// `None` until there was room to allocate it.
+    /// The overflow file. `None` until there was room to allocate it.
     file: Option<File>,
-    /// `None` while it has no frame.
+    /// The series id of the current frames. `None` while the file has no frame.
     series: Option<Uuid>,
     end: u64,
     has_warned: bool,
 }
 
 impl Overflow {
-    /// Also returns the writes that the file holds, oldest first.
+    /// Opens the overflow file in `directory`, if there is one. Also returns the writes that it holds, oldest first.
     pub(super) fn open(directory: &Path) -> io::Result<(Self, Vec<StoredWrite>)> {
         let mut overflow = Self {
             directory: directory.to_owned(),
@@ -88,7 +89,8 @@ impl Overflow {
         self.series.is_some()
     }
 
-    /// Creates the file if it is missing and there is room. After a failure, the next call tries again.
+    /// Creates and preallocates the overflow file if it is missing and there is room. After a failure,
+    /// the next call tries again.
     pub(super) fn allocate(&mut self) {
         if self.file.is_some() || !reserve::free(&self.directory).is_ok_and(|free| free >= 2 * SIZE)
         {
@@ -135,7 +137,8 @@ impl Overflow {
         Ok(true)
     }
 
-    /// Durably drops all frames, once sled has synced their writes. False if even that finds no room.
+    /// Durably drops all frames; call it once sled has synced their writes. Returns false if the disk
+    /// has no room even for that.
     pub(super) fn clear(&mut self) -> io::Result<bool> {
         let Some(file) = self.file.as_ref().filter(|_| self.has_frames()) else { return Ok(true) };
         match file.write_all_at(&[0; ENVELOPE_SIZE], 0) {

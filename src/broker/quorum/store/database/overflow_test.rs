@@ -1,4 +1,4 @@
-//! The overflow file across crashes, and its way back into sled.
+//! Tests the overflow file across crashes, and the copying of its writes back into sled.
 
 use std::fs;
 use std::path::{Path, PathBuf};

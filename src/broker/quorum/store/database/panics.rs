@@ -22,18 +22,21 @@ const REASON: &str = "the log cannot be recovered";
 static MAY_RESTART: AtomicBool = AtomicBool::new(false);
 static SCRATCH: OnceLock<PathBuf> = OnceLock::new();
 
-/// For a process that runs one node and nothing else.
+/// Allows the process to re-execute itself if sled panics on a damaged file. Only for a process that runs
+/// one node and nothing else.
 pub fn allow_restart() {
     MAY_RESTART.store(true, Ordering::Relaxed);
 }
 
-/// For a process that opens one database, a copy below `scratch`. A restart removes that directory first.
+/// Like [`allow_restart`], for a process that opens one database, a copy below `scratch`. A restart
+/// removes that directory first.
 pub fn allow_restart_with_copy(scratch: &Path) {
     SCRATCH.get_or_init(|| scratch.to_owned());
     allow_restart();
 }
 
-/// Runs `open` on the database in `path`.
+/// Runs `open` on the database in `path`. Turns a panic of sled into an error, or into a
+/// restart or exit of the process.
 pub(super) fn guard<T>(path: &Path, open: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let unreadable = env::var(UNREADABLE).ok();
     if unreadable.is_some() && unreadable == file_id(path) {
@@ -65,7 +68,8 @@ pub(super) fn guard<T>(path: &Path, open: impl FnOnce() -> io::Result<T>) -> io:
     opened.unwrap_or_else(|_| Err(io::Error::other(REASON)))
 }
 
-/// Differs once the data file is replaced. A copy is made again after the restart, and has the same damage.
+/// Identifies the data file across a restart; the id changes once the file is replaced. A scratch copy has a fixed id,
+/// because it is made again after the restart, with the same damage.
 fn file_id(path: &Path) -> Option<String> {
     if SCRATCH.get().is_some() {
         return Some("copy".to_owned());

@@ -1,7 +1,8 @@
-//! Decides whether sled may write. It cannot go on after a failed write, so it must never meet a full disk.
+//! Decides whether the disk has room for sled to write. sled cannot continue after a failed write, so it
+//! must never meet a full disk.
 //!
-//! Blocks are allocated beyond the end of its file, in case that the disk fills up during a write. That alone is not
-//! enough: sled shortens the file when its last segments are free, which gives those blocks away.
+//! Blocks are preallocated beyond the end of sled's file, in case the disk fills up during a write. That alone is not
+//! enough: sled shortens the file when its last segments are free, which releases those blocks.
 
 use std::fs::File;
 use std::io;
@@ -11,21 +12,22 @@ use rustix::io::Errno;
 
 use super::segments::SEGMENT_SIZE;
 
-/// Allocated beyond what the next write needs, so that most writes allocate nothing.
+/// The bytes preallocated beyond what the next write needs, so that most writes allocate nothing.
 const HEADROOM: u64 = 2 << 20;
 /// An estimate of what sled writes for each key besides its value, when it rewrites tree nodes.
 const KEY_COST: u64 = 1 << 10;
 
-/// What a write relies on.
+/// The disk space that must be available before sled may write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Need {
-    /// Allocated blocks, and as much free space again.
+    /// Preallocated blocks for the write, and the same amount of free disk space in addition.
     FreeSpace,
-    /// Allocated blocks only.
+    /// Only preallocated blocks for the write.
     Allocation,
 }
 
-/// Whether `data`, sled's file, has room for a write of so many keys and bytes.
+/// Returns true if sled's file `data` has room for a write of `keys` keys and `size` bytes.
+/// Preallocates blocks if needed.
 pub(super) fn has_room(data: &File, keys: usize, size: usize, need: Need) -> io::Result<bool> {
     let needed = 2 * SEGMENT_SIZE + 2 * size as u64 + KEY_COST * keys as u64;
     // A file system that reports no size is taken to have room.

@@ -11,7 +11,7 @@ use std::os::unix::fs::FileExt;
 
 use crate::types::log::warn;
 
-/// sled's default, which its `conf` file fixes for good.
+/// The size of a segment of sled's data file: sled's default, which its `conf` file fixes permanently.
 pub(super) const SEGMENT_SIZE: u64 = 512 << 10;
 const HEADER_SIZE: usize = 20;
 
@@ -20,7 +20,7 @@ pub(super) fn written_end(database: &sled::Db) -> i64 {
     database.context.pagecache.log.stable_offset() + 1
 }
 
-/// Has sled write its buffer, and returns [`written_end`].
+/// Makes sled write out its buffer, and returns [`written_end`].
 ///
 /// The result of `flush()` counts only its own call, while a read of an evicted page also writes the buffer.
 pub(super) fn write_buffer(database: &sled::Db) -> sled::Result<i64> {
@@ -36,7 +36,7 @@ pub(super) fn write_buffer(database: &sled::Db) -> sled::Result<i64> {
 /// A valid segment header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Header {
-    /// In the file.
+    /// The byte position of the header in the data file.
     pub(super) position: u64,
     /// Segments are numbered in the order in which they were written.
     pub(super) number: u64,
@@ -65,8 +65,8 @@ pub(super) fn read_headers(file: &File, segment_size: u64) -> io::Result<Vec<Hea
     Ok(headers)
 }
 
-/// Drops the segments after a missing one that recovery would start in, as a power loss under an earlier release can
-/// leave them. sled's snapshot covers the log up to `snapshot_end`.
+/// Drops the segments that follow a missing segment in which sled's recovery would start. A power loss under an earlier
+/// release can leave that state. sled's snapshot covers the log up to `snapshot_end`.
 pub(super) fn drop_torn_tail(file: &File, snapshot_end: u64) -> io::Result<()> {
     let find_missing = |headers: &[Header]| {
         let start = headers.iter().map(|header| header.relies_on).max()?;

@@ -16,7 +16,7 @@ fn data_file(path: &Path) -> File {
     File::options().read(true).write(true).open(path.join("db")).unwrap()
 }
 
-/// Two headers that are not in `synced`, of which the second relies on the first.
+/// Finds two segment headers that are not in `synced`, of which the second relies on the first.
 fn unsynced_pair(synced: &[Header], written: &[Header]) -> Option<(Header, Header)> {
     let new = || written.iter().filter(|header| !synced.contains(header));
     new().find_map(|later| {
@@ -64,7 +64,8 @@ fn no_header_relies_on_another_that_is_not_synced() {
     assert_eq!(pairs, [], "a power loss can keep the second header of a pair without the first");
 }
 
-/// Writes one durable key, and then an unsynced pair as earlier releases could.
+/// Writes one durable key, and then two unsynced segment headers of which one relies on the other,
+/// as earlier releases could.
 fn write_pair(path: &Path) -> (Header, Header) {
     let database = open_sled(path).unwrap();
     let (tree, file) = (database.open_tree("test").unwrap(), data_file(path));

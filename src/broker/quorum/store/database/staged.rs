@@ -1,4 +1,4 @@
-//! Serves reads from memory, and holds writes until the sync thread gives them to sled.
+//! A layer over sled that serves reads from memory, and stages writes until the sync thread passes them to sled.
 //!
 //! sled counts what it has written as durable, and may then reuse the space of what it replaced. It writes at every batch,
 //! and when a read splits or merges a node. `log_size` bounds the memory. On a full disk, writes go to `overflow` first.
@@ -24,31 +24,33 @@ use super::room::{Need, has_room};
 use super::segments::{write_buffer, written_end};
 use crate::types::log::error;
 
-/// A round takes no further write once it has this many keys: sled keeps their old values in memory until it ends.
+/// A round (the writes of one sled transaction) takes no further write once it has this many keys, because sled keeps their
+/// old values in memory until it ends.
 const ROUND_KEYS_MAX: usize = 2000;
-/// The backlog is copied in rounds of so many bytes. They fit the one free segment that sled keeps when it shortens its file.
+/// The bytes per round in which the overflow file is copied into sled. They fit into the one free segment that sled keeps
+/// when it shortens its file.
 const BACKLOG_STEP: usize = 128 << 10;
 const ROOM_POLL: Duration = Duration::from_millis(100);
 
-/// `None` removes the key.
+/// New values by key. `None` removes the key.
 type Changes = BTreeMap<IVec, Option<IVec>>;
-/// With the position of its tree.
+/// The changes to one tree, with that tree's index in `Stage::trees`.
 type Write = (usize, Changes);
-/// Oldest first.
+/// A queue of writes, oldest first.
 type Writes = VecDeque<Write>;
 type Item = (IVec, IVec);
 
-/// The database. Clones share it.
+/// The sled database of the metadata log, with its staged writes. Clones share the same database.
 #[derive(Debug, Clone)]
 pub(crate) struct Db {
     sled: sled::Db,
     stage: Arc<Mutex<Stage>>,
-    /// Locked before `stage`.
+    /// The files that the sync thread writes. Lock this before `stage`.
     disk: Arc<Mutex<Disk>>,
     flags: Arc<Flags>,
 }
 
-/// Readable while the sync thread waits for the disk.
+/// The database state that can be read without a lock, even while the sync thread waits for the disk.
 #[derive(Debug, Default)]
 struct Flags {
     is_closing: AtomicBool,
@@ -61,10 +63,10 @@ struct Stage {
     writes: Writes,
 }
 
-/// What only the sync thread uses.
+/// The files and the backlog of writes that only the sync thread uses.
 #[derive(Debug)]
 struct Disk {
-    /// sled's file.
+    /// sled's data file.
     data: File,
     overflow: Overflow,
     /// Writes that are durable in the overflow file, and not in sled yet.
@@ -94,7 +96,7 @@ impl Batch {
 }
 
 impl Db {
-    /// `path` is the directory of `sled`.
+    /// Wraps the opened database `sled`, whose directory is `path`, and loads the writes in its overflow file.
     pub(super) fn new(sled: sled::Db, path: &Path) -> io::Result<Self> {
         let (overflow, stored) = Overflow::open(path)?;
         let (mut stage, mut backlog) = (Stage::default(), Writes::new());
@@ -108,7 +110,8 @@ impl Db {
         Ok(Self { sled, stage: Arc::new(Mutex::new(stage)), disk, flags: Arc::default() })
     }
 
-    /// Call it once per name, and then [`Db::write_out`] before anything is staged.
+    /// Opens the tree `name` and loads it into memory. Call it once per name, and then [`Db::write_out`]
+    /// before anything is staged.
     pub(crate) fn open_tree(&self, name: &str) -> sled::Result<Tree> {
         let (disk, mut stage) = (self.disk.lock(), self.stage.lock());
         let position = stage.open(&self.sled, name.as_bytes())?;
@@ -119,7 +122,7 @@ impl Db {
         Ok(Tree { items: Arc::new(Mutex::new(items)), position, stage: self.stage.clone() })
     }
 
-    /// From now on, a write that finds no room fails instead of waiting for it.
+    /// Makes pending and later writes fail if the disk is full, instead of waiting for room.
     pub(crate) fn stop_waiting(&self) {
         self.flags.is_closing.store(true, Ordering::Relaxed);
     }
@@ -162,7 +165,7 @@ impl Db {
         Ok(())
     }
 
-    /// Makes `round` durable. False if there is no room anywhere.
+    /// Makes the writes in `round` durable, in sled or else in the overflow file. Returns false if neither has room.
     fn try_round(
         &self,
         disk: &mut Disk,
@@ -183,7 +186,8 @@ impl Db {
         Ok(false)
     }
 
-    /// Copies the overflow file into sled. True when sled may take later writes.
+    /// Copies the writes in the overflow file into sled, and clears the file. Returns true if that is complete, so
+    /// sled may take later writes.
     fn store_backlog(
         &self,
         disk: &mut Disk,
@@ -206,7 +210,7 @@ impl Db {
         Ok(is_clear)
     }
 
-    /// Writes one round to sled, and syncs it.
+    /// Writes `round` to sled as one transaction, and syncs it.
     fn store(
         &self,
         trees: &[sled::Tree],
@@ -222,7 +226,8 @@ impl Db {
         sync()
     }
 
-    /// Syncs after each read that split or merged a node. True if one did, which may give an earlier key more to do.
+    /// Reads every key of `round`, and syncs after each read that made sled split or merge a node. Returns true if any did,
+    /// because earlier keys must then be read again.
     fn read_keys(
         &self,
         trees: &[sled::Tree],
@@ -245,7 +250,7 @@ impl Db {
 }
 
 impl Stage {
-    /// The position of the tree in `trees`.
+    /// Opens the tree `name` unless it is already open, and returns its index in `trees`.
     fn open(&mut self, sled: &sled::Db, name: &[u8]) -> sled::Result<usize> {
         if let Some(position) = self.trees.iter().position(|tree| tree.name() == name) {
             return Ok(position);
@@ -266,7 +271,8 @@ fn values_size((_, changes): &Write) -> usize {
     changes.values().flatten().map(|value| value.len()).sum()
 }
 
-/// How many of the oldest writes make one round. It ends with the write that reaches `size_max` bytes.
+/// Returns how many of the oldest `writes` go into one sled transaction. The last one is the write that reaches `size_max`
+/// bytes or [`ROUND_KEYS_MAX`] keys.
 fn round_length(writes: &Writes, size_max: usize) -> usize {
     let (mut keys, mut size) = (0, 0);
     let takes = |write: &&Write| {
