@@ -45,13 +45,13 @@ pub enum Error {
     Refused { path: PathBuf, reason: String },
 }
 
-/// A locked and checked copy of one node, and what it becomes.
+/// A locked and checked copy of one node's directories, and the identity that it gets in the new cluster.
 #[derive(Debug)]
 pub struct ClonePlan {
     pub node_id: NodeId,
     pub source_id: ClusterId,
     pub cluster_id: ClusterId,
-    /// Members that the new peers do not include.
+    /// The members of the original cluster that the new peers do not include.
     pub dropped: BTreeSet<NodeId>,
     path: PathBuf,
     peers: NewPeers,
@@ -62,7 +62,8 @@ pub struct ClonePlan {
 }
 
 impl ClonePlan {
-    /// Changes nothing in `path`: the log is read from a copy in `scratch`, an empty directory.
+    /// Locks and checks the copied node, and plans its conversion. Changes nothing in `path`: the log is read from a copy
+    /// in `scratch`, an empty directory.
     pub async fn prepare(
         path: &Path,
         log_dirs: &[PathBuf],
@@ -165,7 +166,7 @@ impl ClonePlan {
     }
 }
 
-/// The listed members at their new addresses. `None` if no voter would be left.
+/// Returns the membership reduced to the nodes in `peers`, at their new addresses. `None` if no voter would be left.
 fn readdress(members: &Members, peers: &NewPeers) -> Option<Members> {
     let nodes = members.nodes().filter_map(|(disk, Member { node_id, .. })| {
         Some((*disk, Member { node_id: *node_id, peer: peers.get(node_id)?.clone() }))

@@ -21,9 +21,10 @@ const RETENTION: Duration = Duration::from_secs(60);
 pub(super) struct Contacts {
     /// A process that is silent for this long no longer counts as alive.
     pub(super) silence_max: Duration,
-    /// What this process tells the others about itself.
+    /// The roles, address and format level that this process reports to other nodes.
     pub(super) own_profile: Mutex<Profile>,
-    /// The active controller that confirmed this node's membership. Its own metadata may not know that voter yet.
+    /// The address of the active controller that confirmed this node's membership. This node's metadata
+    /// may not list that voter yet.
     pub(super) admitted_by: Mutex<Option<HostPort>>,
     pub(super) work: Work,
     known: Mutex<BTreeMap<(NodeId, IncarnationId), Contact>>,
@@ -33,9 +34,10 @@ pub(super) struct Contacts {
 struct Contact {
     first_seen: Instant,
     connections: usize,
-    /// Its last connection ended. Messages that are still being served were sent before.
+    /// True if the process's last connection has ended. Messages that are still being served then do
+    /// not prove that it is alive.
     is_closed: bool,
-    /// The last message that was accepted.
+    /// The time of the last message accepted from this process.
     heard: Option<Instant>,
     first_refused: Option<Instant>,
     profile: Option<Profile>,
@@ -78,7 +80,7 @@ impl Contacts {
         });
     }
 
-    /// Returns whether that was its last connection.
+    /// Records a closed connection from `node`. Returns true if it was that process's last connection.
     pub(super) fn on_disconnected(&self, node: &NodeHello) -> bool {
         self.with(node, |contact| {
             contact.connections = contact.connections.saturating_sub(1);
@@ -128,7 +130,8 @@ impl Contacts {
         contact.is_some_and(|it| it.connections > 0 && self.live_silence(it).is_some())
     }
 
-    /// The time since a message from a live process that has this node id and another incarnation.
+    /// Returns the time since the last message from a live process with `node_id` and an incarnation other than
+    /// `asker`, if there is one.
     pub(super) fn rival_silence(&self, node_id: NodeId, asker: IncarnationId) -> Option<Duration> {
         let known = self.known.lock();
         let rivals = known.iter().filter(|((id, other), _)| *id == node_id && *other != asker);

@@ -1,4 +1,5 @@
-//! Raft with its store and the tasks that live as long as it does. A node whose metadata diverged starts a second one.
+//! The Raft engine: the Raft instance, its stores, and the tasks that live as long as it does. A node whose metadata
+//! diverged starts a second engine.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -44,7 +45,7 @@ pub(super) struct Engine {
     running: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// The parts of a node that outlive an engine.
+/// The parts of a node that outlive a Raft engine, from which an engine is started.
 pub(super) struct Wiring<'a> {
     pub(super) config: &'a QuorumConfig,
     pub(super) identity: &'a Arc<Identity>,
@@ -62,7 +63,8 @@ pub(super) struct Stores {
 }
 
 impl Stores {
-    /// Finishes the replacement of diverged metadata if an earlier process began it.
+    /// Opens the Raft log and snapshot stores. Finishes the replacement of diverged metadata if an
+    /// earlier process began it.
     pub(super) async fn open(path: &Path) -> Result<Self, Error> {
         if !Marker::Diverged.is_set(path) {
             let stores = Self::open_files(path).await?;
@@ -154,7 +156,7 @@ impl Engine {
         Ok(Self { raft, service, events, store, snapshots, stop, running })
     }
 
-    /// The store is flushed when this returns.
+    /// Stops Raft and its tasks. The metadata log is flushed when this returns.
     pub(super) async fn stop_engine(&self) {
         self.stop.send_replace(true);
         self.store.stop_waiting();
@@ -212,7 +214,8 @@ async fn start_raft(wiring: &Wiring<'_>, stores: Stores) -> Result<Raft, directo
     Ok(raft)
 }
 
-/// Whether the stored membership lists this node id, but neither this disk nor any that formed its cluster.
+/// Returns true if the stored membership is from another cluster: it lists this node id, but neither this
+/// disk nor any founding disk.
 fn is_foreign(raft: &Raft, directory: &MetaDirectory) -> bool {
     let Some(cluster) = directory.cluster() else { return false };
     let members = raft.server_metrics().borrow_watched().membership_config.clone();
@@ -251,7 +254,7 @@ pub(super) fn spawn_until(
     }))
 }
 
-/// Runs the controller loop. When it ends for another reason than a shutdown, this node may not go on.
+/// Runs the controller loop, and stops the node with a fault if the loop ends for any reason other than a shutdown.
 async fn guard(
     raft: Raft,
     controller: ControllerLoop,

@@ -23,7 +23,8 @@ use crate::types::roles::Roles;
 use crate::types::tasks::boxed;
 use crate::types::{NodeId, RaftNodeId, tasks};
 
-/// An unregistered node stays a learner, so a learner counts only while it answers the leader.
+/// A learner that has not answered the leader for this long no longer counts as a reader of the metadata log. It may be an
+/// unregistered node, which stays a learner.
 const LEARNER_SILENCE_MAX: Duration = Duration::from_secs(10);
 
 const FORMING_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -53,13 +54,14 @@ impl ControllerLoop {
         profiles.into_iter().map(|(node_id, _)| node_id).gather()
     }
 
-    /// The readers of the log that hold back a format level until a broker registration shows their support.
+    /// Returns the readers of the metadata log that must show their support for a format level through a broker registration
+    /// before it can be finalised.
     pub(super) fn members_to_register(&self) -> BTreeSet<NodeId> {
         &log_readers(&self.tools.raft) - &self.up_to_date_controllers()
     }
 
-    /// The members that have the broker role and are not registered yet. A founding voter that has not told its roles is
-    /// taken to have those of this node.
+    /// The members that have the broker role and are not registered yet. A founding voter that has not reported its roles is
+    /// assumed to have the same roles as this node.
     pub(super) fn starting_brokers(&self, image: &MetadataImage) -> BTreeSet<NodeId> {
         let mut nodes = log_readers(&self.tools.raft);
         nodes.retain(|id| image.broker(*id).is_none() && image.removed_brokers().get(id).is_none());
@@ -76,7 +78,8 @@ impl ControllerLoop {
         nodes
     }
 
-    /// A new cluster takes its level with the last registration. This covers a dedicated controller that comes later.
+    /// Finalises the format level of a new cluster if all members support it. The last broker registration normally does that;
+    /// this covers a dedicated controller that joins later.
     pub(super) fn finish_forming(&mut self) {
         let (image, level) = (self.image(), FORMAT_LEVEL_MAX);
         if is_forming(&image)
@@ -102,7 +105,8 @@ pub(super) fn not_understood(image: &MetadataImage, request: &ControllerRequest)
 }
 
 impl Inner {
-    /// A new cluster serves clients a moment before it has its format level. Their first security changes and operations wait for it.
+    /// Waits until a new cluster has its format level, or a timeout passes. It serves clients slightly earlier, and their first
+    /// security changes and operations need the level.
     pub(super) async fn wait_until_formed(&self, within: Duration) {
         let mut images = self.images.clone();
         // After a timeout, the check of the level refuses the request.

@@ -12,7 +12,8 @@ use crate::codec::testing::{Golden, samples};
 use crate::codec::{decode, encode};
 use crate::types::NodeId;
 
-/// A joint configuration with a learner. Generated memberships are invalid: their voters are not members.
+/// Builds snapshot metadata with a joint configuration and a learner. Generated memberships would be invalid:
+/// their voters are not members.
 fn snapshot_meta() -> SnapshotMeta {
     let member = |id: u8| {
         let peer = format!("host-{id}:9192").parse().unwrap();
@@ -46,8 +47,8 @@ fn raft_types_match_their_golden_bytes() {
         .check();
 }
 
-/// Level 1 was written with the serde layout of openraft 0.10.0-alpha.37. When a later openraft changes that layout,
-/// drop the comparison with it and keep the golden bytes.
+/// Format level 1 was written with the serde layout of openraft 0.10.0-alpha.37. When a later openraft changes that
+/// layout, drop the comparison with it and keep the golden bytes.
 #[test]
 fn conversions_keep_every_field_in_place() {
     fn check<T: Freeze + serde::Serialize>() {

@@ -63,7 +63,8 @@ impl Inner {
             .or_else(|| members.get_node(&disk).map(|member| member.peer.clone()))
     }
 
-    /// The reason why the member's disk may not move to the claimant, if any. An error means "ask again".
+    /// Returns the reason why `claimant` may not take over the disk of member `holder`, or `None` if it may. An error
+    /// means that the claimant must ask again.
     pub(super) async fn check_move(
         &self,
         holder: &Member,
@@ -76,7 +77,7 @@ impl Inner {
         self.check_heartbeats(holder, Some(claimant))
     }
 
-    /// As [`Inner::check_move`], judged by the messages that still arrive from the holder.
+    /// Like [`Inner::check_move`], but decides only by whether messages still arrive from `holder`, without probing it.
     pub(super) fn check_heartbeats(
         &self,
         holder: &Member,

@@ -24,7 +24,8 @@ use crate::types::tasks::boxed;
 use crate::types::{NodeId, RaftNodeId, tasks};
 
 const INTERVAL: Duration = Duration::from_millis(200);
-/// A new controller has heard from no member yet.
+/// How long a newly elected controller, or a member that has just joined, gets for its first heartbeats before a silent
+/// decommissioned member is removed.
 const FIRST_HEARTBEATS: Duration = Duration::from_secs(2);
 
 impl ControllerLoop {
@@ -72,7 +73,8 @@ impl ControllerLoop {
         image.is_active(node) && !self.is_known_broker_only(node)
     }
 
-    /// For the plan of a decommission. The metadata does not have the roles of learners.
+    /// Returns warnings about the voters that a requested decommission removes. Computed here because the metadata
+    /// lacks the roles of learners.
     pub(super) fn warnings_about_votes(&self, request: &DecisionRequest) -> Vec<String> {
         let DecisionRequest::Call(ControllerCall {
             request: ControllerRequest::Operation(OperationRequest::Start(new)),
@@ -91,7 +93,8 @@ impl ControllerLoop {
         vote_warnings(&Vec::from_iter(voters), brokers, spares)
     }
 
-    /// The next step that takes the votes from brokers that are being decommissioned, once all of them are empty.
+    /// Plans the next quorum change that takes the votes from brokers being decommissioned, once none
+    /// of them has replicas left.
     fn vote_change(&self, image: &MetadataImage, present: &Present) -> Option<Planned> {
         let leaving = image.decommissioning();
         let node_of =
@@ -125,7 +128,8 @@ impl ControllerLoop {
         (voters.len() >= wanted.min(possible)).then_some(Planned::Voters(voters))
     }
 
-    /// A running learner stays until it has read that it is decommissioned, and has stopped.
+    /// Removes decommissioned learners from the quorum. A running learner stays until it has read that it is
+    /// decommissioned, and has stopped.
     fn forget_removed(&mut self, image: &MetadataImage, present: &Present, now: Instant) {
         let removed = image.removed_brokers();
         let gone = present.members.nodes().filter(|(id, member)| {

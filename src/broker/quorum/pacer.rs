@@ -24,7 +24,7 @@ pub(super) struct Pacer {
     raft: Raft,
     timing: Timing,
     contacts: Arc<Contacts>,
-    /// Keeps voters whose patience ends together from splitting the vote.
+    /// A random addition to this node's election delay, so that voters whose delays end together do not split the vote.
     jitter: Duration,
     state: watch::Sender<State>,
     pub(super) lease: Lease,
@@ -56,7 +56,8 @@ impl Pacer {
         self.state.send_modify(|state| state.sends_heartbeats = enabled);
     }
 
-    /// Raft accepted an append, so it has restarted its election timer at `received` or later.
+    /// Renews the leader's lease and pauses the ticker after Raft accepted an append. Raft has restarted its election
+    /// timer at `received` or later.
     pub(super) fn on_appended(&self, received: Instant) {
         self.lease.renew(received + self.timing.election_max);
         // The ticker resumes within its period, which is less than a quarter of a heartbeat.
@@ -67,7 +68,7 @@ impl Pacer {
         self.state.send_modify(|state| state.paused_until = state.paused_until.max(until));
     }
 
-    /// Runs until Raft stops.
+    /// Switches openraft's ticker on and off, and triggers a leader's heartbeats, until Raft stops.
     pub(super) async fn run(self: Arc<Self>) {
         let (mut server, mut states) = (self.raft.server_metrics(), self.state.subscribe());
         let mut heartbeats = Ticks::aligned(heartbeat_period(self.timing.heartbeat));
@@ -97,7 +98,8 @@ impl Pacer {
     }
 }
 
-/// Whole grains, so that heartbeats share their wake-ups with other timers.
+/// Rounds the heartbeat interval up to a multiple of the timer granularity, so that heartbeats share their
+/// wake-ups with other timers.
 pub(super) fn heartbeat_period(heartbeat: Duration) -> Duration {
     let grains = heartbeat.as_nanos().div_ceil(time::GRAIN.as_nanos()).max(1);
     time::GRAIN * u32::try_from(grains).unwrap_or(u32::MAX)

@@ -18,7 +18,8 @@ pub fn is_controller_only(path: &Path) -> bool {
     Marker::ControllerOnly.is_set(path)
 }
 
-/// The node, and its cluster once it has joined one. `None` if the identity file is missing or unreadable.
+/// Reads the node id, and the cluster id if the node has joined a cluster. `None` if the identity file
+/// is missing or unreadable.
 pub fn identity(path: &Path) -> Option<(NodeId, Option<ClusterId>)> {
     let stored = read_identity(path).ok()??;
     Some((stored.node_id, stored.cluster.map(|cluster| cluster.cluster_id)))

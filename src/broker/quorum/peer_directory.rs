@@ -9,7 +9,8 @@ use crate::metadata::MetadataImage;
 use crate::types::HostPort;
 use crate::types::roles::Roles;
 
-/// Does not keep the quorum alive: the quorum's own connections hold it.
+/// Looks up nodes by their peer addresses. Holds the quorum weakly, because the quorum's own
+/// connections hold this directory.
 #[derive(Debug)]
 pub struct PeerDirectory(Weak<Inner>);
 

@@ -9,7 +9,8 @@ use crate::types::log::warn;
 
 const GROUP_AND_OTHERS: u32 = 0o077;
 
-/// A failure does not stop the node: the directory may belong to another user, or its file system may have no modes.
+/// Removes group and other permissions from the metadata directory. A failure is only logged: the directory may belong
+/// to another user, or its file system may have no modes.
 pub(super) fn restrict_to_owner(directory: &Path) {
     // The parts may be links to other volumes.
     for path in ["", LOG_DIRECTORY, SNAPSHOT_DIRECTORY].map(|part| directory.join(part)) {

@@ -1,4 +1,5 @@
-//! Decides a request that may change every partition on another thread, because Raft shares the controller's.
+//! Decides requests that may change every partition on a separate thread, because the controller
+//! shares its thread with Raft.
 //!
 //! Invariant: no batch is proposed meanwhile, so the decision is made on the image that its steps apply to.
 
@@ -15,7 +16,8 @@ use crate::controller::{
 use crate::metadata::MetadataImage;
 use crate::types::{NodeId, tasks};
 
-/// A pass over fewer partitions takes some milliseconds.
+/// The number of partitions from which such requests move to a separate thread. A pass over
+/// fewer takes only milliseconds.
 const PARTITIONS_MIN: usize = 20_000;
 
 pub(super) fn takes_long(image: &MetadataImage, request: &DecisionRequest) -> bool {

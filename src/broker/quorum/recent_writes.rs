@@ -1,4 +1,5 @@
-//! The partitions whose high watermark moved last on this node's broker. Failover and ISR changes take them first.
+//! The partitions whose high watermark has moved most recently on this node's broker. Failover and ISR
+//! changes handle them first.
 //!
 //! Invariant: this is a hint. It decides the order of work, never its outcome.
 
@@ -15,7 +16,7 @@ const NOTES_MAX: usize = 8192;
 pub struct RecentWrites(Mutex<VecDeque<TopicIdPartition>>);
 
 impl RecentWrites {
-    /// A partition under steady traffic repeats this every few seconds.
+    /// Records a recent write to `partition`. A partition under steady traffic calls this every few seconds.
     pub fn note(&self, partition: TopicIdPartition) {
         let mut notes = self.0.lock();
         if notes.len() == NOTES_MAX {

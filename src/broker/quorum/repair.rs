@@ -23,7 +23,8 @@ use crate::protocol::native::FormRequest;
 use crate::types::log::warn;
 use crate::types::{FileLock, HostPort, NodeId, random, tasks};
 
-/// How long a damaged node waits for the others, which may be starting too.
+/// How long a node with damaged metadata waits for the other nodes to have an active controller.
+/// They may be starting too.
 const QUORUM_WAIT: Duration = Duration::from_secs(60);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(200);
@@ -84,7 +85,8 @@ impl DamagedNode<'_> {
         Ok(())
     }
 
-    /// False if another process runs with this node id.
+    /// Surveys `addresses` until an active controller answers, and returns true. Returns false if another
+    /// process runs with this node id.
     async fn find_controller(
         &self,
         transport: &Transport,
@@ -110,8 +112,8 @@ impl DamagedNode<'_> {
     }
 }
 
-/// Sets the identity, the snapshot and the log of a stopped node aside, and returns where. `None` for a dry run, and
-/// when that was done before.
+/// Moves the identity, the snapshot and the log of a stopped node into a `set-aside-N` directory, and returns its path.
+/// `None` for a dry run, or if they were already moved.
 pub fn reset(path: &Path, dry_run: bool) -> Result<Option<PathBuf>, Error> {
     let io_error = |source| Error::Io { path: path.to_owned(), source };
     let _lock = check::lock(path)?.map(FileLock);

@@ -30,7 +30,7 @@ const MEMBERS: Envelope =
 const RETRY: Duration = Duration::from_millis(20);
 /// A member that has answered within this time is asked for its roles, at most once in this time.
 const RECENT: Duration = Duration::from_secs(2);
-/// Entries that are read to find one with a time. Those of Raft itself have none.
+/// The most log entries read in search of one with a timestamp. Raft's own entries have none.
 const UNTIMED_MAX: u64 = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +40,8 @@ enum Inquiry {
     Unregister(NodeId),
 }
 
-/// `None` is unknown. Times are by the active controller's clock.
+/// What the active controller knows about one quorum member. `None` means unknown. Times are by the
+/// active controller's clock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberReport {
     pub directory_id: Option<DirectoryId>,
@@ -55,11 +56,11 @@ type Members = BTreeMap<RaftNodeId, MemberReport>;
 #[derive(Debug)]
 pub struct QuorumReport {
     pub status: QuorumStatus,
-    /// Empty if the active controller runs a release without inquiries.
+    /// The report on each member. Empty if the active controller runs an older release that does not send them.
     pub members: Members,
 }
 
-/// What a member last said about itself.
+/// The directory id and roles that a member last reported, and when it did.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Introduction {
     directory_id: DirectoryId,
@@ -67,11 +68,12 @@ pub(super) struct Introduction {
     at: Instant,
 }
 
-/// The members are `None` from a release without inquiries.
+/// The active controller's reply to an [`Inquiry`], and its member reports. Those are `None` from an older
+/// release without inquiries.
 type Answered = (Result<ControllerReply, Refusal>, Option<Members>);
 
 impl Quorum {
-    /// Asks the active controller, wherever it is.
+    /// Asks the active controller, on this node or another, for the quorum status and its report on each member.
     #[doc(hidden)]
     pub async fn report(&self, within: Duration) -> Result<QuorumReport, Error> {
         match self.inner.inquire(Inquiry::Report, within).await? {
@@ -82,7 +84,7 @@ impl Quorum {
         }
     }
 
-    /// Has the active controller take a stopped controller that does not vote out of the quorum.
+    /// Asks the active controller to remove a stopped, non-voting controller from the quorum.
     #[doc(hidden)]
     pub async fn unregister(
         &self,
@@ -179,7 +181,7 @@ impl Inner {
         }
     }
 
-    /// The membership holds neither roles nor whole directory ids, so the members that run are asked.
+    /// Asks the running members for their roles and full directory ids, which the Raft membership does not hold.
     async fn refresh_introductions(&self) {
         let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
         let answers = self.raft.data_metrics().borrow_watched().heartbeat.clone();
@@ -217,7 +219,7 @@ impl Inner {
         members
     }
 
-    /// The members without `last_caught_up_ms`, and the end of this node's log.
+    /// Returns the report on each member, with `last_caught_up_ms` still unset, and the end offset of this node's log.
     fn progress(&self) -> (Members, u64) {
         let founders = self.config.directory.cluster().map(|it| it.voters).unwrap_or_default();
         let introductions = self.introductions.lock().clone();
@@ -248,7 +250,8 @@ pub(super) fn describe_call() -> ControllerCall {
     ControllerCall::new("", ControllerRequest::DescribeQuorum)
 }
 
-/// When the first batch from `offset` on was decided: `None` if it is purged, the end of time if there is none.
+/// Returns when a member whose log ends at `offset` fell behind: the time of the first batch that it lacks. `None` if
+/// that was purged; `TimestampMs::MAX` if no batch is found.
 fn fell_behind(store: &LogStore, offset: u64, log_end: u64) -> Option<TimestampMs> {
     if store.purged().is_some_and(|purged| offset <= purged.index) {
         return None;

@@ -39,11 +39,11 @@ struct Backoff {
 }
 
 impl ElectionBackoff {
-    /// Bounds the effect of one long stall.
+    /// The cap on the sync time from which the pause is computed. It bounds the effect of one long stall.
     const BASE_MAX: Duration = Duration::from_secs(1);
     const DOUBLINGS_MAX: u32 = 2;
 
-    /// Times the sync of a vote.
+    /// Runs and times the `sync` of a vote, and starts a pause of pre-votes based on its duration.
     pub(super) async fn measure<T>(&self, sync: impl Future<Output = T>) -> T {
         let start = time::now();
         self.0.lock().is_syncing = true;
@@ -58,7 +58,7 @@ impl ElectionBackoff {
         result
     }
 
-    /// A leader committed an entry, so the election is over.
+    /// Resets the backoff when a leader has committed an entry, because the election is then over.
     pub(super) fn on_commit(&self) {
         *self.0.lock() = Backoff::default();
     }
@@ -78,7 +78,7 @@ impl ElectionBackoff {
 pub(super) struct Appends {
     raft: Raft,
     store: LogStore,
-    /// The last entry that Raft acknowledged as durable, and to which leader.
+    /// The vote of a leader, and the last entry that Raft acknowledged to that leader as durable.
     acknowledged: Mutex<Option<(Vote, LogId)>>,
 }
 
@@ -114,7 +114,8 @@ impl Appends {
         self.acknowledged.lock().filter(|(vote, _)| *vote == leader).map(|(_, last)| last)
     }
 
-    /// The question queues behind the heartbeat, so Raft has renewed the leader's lease when it answers.
+    /// Returns true if this node still follows `leader`. The query queues behind the heartbeat, so Raft has renewed the
+    /// leader's lease when it answers.
     async fn follows(&self, leader: Vote) -> bool {
         let (sender, current) = oneshot::channel();
         let asked = self.raft.external_request(move |state| {

@@ -15,13 +15,13 @@ use super::raft::{self, Member, Proposal, TypeConfig};
 use crate::metadata::MetadataBatch;
 use crate::types::RaftNodeId;
 
-/// A type of openraft that has a frozen counterpart.
+/// An openraft type that can be converted to and from a frozen layout, which stays the same across openraft releases.
 pub(super) trait Freeze: Sized {
     type Wire: Serialize + DeserializeOwned;
 
     fn freeze(&self) -> Self::Wire;
 
-    /// Fails with the reason if `wire` is not a valid value.
+    /// Converts the frozen layout back into the openraft type. Fails with the reason if `wire` is not a valid value.
     fn thaw(wire: Self::Wire) -> Result<Self, String>;
 }
 
@@ -71,7 +71,7 @@ impl Freeze for raft::LogId {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Vote {
     term: u64,
-    /// Always present.
+    /// The candidate that was voted for. Always `Some`; decoding refuses `None`.
     voted_for: Option<RaftNodeId>,
     committed: bool,
 }
@@ -92,7 +92,7 @@ impl Freeze for raft::Vote {
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Membership {
-    /// Two sets during a joint configuration.
+    /// The set of voters, or the old and the new set during a joint configuration.
     voters: Vec<BTreeSet<RaftNodeId>>,
     members: BTreeMap<RaftNodeId, Member>,
 }
@@ -150,7 +150,7 @@ pub(super) struct SnapshotMeta {
     last_log_id: Option<LogId>,
     membership_log_id: Option<LogId>,
     membership: Membership,
-    /// Written empty and ignored when read.
+    /// An unused field of the frozen layout: written empty and ignored when read.
     snapshot_id: String,
 }
 
