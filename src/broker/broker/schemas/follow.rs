@@ -16,7 +16,7 @@ use crate::types::{LeaderEpoch, Offset, time};
 const POLL_MS: u32 = 10_000;
 /// The registry loads up to this multiple of `schema.registry.max.bytes`, because a mirror or a
 /// restore can exceed that limit.
-const OVERDRAFT: usize = 4;
+const SIZE_LIMIT_FACTOR: usize = 4;
 
 #[derive(Debug, Clone, Default)]
 struct Progress {
@@ -115,9 +115,9 @@ impl Progress {
                 if record.offset >= from && !batch.header.is_control() {
                     self.state.replay(record.offset, record.key.unwrap_or_default(), record.value);
                 }
-                if self.state.size() / OVERDRAFT > size_max {
+                if self.state.size() / SIZE_LIMIT_FACTOR > size_max {
                     return Err(format!(
-                        "the schemas need more than {OVERDRAFT} times {REGISTRY_BYTES}={size_max}; raise that"
+                        "the schemas need more than {SIZE_LIMIT_FACTOR} times {REGISTRY_BYTES}={size_max}; raise that"
                     ));
                 }
             }

@@ -127,7 +127,7 @@ fn unconfirmed(cause: impl Display) -> Failure {
 
 /// Retries `attempt` for up to `patience` while it fails without having changed anything. If `is_repeatable`, also retries
 /// after a timeout, when a change may have been made.
-async fn persist<T, F: Future<Output = Result<T, Failure>>>(
+async fn with_retries<T, F: Future<Output = Result<T, Failure>>>(
     patience: Duration,
     is_repeatable: bool,
     attempt: impl Fn() -> F,
@@ -203,7 +203,7 @@ impl Broker {
         }
         let request = request.clone();
         self.on_data(|it| async move {
-            persist(PATIENCE, request.is_repeatable(), || it.forward(&request)).await
+            with_retries(PATIENCE, request.is_repeatable(), || it.forward(&request)).await
         })
         .await
     }
@@ -224,8 +224,8 @@ impl Broker {
     /// Returns a registry snapshot with every change that was acknowledged before the call.
     async fn current_snapshot(&self, patience: Duration) -> Result<Arc<Snapshot>, Failure> {
         let deadline = time::now() + patience;
-        persist(patience, true, || self.confirm_schemas_leader()).await?;
-        persist(deadline.saturating_duration_since(time::now()), true, || async {
+        with_retries(patience, true, || self.confirm_schemas_leader()).await?;
+        with_retries(deadline.saturating_duration_since(time::now()), true, || async {
             let image = self.image();
             let Some(leader) = Leader::of(&image) else {
                 // A starting broker's own listener is not in the metadata yet.

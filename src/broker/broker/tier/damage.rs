@@ -264,7 +264,7 @@ impl Lead {
         let (mut first, mut waits) = (None, true);
         for (part, damage) in left {
             let is_asked = asked.contains(&part);
-            waits = waits && (!is_asked || self.comes_back(&part).await?);
+            waits = waits && (!is_asked || self.wait_for_reupload(&part).await?);
             if !(is_asked && waits) {
                 first.get_or_insert(damage);
             }
@@ -273,7 +273,7 @@ impl Lead {
     }
 
     /// Waits for a follower to upload `part` again. Returns true if the object becomes readable in time.
-    async fn comes_back(&self, part: &Part) -> Result<bool> {
+    async fn wait_for_reupload(&self, part: &Part) -> Result<bool> {
         for pause in FOLLOWER_PAUSES_MS {
             sleep(Duration::from_millis(pause)).await;
             let read = self.tiering.bucket()?.read_object(part, self.folder.partition).await;

@@ -13,7 +13,7 @@ use crate::metadata::incomplete::IncompleteReplicas;
 use crate::types::{NodeId, Offset, TopicIdPartition, time};
 
 /// How long a follower stays listed as incomplete. Its partition renews the entry many times within this period.
-const MEMORY: Duration = Duration::from_secs(3);
+const LISTED_FOR: Duration = Duration::from_secs(3);
 
 type Replica = (TopicIdPartition, NodeId);
 
@@ -34,7 +34,7 @@ impl IncompleteFollowers {
 
     fn current(&self) -> Vec<(Replica, Range<Offset>)> {
         let (mut all, now) = (self.0.lock(), time::now());
-        all.retain(|_, (_, at)| now < *at + MEMORY);
+        all.retain(|_, (_, at)| now < *at + LISTED_FOR);
         all.iter().map(|(replica, (missing, _))| (*replica, missing.clone())).collect()
     }
 

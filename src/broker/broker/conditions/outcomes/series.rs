@@ -11,11 +11,11 @@ use crate::protocol::native::PartitionError;
 use crate::types::TopicIdPartition;
 
 /// Consecutive failures are reported once the first and the last are at least this far apart.
-const LASTING: Duration = Duration::from_secs(1);
+const FAILING_MIN: Duration = Duration::from_secs(1);
 /// If two failures of a partition are further apart than this, the second starts a new failure series.
 const GAP_MAX: Duration = Duration::from_secs(10);
 /// How long a failure series stays reported after its last failure, even if leadership has moved.
-const MEMORY: Duration = Duration::from_secs(15);
+const REPORTED_FOR: Duration = Duration::from_secs(15);
 /// The most failure series tracked, which bounds the work report. Further partitions are tracked once
 /// earlier series have expired.
 const SERIES_MAX: usize = 4000;
@@ -107,7 +107,7 @@ impl Failures {
         }
     }
 
-    /// Returns the failure series that span at least [`LASTING`]. Drops expired series, and those of a
+    /// Returns the failure series that span at least [`FAILING_MIN`]. Drops expired series, and those of a
     /// disk that is no longer full.
     pub(super) fn failing(
         &self,
@@ -115,9 +115,9 @@ impl Failures {
         now: Instant,
     ) -> Vec<(TopicIdPartition, Access, Series)> {
         let mut all = self.series.lock();
-        all.retain(|_, it| now < it.last + MEMORY && (has_full_disk || !it.is_of_full_disk));
+        all.retain(|_, it| now < it.last + REPORTED_FOR && (has_full_disk || !it.is_of_full_disk));
         self.has_failures.store(!all.is_empty(), Ordering::Relaxed);
-        let lasting = all.iter().filter(|(_, it)| it.last >= it.first + LASTING);
+        let lasting = all.iter().filter(|(_, it)| it.last >= it.first + FAILING_MIN);
         lasting.map(|((id, access), series)| (*id, *access, series.clone())).collect()
     }
 }

@@ -26,7 +26,7 @@ use crate::types::{LeaderEpoch, Offset, TimestampMs, TopicId, time};
 const RETRY: Duration = Duration::from_millis(500);
 /// How long the source's metadata must indicate a failure, such as a deleted topic, before the mirror fails.
 /// The metadata may be stale.
-const DOUBT: Duration = Duration::from_secs(5);
+const SUSPICION_MIN: Duration = Duration::from_secs(5);
 /// The time and the number of empty fetch responses after which an offset gap at the end of the source's log is
 /// accepted as real. A source may return nothing for a moment.
 const GAP_PROOF: (Duration, u32) = (Duration::from_secs(2), 3);
@@ -200,11 +200,11 @@ impl Cursor {
     }
 
     /// Notes that the source's metadata indicates `failure`. The mirror fails once that has lasted
-    /// `patience` times [`DOUBT`].
+    /// `patience` times [`SUSPICION_MIN`].
     pub(super) fn suspect(&mut self, failure: Failure, patience: u32) {
         let since = *self.doubt_since.get_or_insert_with(time::now);
         self.on_trouble(Trouble::Source(format!("it seems that {failure}")));
-        if time::now() >= since + DOUBT * patience
+        if time::now() >= since + SUSPICION_MIN * patience
             && self.failure.is_none()
             && self.row.failure.is_none()
         {

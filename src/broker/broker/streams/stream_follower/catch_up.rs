@@ -21,7 +21,7 @@ use crate::types::{Offset, TopicIdPartition};
 const LAG_MIN: u64 = if cfg!(feature = "simulation") { 300 } else { 512 << 10 };
 /// How long a replica stays on the regular stream after returning from the catch-up stream. Each move
 /// discards the batches in flight.
-const STAY: Duration = Duration::from_secs(30);
+const RETURN_COOLDOWN: Duration = Duration::from_secs(30);
 
 impl Stream {
     /// Moves the replica to or from the catch-up stream if its lag calls for it, after `size` bytes were
@@ -56,7 +56,7 @@ impl Stream {
         let (mut routes, now) = (all.routes.lock(), Instant::now());
         let (partition, returned_at) =
             self.state.lock().followed.get(&id).map(|it| (it.partition.clone(), it.returned_at))?;
-        if returned_at.is_some_and(|at| now < at + STAY) {
+        if returned_at.is_some_and(|at| now < at + RETURN_COOLDOWN) {
             return None;
         }
         mark!("a replica uses a catch-up stream");

@@ -127,7 +127,9 @@ impl OffsetSync {
                 true => break Reports::new(),
                 false => pass.broker.gather_link(&view, pass.name).await.led,
             };
-            let Some(holder) = holder(&view, &held.ends, &reports) else { break reports };
+            let Some(holder) = find_lagging_mirror(&view, &held.ends, &reports) else {
+                break reports;
+            };
             let is_hopeless =
                 held.ends.iter().any(|(id, end)| end.is_err() && is_active(&view, *id));
             if is_hopeless || time::now() >= deadline {
@@ -240,7 +242,7 @@ fn takes_offsets(view: &View, id: TopicIdPartition) -> bool {
 }
 
 /// Finds an active mirror that has not reached its source offset in `ends`, and returns its topic and the reason.
-fn holder(view: &View, ends: &Ends, reports: &Reports) -> Option<(String, String)> {
+fn find_lagging_mirror(view: &View, ends: &Ends, reports: &Reports) -> Option<(String, String)> {
     ends.iter().filter(|(id, _)| is_active(view, **id)).find_map(|(id, end)| {
         let name = view.name(*id)?;
         let reason = match (end, reports.get(id)) {
