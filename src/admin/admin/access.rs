@@ -32,22 +32,23 @@ pub(crate) enum Anonymous {
     Nowhere,
 }
 
-/// The default serves every caller.
+/// The authentication settings of an HTTP port. The default serves every caller.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Access {
     pub(crate) anonymous: Anonymous,
-    /// Credentials are valid if any of these accepts them.
+    /// A caller's credentials are valid if any one of these authenticators accepts them.
     pub(crate) authenticators: Vec<Arc<Authenticator>>,
-    /// Whether passwords and tokens are accepted beyond loopback.
+    /// Whether passwords and tokens are accepted from addresses other than loopback.
     pub(crate) remote_logins: bool,
     pub(crate) protects_metrics: bool,
-    /// Further names that the `Host` header may have.
+    /// Host names, besides the cluster's own, that are accepted in the `Host` header.
     pub(crate) host_names: Vec<String>,
     pub(crate) audit: Audit,
 }
 
 impl Access {
-    /// The context of a request, which may be anonymous. Fails if its credentials are not accepted.
+    /// Authenticates a request and returns its context, which may be anonymous. Fails if the request
+    /// carries credentials that are not accepted.
     pub(super) async fn identify(
         &self,
         caller: Option<&Caller>,
@@ -150,7 +151,8 @@ impl Access {
         Problem::unauthorized(detail, self.challenge(context))
     }
 
-    /// Offers only what would be accepted, so that no client is asked to send a password in clear text.
+    /// Builds the `WWW-Authenticate` value. It offers only schemes that this connection would accept,
+    /// so that no client is asked to send a password in clear text.
     fn challenge(&self, context: &RequestContext) -> String {
         let offered: Vec<_> = ["Basic", "Bearer"]
             .into_iter()
@@ -185,7 +187,8 @@ pub(super) fn is_anonymous(context: &RequestContext) -> bool {
     *context.principal() == Principal::anonymous()
 }
 
-/// The identity of the connection. A request that came through no listener is anonymous.
+/// The request context that follows from the connection alone: the user of the client certificate, or
+/// else anonymous. Without a `caller`, the request came through no listener and is anonymous.
 pub(super) fn context_of(caller: Option<&Caller>) -> RequestContext {
     let listener = caller.map(|it| ListenerName::new(&it.listener)).unwrap_or_default();
     let address = caller.map_or(Ipv4Addr::UNSPECIFIED.into(), |it| it.address.ip().to_canonical());

@@ -1,4 +1,5 @@
-//! Logins by address and transport, which a test on loopback cannot vary.
+//! Tests HTTP logins from different client addresses and transports, which a test over
+//! loopback cannot vary.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

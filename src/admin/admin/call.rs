@@ -1,4 +1,4 @@
-//! What every handler is given.
+//! [`Call`], the argument that every HTTP handler of the admin API receives.
 
 use std::sync::Arc;
 
@@ -28,7 +28,8 @@ pub(super) struct Call {
     pub(super) accepts_openmetrics: bool,
     /// The first path parameter, such as a topic, group or broker. Empty if the route has none.
     pub(super) name: String,
-    /// The second path parameter.
+    /// The second path parameter, such as a partition index, a schema version or
+    /// the id of a link task.
     pub(super) partition: String,
 }
 

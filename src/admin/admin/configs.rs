@@ -28,7 +28,8 @@ pub(super) struct AlterBody {
     validate_only: bool,
 }
 
-/// The operations, and whether they are only validated.
+/// Converts the request into config operations. The flag is true if they are only to be
+/// validated (a dry run).
 fn operations(
     (Body(body), Query(query)): Change<AlterBody>,
 ) -> Result<(Vec<(String, ConfigOperation)>, bool), Problem> {
@@ -40,7 +41,8 @@ fn operations(
     Ok((operations.collect(), body.validate_only || query.dry_run))
 }
 
-/// `None` if the caller may not describe the topic.
+/// Alters a topic's configs and returns the topic's view, or `None` if the caller may
+/// not describe the topic.
 pub(super) async fn alter_topic(
     call: Call,
     change: Change<AlterBody>,
@@ -76,7 +78,8 @@ pub(super) struct ConfigWarnings {
     warnings: Vec<String>,
 }
 
-/// The route of the defaults of all brokers has no path parameter.
+/// Alters the configs of the broker named in the path, or the defaults of all brokers if
+/// the path names none.
 pub(super) async fn alter_brokers(
     call: Call,
     (change, Query(wanted)): (Change<AlterBody>, Query<WithWarnings>),

@@ -1,6 +1,5 @@
-//! The web console: its embedded files, and what the admin port does for its requests.
-//!
-//! The files hold nothing of the cluster, so they need no login. The console gets all its data from the routes that
+//! The web console: its embedded static files, and the admin port's support for its requests.
+//! The files contain no cluster data, so they need no login. The console gets all its data from the same routes that
 //! scripts use. The gateway of `kontiki dev` serves the same files behind the same guards.
 
 use std::sync::LazyLock;
@@ -25,7 +24,8 @@ use super::problem::Problem;
 use crate::service::identity::Identity;
 use crate::service::inventory::Permissions;
 
-/// Only the console's own files and its own origin. Trusted Types make the browser refuse markup from strings.
+/// The Content Security Policy: the console may load only from its own origin. Trusted Types make the browser refuse
+/// markup that is built from strings.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types 'none'";
@@ -51,13 +51,14 @@ const FILES: &[(&str, &str)] = embed! {
     "ui/diff.js" "ui/table.js" "ui/widgets.js"
 };
 
-/// Where [`FILES`] are served. It is named by their digest, so a browser can keep them until the binary changes.
+/// The URL directory under which [`FILES`] are served. Its name is their digest, so a browser can cache them
+/// until the binary changes.
 static DIRECTORY: LazyLock<String> = LazyLock::new(|| {
     let digest = FILES.iter().fold(0, |seed, (_, text)| xxh3_64_with_seed(text.as_bytes(), seed));
     format!("console/{digest:016x}/")
 });
 
-/// The file that the request asks for, if it is one of the console's.
+/// Serves the console file that the request asks for. `None` if it is not a GET or HEAD of such a file.
 pub fn file(head: &Parts) -> Option<Response<Full<Bytes>>> {
     if head.method != Method::GET && head.method != Method::HEAD {
         return None;
@@ -110,8 +111,8 @@ pub(super) fn is_sender_of(headers: &HeaderMap) -> bool {
     headers.get("x-requested-with").is_some_and(|sender| sender == "kontiki-console")
 }
 
-/// Renames the schemes of a challenge. A browser answers `Basic` with its own dialog, which would cover the console's
-/// login form and offers no way to log out.
+/// Prefixes the schemes in `WWW-Authenticate` with `Console-`. A browser answers `Basic` with its own dialog, which
+/// would cover the console's login form and offers no way to log out.
 pub(super) fn rename_challenge(headers: &mut HeaderMap) {
     let Some(challenge) = headers.get(WWW_AUTHENTICATE).and_then(|it| it.to_str().ok()) else {
         return;
@@ -122,7 +123,8 @@ pub(super) fn rename_challenge(headers: &mut HeaderMap) {
     }
 }
 
-/// The admin port's refusal of a foreign `Host` or `Origin`, for a listener that has no name but `localhost`.
+/// Applies the admin port's check of the `Host` and `Origin` headers for another listener, whose names are
+/// `localhost` and `hosts`. Returns the error response, or `None` if the request passes.
 pub fn refuse_foreign(headers: &HeaderMap, hosts: &[String]) -> Option<Response<Full<Bytes>>> {
     origin::check(headers, &[], |name| hosts.iter().any(|it| it.eq_ignore_ascii_case(name)))
         .err()

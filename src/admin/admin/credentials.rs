@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-/// Has no `Debug`, so that it cannot be logged.
+/// The parsed `Authorization` header. It does not implement `Debug`, so that it cannot be logged.
 #[derive(PartialEq, Eq)]
 pub(super) enum Credentials {
     Basic { user: String, password: String },
@@ -11,7 +11,7 @@ pub(super) enum Credentials {
 }
 
 impl Credentials {
-    /// An error repeats nothing of the header.
+    /// Parses the value of an `Authorization` header. The error message never quotes the header.
     pub(super) fn parse(header: &[u8]) -> Result<Self, &'static str> {
         const EXPECTED: &str = "the Authorization header must be `Basic BASE64` or `Bearer TOKEN`";
         const BASIC: &str = "Basic credentials must be USER:PASSWORD in base64";
@@ -45,7 +45,7 @@ impl Credentials {
     }
 }
 
-/// Accepted credentials are the same after they are written and read again.
+/// Fuzz target: credentials that parse must be unchanged after they are encoded and parsed again.
 #[cfg(any(test, fuzzing))]
 pub(crate) fn fuzz(data: &[u8]) {
     let Ok(parsed) = Credentials::parse(data) else { return };

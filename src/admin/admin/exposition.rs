@@ -1,4 +1,5 @@
-//! The two text formats of `/metrics`. Their samples are the same; they declare counters differently.
+//! The two text formats of `/metrics`: OpenMetrics and Prometheus text. They have the same samples,
+//! but declare counters differently.
 
 use hyper::header::{ACCEPT, HeaderMap};
 

@@ -19,18 +19,20 @@ pub(crate) struct Front {
     pub(crate) access: Arc<Access>,
     pub(crate) registry: Arc<Registry>,
     pub(crate) brokers: Option<Arc<BrokerAccess>>,
-    /// The port's advertised host. A dedicated controller's is not in the metadata.
+    /// The advertised host of the admin port. It is kept here because the cluster metadata lacks
+    /// that of a dedicated controller.
     pub(crate) host: Option<Arc<str>>,
     /// Runs the `/v1` handlers. `None` runs them on the listener's runtime.
     pub(crate) api_runtime: Option<Handle>,
     pub(crate) memory: Memory,
-    /// The port serves the schema registry instead of the admin API.
+    /// True if the port serves the schema registry instead of the admin API.
     pub(crate) is_registry: bool,
     pub(crate) link_tasks: Arc<super::links::tasks::Tasks>,
 }
 
 impl Front {
-    /// For a program that serves the API itself: no authorizer, and plaintext to brokers.
+    /// The state for a program that embeds the admin API: it has no authorizer, and connects to
+    /// brokers in plaintext.
     pub(super) fn embedded(api: &AdminApi) -> Self {
         let brokers = BrokerAccess::new(Connector::of_client(), ListenerName::default());
         Self { brokers: Some(brokers), ..api.into() }

@@ -21,7 +21,7 @@ pub(super) trait Input: Sized + Send + 'static {
 /// The parts of a request that no [`Input`] has taken yet.
 pub(super) struct Unread {
     parameters: Vec<(String, String)>,
-    /// The parameters that the route takes.
+    /// The names of the query parameters that the route accepts, for error messages.
     known: Vec<String>,
     body: Option<RequestBody>,
 }
@@ -32,7 +32,7 @@ impl Unread {
         Self { parameters, known: Vec::new(), body: Some(body) }
     }
 
-    /// Fails if anything is left over.
+    /// Reads the handler's input from the request. Fails if a query parameter or the body is left unused.
     pub(super) fn into_input<I: Input>(mut self) -> Result<I, Problem> {
         let input = I::read(&mut self)?;
         self.finish().map(|()| input)
@@ -192,7 +192,7 @@ pub(super) struct DryRun {
     pub(super) dry_run: bool,
 }
 
-/// The input of a change with a body.
+/// The input of a route that changes something: a JSON body and the `dry_run` query parameter.
 pub(super) type Change<T> = (Body<T>, Query<DryRun>);
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -211,10 +211,10 @@ impl Page {
     }
 }
 
-/// The input of a list with a filter.
+/// The input of a list route: the filter `T` and the paging parameters, both from the query string.
 pub(super) type Filtered<T> = (Query<T>, Query<Page>);
 
-/// Whether a name passes an optional search text.
+/// Returns true if `name` contains the search text `wanted`, ignoring case, or if there is no search text.
 pub(super) fn contains(name: &str, wanted: Option<&String>) -> bool {
     wanted.is_none_or(|wanted| name.to_lowercase().contains(&wanted.to_lowercase()))
 }

@@ -1,4 +1,5 @@
-//! The admin listener's part of `requests.memory.bytes`. Probes, metrics and the console's files never wait for it.
+//! Limits the memory of admin HTTP requests to the admin listener's share of `requests.memory.bytes`.
+//! Probes, metrics and the console's files never wait for memory.
 
 use std::future::pending;
 use std::sync::{Arc, Weak};
@@ -17,26 +18,27 @@ use crate::service::Service;
 use crate::types::settings::keys::REQUESTS_MEMORY;
 
 const POOL_SIZE_MIN: usize = 16 << 20;
-/// Smaller bodies of requests and responses are bounded by the number of connections.
+/// Request and response bodies up to this size need no reservation: the connection limit bounds their total.
 const FREE_SIZE: usize = 64 << 10;
-/// Bytes built for a view: at least, and for each topic and partition of the cluster.
+/// The bytes reserved to build a view: this minimum, plus `ROW_SIZE` for each topic and partition of the cluster.
 const VIEW_SIZE_MIN: usize = 512 << 10;
 const ROW_SIZE: usize = 512;
-/// The size of groups and of records is not known here before they are read.
+/// Fixed reservations for requests on groups and on records, whose real size is unknown until they are read.
 const GROUPS_SIZE: usize = 8 << 20;
 const RECORDS_SIZE: usize = 4 << 20;
-/// Leaves the request time to run.
+/// The longest wait for a memory reservation. It leaves the request time to run before its own timeout.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 
-/// Tells a connection the size of the response that it is writing. The reference dies when the response is written.
+/// Tells a connection the memory grant and size of the response that it is writing. The weak reference expires once
+/// the response has been written.
 pub(super) type Unsent = Arc<watch::Sender<(Weak<Grant>, usize)>>;
 
-/// A request takes from `bodies` first, then from one of the others.
+/// The memory pools of the admin port. A request reserves from `bodies` first, then from one of the other pools.
 #[derive(Debug, Clone)]
 pub(crate) struct Memory {
     bodies: Arc<Pool>,
     views: Arc<Pool>,
-    /// Apart from the views, because a read may wait for new records.
+    /// The pool for requests on records. It is separate from `views`, because a read may wait for new records.
     records: Arc<Pool>,
 }
 
@@ -63,7 +65,8 @@ impl Memory {
         Self { bodies: pool(), views: pool(), records: pool() }
     }
 
-    /// Waits for room to read and parse a request body. `size` is `None` for a chunked one.
+    /// Reserves memory to read and parse a request body, waiting if necessary. `size` is `None` for a chunked body.
+    /// Returns `None` if the body is small enough to need no reservation.
     pub(super) async fn reserve_body(&self, size: Option<u64>) -> Result<Option<Grant>, Problem> {
         let size = size.and_then(|size| usize::try_from(size).ok()).unwrap_or(BODY_SIZE_MAX);
         if size <= FREE_SIZE {
@@ -72,7 +75,7 @@ impl Memory {
         take(&self.bodies, 4 * size.min(BODY_SIZE_MAX)).await.map(Some).map_err(Problem::and_close)
     }
 
-    /// Waits for room to run the `/v1` operation at `path`.
+    /// Reserves memory to run the `/v1` operation at `path`, waiting if necessary.
     pub(super) async fn reserve(&self, service: &Service, path: &str) -> Result<Grant, Problem> {
         if path.ends_with("/records") {
             return take(&self.records, RECORDS_SIZE).await;
@@ -81,7 +84,8 @@ impl Memory {
         take(&self.views, least + service.metadata_rows() * ROW_SIZE).await
     }
 
-    /// Waits for room to run a request of the schema registry. Most need so little that slow ones cannot use it up.
+    /// Reserves memory for a schema registry request, waiting if necessary. Most such requests reserve so little that
+    /// slow ones cannot exhaust the pool.
     pub(super) async fn reserve_for_schemas(&self, path: &str) -> Result<Grant, Problem> {
         take(
             &self.views,
@@ -94,7 +98,8 @@ impl Memory {
         .await
     }
 
-    /// Completes when the connection must be closed, because its client does not read a response that others wait for.
+    /// Completes when the connection must be closed, because its client is not reading a response whose memory other
+    /// requests are waiting for.
     pub(super) async fn outwait(&self, unsent: &Unsent) {
         let (mut responses, pools) =
             (unsent.subscribe(), [self.views.clone(), self.records.clone()]);
@@ -127,7 +132,8 @@ async fn take(pool: &Arc<Pool>, size: usize) -> Result<Grant, Problem> {
     })
 }
 
-/// Keeps as much of `grant` as the response needs, until it is written.
+/// Resizes the memory `grant` to what the response body needs, and holds it until the body is written. A small body
+/// releases the grant at once.
 pub(super) async fn settle(
     response: Response<Full<Bytes>>,
     mut grant: Grant,

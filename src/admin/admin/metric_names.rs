@@ -2,12 +2,14 @@
 
 use crate::service::Resource;
 
-/// The sum of the topics beyond `metrics.max.series`. No topic can have this name.
+/// The `topic` label of the series that sums all topics beyond `metrics.max.series`. No
+/// topic can have this name.
 const OTHER_TOPICS: &str = "(other)";
 const HIDDEN: &str = "kontiki_hidden_series";
 const END: &str = "# EOF\n";
 
-/// Takes and returns OpenMetrics text. A gauge counts the removed samples, if there are any.
+/// Removes from OpenMetrics `text` the samples of topics and groups that `may_describe` rejects. If
+/// any are removed, a gauge with their count is added.
 pub(super) fn without_hidden(text: String, may_describe: impl Fn(Resource<'_>) -> bool) -> String {
     let is_visible = |(name, value): (&str, String)| match name {
         "topic" => value == OTHER_TOPICS || may_describe(Resource::Topic(&value)),

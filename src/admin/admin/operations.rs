@@ -134,7 +134,8 @@ pub(super) async fn set_replication_factor(
     start(&call, goal, body.throttle, dry_run).await
 }
 
-/// The throttle is a query parameter, so that the body is Kafka's file as it is.
+/// Starts the reassignment in the body. The throttle is a query parameter, so that the body can be
+/// Kafka's reassignment JSON file unchanged.
 pub(super) async fn apply_plan(
     call: Call,
     ((Body(file), Query(DryRun { dry_run })), Query(Throttle { throttle })): (

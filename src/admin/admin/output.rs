@@ -22,7 +22,7 @@ pub(super) fn respond(body: impl Into<Bytes>, content_type: &'static str) -> Res
     response
 }
 
-/// Status 200.
+/// A JSON response with status 200.
 pub(super) struct Json<T>(pub(super) T);
 
 pub(super) type Reply<T> = Result<Json<T>, Problem>;
@@ -39,7 +39,7 @@ impl<T: Serialize + JsonSchema> Output for Json<T> {
     }
 }
 
-/// Status 204.
+/// An empty response with status 204.
 pub(super) struct NoContent;
 
 impl Output for NoContent {
@@ -54,7 +54,7 @@ impl Output for NoContent {
     }
 }
 
-/// `None` is status 204.
+/// `None` becomes an empty response with status 204.
 impl<O: Output> Output for Option<O> {
     fn into_response(self) -> Response<Full<Bytes>> {
         self.map_or_else(|| NoContent.into_response(), O::into_response)
@@ -66,10 +66,10 @@ impl<O: Output> Output for Option<O> {
     }
 }
 
-/// Status 201, or 200 after a dry run.
+/// The JSON response to a create request: status 201, or 200 after a dry run.
 pub(super) struct Created<T> {
     pub(super) view: T,
-    /// Percent-encoded. `None` after a dry run.
+    /// The percent-encoded value of the `Location` header. `None` after a dry run.
     pub(super) location: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Every `/v1` route passes the authorization point.
+//! Tests that every `/v1` route consults the authorizer.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ impl Authorizer for DenyAll {
     }
 }
 
-/// A valid query and body.
+/// A valid query string and request body for `operation`.
 fn sample(operation: Operation) -> (&'static str, &'static str) {
     use Operation::*;
     let body = match operation {

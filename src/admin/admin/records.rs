@@ -28,7 +28,8 @@ struct Header {
     value_base64: Option<String>,
 }
 
-/// As text, or else in base64.
+/// Returns `(text, base64)`: the bytes as text if they are UTF-8, otherwise in base64. Both
+/// are `None` for null.
 fn encode(bytes: Option<Bytes>) -> (Option<String>, Option<String>) {
     match bytes.map(|bytes| String::from_utf8(bytes.into())) {
         None => (None, None),

@@ -1,4 +1,5 @@
-//! The listener of the schema registry: Confluent's media types and error bodies, behind the admin port's logins.
+//! The HTTP listener of the schema registry. It uses Confluent's media types and error bodies, and authenticates
+//! callers as the admin port does.
 
 use bytes::{Buf, BufMut, Bytes};
 use http_body_util::{BodyExt, Full};
@@ -73,7 +74,8 @@ where
     })
 }
 
-/// `None` if it is too large. The rest is discarded, because a client that is still sending would not see the answer.
+/// Reads a request body; `None` if it exceeds `BODY_SIZE_MAX`. An oversized body is still read to its end and
+/// discarded, because a client that is still sending would not see the response.
 async fn read_to_end(body: impl Body) -> Result<Option<Vec<u8>>, Problem> {
     let (mut body, mut kept) = (std::pin::pin!(body), Some(Vec::new()));
     while let Some(frame) = body.frame().await {
@@ -103,7 +105,8 @@ fn essence(media_type: &str) -> String {
     media_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }
 
-/// The first of those with the highest quality value.
+/// The supported media type with the highest quality value in `Accept`; the first one wins a tie. `None` if the
+/// client accepts none of the supported types.
 fn preferred_type(headers: &HeaderMap) -> Option<&'static str> {
     let accepted = headers.get(ACCEPT).and_then(|it| it.to_str().ok()).unwrap_or_default();
     let served = accepted.rsplit(',').filter_map(|item| {

@@ -1,4 +1,4 @@
-//! Text fields of request bodies, for which users often send another JSON type.
+//! Deserializers for string fields of request bodies, for which users often send another JSON type.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-/// Takes numbers and booleans as their text.
+/// Deserializes a map of configs, converting number and boolean values to strings.
 pub(super) fn configs<'a, D: Deserializer<'a>, T: DeserializeOwned>(
     from: D,
 ) -> Result<BTreeMap<String, T>, D::Error> {
@@ -21,7 +21,8 @@ pub(super) fn configs<'a, D: Deserializer<'a>, T: DeserializeOwned>(
     BTreeMap::<String, Value>::deserialize(from)?.into_iter().map(as_text).collect()
 }
 
-/// A parsed object would lose the order of its fields and the digits of its numbers.
+/// Deserializes a record's key or value, which must be a string or null. JSON objects are refused,
+/// because parsing would lose the order of their fields and the digits of their numbers.
 pub(super) fn payload<'a, D: Deserializer<'a>>(from: D) -> Result<Option<String>, D::Error> {
     let remedy =
         r#"`key` and `value` are strings; send JSON as text, as in "value": "{\"id\": 1}""#;

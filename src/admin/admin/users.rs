@@ -11,7 +11,7 @@ use super::problem::Problem;
 use crate::metadata::security::{ScramMechanism, SecretBytes};
 use crate::service::user_edit::{NewPassword, UserEdit, UserView, check_new_name};
 
-/// Kafka's range. It is checked before a password is hashed.
+/// Kafka's lower bound for SCRAM iterations. Both bounds are checked before a password is hashed.
 const ITERATIONS_MIN: u32 = 4096;
 const ITERATIONS_MAX: u32 = 16384;
 

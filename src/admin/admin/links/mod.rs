@@ -22,7 +22,7 @@ use crate::service::cluster::links::rollback::Rollback;
 use crate::service::cluster::links::verify::Verification;
 use crate::service::cluster::links::views::LinkView;
 
-/// For writes to stop and mirrors to catch up.
+/// How long a cut-over or rollback waits by default for writes to stop and for mirrors to catch up.
 const WAIT: Duration = Duration::from_secs(15);
 
 listing!(LinkList { links: LinkView });

@@ -1,4 +1,5 @@
-//! Runs the steps of a link that can outlast an HTTP request. A task lives in the memory of the node that started it.
+//! Runs the cluster link steps that can outlast an HTTP request (promote, rollback, verify) as background tasks.
+//! A task exists only in the memory of the node that started it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -23,10 +24,11 @@ use crate::service::cluster::links::verify::Verification;
 use crate::types::random;
 use crate::types::tasks::boxed;
 
-/// Of one principal and step, so that readers cannot keep an operator from a cut-over.
+/// The most tasks that may run at once per principal and kind of step, so that read-only users cannot block an
+/// operator's cut-over.
 const RUNNING_MAX: usize = 8;
 const ENDED_MAX: usize = 32;
-/// Within the time limit of a request.
+/// How long a request waits for its task to finish. Shorter than the time limit of an HTTP request.
 const ANSWER_WITHIN: Duration = Duration::from_secs(28);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -81,7 +83,7 @@ pub(in crate::admin) struct LinkTask {
 }
 
 impl LinkTask {
-    /// The characters of a link's name need no encoding.
+    /// The URL path of the task. A link's name has no characters that need percent-encoding.
     fn location(&self) -> String {
         format!("/v1/links/{}/tasks/{}", self.link, self.id)
     }
@@ -94,7 +96,7 @@ struct Entry {
     task: watch::Receiver<LinkTask>,
 }
 
-/// The newest first.
+/// The running and recently finished link tasks of this node, newest first.
 #[derive(Debug, Default)]
 pub(crate) struct Tasks(Mutex<VecDeque<Entry>>);
 
@@ -180,7 +182,8 @@ async fn run(
     Ok(())
 }
 
-/// A step that takes too long goes on, and the answer says where to follow it.
+/// Starts a link task and waits for its result. After `ANSWER_WITHIN` the task keeps running, and the response is a
+/// 408 that names the URL at which to poll it.
 pub(super) async fn await_result<T>(
     call: Call,
     request: TaskRequest,
@@ -208,7 +211,7 @@ pub(in crate::admin) async fn create(
     Ok(Created { location: Some(view.location()), view })
 }
 
-/// Only for the principal that started it.
+/// Returns the state of a link task. Only the principal that started the task can see it.
 pub(in crate::admin) async fn describe(call: Call, (): ()) -> Reply<LinkTask> {
     call.cluster.check_link(&call.context, AclOperation::Describe, &call.name).await?;
     let all = call.link_tasks.0.lock();
