@@ -1,7 +1,7 @@
-//! Restores the tiered records of a scheduled backup.
+//! Restores the records that a scheduled backup references in tiered storage.
 //!
-//! A topic that stays tiered in the same bucket borrows the objects: it serves them at once, and copies them in the
-//! background. Any other gets their batches imported, as does a damaged partition.
+//! A topic that stays tiered in the same bucket *borrows* the objects: it serves them at once, and copies them in
+//! the background. For any other topic, and for a damaged partition, the batches in the objects are imported.
 
 use std::collections::BTreeSet;
 
@@ -15,20 +15,24 @@ use crate::protocol::envelope::Sealed;
 use crate::service::tier_calls::{FindRoot, RestoreTier};
 use crate::types::{Offset, TopicIdPartition};
 
-/// Partitions at a time. Their commits share requests to the controller.
+/// How many partitions are given their tiered objects concurrently. Their metadata commits share
+/// requests to the controller.
 const CONCURRENCY: usize = 64;
 
-/// What a restore does with the objects.
+/// Which restored topics read the backup's tiered objects in place ("borrow" them) instead of
+/// importing their records.
 #[derive(Debug, Default)]
 pub(super) struct Borrowing {
-    /// Those that borrow.
+    /// The names of the topics that read the backup's tiered objects in place.
     topics: BTreeSet<String>,
-    /// The ids of the clusters that they borrow from.
+    /// The ids of the clusters that own the borrowed tiered objects.
     pub(super) lenders: BTreeSet<String>,
 }
 
 impl Borrowing {
-    /// `sound` is a root that the backup's bucket has, with its partition number.
+    /// Decides which topics borrow their tiered objects: all tiered topics, if the target cluster uses the
+    /// backup's bucket. To test that, the target looks for `sound`: a root object known to be in that bucket, with
+    /// its partition number.
     pub(super) async fn decide(
         admin: &Admin,
         manifest: &Manifest,
@@ -47,7 +51,7 @@ impl Borrowing {
         Ok(Self { topics, ..Self::default() })
     }
 
-    /// `None` unless the partition borrows.
+    /// The root of the partition's tiered objects, or `None` if the partition does not borrow them.
     pub(super) fn root_of(&self, topic: &str, partition: &Partition) -> Option<Part> {
         partition.root.filter(|_| partition.salvage.is_none() && self.topics.contains(topic))
     }
@@ -56,7 +60,7 @@ impl Borrowing {
         topic.partitions.iter().filter_map(|it| self.root_of(&topic.name, it))
     }
 
-    /// The bytes that are imported.
+    /// The bytes of `topic` that the restore imports: its size minus the borrowed tiered objects.
     pub(super) fn size_of(&self, topic: &Topic) -> u64 {
         topic.size() - self.roots_of(topic).map(|it| it.size).sum::<u64>()
     }
@@ -74,13 +78,14 @@ impl Borrowing {
         })
     }
 
-    /// The offset at which the import of a partition that ends at `end` goes on.
+    /// The offset from which to import a partition whose log currently ends at `end`. For an empty partition that
+    /// borrows tiered objects, this is the end offset of those objects.
     pub(super) fn end_of(&self, topic: &Topic, index: usize, end: Offset) -> Offset {
         let root = self.root_of(&topic.name, &topic.partitions[index]);
         root.filter(|_| end == 0).map_or(end, |root| root.end)
     }
 
-    /// Gives their objects to the partitions that are empty.
+    /// Attaches the borrowed tiered objects to each partition that is still empty.
     pub(super) async fn apply(
         &self,
         admin: &Admin,

@@ -1,4 +1,5 @@
-//! The settings that are in force on each broker of a cluster. Only a broker knows its configuration file.
+//! Reads the effective configs of every broker of a cluster. Each broker is asked, because only it knows
+//! its configuration file.
 
 use std::collections::BTreeMap;
 

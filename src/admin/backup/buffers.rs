@@ -1,24 +1,26 @@
-//! How much a backup holds in memory: the records that it has fetched, collected, and not uploaded yet.
+//! Memory limits for the records that a backup has fetched or collected, but not yet uploaded.
 
 use crate::client::LogReader;
 
 const MIB: usize = 1 << 20;
-/// A scheduled backup takes this part of its node's memory.
+/// A scheduled backup may use the node's memory divided by this number.
 const NODE_SHARE: u64 = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Buffers {
-    /// Partitions that are read at a time, each with one fetch.
+    /// How many partitions are read concurrently, each with one fetch in flight.
     pub(super) readers: usize,
-    /// Bytes of growing data files above which the largest are uploaded, and of uploads above which the next one waits.
+    /// The byte limit of each of two stages. Above it, the largest data files collected in memory are uploaded; and
+    /// while this many bytes are being uploaded, the next upload waits.
     pub(super) stage_size: usize,
 }
 
 impl Buffers {
-    /// Of a command, and of a large node.
+    /// The largest buffer sizes, used by the backup command and by nodes with plenty of memory.
     pub(super) const FULL: Self = Self { readers: super::CONCURRENCY, stage_size: 64 * MIB };
 
-    /// Reading, collecting and uploading each get a third.
+    /// The buffer sizes for a scheduled backup on a node with `memory_bytes` of memory. Reading, collecting and
+    /// uploading each get a third of the backup's share.
     pub(super) fn of_node(memory_bytes: u64) -> Self {
         let third = usize::try_from(memory_bytes / NODE_SHARE / 3).unwrap_or(usize::MAX);
         Self {

@@ -1,4 +1,5 @@
-//! Checks the files and objects that a restore needs. It refuses damage, or with `--partial` takes what is readable.
+//! Verifies the data files and tiered objects that a restore needs. Damage fails the restore, unless `--partial`
+//! limits it to what is readable.
 
 use std::collections::BTreeMap;
 
@@ -24,12 +25,12 @@ pub(super) struct Check<'a> {
     pub(super) is_partial: bool,
 }
 
-/// By topic, the largest timestamp of its oldest object.
+/// For each topic, the largest record timestamp in its oldest tiered object.
 pub(super) type Ages = BTreeMap<String, TimestampMs>;
 
 impl Check<'_> {
-    /// Finds every object, and reads all that is imported; a partial restore reads everything.
-    /// Adds what is lost to the manifest's gaps.
+    /// Checks that every tiered object exists, and reads all data that will be imported; a partial restore also
+    /// reads the borrowed objects. Records that are lost to damage are added to `manifest.left_out`.
     pub(super) async fn run(
         &self,
         admin: &Admin,
@@ -98,7 +99,7 @@ impl Check<'_> {
         Ok((borrowing, ages))
     }
 
-    /// Returns the size of the largest batch.
+    /// Reads and verifies `objects` and the partition's data files. Returns the size of the largest batch.
     fn read(&self, number: i32, objects: &[Part], partition: &Partition) -> Result<usize> {
         let objects = objects.iter().map(|it| check_object(self.store, *it, number, self.observer));
         let files = partition.files.iter().map(|it| check_file(self.store, it, self.observer));
@@ -106,7 +107,7 @@ impl Check<'_> {
     }
 }
 
-/// Returns the size of the largest batch.
+/// Reads and verifies one tiered object of partition `number`. Returns the size of its largest batch.
 pub(super) fn check_object(
     store: &Store,
     part: Part,

@@ -1,7 +1,8 @@
 //! Copies one partition from its leader: into data files, or for `__consumer_offsets` into memory.
 //!
-//! A copy advances in passes. Without a cut, everything that it reads is final. With one, it also notes what the cut
-//! excludes, and whatever makes the cut unusable.
+//! A copy advances in passes. In a pass without a cut (the backup's transactionally consistent point), everything
+//! that is read is final. A pass with a cut also records which transactions the cut excludes, and anything that
+//! makes the cut unusable.
 
 use std::collections::BTreeSet;
 
@@ -17,10 +18,10 @@ use crate::metadata::tier::Part;
 use crate::record::{Batch, BatchHeader, batches, end_marker};
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition};
 
-/// How often one pass starts over before it gives up.
+/// How often the copy of a partition may restart from the log start offset within one pass before it fails.
 const RESTARTS_MAX: usize = 10;
 
-/// What all partitions of one pass share.
+/// The context that all partitions share during one copy pass.
 pub(super) struct Pass<'a> {
     pub(super) reader: &'a LogReader,
     pub(super) store: &'a Store,
@@ -28,41 +29,43 @@ pub(super) struct Pass<'a> {
     pub(super) cut: Option<&'a Cut>,
 }
 
-/// What the last pass found out about its cut.
+/// What the last copy pass of a partition found out about the cut (the backup's consistent point).
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// Why the cut cannot be used.
+    /// The reason why the cut is unusable, if this partition showed one.
     pub(super) spoiled: Option<String>,
-    /// The first offset of a transaction that is rolled back.
+    /// The lowest first offset of the transactions that committed after the cut, which a restore will abort.
     pub(super) first_rolled_back: Option<Offset>,
     /// Group offsets at the cut, if they differ from the final ones.
     offsets: Option<OffsetsLog>,
-    /// Group offsets that transactions inside the cut committed.
+    /// The group offsets that were committed by transactions inside the cut.
     pub(super) consumed: Vec<(Key, Offset)>,
-    /// Those that transactions outside it committed.
+    /// The keys of the group offsets that were committed by transactions outside the cut.
     lost: BTreeSet<Key>,
 }
 
 pub(super) struct PartitionCopy {
     id: TopicIdPartition,
-    /// `TOPIC-PARTITION`.
+    /// The partition's name for messages, as `TOPIC-PARTITION`.
     name: String,
     pub(super) state: Partition,
-    /// Set for a partition of `__consumer_offsets`.
+    /// The replayed group offsets, if this is a partition of `__consumer_offsets`.
     offsets: Option<OffsetsLog>,
-    /// Of the last file, while this backup appends to it.
+    /// The running checksum of the last data file, while this backup appends to that file.
     hasher: Option<Box<Xxh3>>,
-    /// The state is an earlier generation's, and has not been compared with the log.
+    /// True if `state` comes from an earlier backup generation and has not yet been compared with the leader's log.
     is_inherited: bool,
-    /// The earlier generation's records could not be reused.
+    /// True if the earlier generation's files could not be reused, so that the partition was copied from its start.
     pub(super) is_recopied: bool,
     pub(super) findings: Findings,
-    /// Why it is left out. It keeps the uploaded records, and those that were copied before.
+    /// Why the partition could not be copied in full. The backup still has its tiered records and those
+    /// copied before the failure.
     pub(super) failure: Option<String>,
 }
 
 impl PartitionCopy {
-    /// The records of `root` are not copied.
+    /// Creates the copy of a partition, continuing from the `earlier` generation's state if possible. Records in the
+    /// tiered objects under `root` are referenced instead of copied.
     pub(super) fn new(
         id: TopicIdPartition,
         name: String,
@@ -93,12 +96,14 @@ impl PartitionCopy {
         Self { offsets: Some(OffsetsLog::default()), ..Self::new(id, name, None, None) }
     }
 
-    /// As of the last pass and its cut.
+    /// The group offsets as of the last pass and its cut. `None` unless this is a readable partition of
+    /// `__consumer_offsets`.
     pub(super) fn group_offsets(&self) -> Option<&OffsetsLog> {
         self.findings.offsets.as_ref().or(self.offsets.as_ref())
     }
 
-    /// Gives back an error that is not about this partition.
+    /// Marks the partition as left out of the backup because of `error`. Returns the error instead if it
+    /// concerns the whole backup.
     pub(super) fn leave_out(&mut self, error: Error) -> Result<()> {
         if !error.is_partial() {
             return Err(error);
@@ -108,7 +113,7 @@ impl PartitionCopy {
         Ok(())
     }
 
-    /// Copies up to `end`. `start` is the log start offset, if it was looked up.
+    /// Copies the partition's records up to offset `end`. `start` is the log start offset, if it was looked up.
     pub(super) async fn advance(
         &mut self,
         pass: &Pass<'_>,
@@ -159,7 +164,7 @@ impl PartitionCopy {
         self.state.files.first().is_some_and(|it| it.generation < pass.store.next_generation())
     }
 
-    /// Follows the log start offset, and drops the files below it.
+    /// Moves the copy's start to the log start offset `start`, and drops the data files that end at or below it.
     fn trim(&mut self, start: Offset) {
         // A start that went back means that the log was replaced by an older one.
         if start >= self.state.end_offset || (start < self.state.start_offset && self.is_inherited)
@@ -172,7 +177,8 @@ impl PartitionCopy {
         }
     }
 
-    /// Whether the earlier generation's files are there, and its last batch is still in the log.
+    /// Returns true if the earlier generation's copy can be continued: its files exist, and its last batch
+    /// is still in the log.
     async fn is_continued(&self, pass: &Pass<'_>, end: Offset) -> Result<bool> {
         if end < self.state.end_offset || pass.store.find_lost(&self.state.files)?.is_some() {
             return Ok(false);
@@ -207,7 +213,8 @@ impl PartitionCopy {
         }
     }
 
-    /// Takes the batches that begin below `end`. Returns whether they hold a record for every offset.
+    /// Adds the fetched batches that begin below `end` to the copy. Returns true if they hold a record for every
+    /// offset, that is, if compaction has removed none.
     fn take(&mut self, pass: &Pass<'_>, bytes: &[u8], end: Offset) -> Result<bool> {
         let (mut size, mut is_whole, mut oldest_ms) = (0, true, None);
         let mut follow_all = || -> Result<()> {
@@ -265,7 +272,7 @@ impl PartitionCopy {
         Ok(())
     }
 
-    /// Tracks transactions and group offsets.
+    /// Updates the open transactions and the group offsets with one batch.
     fn follow(&mut self, cut: Option<&Cut>, batch: &Batch<'_>) -> Result<()> {
         let header = &batch.header;
         if cut.is_some() && self.findings.offsets.is_none() {

@@ -1,4 +1,5 @@
-//! Takes a backup: has a job read the cluster, commits the generation, and removes old ones.
+//! Takes a backup: runs a job that reads the cluster, commits the result as a new generation, and
+//! prunes old generations.
 
 use std::collections::BTreeMap;
 
@@ -22,11 +23,12 @@ use crate::types::text::count;
 pub struct BackupRequest {
     pub location: Location,
     pub selection: Selection,
-    /// Reuse no file of an earlier generation.
+    /// If true, everything is copied again, and no file of an earlier generation is reused.
     pub full: bool,
     /// Generations to keep, including the new one. `None` keeps all.
     pub keep: Option<usize>,
-    /// `keep` also removes the last generation of a topic that later ones lack.
+    /// If true, pruning may also remove the last generation that holds a topic which
+    /// later generations lack.
     pub prune_dropped: bool,
     /// Set for a scheduled backup.
     pub scheduler: Option<Scheduler>,
@@ -41,7 +43,8 @@ pub struct BackupReport {
     /// Partitions that no longer continued the previous generation, and were copied from their start.
     pub recopied_partitions: usize,
     pub removed_generations: Vec<u32>,
-    /// Older than `keep` allows, but the last with the records of a topic.
+    /// Generations beyond `keep` that were not removed, because each is the last to hold the
+    /// records of some topic.
     pub(crate) spared_generations: Vec<u32>,
     pub warnings: Vec<String>,
 }
@@ -150,7 +153,8 @@ impl ClusterService {
         })
     }
 
-    /// A backup without the selected topics that its user cannot see would still look complete.
+    /// Fails if the selection may include topics that the user is not allowed to describe. The backup
+    /// would lack those topics and still look complete.
     async fn refuse_hidden_topics(
         &self,
         context: &RequestContext,

@@ -25,27 +25,29 @@ pub(super) type Offsets = BTreeMap<TopicIdPartition, Offset>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Boundary {
-    /// Markers up to this epoch are inside.
+    /// The producer's markers up to and including this producer epoch are inside the cut.
     Epoch(i16),
-    /// Markers below these offsets are inside.
+    /// The producer's markers below these per-partition offsets are inside the cut.
     Offsets(Rc<Offsets>),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Cut {
-    /// Every write acknowledged before this time is inside.
+    /// Every write that was acknowledged before this time is inside the cut.
     pub(super) taken_ms: TimestampMs,
-    /// The first high watermarks. Offset commits outside transactions count up to here.
+    /// The high watermarks that were read first. Non-transactional offset commits below them are inside the cut.
     first: Rc<Offsets>,
     boundaries: BTreeMap<ProducerId, Boundary>,
-    /// Their transactions have no coordinator here, so every marker counts.
+    /// Partitions of mirror topics. Their transactions have no coordinator in this cluster, so all their
+    /// markers are inside the cut.
     pub(super) mirrors: BTreeSet<TopicIdPartition>,
-    /// Every marker counts in all partitions.
+    /// True if the cut was taken without the transaction coordinators. Every marker is then inside the cut.
     is_loose: bool,
 }
 
 impl Cut {
-    /// It can split a transaction that is committing. Group offsets are still not ahead of the records.
+    /// Takes a cut from the high watermarks alone. Such a cut can split a transaction that is committing, but group
+    /// offsets are still never ahead of the records.
     pub(super) async fn without_coordinators(
         high_watermarks: impl Future<Output = Result<Offsets>>,
     ) -> Result<Self> {
@@ -107,7 +109,8 @@ impl Cut {
         Ok(cut)
     }
 
-    /// Whether two samples of one id, with `offsets` read between them, give it a boundary.
+    /// Tries to fix a producer's boundary from two samples of its transaction state, with the high watermarks
+    /// `offsets` read between them. Returns false if the transactional id must be sampled again.
     fn settle(
         &mut self,
         before: Option<&Option<TransactionState>>,
@@ -133,7 +136,7 @@ impl Cut {
         true
     }
 
-    /// Whether a batch was written before the cut began.
+    /// Returns true if `offset` is below the partition's high watermark at the start of the cut.
     pub(super) fn precedes(&self, partition: TopicIdPartition, offset: Offset) -> bool {
         self.first.get(&partition).is_some_and(|first| offset < *first)
     }

@@ -22,12 +22,12 @@ use crate::types::{ConfigResource, NodeId};
 pub(super) const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 const MIN_LAG: &str = "min.compaction.lag.ms";
 const MAX_LAG: &str = "max.compaction.lag.ms";
-/// With those of [`KEEP_ALL`], the configs that decide which records stay.
+/// The topic configs that delay compaction. Together with [`KEEP_ALL`], they decide which records are kept.
 const COMPACTION_DELAYS: [&str; 2] = ["delete.retention.ms", MIN_LAG];
 /// Stands for the built-in `min.insync.replicas`, which depends on the topic's replication factor.
 const AUTOMATIC: &str = "automatic";
 
-/// The topic configs that have an effect and a default on brokers, each with its name there.
+/// The topic configs that take effect and inherit a default from the broker, each with the name of that broker config.
 fn inheritable() -> impl Iterator<Item = (&'static ConfigDef, &'static str)> {
     topic_defs().iter().filter_map(|it| Some((it, it.cluster_name?)))
 }
@@ -38,7 +38,7 @@ fn names_in(settings: &Settings) -> BTreeSet<String> {
     all.flat_map(|it| it.keys().cloned()).collect()
 }
 
-/// Whether a broker config that no topic can override decides what producers and groups can rely on.
+/// Returns true if `name` is a broker config that affects producers or groups, and that no topic config can override.
 fn governs_clients(name: &str) -> bool {
     name == PRODUCER_EXPIRATION
         || name.starts_with("group.")
@@ -57,7 +57,7 @@ fn canonical(def: &ConfigDef, config: &ConfigView) -> Option<String> {
     Some(validate_topic(def.name, value).unwrap_or_else(|_| value.clone()))
 }
 
-/// Of the values of different brokers, the one that keeps and accepts the most records.
+/// Picks, from the `values` that different brokers have for config `key`, the one that keeps and accepts the most records.
 pub(super) fn safest(key: &str, values: Vec<String>) -> Option<String> {
     if key == "cleanup.policy" {
         let all_have = |item: &&str| values.iter().all(|it| list_items(it).any(|it| it == *item));
@@ -71,9 +71,8 @@ pub(super) fn safest(key: &str, values: Vec<String>) -> Option<String> {
     })
 }
 
-/// For a backup: what a topic inherits on the brokers of its replicas. `described` is the topic as any broker sees it.
-///
-/// Returns [`Topic::inherited`] and [`Topic::retention`].
+/// Computes [`Topic::inherited`] and [`Topic::retention`] for a backup, from the defaults of the brokers that host the
+/// topic's replicas. `described` holds the topic's configs as reported by an arbitrary broker.
 pub(super) fn of_topic(
     topic: &TopicView,
     described: &Described,
@@ -98,12 +97,12 @@ pub(super) fn of_topic(
     (inherited, retention)
 }
 
-/// The dynamic defaults of the old cluster. They stand in for [`Topic::inherited`] in backups that lack it.
+/// The dynamic broker configs of the cluster that was backed up. They replace [`Topic::inherited`] in backups that lack it.
 #[derive(Debug)]
 pub(super) struct Origin {
     cluster: Configs,
     brokers: Vec<Configs>,
-    /// Nothing in the backup shows a second broker.
+    /// True if nothing in the backup indicates that the cluster had more than one broker.
     has_one_broker: bool,
 }
 
@@ -116,7 +115,7 @@ impl Origin {
         Self { cluster: settings.cluster_configs.clone(), brokers, has_one_broker }
     }
 
-    /// What the topic inherited, if the backup tells.
+    /// The value of config `def` that the topic inherited in the old cluster. `None` if the backup does not record it.
     fn value(&self, topic: &Topic, def: &ConfigDef, name: &str) -> Option<String> {
         if let Some(inherited) = &topic.inherited {
             return Some(inherited.get(def.name).map_or(built_in(def), String::as_str).to_owned());
@@ -134,17 +133,17 @@ impl Origin {
     }
 }
 
-/// The cluster that is restored into.
+/// The broker configs of the cluster that the backup is restored into.
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) brokers: Brokers,
-    /// What applies on a broker that has no dynamic configs of its own.
+    /// The cluster-wide configs, which apply on a broker that has no dynamic configs of its own.
     cluster: Described,
 }
 
-/// One default, on one broker or for the cluster.
+/// The value of one broker config before and after the restore, on one broker or cluster-wide.
 struct Level<'a> {
-    /// `None` for the cluster.
+    /// The broker that has this value, or `None` for the cluster-wide default.
     broker: Option<NodeId>,
     source: &'a str,
     before: String,
@@ -171,12 +170,13 @@ impl Target {
         levels.collect()
     }
 
-    /// Whether a live broker has another value than `old` once `settings` are written.
+    /// Returns true if, once `settings` are written, config `name` differs from `old` on any live broker.
     pub(super) fn will_differ(&self, settings: &Settings, name: &str, old: &str) -> bool {
         self.levels(settings, None, name).iter().any(|it| it.broker.is_some() && it.after != old)
     }
 
-    /// Removes from `settings` what would change the configs or clients of `others`, the topics that are not restored.
+    /// Removes from `settings` the broker configs that would change the effective configs, or affect the clients, of
+    /// `others`: the topics that are not restored. Adds a warning for each.
     pub(super) async fn spare_topics(
         &self,
         admin: &Admin,
@@ -232,7 +232,8 @@ impl Target {
         Ok(())
     }
 
-    /// Names the configs that the target sets, dynamically or in a file, and that get another value.
+    /// Returns a warning that lists the target's explicitly set broker configs (dynamic or static) which
+    /// the restore changes.
     pub(super) fn warn_of_replaced(&self, settings: &Settings) -> Option<String> {
         let mut replaced = BTreeSet::new();
         for name in names_in(settings) {
@@ -248,8 +249,8 @@ impl Target {
             .then(|| format!("the restore replaces broker configs of this cluster: {replaced}"))
     }
 
-    /// Keeps compaction away from the topics whose old brokers had no cleaner, unless `overrides` decide about it.
-    /// Returns warnings.
+    /// Sets the compaction lags to their maximum on compacted topics whose old brokers had the log cleaner disabled, unless
+    /// `overrides` set the cleanup policy or a lag. Returns warnings.
     pub(super) fn hold_compaction<'a>(
         &self,
         topics: impl Iterator<Item = &'a mut Topic>,
@@ -292,8 +293,8 @@ impl Target {
         warnings
     }
 
-    /// Sets on each topic the inherited values that would differ on any broker once `settings` are written. Returns the
-    /// names of the topics that got some.
+    /// Preserves the values that topics inherited in the old cluster: sets each as a topic config if any target broker
+    /// would have another default once `settings` are written. Returns the names of the changed topics.
     pub(super) fn pin<'a>(
         &self,
         topics: impl Iterator<Item = &'a mut Topic>,
@@ -365,7 +366,8 @@ impl Target {
         by_pins.into_values().flatten().chain(raised).collect()
     }
 
-    /// Warns of old values that no topic config can bring back, or that the backup does not record.
+    /// Returns warnings about config values of the old cluster that no topic config can restore, or that the
+    /// backup does not record.
     pub(super) fn warn_of_differences<'a>(
         &self,
         topics: impl Iterator<Item = &'a Topic> + Clone,
@@ -425,7 +427,8 @@ impl Target {
     }
 }
 
-/// A topic cannot set a maximum lag below its minimum, although it can inherit one. The minimum keeps records, so it stays.
+/// Raises `max.compaction.lag.ms` to `min.compaction.lag.ms` if it is lower, and returns true if it did. A topic can
+/// inherit such a pair but cannot set it. The minimum is left unchanged because it protects records.
 fn raise_max_lag(configs: &mut Configs) -> bool {
     let number = |key: &str| configs.get(key)?.parse::<i64>().ok();
     let Some((min, _)) = number(MIN_LAG).zip(number(MAX_LAG)).filter(|(min, max)| min > max) else {

@@ -1,4 +1,4 @@
-//! What a generation or a restore lacks.
+//! Gaps: the partitions that a backup generation or a restore lacks in whole or in part, and why.
 
 use std::fmt;
 
@@ -8,14 +8,16 @@ use super::manifest::Manifest;
 use super::{Part, Selection, some_of};
 use crate::metadata::InternalTopic;
 
-/// A partition that is not there in full.
+/// A partition whose records are incomplete in a backup or a restore, with the cause.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
     pub(super) topic: String,
-    /// `None` for a cut that may split transactions.
+    /// The partition number. `None` if the gap is not a partition, but the risk that the backup
+    /// splits transactions.
     pub(super) partition: Option<i32>,
     pub(super) cause: String,
-    /// All records were taken, but a file or object with some is missing or corrupt. It may be put back.
+    /// True if all records were backed up, but a file or object that holds some is missing or corrupt.
+    /// Putting it back closes the gap.
     pub(super) damaged: bool,
 }
 
@@ -58,7 +60,8 @@ impl fmt::Display for Gap {
     }
 }
 
-/// The first with its cause, and the names of a few more.
+/// Summarizes `gaps` for a message: the first with its cause, and the names of a few more. `None`
+/// if there are no gaps.
 pub(super) fn describe(gaps: &[Gap]) -> Option<String> {
     let (first, others) = gaps.split_first()?;
     let mut others: Vec<_> = others.iter().map(Gap::subject).collect();
@@ -70,7 +73,8 @@ pub(super) fn describe(gaps: &[Gap]) -> Option<String> {
 }
 
 impl Manifest {
-    /// Says what was not taken. Unlike damage, that cannot be mended.
+    /// Describes the records that were never backed up, if any. Unlike damaged files, such
+    /// gaps cannot be repaired.
     pub(super) fn omission(&self) -> Option<String> {
         let unread: Vec<_> = self.left_out.iter().filter(|it| !it.damaged).cloned().collect();
         self.incomplete(&unread)

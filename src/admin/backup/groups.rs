@@ -1,6 +1,8 @@
-//! Fits the groups of a backup to those of the target: their types, their configs, and the room on their coordinators.
+//! Adapts the groups of a backup to the target cluster: checks their types and their coordinators' limits, and
+//! chooses their configs.
 //!
-//! Invariant: a restore replaces no config that a group sets, and adds none to a group that reads other topics.
+//! Invariant: a restore never replaces a config that is set on an existing group, and adds no config to a group that
+//! also reads topics outside the restore.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +19,10 @@ use crate::protocol::kafka::ListedGroup;
 use crate::types::quota::weight;
 use crate::types::{ConfigResource, NodeId, TopicPartition};
 
-/// Turns the name of a group config into that of its default on brokers.
+/// The prefix that turns the name of a group config into the name of its broker-level default.
 const ON_BROKERS: &str = "group.";
 
-/// For a backup: [`Manifest::group_defaults`].
+/// Computes [`Manifest::group_defaults`]: the defaults that the brokers have for group configs.
 pub(super) fn defaults(brokers: &Brokers) -> Configs {
     let mut values: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (name, config) in brokers.live.values().flatten() {
@@ -36,11 +38,12 @@ fn is_share(group: &ListedGroup) -> bool {
     group.group_type.as_str().eq_ignore_ascii_case("share")
 }
 
-/// The groups of the target that this user can see, with what each offset counts towards `max.broker.group.offsets`.
+/// The target cluster's groups that this user can see, with the weight of each offset towards
+/// `max.broker.group.offsets`.
 #[derive(Debug, Default)]
 pub(super) struct PresentGroups(BTreeMap<String, BTreeMap<TopicPartition, u64>>);
 
-/// What a group counts towards one limit.
+/// A group's use of one coordinator limit: the amount that it uses already, and the amount that the restore adds.
 struct Charge<'a> {
     group: &'a str,
     present: u64,
@@ -48,7 +51,8 @@ struct Charge<'a> {
 }
 
 impl PresentGroups {
-    /// Refuses a backup that has a share group where the target has another type, or the reverse.
+    /// Reads the offsets of the target's `listed` groups. Fails if a group is a share group in the backup but not in
+    /// the target, or the reverse.
     pub(super) async fn read(
         admin: &Admin,
         listed: &[ListedGroup],
@@ -69,7 +73,8 @@ impl PresentGroups {
         Ok(Self(groups.into_iter().collect()))
     }
 
-    /// Refuses groups and offsets that their coordinators have no room for. Returns warnings.
+    /// Fails if the restored groups or offsets would exceed `max.broker.groups` or
+    /// `max.broker.group.offsets`. Returns warnings.
     pub(super) fn check_room(
         &self,
         manifest: &Manifest,
@@ -104,7 +109,8 @@ impl PresentGroups {
         Ok(of_groups.into_iter().chain(of_offsets).collect())
     }
 
-    /// Decides the configs that each group gets, once the broker configs are decided. Returns warnings.
+    /// Chooses the configs that each restored group gets. Call it after the broker configs to restore are
+    /// final. Returns warnings.
     pub(super) async fn adapt_configs(
         &self,
         admin: &Admin,
@@ -154,7 +160,8 @@ async fn read_weights(
     Ok((name.to_owned(), weights))
 }
 
-/// Returns a warning if the outcome depends on coordinators that are not chosen yet.
+/// Fails if `charges` exceed the per-broker limit `setting` on a group coordinator. Returns a warning if the outcome
+/// depends on coordinators that are not assigned yet.
 fn check_limit(
     charges: &[Charge<'_>],
     (what, setting): (&str, &str),
@@ -194,7 +201,8 @@ fn check_limit(
     Ok(warning)
 }
 
-/// `pins` are the old defaults of share groups that the target does not have. Returns warnings.
+/// Chooses the configs to restore for one group, and returns warnings. `pins` are the old cluster's share group
+/// defaults that differ in the target; a share group gets them as its own configs.
 async fn adapt_group(
     admin: &Admin,
     limit: RequestLimit,

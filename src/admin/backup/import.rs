@@ -30,11 +30,11 @@ pub(super) struct Batches<'a> {
     partition: &'a Partition,
     taken_ms: TimestampMs,
     number: i32,
-    /// Objects that end up to here are left out.
+    /// Tiered objects that end at or below this offset are skipped.
     from: Offset,
-    /// `None` until the root is read.
+    /// The tiered objects that remain to be read. `None` until their list has been read from the root object.
     objects: Option<vec::IntoIter<Part>>,
-    /// The rest of the current object.
+    /// The unread bytes of the current tiered object.
     object: Bytes,
     files: slice::Iter<'a, DataFile>,
     file: Option<FileReader>,
@@ -42,7 +42,7 @@ pub(super) struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// It may leave out batches below `from`.
+    /// Creates the batch sequence of one partition. Batches below offset `from` may be skipped.
     pub(super) fn new(
         store: &'a Store,
         (number, partition): (i32, &'a Partition),
@@ -138,7 +138,8 @@ impl<'a> Batches<'a> {
         Ok(Some(bytes))
     }
 
-    /// After the files: an empty batch if they end below the end offset, then the abort markers.
+    /// The next of the batches that follow the stored records: an empty batch if the records stop below the end offset, then
+    /// an abort marker for each open transaction.
     fn next_closing(&self) -> Option<Vec<u8>> {
         let end = self.partition.end_offset;
         let Ok(index) = usize::try_from(self.next_offset - end) else {
@@ -150,7 +151,7 @@ impl<'a> Batches<'a> {
         Some(at_offset(abort, self.next_offset))
     }
 
-    /// Imports the batches from `end` on into a partition that ends there.
+    /// Imports the batches from offset `end` onwards into the target partition, whose log end offset is `end`.
     pub(super) async fn import(
         mut self,
         admin: &Admin,
@@ -177,8 +178,8 @@ impl<'a> Batches<'a> {
         }
     }
 
-    /// Whether a partition with the offsets `start` to `end` holds nothing but a beginning of these batches.
-    /// It compares none that this leaves out.
+    /// Returns true if the existing partition `id`, with offsets `start` to `end`, holds only a prefix of these batches.
+    /// Offsets below `self.from` are not compared.
     pub(super) async fn begin_with(
         mut self,
         reader: &LogReader,
@@ -223,7 +224,8 @@ fn at_offset(mut batch: Vec<u8>, offset: Offset) -> Vec<u8> {
     batch
 }
 
-/// The same batch, what compaction has left of it, or the empty batch with which a new leader covers the gap before it.
+/// Returns true if `found` is the batch `expected`, its compacted remainder, or the empty batch with which a new leader
+/// covers the offset gap before it.
 fn is_copy_of(found: &BatchHeader, expected: &BatchHeader) -> bool {
     if found.next_offset() <= expected.base_offset {
         return found.record_count == 0 && found.producer_id < 0;

@@ -1,4 +1,5 @@
-//! Reads one generation from the cluster: copies the bulk of the records, takes a cut, and copies the short tail.
+//! Reads one backup generation from the cluster: copies the bulk of the records, takes a cut (a transactionally consistent
+//! point), and copies the short tail up to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,25 +23,26 @@ use crate::service::cluster::links::mirror_partitions;
 use crate::storage::remote::Pins;
 use crate::types::{LeaderEpoch, TopicIdPartition};
 
-/// Cuts that are tried before the backup gives up.
+/// How many attempts to find a consistent cut are made before the backup fails.
 const CUTS_MAX: usize = 50;
-/// For each partition, once one has used up the deadline. Thousands can fail for the same cause.
+/// The retry time for each further partition after one partition has failed. It is short because thousands can
+/// fail for the same cause.
 const SHORT_PATIENCE: Duration = Duration::from_secs(3);
 const NO_LEADER: &str = "it has no leader";
 
-/// What a job works with.
+/// The inputs of a backup job.
 pub(super) struct Order<'a> {
     pub(super) admin: &'a Admin,
     pub(super) store: &'a Store,
     pub(super) observer: &'a dyn Observer,
     pub(super) selection: &'a Selection,
-    /// The generation to build on.
+    /// The previous generation, whose data files an incremental backup reuses.
     pub(super) previous: Option<&'a Manifest>,
-    /// Their records are not copied.
+    /// The tiered objects that are pinned for this backup. Their records are referenced instead of copied.
     pub(super) pins: Pins,
-    /// Partitions that are copied at a time.
+    /// How many partitions are copied concurrently.
     pub(super) readers: usize,
-    /// What cannot be read is left out, and does not fail the backup.
+    /// If true, a partition that cannot be read is recorded as a gap instead of failing the backup.
     pub(super) allows_gaps: bool,
 }
 
@@ -122,7 +124,7 @@ impl<'a> Job<'a> {
         })
     }
 
-    /// The partitions that are not left out.
+    /// The partitions whose copy has not failed.
     fn readable(&self) -> Vec<TopicIdPartition> {
         self.copies.iter().filter(|it| it.1.failure.is_none()).map(|it| *it.0).collect()
     }
@@ -171,7 +173,8 @@ impl<'a> Job<'a> {
         ))
     }
 
-    /// Of the copied partitions and the transaction coordinators. Waits for the latter, which list nothing without a leader.
+    /// The leader epochs of the copied partitions and of `__transaction_state`. Waits until the latter has leaders, because
+    /// its transactions are not listed otherwise.
     async fn leader_epochs(&self) -> Result<BTreeMap<TopicIdPartition, LeaderEpoch>> {
         let (mut epochs, mut coordinators) = (BTreeMap::new(), Vec::new());
         for (name, topic) in self.reader.refresh().await?.topics {
@@ -188,12 +191,14 @@ impl<'a> Job<'a> {
         Ok(epochs)
     }
 
-    /// Of the partitions that are not left out afterwards.
+    /// Looks up the earliest or latest offset of each readable partition. If gaps are allowed, a partition whose lookup
+    /// fails is left out of the backup and of the result.
     async fn offsets(&mut self, query: OffsetQuery) -> Result<Offsets> {
         self.offsets_of(&self.readable(), query).await
     }
 
-    /// `_schemas` is looked at last, even whether it exists, so that it has every id that the other records use.
+    /// The high watermarks up to which the pass after a cut copies. The existence and the end of `_schemas` are read last,
+    /// so that its copy has every schema id that the other records use.
     async fn ends_at_cut(&mut self) -> Result<Offsets> {
         let mut ends = self.offsets(OffsetQuery::Latest).await?;
         if !self.order.selection.has_topic(SCHEMAS_TOPIC) {
@@ -261,7 +266,7 @@ impl<'a> Job<'a> {
         stream::iter(copies).buffer_unordered(readers).try_collect().await
     }
 
-    /// Adds new partitions and forgets those of deleted topics.
+    /// Refreshes the metadata, starts a copy for each new partition, and drops the copies of deleted topics.
     async fn follow_topics(&mut self) -> Result<()> {
         let view = self.reader.refresh().await?;
         let mut known = std::mem::take(&mut self.copies);
@@ -312,7 +317,7 @@ impl<'a> Job<'a> {
         self.copies.get(&TopicIdPartition { topic_id: self.topics.get(topic)?.topic_id, partition })
     }
 
-    /// Why the cut of the last pass cannot be used.
+    /// The reason why the cut of the last pass is unusable, or `None` if it is consistent.
     fn objection(&self) -> Option<String> {
         let findings = || self.copies.values().map(|copy| &copy.findings);
         findings().find_map(|it| it.spoiled.clone()).or_else(|| {
@@ -325,7 +330,8 @@ impl<'a> Job<'a> {
         })
     }
 
-    /// Leaves out the topics that were deleted meanwhile, whose copy may be partial.
+    /// Builds the manifest's topic entries. Omits topics that were deleted during the backup, because their
+    /// copy may be partial.
     async fn describe_topics(&self, brokers: &Brokers) -> Result<Vec<Topic>> {
         let described = self.topics.values().map(|view| async move {
             let configs = settings::of_topic(self.order.admin, &view.name).await?;
@@ -411,7 +417,7 @@ impl<'a> Job<'a> {
         Ok(groups)
     }
 
-    /// The groups whose coordinators are left out, as the previous generation has them.
+    /// The previous generation's entries for the groups whose `__consumer_offsets` partition could not be read this time.
     fn earlier_groups(
         &self,
         by_id: &BTreeMap<&String, &&Topic>,
@@ -445,7 +451,7 @@ impl<'a> Job<'a> {
     }
 }
 
-/// By topic id and partition number.
+/// The partitions of `manifest`, keyed by topic id and partition number.
 fn partitions_of(manifest: &Manifest) -> Vec<((String, i32), Partition)> {
     let mut partitions = Vec::new();
     for topic in &manifest.topics {

@@ -1,6 +1,7 @@
-//! Fits a restore to the target's limits. Many requests built the state of a backup, so many may have to restore it.
+//! Keeps a restore within the target cluster's limits.
 //!
-//! What exceeds a limit on single requests is split. What exceeds a limit on the whole is refused before any write.
+//! Data that exceeds a per-request limit is split over several requests. A backup that exceeds a cluster-wide limit
+//! is refused before anything is written.
 
 use std::time::Duration;
 
@@ -14,22 +15,23 @@ use crate::metadata::InternalTopic;
 use crate::protocol::ErrorCode;
 
 pub(super) const REQUEST_SIZE: &str = "socket.request.max.bytes";
-/// Partitions that one request creates. The controller takes 10,000 records, the topic's configs included.
+/// The most partitions that one request creates. The controller accepts 10,000 metadata records, including
+/// the topic's configs.
 pub(super) const NEW_PARTITIONS_MAX: usize = 5000;
-/// Entries of any other request.
+/// The most entries in one request, except for requests that create partitions.
 const ITEMS_MAX: usize = 1000;
-/// Bytes of an entry besides its texts, at most.
+/// An upper bound on the bytes of one request entry, not counting its strings.
 const ITEM_OVERHEAD: usize = 64;
-/// Bytes of a request's entries, unless one is larger.
+/// The most bytes of entries in one request. A single larger entry is sent alone.
 const CONTENT_SIZE_MAX: usize = 1 << 20;
-/// Bytes of an import request besides its batches, at most.
+/// An upper bound on the bytes of an import request, not counting its batches.
 const IMPORT_OVERHEAD: usize = 128;
 const THROTTLE_PAUSE: Duration = Duration::from_millis(250);
 
-/// How much one request to the target may hold.
+/// The size limit for one request to the target cluster.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RequestLimit {
-    /// The lowest `socket.request.max.bytes` of its brokers.
+    /// The lowest `socket.request.max.bytes` among the target's brokers.
     size_max: usize,
 }
 
@@ -43,7 +45,7 @@ impl RequestLimit {
         CONTENT_SIZE_MAX.min(self.size_max / 2)
     }
 
-    /// Splits `items` into those of one request each. `text_size` counts the bytes of an item's strings.
+    /// Splits `items` into chunks that each fit into one request. `text_size` counts the bytes of an item's strings.
     pub(super) fn split<T>(self, items: &[T], text_size: impl Fn(&T) -> usize) -> Vec<&[T]> {
         let (mut requests, mut first, mut size) = (Vec::new(), 0, 0);
         for (index, item) in items.iter().enumerate() {
@@ -58,7 +60,8 @@ impl RequestLimit {
         requests
     }
 
-    /// A batch cannot be split: its checksum and its producer's sequence cover all of it.
+    /// Fails if a batch is too large for one import request. A batch cannot be split, because its checksum and its
+    /// producer's sequence numbers cover all of it.
     pub(super) fn check_batch(self, topic: &str, batch_size: usize) -> Result<()> {
         let (needed, limit) = (batch_size + IMPORT_OVERHEAD, self.size_max);
         if needed <= limit {
@@ -70,7 +73,8 @@ impl RequestLimit {
     }
 }
 
-/// Refuses a backup that the cluster has no room for. The limits of coordinators are checked in `groups`.
+/// Fails if the restore would exceed the target's `max.partitions` or `offset.metadata.max.bytes`. The limits of
+/// group coordinators are checked in `groups`.
 pub(super) fn check(manifest: &Manifest, view: &ClusterView, brokers: &Brokers) -> Result<()> {
     let present = view.topics.values().filter(|it| InternalTopic::of_name(&it.name).is_none());
     let present: usize = present.map(|it| it.partitions.len()).sum();

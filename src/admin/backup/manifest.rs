@@ -21,20 +21,21 @@ use crate::record::BatchHeader;
 use crate::types::{Offset, ProducerId, TimestampMs};
 
 const MAGIC: &str = "kontiki-backup";
-/// The checksum does not cover the version, so no two differ in a single bit.
+/// The format versions that this release reads. The checksum does not cover the version, so no two of them
+/// differ in just one bit.
 const VERSIONS: [u32; 3] = [1, 2, 4];
 
 pub(super) type Configs = BTreeMap<String, String>;
 
-/// Names the generations that should exist, so that the loss of a manifest is noticed.
+/// The backup's index file. It lists the generations that should exist, so that the loss of a manifest is noticed.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Index {
     pub(super) cluster_id: String,
-    /// Ascending.
+    /// The generation numbers, in ascending order.
     pub(super) generations: Vec<u32>,
 }
 
-/// One generation: the cluster at one point in time.
+/// The description of one backup generation: the cluster's topics, groups and settings at one point in time.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Manifest {
     pub(super) generation: u32,
@@ -47,19 +48,20 @@ pub(super) struct Manifest {
     /// The highest `offsets.retention.minutes` of the brokers. Earlier releases do not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) offsets_retention_minutes: Option<usize>,
-    /// The configs that groups had from their brokers. Earlier releases do not record them.
+    /// The brokers' defaults for group configs. Earlier releases do not record them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) group_defaults: Configs,
-    /// Of a scheduled backup: the cluster's mark in the bucket, which tells apart clusters with the same id.
+    /// For a scheduled backup, the id of the cluster's identity mark in the bucket. It distinguishes clusters that have
+    /// the same cluster id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) bucket_mark: Option<String>,
-    /// Of a scheduled backup: why it was not complete when it was taken.
+    /// For a scheduled backup, the reason why it was incomplete when it was taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) problem: Option<String>,
-    /// The details of the problem. Earlier releases do not record them.
+    /// The gaps that `problem` summarizes. Earlier releases do not record them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) left_out: Vec<Gap>,
-    /// The cluster's metadata has recorded this generation.
+    /// True if this generation is recorded in the cluster's metadata.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_noted: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -71,14 +73,15 @@ pub(super) struct Topic {
     pub(super) name: String,
     pub(super) id: String,
     pub(super) replication_factor: i16,
-    /// Those set on the topic.
+    /// The configs that are set on the topic itself.
     pub(super) configs: Configs,
     /// Effective values of the configs that delete records, wherever they were set.
     pub(super) retention: Configs,
-    /// The configs that it had from its brokers, unless they had the built-in default. Earlier releases do not record them.
+    /// The configs that the topic inherited from its brokers, except those at the built-in default. `None` in backups
+    /// of earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) inherited: Option<Configs>,
-    /// One of its brokers had `log.cleaner.enable=false`. Earlier releases do not record it.
+    /// True if a broker with a replica of the topic had `log.cleaner.enable=false`. Earlier releases do not record it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_cleaner_off: bool,
     pub(super) partitions: Vec<Partition>,
@@ -88,18 +91,19 @@ pub(super) struct Topic {
 pub(super) struct Partition {
     pub(super) start_offset: Offset,
     pub(super) end_offset: Offset,
-    /// The objects of tiered storage that have the first records. It ends after the start offset.
+    /// The root of the tiered storage objects that hold the partition's oldest records. Its end offset is
+    /// above `start_offset`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) root: Option<tier::Part>,
-    /// In offset order. The first may begin below the start offset, or below the end of the root.
+    /// The data files, in offset order. The first may begin below `start_offset`, or below the end of the tiered objects.
     pub(super) files: Vec<DataFile>,
-    /// The next backup continues only if the log still has this batch.
+    /// The last batch that was copied. The next backup is incremental only if the log still has this batch.
     pub(super) last_batch: Option<BatchId>,
     /// Transactions without a marker below the end offset. A restore aborts them.
     pub(super) open: Vec<OpenTransaction>,
     /// Offsets of commit markers that came after the cut. A restore writes abort markers there.
     pub(super) rolled_back: Vec<Offset>,
-    /// Set by a restore that takes only what is readable.
+    /// What is still readable of a damaged partition. Set only during a partial restore.
     #[serde(skip)]
     pub(super) salvage: Option<Salvage>,
 }
@@ -112,9 +116,9 @@ pub(super) struct DataFile {
     pub(super) size: u64,
     pub(super) checksum: String,
     pub(super) end_offset: Offset,
-    /// The smallest of its batches' largest timestamps.
+    /// The lowest `max_timestamp` among the file's batches.
     pub(super) oldest_ms: Option<TimestampMs>,
-    /// Set by a restore: the other fields describe the sound beginning of a damaged file.
+    /// Set by a partial restore if the file is damaged. The other fields then describe only its intact prefix.
     #[serde(skip)]
     pub(super) is_prefix: bool,
 }
@@ -146,7 +150,7 @@ pub(super) struct OpenTransaction {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Group {
     pub(super) configs: Configs,
-    /// By topic.
+    /// The committed offsets, by topic name.
     pub(super) offsets: BTreeMap<String, Vec<GroupOffset>>,
     /// The start offsets of a share group, by topic. A release without share groups skips such a group.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -163,22 +167,23 @@ pub(super) struct GroupOffset {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Settings {
     pub(super) cluster_configs: Configs,
-    /// By node id.
+    /// The dynamic configs of individual brokers, by node id.
     pub(super) broker_configs: BTreeMap<i32, Configs>,
     pub(super) acls: Vec<AclBinding>,
     pub(super) quotas: Vec<Quota>,
-    /// Names of SCRAM users, as a reminder. Brokers never disclose credentials.
+    /// The names of the SCRAM users, as a reminder to re-create them. Their credentials cannot be backed up, because brokers
+    /// never disclose them.
     pub(super) users: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Quota {
-    /// Names by Kafka's entity type. `None` is the default entity.
+    /// The quota entity: a name for each of Kafka's entity types. `None` is the default entity.
     pub(super) entity: BTreeMap<String, Option<String>>,
     pub(super) values: BTreeMap<String, f64>,
 }
 
-/// What a generation holds, for output.
+/// The totals of one backup generation, for command output.
 #[derive(Debug, Clone, Serialize)]
 pub struct Summary {
     pub generation: u32,
@@ -188,20 +193,20 @@ pub struct Summary {
     pub partitions: usize,
     /// Bytes of records, including files shared with other generations.
     pub size: u64,
-    /// Of those, the bytes in objects of tiered storage.
+    /// The part of `size` that is in tiered storage objects.
     pub(crate) tiered_size: u64,
     pub groups: usize,
     pub broker_configs: usize,
     pub acls: usize,
     pub quotas: usize,
-    /// Why it is incomplete, in one line.
+    /// Why the generation is incomplete, in one line. `None` if it is complete.
     pub problem: Option<String>,
     pub left_out: Vec<Gap>,
     pub forgotten: Vec<Forgotten>,
 }
 
 impl Partition {
-    /// Where its files take over from its objects.
+    /// The offset at which the tiered objects end and the data files take over; 0 if there are no tiered objects.
     pub(super) fn tiered_end(&self) -> Offset {
         self.root.map_or(0, |root| root.end)
     }
@@ -215,7 +220,7 @@ impl Partition {
 }
 
 impl Topic {
-    /// With their partition numbers.
+    /// The tiered storage root of each partition that has one, with the partition number.
     pub(super) fn roots(&self) -> impl Iterator<Item = (i32, tier::Part)> {
         (0..).zip(&self.partitions).filter_map(|(number, it)| Some((number, it.root?)))
     }

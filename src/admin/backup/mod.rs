@@ -5,7 +5,8 @@
 //! plan   --> check --> verify, salvage;  import (one partition), settings, defaults (inherited configs), groups, limits --> restore
 //! scheduled --> create --> gaps, rollback;  plan, restore --> borrow --> objects (of tiered storage) <-- verify, import, purge
 //! ```
-//! Both are ordinary clients, and use blocking I/O: they are for a process outside the cluster, or a thread of their own.
+//! Backup and restore are ordinary clients of the cluster. They use blocking I/O, so run them in a separate process or
+//! on a dedicated thread.
 //!
 //! Invariants: a generation is immutable once its manifest exists, and a restore writes nothing before all its checks pass.
 
@@ -57,7 +58,7 @@ pub use self::store::repair;
 pub use self::verify::{list, verify};
 use crate::{client, record};
 
-/// Partitions, topics or groups that are worked on at a time.
+/// How many partitions, topics or groups are processed concurrently.
 const CONCURRENCY: usize = 8;
 
 #[derive(Debug, thiserror::Error)]
@@ -69,7 +70,7 @@ pub enum Error {
     /// A file of the backup is missing or does not have the content that was written.
     #[error("the backup is damaged or incomplete: {0}")]
     Damaged(String),
-    /// A partition or a transaction of the cluster cannot be copied as it is.
+    /// A partition or a transaction is in a state in which the backup cannot copy it.
     #[error("{0}")]
     Unreadable(String),
 }
@@ -83,7 +84,8 @@ impl From<record::Refusal> for Error {
 }
 
 impl Error {
-    /// Whether it may concern only a part of the cluster, and not the backup's files or its user.
+    /// Returns true if the error may affect only some partitions, unlike errors about the backup's files or
+    /// the user's permissions.
     fn is_partial(&self) -> bool {
         match self {
             Self::Cluster(error) => !error.is_access_denied(),
@@ -101,9 +103,9 @@ impl Error {
     }
 }
 
-/// Told how far an operation is.
+/// Receives progress reports from a backup, restore or verification.
 pub trait Observer {
-    /// A step begins. `size` is its bytes, if known.
+    /// Reports the start of a step. `size` is the number of bytes that the step will process, if known.
     fn begin(&self, step: &'static str, size: Option<u64>);
     fn advance(&self, bytes: u64);
 }

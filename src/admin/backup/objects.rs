@@ -1,4 +1,4 @@
-//! The objects of tiered storage, read without a cluster. Every call blocks.
+//! Reads tiered storage objects directly from the bucket, without a cluster. Every call blocks.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::metadata::tier::Part;
 use crate::net::BoxFuture;
 use crate::net::bucket::{self, Interrupt, Runner};
 
-/// Requests for lists and listings at a time.
+/// The most concurrent requests for list objects and bucket listings.
 pub(super) const REQUESTS_MAX: usize = 32;
 
 pub(super) struct Objects {
@@ -64,7 +64,8 @@ impl Objects {
         }
     }
 
-    /// For each partition number and root, its data objects in order, if they all exist with their sizes. Reads none.
+    /// For each (partition number, root), returns the data objects in order, or an error unless all exist with the
+    /// expected sizes. The contents of the data objects are not read.
     pub(super) fn find(&self, roots: Vec<(i32, Part)>) -> Result<Vec<Result<Vec<Part>>>> {
         let found: Vec<_> = self.run(|bucket| {
             let find = move |(number, root): (i32, Part)| {
@@ -78,7 +79,7 @@ impl Objects {
         Ok(found.into_iter().map(|it| it.map_err(|error| self.error(error))).collect())
     }
 
-    /// The batches of a data object, verified.
+    /// Reads and verifies a data object of partition `number`, and returns its record batches.
     pub(super) fn read(&self, part: Part, number: i32) -> Result<Bytes> {
         self.run(|bucket| {
             Box::pin(async move { Ok(bucket.read_object(&part, number).await?.batches()) })

@@ -1,4 +1,5 @@
-//! Replays a partition of `__consumer_offsets`, so that group offsets obey the same cut as the records.
+//! Replays a partition of `__consumer_offsets`, so that the backup has group offsets from the same
+//! consistent point as the records.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +11,19 @@ use crate::protocol::kafka::{OffsetCommitKey, OffsetCommitValue, decode_stored};
 use crate::record::{Batch, DECOMPRESSED_SIZE_MAX, records};
 use crate::types::{Offset, ProducerId, TopicId, TopicIdPartition};
 
-/// Group, topic and partition.
+/// The key of a committed offset: group id, topic name and partition.
 pub(super) type Key = (String, String, i32);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Commit {
     pub(super) offset: Offset,
     pub(super) metadata: String,
-    /// Zero if the commit did not record it.
+    /// The id of the consumed topic, or zero if the commit did not record it.
     pub(super) topic_id: TopicId,
 }
 
-/// A commit or a tombstone, with its offset in this log. The highest offset wins, as in the coordinator.
+/// An offset commit or a tombstone (`None`), with its position in `__consumer_offsets`. The latest wins,
+/// as in the coordinator.
 type Write = (Offset, Option<Commit>);
 
 #[derive(Debug, Clone, Default)]
@@ -33,7 +35,7 @@ pub(super) struct OffsetsLog {
 }
 
 impl OffsetsLog {
-    /// Takes a batch that is not a marker.
+    /// Replays one data batch. Transaction markers go to `end` instead.
     pub(super) fn add(&mut self, batch: &Batch<'_>) -> Result<()> {
         for record in records(batch, DECOMPRESSED_SIZE_MAX)?.iter() {
             let record = record?;
@@ -65,7 +67,8 @@ impl OffsetsLog {
         Ok(())
     }
 
-    /// Ends a transaction, and returns the offsets that it wrote.
+    /// Commits or aborts the producer's open transaction, and returns the group offsets that
+    /// the transaction wrote.
     pub(super) fn end(&mut self, producer_id: ProducerId, commits: bool) -> Vec<(Key, Offset)> {
         let writes = self.pending.remove(&producer_id).unwrap_or_default();
         let written =

@@ -1,4 +1,5 @@
-//! Everything that a restore checks before it writes: the backup's bytes, and that the cluster can take them.
+//! Plans a restore. Before anything is written, it checks that the backup is intact and that the target
+//! cluster can hold it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,13 +28,14 @@ use crate::types::{ConfigResource, Offset, TopicIdPartition, time};
 #[derive(Debug)]
 pub struct RestoreRequest {
     pub location: Location,
-    /// `None` for the newest.
+    /// The backup generation to restore, or `None` for the newest.
     pub generation: Option<u32>,
     pub selection: Selection,
     pub replication_factor: Option<i16>,
-    /// Set on every topic, over its own.
+    /// Topic configs to set on every restored topic. They override the values in the backup.
     pub configs: Vec<(String, String)>,
-    /// Accept topics that exist, if they hold nothing but a beginning of the backup.
+    /// Accept existing topics whose partitions hold only a prefix of the backup's records, as after an
+    /// interrupted restore.
     pub resume: bool,
     /// Accept an incomplete or damaged generation, and restore what is readable.
     pub partial: bool,
@@ -41,10 +43,10 @@ pub struct RestoreRequest {
 
 #[derive(Debug, Serialize)]
 pub struct RestoreReport {
-    /// Counts only what is restored.
+    /// The totals of the generation, counting only what is restored.
     #[serde(flatten)]
     pub summary: Summary,
-    /// False in a dry run.
+    /// True if the restore was carried out; false in a dry run.
     pub restored: bool,
     pub topic_details: Vec<RestoredTopic>,
     pub warnings: Vec<String>,
@@ -65,9 +67,9 @@ pub struct RestoredTopic {
 #[derive(Debug)]
 pub struct RestorePlan {
     pub(super) store: Store,
-    /// Reduced and adapted to what is restored.
+    /// The generation's manifest, reduced to the selection and adapted to the target cluster.
     pub(super) manifest: Manifest,
-    /// Start and end offsets of the partitions of topics that exist.
+    /// For each topic that already exists in the target, the start and end offsets of its partitions.
     pub(super) existing: BTreeMap<String, Vec<(Offset, Offset)>>,
     pub(super) limit: RequestLimit,
     pub(super) borrowing: Borrowing,
@@ -75,7 +77,7 @@ pub struct RestorePlan {
 }
 
 impl ClusterService {
-    /// Changes nothing.
+    /// Runs all checks of a restore and returns its plan. Changes nothing in the cluster.
     pub async fn plan_restore(
         &self,
         context: &RequestContext,
@@ -199,7 +201,8 @@ impl ClusterService {
     }
 }
 
-/// Gives the topics that an earlier restore has finished the configs that they have now. Returns their names.
+/// Finds the topics that an earlier restore completed, and replaces their configs in `manifest` by their
+/// current ones plus the request's overrides. Returns their names.
 fn keep_finished(
     manifest: &mut Manifest,
     view: &ClusterView,
@@ -242,7 +245,8 @@ fn refuse_omission(manifest: &Manifest, store: &Store, request: &RestoreRequest)
     Err(Error::Refused(format!("{omission}; {PARTIAL_ADVICE}{}", complete.unwrap_or_default())))
 }
 
-/// Adds the newest generation that has the selected topics to the error of one that lacks them.
+/// Extends an error about missing topics with the newest generation that has the selected
+/// topics, if there is one.
 fn suggest_generation(error: Error, store: &Store, request: &RestoreRequest) -> Error {
     let has_topics = |generation: &&u32| {
         store.manifest(**generation).is_ok_and(|mut it| narrow(&mut it, request).is_ok())
@@ -255,7 +259,7 @@ fn suggest_generation(error: Error, store: &Store, request: &RestoreRequest) -> 
     }
 }
 
-/// Applies the request's selection and overrides. Returns warnings.
+/// Reduces `manifest` to the request's selection, and applies the request's overrides. Returns warnings.
 fn narrow(manifest: &mut Manifest, request: &RestoreRequest) -> Result<Vec<String>> {
     let selection = &request.selection;
     let names: Vec<_> = manifest.topics.iter().map(|topic| topic.name.as_str()).collect();
@@ -307,7 +311,8 @@ fn narrow(manifest: &mut Manifest, request: &RestoreRequest) -> Result<Vec<Strin
     Ok(warnings)
 }
 
-/// Counts the topics that are yet to be created. It is no refusal, because a file system may compress them.
+/// Warns if the replicas of the topics to be created exceed the free disk space `room`. It is only a warning,
+/// because a file system may compress the data.
 fn warn_of_space(manifest: &Manifest, view: &ClusterView, room: Option<u64>) -> Option<String> {
     let size = |topic: &Topic| {
         let replicas = u64::from(topic.replication_factor.unsigned_abs());
@@ -378,7 +383,8 @@ fn check_topics(
     Ok(())
 }
 
-/// Offsets can be set only for a group without members, and with a permission on it.
+/// Checks that the offsets of the backup's groups can be set: the user needs Read on each group, and no group
+/// may have members. Returns the groups that exist in the target.
 async fn check_groups(admin: &Admin, manifest: &Manifest) -> Result<PresentGroups> {
     const GROUPS_AT_ONCE_MAX: usize = 100;
     if manifest.groups.is_empty() {
@@ -410,7 +416,7 @@ async fn check_groups(admin: &Admin, manifest: &Manifest) -> Result<PresentGroup
     )))
 }
 
-/// The topic with as many of its partitions as one request may create.
+/// The creation request for `topic`, with at most as many partitions as one request may create.
 pub(super) fn new_topic(topic: &Topic, configs: Configs) -> NewTopic {
     let partitions = topic.partitions.len().min(NEW_PARTITIONS_MAX);
     let partitions = i32::try_from(partitions).unwrap_or(i32::MAX);
@@ -421,7 +427,7 @@ pub(super) fn new_topic(topic: &Topic, configs: Configs) -> NewTopic {
     }
 }
 
-/// Has the controller check the topic and its configs.
+/// Asks the controller to validate the topic and its configs, without applying them.
 async fn validate(admin: &Admin, topic: &Topic, view: &ClusterView) -> Result<()> {
     let configs = topic.configs.clone();
     if view.topics.contains_key(&topic.name) {
@@ -449,7 +455,8 @@ async fn validate(admin: &Admin, topic: &Topic, view: &ClusterView) -> Result<()
     Ok(())
 }
 
-/// The offsets of an existing topic's partitions, if each holds a beginning of the backup.
+/// Checks that each partition of the existing topic `found` holds a prefix of the backup's records. Returns
+/// the partitions' start and end offsets.
 async fn compare(
     reader: &LogReader,
     limit: RequestLimit,
@@ -498,13 +505,15 @@ pub(super) fn is_being_restored(found: &TopicView) -> bool {
     settings::KEEP_ALL.iter().all(is_set)
 }
 
-/// Whether the topic has all its records, and no longer the configs of a restore in progress.
+/// Returns true if the existing topic has all its records, and no longer has the temporary configs of a
+/// restore in progress.
 fn is_finished(topic: &Topic, found: &TopicView, ranges: &[(Offset, Offset)]) -> bool {
     let complete = topic.partitions.iter().map(|it| (it.start_offset, restored_end(it)));
     complete.eq(ranges.iter().copied()) && !is_being_restored(found)
 }
 
-/// Says what becomes of the configs that an unfinished topic was given in the target.
+/// Returns a warning that says which configs of an existing, not fully restored topic will be
+/// changed, removed or kept.
 fn warn_of_own_configs(topic: &Topic, found: &TopicView) -> Option<String> {
     let mut fates = Vec::new();
     for (key, own) in &found.configs {

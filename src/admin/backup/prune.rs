@@ -1,6 +1,7 @@
-//! Chooses the generations that `--keep` removes, and checks that what replaces them is intact.
+//! Chooses the backup generations that `--keep` removes, and checks that the remaining ones are intact.
 //!
-//! Invariant: an incomplete generation pushes out no complete one, and no last whole copy of a partition that it lacks.
+//! Invariant: an incomplete generation never causes the removal of a complete one, nor of the last whole copy of a
+//! partition that it lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,16 +16,17 @@ use crate::metadata::InternalTopic;
 #[derive(Debug, Default)]
 pub(super) struct Pruned {
     pub(super) removed: Vec<u32>,
-    /// Old generations that stay, with the topics whose records no later one has. Oldest first.
+    /// Old generations that are kept, oldest first, each with the topics whose records no later generation has.
     pub(super) spared: Vec<(u32, Vec<String>)>,
 }
 
-/// What newer generations need of older ones. It is shown each generation, newest first.
+/// Decides which older generations must be kept because of newer ones. Pass each generation to `keeps`, newest first.
 #[derive(Debug, Default)]
 struct Needs {
-    /// How many were complete.
+    /// The number of complete generations seen so far.
     complete: usize,
-    /// Partitions without a whole copy so far, by the id of their topic or the name of an internal one.
+    /// The partitions for which no whole copy has been seen yet, as (topic id, partition). Internal topics go
+    /// by name instead of id.
     lacking: BTreeSet<(String, Option<i32>)>,
     forgotten: BTreeSet<u32>,
 }
@@ -59,8 +61,9 @@ impl Needs {
     }
 }
 
-/// Keeps the `keep` newest generations, those that they need and, if `spares_dropped`, the last one with the records of each dropped topic.
-/// With `newest`, it first reads the files that the remaining generations have inherited.
+/// Removes old generations. Keeps the `keep` newest, the older ones that fill their gaps and, if `spares_dropped`, the last
+/// one with the records of each dropped topic.
+/// If `newest` is given, the files that the remaining generations inherit are verified first.
 pub(super) fn prune(
     store: &mut Store,
     newest: Option<&Manifest>,
@@ -109,7 +112,7 @@ pub(super) fn prune(
 pub struct Removal {
     #[serde(flatten)]
     pub summary: Summary,
-    /// False in a dry run.
+    /// True if the generation was removed; false in a dry run.
     pub removed: bool,
 }
 
@@ -136,7 +139,8 @@ mod tests {
     use super::super::manifest::Partition;
     use super::*;
 
-    /// Each generation, newest first, lacks these of three partitions.
+    /// Returns which generations pruning keeps. Each entry of `generations`, newest first, lists which of three
+    /// partitions it lacks.
     fn needed<const N: usize>(generations: [&[i32]; N]) -> [bool; N] {
         let (mut needs, mut is_newest) = (Needs::default(), true);
         generations.map(|lacking| {

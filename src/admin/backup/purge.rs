@@ -1,6 +1,7 @@
-//! Removes all that a cluster which no longer runs has in the bucket of tiered storage: its objects and its backups.
+//! Deletes the tiered objects and the backups of a retired cluster from the tiered storage bucket.
 //!
-//! Invariant: it removes only names of Kontiki's forms, and none while the cluster writes or another refers to them.
+//! Invariant: only objects whose names follow Kontiki's patterns are deleted, and none while the cluster still
+//! writes to the bucket or another cluster refers to them.
 
 use std::sync::Arc;
 
@@ -15,7 +16,8 @@ use crate::metadata::tier::{Kind, ObjectId};
 use crate::storage::remote::{BACKUPS, Folder, IDENTITY, List, object_name};
 use crate::types::{ClusterId, TimestampMs, time};
 
-/// A running cluster writes at least once a minute.
+/// How long a cluster's folder must have had no writes before it can be purged. A running cluster writes at
+/// least once a minute.
 const SILENCE_MIN_MS: TimestampMs = 600_000;
 
 #[derive(Debug, Serialize)]
@@ -23,11 +25,11 @@ pub struct Purged {
     pub cluster_id: String,
     pub objects: usize,
     pub size: u64,
-    /// False in a dry run.
+    /// True if the objects were deleted; false in a dry run.
     pub deleted: bool,
 }
 
-/// `location` is `remote.storage.url` followed by the cluster's id.
+/// Deletes a retired cluster's objects and backups. `location` is `remote.storage.url` followed by the cluster id.
 pub fn purge(location: &Location, dry_run: bool) -> Result<Purged> {
     let parsed = location
         .parent()
@@ -89,7 +91,8 @@ fn clusters(bucket: &Location) -> Result<Vec<ClusterId>> {
     Ok(bucket.open()?.names("")?.iter().filter_map(|it| it.parse().ok()).collect())
 }
 
-/// The name of a topic of `cluster_id` that has a root with objects of `lender`.
+/// The name of a topic of cluster `cluster_id` that still refers to tiered objects of cluster
+/// `lender`, if there is one.
 async fn find_borrower(
     bucket: Arc<Bucket>,
     cluster_id: ClusterId,

@@ -20,7 +20,7 @@ use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{ConfigResource, Offset, TopicPartition};
 
 impl ClusterService {
-    /// The report's warnings are the plan's, followed by new ones.
+    /// Executes a restore plan. The report's warnings are those of the plan, followed by any new ones.
     pub async fn restore(
         &self,
         context: &RequestContext,
@@ -83,7 +83,8 @@ fn resource(topic: &Topic) -> ConfigResource {
     ConfigResource::Topic(topic.name.as_str().into())
 }
 
-/// Creates the topic so that nothing is deleted or compacted during the import, or makes an unfinished one so.
+/// Creates the topic with retention and compaction turned off for the import. For an existing, unfinished topic, it turns
+/// them off and adds any missing partitions.
 async fn prepare(
     admin: &Admin,
     limit: RequestLimit,
@@ -113,7 +114,7 @@ async fn prepare(
     Ok(())
 }
 
-/// Checks that the partitions end where they should, and moves their starts.
+/// Checks that each restored partition has the expected end offset, and advances its log start offset to that of the backup.
 async fn set_starts(admin: &Admin, limit: RequestLimit, topic: &Topic) -> Result<()> {
     let numbered: Vec<_> = (0..).zip(&topic.partitions).collect();
     for partitions in limit.split(&numbered, |_| 0) {
@@ -146,7 +147,8 @@ async fn configure(admin: &Admin, topic: &Topic) -> Result<()> {
     Ok(admin.alter_configs(resource(topic), operations, false).await?)
 }
 
-/// Never replaces a committed offset. Returns the group's quoted name if it had one that differs.
+/// Restores a group's configs and offsets, but never replaces an existing committed offset. Returns the group's quoted name
+/// if such an offset differs from the backup.
 async fn restore_group(
     admin: &Admin,
     limit: RequestLimit,

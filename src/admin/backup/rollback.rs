@@ -1,7 +1,8 @@
-//! Tells records that were deleted from records that older metadata has forgotten, as after `kontiki quorum recover`.
+//! Distinguishes records that were deleted from records that were lost in a metadata rollback, as after
+//! `kontiki quorum recover`.
 //!
-//! The metadata records each scheduled generation after its topics were read. Metadata without that record is older than the
-//! generation, so what it lacks was not deleted.
+//! Each scheduled backup generation is recorded in the cluster metadata after its topics were read. Metadata without that
+//! record is older than the generation, so topics and records that it lacks were not deleted on purpose.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::manifest::{Manifest, Partition, Topic};
 use super::some_of;
 
-/// An earlier generation that stays until an operator removes it.
+/// A backup generation from before a metadata rollback, with the topics that lost records. It is kept until an
+/// operator removes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forgotten {
     pub(super) generation: u32,
@@ -36,8 +38,8 @@ impl fmt::Display for Forgotten {
     }
 }
 
-/// Compares the last generation before a rollback with the first one after it.
-/// It stays even if nothing has shrunk: new records may have taken the offsets of lost ones.
+/// Finds the topics that lost records between the last generation before a metadata rollback and the first one after it.
+/// `before` is kept even if no topic has shrunk, because new records may have taken the offsets of lost ones.
 pub(super) fn forgotten(before: &Manifest, after: &Manifest) -> Forgotten {
     let by_id: BTreeMap<_, _> = after.topics.iter().map(|it| (&it.id, it)).collect();
     let has_lost = |old: &&Topic| {
@@ -54,7 +56,8 @@ pub(super) fn forgotten(before: &Manifest, after: &Manifest) -> Forgotten {
     Forgotten { generation: before.generation, topics }
 }
 
-/// Retention raises the start too, but brings no older root back.
+/// Returns true if the partition lost records between two generations: its end offset fell, or its start offset rose while
+/// its tiered root went back to an older one. Retention also raises the start offset, but never brings back an older root.
 fn has_shrunk(old: &Partition, new: &Partition) -> bool {
     let commit = |it: &Partition| it.root.map(|root| root.id.generation);
     new.end_offset < old.end_offset

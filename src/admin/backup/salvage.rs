@@ -1,7 +1,8 @@
-//! Finds what is readable of a damaged partition, for `kontiki restore --partial`. Lost offsets stay unused.
+//! Finds the readable records of a damaged partition, for `kontiki restore --partial`. Lost offsets stay unused.
 //!
-//! Invariant: no aborted record becomes committed. The marker of a transaction that is open where records are lost may be
-//! lost too, and the producer's next marker would then decide it. So its earlier records are left out.
+//! Invariant: no aborted record becomes committed. If a transaction is open where records are lost, its marker
+//! may be lost too, and the producer's next marker would then decide it. The earlier records of such a
+//! transaction are therefore left out.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,10 +19,10 @@ use crate::types::{Offset, ProducerId};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Salvage {
-    /// The readable ones, in order.
+    /// The partition's readable tiered objects, in offset order.
     pub(super) objects: Vec<Part>,
     pub(super) largest_batch: usize,
-    /// Transactions whose outcome is lost.
+    /// The producer id and offset range of each transaction whose outcome is unknown, because its marker may be lost.
     undecided: Vec<(ProducerId, Range<Offset>)>,
 }
 
@@ -32,11 +33,11 @@ impl Salvage {
     }
 }
 
-/// Follows the readable batches in order.
+/// The state of a scan over a damaged partition's readable batches, in offset order.
 #[derive(Debug, Clone, Default)]
 struct Scan {
     kept: Salvage,
-    /// Every lower offset is read or lost.
+    /// The scan position: every lower offset has been read or is recorded as lost.
     end: Offset,
     lost: Vec<Range<Offset>>,
     /// The first offsets of the open transactions.
@@ -68,7 +69,8 @@ impl Scan {
         self.kept.undecided.extend(open.map(|(id, first)| (id, first..self.end)));
     }
 
-    /// Returns the file, or its part before the damage. Batches up to `tiered_end` come from objects.
+    /// Scans a data file. Returns the file if it is intact, its prefix before the damage, or `None` if nothing is usable.
+    /// Batches up to `tiered_end` are skipped, because the tiered objects supply them.
     fn add_file(
         &mut self,
         check: &Check<'_>,
@@ -122,7 +124,8 @@ impl Scan {
     }
 }
 
-/// Reads all of the partition, and reduces its files to what is sound. Also says what is lost, if anything.
+/// Reads a whole damaged partition, and reduces `partition.files` to their intact parts. Returns what is readable, and a
+/// description of the loss, if any.
 pub(super) fn salvage(
     check: &Check<'_>,
     (number, partition): (i32, &mut Partition),

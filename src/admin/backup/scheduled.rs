@@ -1,7 +1,8 @@
-//! Backups that a broker takes into `CLUSTER_ID/backups` in the bucket of tiered storage.
+//! Scheduled backups, which a broker writes to `CLUSTER_ID/backups` in the tiered storage bucket.
 //!
-//! They refer to the uploaded records, and copy only the rest. The roots are noted before the cut, and hold only
-//! transactions that have ended. So the cut has all of those too. What cannot be read is left out and named.
+//! They reference the records that are already tiered, and copy only the rest. The roots of the tiered objects are pinned
+//! before the cut is taken and cover only finished transactions, so all those transactions are inside the cut. Partitions
+//! that cannot be read are left out, and listed in the manifest.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,27 +25,29 @@ use crate::service::cluster::{BrokerAccess, ClusterService};
 use crate::storage::remote::{BACKUPS, NOTING_MAX, PINS, PinName, Pins};
 use crate::types::{ClusterId, TimestampMs, TopicIdPartition, Uuid, random, time};
 
-/// How long a partition may be without a leader: one interval, within these bounds.
+/// The lower bound on how long a scheduled backup waits for a partition without a leader. The wait is one backup interval,
+/// clamped to this and `DEADLINE_MAX`.
 const DEADLINE_MIN: Duration = Duration::from_secs(10);
 const DEADLINE_MAX: Duration = Duration::from_secs(30);
-/// The interval after an incomplete generation, unless the usual one is shorter.
+/// The time until the next backup after an incomplete generation, unless the configured interval is shorter.
 const INCOMPLETE_INTERVAL: Duration = Duration::from_mins(10);
 
 pub(super) const UNAUTHENTICATED: &str =
     "ACLs apply to scheduled backups unless the inter-broker listener authenticates nodes";
 
-/// Takes a backup if one is due. It blocks.
+/// One run of the backup scheduler, which takes a backup if one is due. Running it blocks the thread.
 pub(crate) struct Attempt {
     pub(crate) schedule: Schedule,
     pub(crate) broker: Arc<Broker>,
     pub(crate) service: Service,
     pub(crate) access: Arc<BrokerAccess>,
     pub(crate) interrupt: Interrupt,
-    /// `node.memory.bytes`.
+    /// The value of `node.memory.bytes`, which limits the backup's buffers.
     pub(crate) memory_bytes: u64,
-    /// It only finds the newest backup, so that its age is known while the next one is taken.
+    /// True for the scheduler's first attempt. That one only looks up the newest backup, so that its age is known while
+    /// the next one is taken.
     pub(crate) is_first: bool,
-    /// As in the last outcome.
+    /// True if the previous attempt found the existing backups damaged. This attempt then copies everything again.
     pub(crate) is_damaged: bool,
 }
 
@@ -52,18 +55,19 @@ pub(crate) struct Attempt {
 pub(crate) struct Outcome {
     /// The newest complete generation, and the time of its cut.
     pub(crate) newest: Option<(u32, TimestampMs)>,
-    /// The last generation, or why it was not written.
+    /// The summary of the latest generation, or the error that kept it from being written.
     pub(crate) last: Option<std::result::Result<Summary, String>>,
-    /// Bytes, if a generation was written.
+    /// The bytes copied, if this attempt wrote a generation.
     pub(crate) copied: Option<u64>,
-    /// `None` after a failure.
+    /// The time until the next backup is due. `None` after a failure.
     pub(crate) due_in: Option<Duration>,
-    /// The next backup must not build on the earlier ones.
+    /// True if the existing backups are damaged, so that the next backup must not reuse their files.
     pub(crate) is_damaged: bool,
 }
 
 impl Summary {
-    /// What an operator must know about the last generation, in words and for conditions.
+    /// The problems of this generation: as a message for the operator, and as a `Shortfall` for health conditions. The
+    /// latter is `None` if the generation is incomplete but names no partition, which counts as a failure.
     pub(crate) fn shortfall(&self) -> (Option<String>, Option<Shortfall>) {
         let kept = self.forgotten.iter().map(ToString::to_string);
         let text = self.problem.iter().cloned().chain(kept).reduce(|all, it| all + "; " + &it);
@@ -115,7 +119,8 @@ impl Attempt {
         outcome
     }
 
-    /// The last generation, and the newest complete one. Only the first attempt looks further back for that.
+    /// Returns the latest generation, and the number and time of the newest complete one. Only the first attempt searches
+    /// older generations for a complete one.
     fn survey(&self, location: &Location) -> Option<(Summary, Option<(u32, TimestampMs)>)> {
         let store = Store::open_for(location, None, Duration::ZERO).ok()?;
         let mut manifests =
@@ -127,7 +132,8 @@ impl Attempt {
         Some((last.summary(), newest))
     }
 
-    /// A backup from the future is one of a clock that was wrong.
+    /// The time until the backup after `last` is due. A backup dated in the future was taken with a wrong clock, so its
+    /// distance from now counts as its age.
     fn due_in(&self, last: &Summary) -> Duration {
         let age = Duration::from_millis(time::wall_ms().abs_diff(last.taken_ms));
         let limit = if last.problem.is_some() { INCOMPLETE_INTERVAL } else { Duration::MAX };
@@ -165,7 +171,7 @@ impl Attempt {
     }
 }
 
-/// The broker that takes a scheduled backup, and the mark of its bucket.
+/// The context of a scheduled backup: the broker that takes it, and the id of the cluster's identity mark in the bucket.
 #[derive(Debug)]
 pub struct Scheduler {
     broker: Arc<Broker>,
@@ -185,7 +191,8 @@ impl Scheduler {
         pin(store, &self.broker).await.inspect_err(|_| _ = store.release_pins())
     }
 
-    /// Adds what the generation lacks to its manifest, and writes it.
+    /// Completes the manifest with damaged objects and any detected metadata rollback, commits the generation, and records
+    /// it in the cluster metadata.
     pub(super) async fn commit(
         &self,
         store: &mut Store,
@@ -220,7 +227,8 @@ impl Scheduler {
         self.broker.note_backup(manifest.generation).await.map_err(|it| Error::Refused(it.message))
     }
 
-    /// The partitions with an object that is not listed, or that their leader has found corrupt.
+    /// Returns a gap for each partition with a tiered object that is missing from the bucket, or that its
+    /// leader has found corrupt.
     fn find_damage(&self, store: &Store, manifest: &Manifest) -> Result<Vec<Gap>> {
         let (known, mut gaps) = (self.broker.image().rows::<DamagedObjects>(), Vec::new());
         let found = store.objects()?.find(manifest.roots().collect())?;
@@ -245,7 +253,7 @@ async fn rows(broker: &Broker) -> Result<(Pins, Uuid)> {
     broker.rows_to_pin().await.map_err(|refusal| Error::Refused(refusal.message))
 }
 
-/// Fails if the generations are those of an earlier cluster with this id, which the new ones would push out.
+/// Fails if the store has generations of an earlier cluster with the same cluster id, because new backups would prune them.
 fn check_mark(store: &Store, mark: Uuid) -> Result<()> {
     let mark = mark.to_string();
     for generation in store.generations() {
@@ -263,7 +271,7 @@ fn check_mark(store: &Store, mark: Uuid) -> Result<()> {
     Ok(())
 }
 
-/// Keeps the current objects of tiered storage for the next generation.
+/// Pins the current tiered storage objects, so that they are not deleted while the next generation refers to them.
 async fn pin(store: &Store, broker: &Broker) -> Result<Pins> {
     store.release_pins()?;
     let (name, began) =
@@ -279,7 +287,8 @@ async fn pin(store: &Store, broker: &Broker) -> Result<Pins> {
     Ok(pins)
 }
 
-/// The scheduled backups below `remote.storage.url`, or below the folder of a cluster in it. `names` are those at the top.
+/// Finds the folder of scheduled backups below `location`, which is `remote.storage.url` or a cluster's folder in it.
+/// `names` are the entries of `location`. If several clusters have backups, those of cluster `target` are ignored.
 pub(super) fn find(
     location: &Location,
     medium: &dyn Medium,

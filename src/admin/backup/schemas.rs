@@ -1,4 +1,5 @@
-//! What backups and restores check for the schema registry, whose ids are in the records of other topics.
+//! Checks that protect the schema registry in backups and restores. The records of other topics
+//! depend on its schema ids.
 
 use kontiki_schemas::registry::{Call, Failure};
 
@@ -22,7 +23,7 @@ pub(super) fn warn_if_left_out(selection: &Selection, names: &[&str]) -> Option<
     })
 }
 
-/// Refuses a restore that would have to change the topic of a registry that is in use.
+/// Fails if the restore includes `_schemas` and the target's schema registry already uses that topic.
 pub(super) async fn check_unused(
     admin: &Admin,
     manifest: &Manifest,
@@ -46,7 +47,8 @@ pub(super) async fn check_unused(
     }
 }
 
-/// `--config` applies to every topic.
+/// Fails if `--config cleanup.policy` would let retention delete schemas: the override applies to every
+/// topic, including `_schemas`.
 pub(super) async fn check_policy(
     admin: &Admin,
     manifest: &Manifest,

@@ -27,10 +27,11 @@ impl Part {
     }
 }
 
-/// A pattern is a topic name, or a prefix followed by `*`.
+/// The topics and other parts that a backup or restore covers. A topic pattern is a name, or a
+/// prefix followed by `*`.
 #[derive(Debug, Clone, Default)]
 pub struct Selection {
-    /// Empty for all topics.
+    /// Patterns of the topics to include. If empty, all topics are included.
     pub topics: Vec<String>,
     pub excluded: Vec<String>,
     pub skipped: Vec<Part>,
@@ -46,7 +47,7 @@ impl Selection {
         (self.topics.is_empty() || any(&self.topics)) && !any(&self.excluded)
     }
 
-    /// The prefixes of its patterns, wanted or excluded.
+    /// The prefixes of all include and exclude patterns that end in `*`.
     pub(super) fn prefixes(&self) -> Vec<&str> {
         self.topics.iter().chain(&self.excluded).filter_map(|it| it.strip_suffix('*')).collect()
     }
@@ -55,7 +56,8 @@ impl Selection {
         !self.skipped.contains(&part)
     }
 
-    /// Refuses a wanted pattern that matches none of `names`, and warns of such an excluded one.
+    /// Fails if an include pattern matches none of the topic `names`. Returns a warning for each
+    /// exclude pattern that matches none.
     pub(super) fn check(&self, names: &[&str], place: &str) -> Result<Vec<String>> {
         let is_unused = |pattern: &&String| !names.iter().any(|name| matches(pattern, name));
         if let Some(pattern) = self.topics.iter().find(is_unused) {

@@ -13,7 +13,8 @@ use crate::protocol::native::ConfigView;
 use crate::types::settings::is_listener_store;
 use crate::types::{ConfigResource, NodeId};
 
-/// The topic configs that delete records, with the values under which nothing is deleted but the log start can move.
+/// The topic configs that delete records, each with a value that deletes nothing but still lets the log
+/// start offset be advanced.
 pub(super) use crate::metadata::config::schemas::KEEP_ALL;
 
 fn from_source<'a>(configs: impl IntoIterator<Item = &'a ConfigView>, source: &str) -> Configs {
@@ -83,7 +84,7 @@ pub(super) async fn read(
     Ok(settings)
 }
 
-/// A topic's own configs and all its effective ones; `None` if it no longer exists.
+/// Returns the configs set on the topic, and all its effective configs. `None` if the topic no longer exists.
 pub(super) async fn of_topic(admin: &Admin, name: &str) -> Result<Option<(Configs, Described)>> {
     let all = match describe(admin, ConfigResource::Topic(name.into())).await {
         Err(Error::Cluster(error)) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
@@ -101,7 +102,8 @@ pub(super) async fn of_group(admin: &Admin, name: &str) -> Result<Configs> {
     Ok(from_source(&admin.describe_configs(ConfigResource::Group(name.into())).await?, "group"))
 }
 
-/// Validates the settings against the target, and removes those that it cannot take.
+/// Validates the backup's broker configs, ACLs and quotas against the target cluster. Broker configs that the target
+/// cannot accept are removed with a warning.
 pub(super) async fn adapt(
     admin: &Admin,
     limit: RequestLimit,
@@ -156,7 +158,7 @@ fn text_size((key, operation): &Operation) -> usize {
     key.len() + if let ConfigOperation::Set(value) = operation { value.len() } else { 0 }
 }
 
-/// Returns the refusal if a config is invalid.
+/// Alters or only validates configs. An `InvalidConfig` error is returned as `Ok(Some(error))`.
 async fn try_alter(
     admin: &Admin,
     resource: &ConfigResource,
@@ -169,7 +171,7 @@ async fn try_alter(
     }
 }
 
-/// Returns a warning for each config that it removes.
+/// Removes from `configs` those that the target rejects as invalid for `resource`, and returns a warning for each.
 pub(super) async fn keep_valid(
     admin: &Admin,
     limit: RequestLimit,
@@ -205,7 +207,8 @@ pub(super) async fn keep_valid(
     Ok(warnings)
 }
 
-/// Sets `num.io.threads` apart: one change may at most halve or double it.
+/// Splits `configs` into the operations for all other keys, and the value of `num.io.threads`. That value is set in
+/// steps, because one change may at most halve or double it.
 fn without_threads(configs: &Configs) -> (Vec<Operation>, Option<usize>) {
     let threads = configs.get(IO_THREADS).and_then(|it| it.parse().ok()).filter(|it| *it > 0);
     let mut operations = to_operations(configs);
@@ -217,7 +220,8 @@ fn set_threads(count: usize) -> Vec<Operation> {
     vec![(IO_THREADS.to_owned(), ConfigOperation::Set(count.to_string()))]
 }
 
-/// A thread count that the target takes now, or else its refusal of `wanted`.
+/// Finds a `num.io.threads` value that the target accepts as the first step towards `wanted`. If there is none, the
+/// inner error is the target's rejection of `wanted`.
 async fn first_thread_step(
     admin: &Admin,
     resource: &ConfigResource,
@@ -267,7 +271,8 @@ pub(super) async fn write_broker_configs(
     Ok(())
 }
 
-/// Comes last: quotas would slow the restore, and ACLs may take its permissions away.
+/// Restores quotas and ACLs. This is the last step, because quotas would slow the restore, and ACLs could
+/// revoke its permissions.
 pub(super) async fn write_quotas_and_acls(
     admin: &Admin,
     limit: RequestLimit,

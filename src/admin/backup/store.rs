@@ -5,7 +5,7 @@
 //! manifest-N        generation N
 //! manifest-N.new    in a bucket: the manifest may still arrive, so no other backup takes its number
 //! data/N/M.log      batches that generation N copied; later generations refer to them
-//! pins/             of scheduled backups: what keeps the objects of tiered storage that they refer to
+//! pins/             scheduled backups only: protects the tiered objects that they refer to from deletion
 //! lock, locks/      exclusive for a backup, shared for readers
 //! ```
 //! Every path is built from numbers, never from a name. Only files with these names are ever removed.
@@ -30,7 +30,7 @@ use crate::storage::remote::{PINS, PinName};
 use crate::types::time;
 
 pub(super) const INDEX: &str = "kontiki-backup";
-/// How long a reader waits for a scheduled backup.
+/// How long to wait for the lock while a scheduled backup holds it.
 pub(super) const PATIENCE: Duration = Duration::from_mins(1);
 const LOCK_POLL: Duration = Duration::from_millis(100);
 const NEW_INDEX: &str = "kontiki-backup.new";
@@ -41,38 +41,39 @@ const REPAIR_ADVICE: &str = "`kontiki backup repair` rebuilds this index";
 
 #[derive(Debug, Serialize)]
 pub struct Repair {
-    /// Those that the rebuilt index names.
+    /// The generations that the rebuilt index lists.
     pub generations: Vec<u32>,
-    /// The old index was missing, damaged or different.
+    /// True if the old index was missing, damaged or different from the rebuilt one.
     pub needed: bool,
-    /// False in a dry run.
+    /// True if a new index was written; false in a dry run, or if no repair was needed.
     pub repaired: bool,
     pub warnings: Vec<String>,
 }
 
-/// A locked backup.
+/// An open, locked backup location, through which its index, manifests and data files are read and written.
 #[derive(Debug)]
 pub(super) struct Store {
     location: Location,
     medium: Box<dyn Medium>,
     objects: OnceCell<Objects>,
     index: Index,
-    /// Above every generation that the index or a manifest's name has, so that no manifest is overwritten.
+    /// The number of the next generation. It is above every number in the index or in a manifest's file name, so that no
+    /// manifest is overwritten.
     next_generation: u32,
-    /// The manifests that were there when it was opened.
+    /// The generations whose manifest files existed when the store was opened.
     present: BTreeSet<u32>,
-    /// Of the next data file, once the generation being written has one.
+    /// The number of the next data file. `None` until the generation being written has its first file.
     next_number: Cell<Option<u32>>,
 }
 
 impl Store {
-    /// For reading. Works on read-only media.
+    /// Opens a backup for reading. Works on read-only media.
     pub(super) fn open(location: &Location) -> Result<Self> {
         Self::open_for(location, None, PATIENCE)
     }
 
-    /// In the bucket of tiered storage, it finds the scheduled backups, and prefers those of a cluster other than `target`.
-    /// It waits for `patience` while one of them is written.
+    /// Opens a backup for reading. If `location` is a tiered storage bucket, it opens the scheduled backups in it,
+    /// preferring those of a cluster other than `target`. Waits up to `patience` while a scheduled backup is being written.
     pub(super) fn open_for(
         location: &Location,
         target: Option<&str>,
@@ -132,7 +133,8 @@ impl Store {
         })
     }
 
-    /// Adds the generations that are newer than the index, in memory. Returns whether there were any.
+    /// Adds the generations whose manifests are newer than the index to the in-memory index. Returns
+    /// true if there were any.
     fn catch_up(&mut self) -> Result<bool> {
         let names = self.medium.names("")?;
         let present: BTreeSet<_> = names.iter().filter_map(|name| manifest_number(name)).collect();
@@ -153,7 +155,7 @@ impl Store {
         Ok(true)
     }
 
-    /// For a new generation of this cluster. Removes what an interrupted backup left.
+    /// Opens a backup to write a new generation of cluster `cluster_id`. Removes the files that an interrupted backup left.
     pub(super) fn open_to_write(location: &Location, cluster_id: &str) -> Result<Self> {
         let mut store = Self::new(location)?;
         let (names, dir) = (store.medium.names("")?, store.medium.root().to_owned());
@@ -193,7 +195,8 @@ impl Store {
         Ok(store)
     }
 
-    /// Call it after damage was found. A reader in a bucket can be without its lock, while a backup prunes.
+    /// Fails if generations were removed since the store was opened. Call it before reporting damage: a reader of a bucket
+    /// may hold no lock, so a concurrent backup can prune the files that it reads.
     pub(super) fn check_not_pruned(&self) -> Result<()> {
         if self.present.is_subset(&self.manifests()?) {
             return Ok(());
@@ -204,7 +207,8 @@ impl Store {
         )))
     }
 
-    /// The error to report for one that a reader has met.
+    /// Replaces a `Damaged` error by a request to retry if generations were pruned during the read. Other
+    /// errors are unchanged.
     pub(super) fn explain(&self, error: Error) -> Error {
         match error {
             Error::Damaged(_) => self.check_not_pruned().err().unwrap_or(error),
@@ -212,7 +216,7 @@ impl Store {
         }
     }
 
-    /// The bucket of tiered storage around a scheduled backup.
+    /// The objects of the tiered storage bucket that contains this scheduled backup.
     pub(super) fn objects(&self) -> Result<&Objects> {
         if let Some(objects) = self.objects.get() {
             return Ok(objects);
@@ -236,14 +240,14 @@ impl Store {
         Ok(self.medium.names("")?.contains(PINS))
     }
 
-    /// One of the two files of a pin.
+    /// Durably writes one of the two files of a pin, which protects a generation's tiered objects from deletion.
     pub(super) fn write_pin(&self, name: &str, bytes: Vec<u8>) -> Result<()> {
         self.medium.create_folder(PINS)?;
         self.medium.replace(&format!("{PINS}/{name}"), NEW_MANIFEST, bytes)?;
         self.medium.sync(&[PINS.to_owned()])
     }
 
-    /// Removes the pins of the generations that are gone, or will never be.
+    /// Removes the pins of generations that were pruned or will never be committed.
     pub(super) fn release_pins(&self) -> Result<()> {
         let mut kept = BTreeSet::from_iter(claims(&self.medium.names("")?));
         kept.extend(self.manifests()?);
@@ -261,7 +265,7 @@ impl Store {
         self.next_generation
     }
 
-    /// The given generation if it exists, else an error; the newest by default.
+    /// Returns the requested generation, or the newest if `generation` is `None`. Fails if it does not exist.
     pub(super) fn choose(&self, generation: Option<u32>) -> Result<u32> {
         let dir = self.medium.root().display();
         match (generation, self.generations().last()) {
@@ -284,7 +288,7 @@ impl Store {
         Ok(manifest)
     }
 
-    /// `None` if it is missing or damaged.
+    /// The manifest of `generation`, or `None` if it is missing or damaged.
     pub(super) fn find_manifest(&self, generation: u32) -> Result<Option<Manifest>> {
         undamaged(self.manifest(generation))
     }
@@ -322,7 +326,7 @@ impl Store {
         self.medium.root().join(data_name(file))
     }
 
-    /// The first of the files that does not exist with its size. Reads none.
+    /// The first of `files` that is missing or has the wrong size. File contents are not read.
     pub(super) fn find_lost<'a>(
         &self,
         files: impl IntoIterator<Item = &'a DataFile>,
@@ -335,7 +339,7 @@ impl Store {
         Ok(None)
     }
 
-    /// With the size that it has now.
+    /// Opens a data file, and returns a reader and the file's actual size.
     pub(super) fn open_file(&self, file: &DataFile) -> Result<(Box<dyn Read>, u64)> {
         self.medium.open(&data_name(file))
     }
@@ -355,12 +359,12 @@ impl Store {
         self.medium.append(&data_name(file), bytes)
     }
 
-    /// Of a file that this backup has appended to.
+    /// Returns true if more can be appended to `file`, which must be a file that this backup has appended to.
     pub(super) fn takes_more(&self, file: &DataFile) -> bool {
         self.medium.takes_more(&data_name(file), file.size)
     }
 
-    /// Makes the next generation durable, then visible.
+    /// Commits a generation: makes its data files durable, then publishes its manifest and the new index.
     pub(super) fn commit(&mut self, manifest: &Manifest) -> Result<()> {
         let generation = manifest.generation;
         let own = manifest.files().filter(|it| it.generation == generation);
@@ -388,7 +392,8 @@ impl Store {
         Ok(())
     }
 
-    /// Once the index is above them, with the files of those whose manifest never came.
+    /// Removes the `manifest-N.new` files that reserve generation numbers, and the data of reserved generations whose
+    /// manifest never arrived. Call it once the index has a higher generation.
     fn remove_claims(&mut self) -> Result<()> {
         let claimed: Vec<_> = claims(&self.medium.names("")?).collect();
         if claimed.iter().any(|it| !self.generations().contains(it)) {
@@ -405,7 +410,7 @@ impl Store {
         Ok(())
     }
 
-    /// Removes the files of the next generation.
+    /// Removes the files of the generation that has not been committed yet.
     pub(super) fn discard_unfinished(&self) -> Result<()> {
         let generation = self.next_generation();
         self.medium.end_appends(&[])?;
@@ -495,7 +500,7 @@ fn missing_index(dir: &Path) -> Error {
     Error::damaged(&dir.join(INDEX), format_args!("it is missing; {REPAIR_ADVICE}"))
 }
 
-/// `None` for damage. Other errors pass.
+/// Maps a `Damaged` error to `Ok(None)`. Other errors are returned unchanged.
 pub(super) fn undamaged<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(Error::Damaged(_)) => Ok(None),
@@ -527,7 +532,7 @@ fn file_ids(manifest: &Manifest) -> impl Iterator<Item = (u32, u32)> {
     manifest.files().map(|file| (file.generation, file.number))
 }
 
-/// Only the spelling that this module writes.
+/// Parses a number in a file name. Accepts only the form that this module writes, without a sign or leading zeros.
 fn number(text: &str) -> Option<u32> {
     text.parse().ok().filter(|number: &u32| number.to_string() == text)
 }

@@ -1,4 +1,4 @@
-//! The index and the generations of a backup in a directory.
+//! Tests of the index and the generations of a backup in a directory.
 
 use std::fs;
 

@@ -35,12 +35,13 @@ impl FileReader {
         Ok(Self { path, input, left: file.size, hasher: Box::default(), checksum })
     }
 
-    /// Of the batches that were read.
+    /// The checksum of the batches that have been read so far.
     pub(super) fn checksum(&self) -> String {
         format_checksum(self.hasher.digest())
     }
 
-    /// `None` at the end, once the checksum of the whole file has matched.
+    /// Reads and verifies the next batch. Returns `None` at the end of the file, once the file's
+    /// checksum has matched.
     pub(super) fn next_batch(&mut self) -> Result<Option<(BatchHeader, Vec<u8>)>> {
         let path = &self.path;
         if self.left == 0 {
@@ -66,7 +67,7 @@ impl FileReader {
     }
 }
 
-/// Returns the size of the largest batch.
+/// Reads and verifies a whole data file. Returns the size of its largest batch.
 pub(super) fn check_file(store: &Store, file: &DataFile, observer: &dyn Observer) -> Result<usize> {
     let (mut reader, mut largest) = (FileReader::open(store, file)?, 0);
     while let Some((header, _)) = reader.next_batch()? {
@@ -78,7 +79,7 @@ pub(super) fn check_file(store: &Store, file: &DataFile, observer: &dyn Observer
 
 #[derive(Debug, Default, Serialize)]
 pub struct Listing {
-    /// Those whose manifest is readable, oldest first.
+    /// The generations whose manifest is readable, oldest first.
     pub generations: Vec<Summary>,
     pub problems: Vec<String>,
 }
@@ -87,14 +88,16 @@ pub struct Listing {
 pub struct Verification {
     pub intact: Vec<u32>,
     pub damaged: Vec<u32>,
-    /// Not damaged, but written without a part of the cluster.
+    /// The generations that are not damaged, but lack data that could not be read
+    /// when they were taken.
     pub incomplete: Vec<u32>,
     pub files: usize,
     pub size: u64,
     pub problems: Vec<String>,
 }
 
-/// Records damage in `problems`, and passes other errors on.
+/// Appends a `Damaged` error to `problems` and returns `Ok(None)`. Other errors
+/// are returned unchanged.
 fn note<T>(result: Result<T>, problems: &mut Vec<String>) -> Result<Option<T>> {
     match result {
         Err(Error::Damaged(problem)) => {
@@ -105,7 +108,7 @@ fn note<T>(result: Result<T>, problems: &mut Vec<String>) -> Result<Option<T>> {
     }
 }
 
-/// Reads only the manifests.
+/// Lists the generations of a backup. Reads only the manifests, and does not verify the data.
 pub fn list(location: &Location) -> Result<Listing> {
     let mut listing = Listing::default();
     let Some(store) = note(Store::open(location), &mut listing.problems)? else {
@@ -121,7 +124,8 @@ pub fn list(location: &Location) -> Result<Listing> {
     Ok(listing)
 }
 
-/// Checks one generation or all. A file that several share is read once.
+/// Verifies all data of one generation, or of all if `generation` is `None`. A file that several
+/// generations share is read once.
 pub fn verify(
     location: &Location,
     generation: Option<u32>,

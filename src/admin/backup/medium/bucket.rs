@@ -1,6 +1,6 @@
 //! A backup in a bucket. Objects cannot grow, so data files are collected in memory and uploaded in the background.
 //!
-//! Invariant: uploads need no lock, because each run numbers its data files from a random start. All else that changes the
+//! Invariant: uploads need no lock, because each run numbers its data files from a random start. Every other change to the
 //! bucket runs under [`Lease::guard`].
 
 use std::cell::RefCell;
@@ -17,11 +17,11 @@ use crate::backup::buffers::Buffers;
 use crate::net::bucket::{self, Bucket, BucketSettings, Interrupt, Pending};
 use crate::types::random;
 
-/// Uploads in flight, above which appends wait.
+/// The most uploads in flight. At this limit, appends wait.
 const UPLOADS_MAX: usize = 16;
-/// Of one GET. A reader holds two.
+/// The bytes that one GET request fetches. A reader holds two such ranges in memory.
 const READ_SIZE: u64 = 8 << 20;
-/// Objects that are deleted under one check of the lock.
+/// The most objects that are deleted after one check that the lock is still held.
 const DELETED_MAX: usize = 256;
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(super) struct InBucket {
     lease: Option<Lease>,
     buffers: Buffers,
     writing: RefCell<Writing>,
-    /// Of the data files, from one listing.
+    /// The cached sizes of the data files, from one listing of the bucket.
     sizes: RefCell<Option<BTreeMap<String, u64>>>,
 }
 
@@ -39,7 +39,7 @@ pub(super) struct InBucket {
 struct Writing {
     collected: BTreeMap<String, Vec<u8>>,
     collected_size: usize,
-    /// With their names and sizes, oldest first.
+    /// The uploads in flight, oldest first, each with its object name and size.
     uploads: VecDeque<(Pending<()>, String, usize)>,
 }
 
@@ -202,7 +202,7 @@ impl Medium for InBucket {
     }
 }
 
-/// Reads an object in parts, one ahead.
+/// Reads an object in ranges, and prefetches the next range.
 struct Reader {
     bucket: Arc<Bucket>,
     name: String,

@@ -16,7 +16,8 @@ use crate::storage::remote::IDENTITY;
 use crate::types::{FileLock, Uuid};
 
 pub(super) const LOCK: &str = "lock";
-/// Retention frees space in a backup by whole files.
+/// The size at which a new data file is started. It is bounded because retention frees space in a backup
+/// only by whole files.
 const FILE_SIZE_MAX: u64 = 256 << 20;
 const WRITE: OFlags = OFlags::WRONLY.union(OFlags::CREATE);
 
@@ -34,7 +35,8 @@ impl Directory {
         Ok(Self { root: root.to_owned(), dir: dir.into(), lock: None })
     }
 
-    /// Creates it if it is missing. Fails unless its parent has the mark.
+    /// Opens the backup directory `root`, creating it if necessary. Fails unless the parent directory has the
+    /// cluster's identity file `mark`.
     pub(super) fn beside(root: &Path, mark: Uuid) -> Result<Self> {
         let parent = Self::open(root.parent().unwrap_or(root))?;
         let mark = format!("{IDENTITY}/{mark}");
@@ -145,7 +147,7 @@ impl Medium for Directory {
         0
     }
 
-    /// Holds no descriptor between appends, because there is a file for each partition.
+    /// Opens the file anew for each append, because a descriptor per partition could exceed the open file limit.
     fn append(&self, name: &str, bytes: &[u8]) -> Result<()> {
         let path = self.path(name);
         let written =

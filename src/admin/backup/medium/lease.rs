@@ -1,10 +1,12 @@
-//! The lock of a backup in a bucket. It needs consistent listings, but no conditional writes and no agreeing clocks.
+//! The lock of a backup in a bucket. It needs consistent listings, but neither conditional writes nor
+//! synchronized clocks.
 //!
-//! A command writes an object of its own into `locks/`, and then lists them: of two that compete, at least one sees the
-//! other. It writes the object again while it runs. Others ignore it once the store's clock shows it to be [`STALE`].
-//! The object is empty; a command that cannot delete it releases it by giving it content.
+//! A command writes its own lock object into `locks/`, and then lists that folder: of two competing commands, at
+//! least one sees the other. The holder rewrites its object while it runs. Other commands ignore an object that is
+//! older than [`STALE`] by the store's clock. The object is empty; a command that cannot delete it releases the lock
+//! by giving it content.
 //!
-//! Invariant: a holder gives up for good before that, after [`VALID`] without a renewal.
+//! Invariant: a holder gives up permanently after [`VALID`] without a renewal, which is before its lock becomes stale.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,14 +27,15 @@ const WRITER: &str = "write-";
 const RENEWAL: Duration = Duration::from_secs(10);
 const VALID: Duration = Duration::from_secs(90);
 const STALE: Duration = Duration::from_mins(2);
-/// For removing the object. It expires in any case.
+/// The timeout for deleting a lock object. If the deletion fails, the lock still expires.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
-/// A lock that is younger may be that of a command which started at the same moment.
+/// A conflicting lock younger than this may belong to a command that started at the same moment, so locking is retried.
 const TIE: Duration = Duration::from_secs(2);
 const ATTEMPTS: usize = 4;
 const PAUSE_MAX_MS: u64 = 500;
 
-/// When the last successful write began. Only the wall clock counts the time in which a machine was suspended.
+/// When the last successful write of the lock object began, by both clocks. Only the wall clock advances while a
+/// machine is suspended.
 #[derive(Debug, Clone, Copy)]
 struct Renewed(Instant, TimestampMs);
 
@@ -56,7 +59,7 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    /// `None` for a reader that may not write.
+    /// Acquires the lock. Returns `None` for a reader that cannot write a lock object, and so proceeds without one.
     pub(super) fn take(
         bucket: &Arc<Bucket>,
         root: &Path,
@@ -79,7 +82,7 @@ impl Lease {
         ))
     }
 
-    /// Or the age of a lock that is in the way.
+    /// Makes one attempt to acquire the lock. The inner error is the age of the oldest conflicting lock.
     fn try_take(
         bucket: &Arc<Bucket>,
         access: Access,
@@ -125,7 +128,8 @@ impl Lease {
         Ok(Ok(lease))
     }
 
-    /// Runs requests that could harm a later holder, only as long as there can be none.
+    /// Runs `requests` only while the lease is valid, and aborts them when it expires, so that they cannot harm
+    /// a later lock holder.
     pub(super) fn guard<F>(&self, requests: impl FnOnce(Objects) -> F) -> Result<(), Error>
     where
         F: Future<Output = Result<(), Error>> + Send + 'static,

@@ -1,4 +1,6 @@
-//! Where a backup's files are kept. Names are relative to the backup, with `/` between folders. Every call blocks.
+//! The storage of a backup's files: a directory or a bucket.
+//!
+//! File names are relative to the backup, with `/` between folders. Every call blocks.
 
 mod bucket;
 mod directory;
@@ -18,24 +20,26 @@ use crate::types::Uuid;
 
 /// The folder of the data files.
 pub(super) const DATA: &str = "data";
-/// What locks leave at the top.
+/// The names of the lock file and the lock folder in a backup's top folder.
 pub(super) const LOCK_NAMES: [&str; 2] = [directory::LOCK, lease::FOLDER];
 
 #[derive(Debug, Clone)]
 pub enum Location {
     Directory(PathBuf),
-    /// In a cluster's folder of tiered storage. It can be opened only while that folder has this mark.
+    /// A directory inside a cluster's tiered storage folder. It can be opened only while that folder has the
+    /// identity mark with this id.
     Marked(PathBuf, Uuid),
     Bucket(Box<BucketSettings>, Interrupt),
 }
 
 impl Location {
-    /// Creates a directory that is missing.
+    /// Creates the backup's directory if it is missing. Does nothing for other kinds of location.
     pub(super) fn create(&self) -> Result<()> {
         if let Self::Directory(path) = self { directory::create(path) } else { Ok(()) }
     }
 
-    /// Keeps writes away from the bare mount point of a directory.
+    /// Makes a directory location require the identity `mark` in its parent, so that nothing is written to the
+    /// bare mount point of an unmounted volume.
     pub(super) fn beside(self, mark: Uuid) -> Self {
         match self {
             Self::Directory(path) => Self::Marked(path, mark),
@@ -54,7 +58,7 @@ impl Location {
         }
     }
 
-    /// With its own name there.
+    /// The parent location, and this location's name within it.
     pub(super) fn parent(&self) -> Option<(Self, String)> {
         match self {
             Self::Directory(path) | Self::Marked(path, _) => {
@@ -84,7 +88,7 @@ impl Location {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Access {
-    /// Shared, and possible without permission to write.
+    /// A shared lock, which can be taken without write permission.
     Read,
     Write,
 }
@@ -92,29 +96,30 @@ pub(super) enum Access {
 pub(super) trait Medium: Debug {
     /// The directory or the URL, for messages.
     fn root(&self) -> &Path;
-    /// Holds until the medium is dropped.
+    /// Locks the backup until the medium is dropped.
     fn lock(&mut self, access: Access) -> Result<()>;
-    /// `""` is the top. Any other folder may be missing.
+    /// Lists the entries of `folder`; `""` is the top folder. Any other folder that is missing counts as empty.
     fn names(&self, folder: &str) -> Result<BTreeSet<String>>;
-    /// A missing file is damage.
+    /// Reads a whole file. A missing file is reported as `Error::Damaged`.
     fn read(&self, name: &str) -> Result<Vec<u8>>;
-    /// Atomic and durable. `draft` is the name of a temporary file, if one is needed.
+    /// Replaces the file `name` atomically and durably. `draft` is the name of a temporary file, if one is needed.
     fn replace(&self, name: &str, draft: &str, bytes: Vec<u8>) -> Result<()>;
-    /// Files of one folder, and the folder if that empties it.
+    /// Removes the files `names` from `folder`, and the folder itself if it is then empty.
     fn remove(&self, folder: &str, names: &[String]) -> Result<()>;
 
-    /// Of a data file; `None` if it is missing.
+    /// The size of a data file in bytes, or `None` if the file is missing.
     fn size(&self, name: &str) -> Result<Option<u64>>;
-    /// A data file, with its size. Errors of the reader are for [`read_error`].
+    /// Opens a data file, and returns a reader and the file's size. Convert the reader's errors
+    /// with [`read_error`].
     fn open(&self, name: &str) -> Result<(Box<dyn Read>, u64)>;
     /// The number of a generation's first data file.
     fn first_number(&self) -> u32;
-    /// The first append creates the data file.
+    /// Appends to a data file. The first append creates the file.
     fn append(&self, name: &str, bytes: &[u8]) -> Result<()>;
-    /// Whether a data file that has got `size` bytes may get more.
+    /// Returns true if more can be appended to the data file `name`, which has `size` bytes so far.
     fn takes_more(&self, name: &str, size: u64) -> bool;
 
-    /// Limits the memory of appends.
+    /// Sets the memory limits for appended data that is not yet stored.
     fn set_buffers(&mut self, _buffers: Buffers) {}
     /// Whether a write can still take effect after it has failed, or after its process has ended.
     fn has_late_writes(&self) -> bool {
@@ -123,7 +128,7 @@ pub(super) trait Medium: Debug {
     fn create_folder(&self, _folder: &str) -> Result<()> {
         Ok(())
     }
-    /// Ends all appends. Data files that are not `needed` may be lost.
+    /// Finishes all appends, and waits until the `needed` data files are written. Other data files may be lost.
     fn end_appends(&self, _needed: &[String]) -> Result<()> {
         Ok(())
     }
@@ -131,11 +136,12 @@ pub(super) trait Medium: Debug {
     fn sync(&self, _names: &[String]) -> Result<()> {
         Ok(())
     }
-    /// Makes the existence of a new backup durable.
+    /// Makes the directory entry of a new backup durable.
     fn sync_root(&self) {}
 }
 
-/// A missing file is damage. One that may not be read, or cannot be reached, is not.
+/// Classifies a read error. Denied access and an unreachable store are plain failures; anything else, such as a
+/// missing file, means that the backup is damaged.
 pub(super) fn read_error(path: &Path, error: io::Error) -> Error {
     match error.kind() {
         ErrorKind::NotFound => Error::damaged(path, "it is missing"),
@@ -144,7 +150,7 @@ pub(super) fn read_error(path: &Path, error: io::Error) -> Error {
     }
 }
 
-/// The refusal of `wanted`.
+/// The error message for a lock of kind `wanted` that conflicts with another command's lock.
 fn in_use(root: &Path, wanted: Access) -> String {
     let root = root.display();
     match wanted {
