@@ -23,7 +23,7 @@ impl Config {
 }
 
 impl Reader<'_> {
-    /// Without authenticators.
+    /// Reads the access settings of the admin listener. The result has no authenticators yet.
     pub(super) fn admin_rules(&mut self, topology: &Topology) -> Access {
         let is_https = strip_https(self.text(ADMIN_LISTENER)).is_some();
         Access {

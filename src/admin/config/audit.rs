@@ -1,4 +1,4 @@
-//! Whether audit events are recorded, and where.
+//! Reads the audit log settings: whether audit events are recorded, and where.
 
 use std::path::Path;
 

@@ -1,6 +1,7 @@
-//! The SASL settings that Bitnami's image derives from its user and password variables.
+//! Derives SASL settings from the user and password environment variables of Bitnami's Kafka image.
 //!
-//! That image has a built-in user and password. They are not assumed here: missing credentials stop the start.
+//! That image also has a built-in user and password. Kontiki does not: without credentials, the
+//! node refuses to start.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use crate::properties::{Entry, Origin};
 use crate::security::sasl::{Authenticator, ENABLED_MECHANISMS, JAAS_CONFIG, Mechanism, jaas};
 use crate::types::listener::SecurityProtocol;
 
-/// The image enables these whether or not a listener uses SASL.
+/// The SASL mechanisms that Bitnami's image enables, whether or not a listener uses SASL.
 pub(super) const MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 
 const CLIENTS: [&str; 2] = ["KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS"];
@@ -28,7 +29,8 @@ pub(super) fn is_credential_variable(name: &str) -> bool {
     [CLIENTS, BROKER, CONTROLLER].as_flattened().contains(&name)
 }
 
-/// Entries for the keys that `entries` does not set. Empty unless a listener uses SASL.
+/// Derives SASL settings from Bitnami's credential `variables`, for the keys that `entries` does not set.
+/// Empty unless a listener uses SASL.
 pub(super) fn sasl_entries(
     variables: &[(String, String)],
     entries: &[Entry],
@@ -105,7 +107,8 @@ fn jaas_entry(mechanism: Mechanism, own: &Users<'_>, others: &[(&str, &str)]) ->
     })
 }
 
-/// The listeners with SASL, each with the variables of its role.
+/// The SASL listeners by name, each with the user and password variables for its role: client,
+/// inter-broker or controller.
 fn sasl_listeners(set: &BTreeMap<String, String>) -> BTreeMap<String, [&'static str; 2]> {
     let items = |key: &str| {
         Vec::from_iter(

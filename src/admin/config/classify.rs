@@ -1,15 +1,15 @@
-//! Decides for one key and value whether it is honoured, has no effect, or stops the start.
+//! Classifies one setting as honoured, accepted without effect, or refused, which prevents the node from starting.
 
 use super::keys::{CONSUMER_ASSIGNORS, CONSUMER_MIGRATION, DATA_DIR, KEYS, Key, TIER_SWITCH};
 use crate::metadata::config::{cluster_def, list_items, topic_def, validate_cluster};
 use crate::types::nearest;
 use crate::types::settings::{self, Kind, Verdict};
 
-/// A value that does not stop the start.
+/// A setting's value that passed validation.
 pub(super) struct Accepted {
-    /// In canonical spelling.
+    /// The value in its canonical spelling.
     pub(super) value: String,
-    /// Why it has no effect, if so.
+    /// The reason why the setting has no effect, or `None` if it is honoured.
     pub(super) no_effect: Option<&'static str>,
 }
 
@@ -26,7 +26,8 @@ pub(super) fn known_names() -> impl Iterator<Item = &'static str> {
     KEYS.iter().map(|key| key.name).chain(of_kafka.filter(|name| !name.contains('*')))
 }
 
-/// What to write instead of an unknown key. A key that `is_set` is not suggested: a second value would replace the first.
+/// Advice for an unknown key, usually the nearest known key. If that key `is_set` already, the advice is to remove the
+/// unknown one, because a second value would replace the first.
 pub(super) fn suggestion(key: &str, is_set: impl Fn(&str) -> bool) -> String {
     if key == "export" || key.starts_with("KAFKA_") || key.starts_with("KONTIKI_") {
         return "variables belong in the environment; a file has keys such as node.id".to_owned();
@@ -49,7 +50,7 @@ pub(super) fn suggestion(key: &str, is_set: impl Fn(&str) -> bool) -> String {
     }
 }
 
-/// The known key nearest to a listener's `MECHANISM.SETTING`.
+/// The known per-listener key nearest to `prefix` + `name`, where `name` has the form `MECHANISM.SETTING`.
 fn with_mechanism(prefix: &str, name: &str) -> Option<String> {
     let (mechanism, setting) = name.split_at(name.find('.')? + 1);
     let mechanism = nearest(mechanism, settings::MECHANISM_PREFIXES)?;
@@ -81,7 +82,8 @@ pub(super) fn classify(key: &str, value: &str) -> Result<Accepted, String> {
     Ok(Accepted { value: super::groups::canonical(key, value)?, no_effect: None })
 }
 
-/// Only respells a value. `Reader` checks it, because some of these keys allow more than Kafka's type.
+/// Normalizes the spelling of a value without validating it. `Reader` validates it, because some of these keys allow
+/// more than Kafka's type.
 fn spell(key: &Key, value: &str) -> String {
     let kind = match (key.name, key.default) {
         (DATA_DIR, _) => return value.to_owned(),

@@ -21,7 +21,7 @@ use crate::types::roles::Roles;
 const DEFAULT_HOME: &str = "kontiki-data";
 
 impl Reader<'_> {
-    /// The home and the log directories.
+    /// Returns the node's home directory, which holds the metadata, and its log directories.
     pub(super) fn directories(&self, node_id: NodeId) -> (PathBuf, Vec<PathBuf>) {
         let data_dir = self.set.get(DATA_DIR).map(PathBuf::from);
         let stated = Some(self.text(METADATA_DIR)).filter(|it| !it.is_empty()).map(PathBuf::from);
@@ -56,7 +56,8 @@ fn metadata_owner(home: &Path) -> Option<Owner> {
     Some(Owner { node_id, cluster_id: cluster_id? })
 }
 
-/// `log_dirs` is not empty.
+/// Chooses the home directory when only `log.dirs` is set: a log directory that has metadata, else the default home if
+/// it belongs to this node, else the first log directory. `log_dirs` must not be empty.
 fn find_home(node_id: NodeId, log_dirs: &[PathBuf]) -> PathBuf {
     if let Some(home) = log_dirs.iter().find(|dir| has_metadata(dir)) {
         return home.clone();
@@ -83,7 +84,7 @@ impl Config {
         self.is_set(METADATA_DIR) && !self.log_dirs.contains(&self.data_dir)
     }
 
-    /// A warning if the bucket of tiered storage is a directory that is not there. A node starts all the same.
+    /// Returns a warning if the tiered storage bucket is a local directory that does not exist. The node still starts.
     #[doc(hidden)]
     pub fn check_bucket_directory(&self) -> Option<String> {
         let Location::Directory(path) = read_bucket(&mut Reader::new(&self.texts))? else {
@@ -94,8 +95,8 @@ impl Config {
         })
     }
 
-    /// Refuses Kafka's directories, and a start that would give an existing node a new identity by mistake. Returns a
-    /// warning if the node gets one.
+    /// Fails if a directory holds Apache Kafka's data, or if an existing node would start with empty metadata by
+    /// mistake. Returns a warning if it starts with empty metadata on purpose.
     #[doc(hidden)]
     pub fn check_directories(&self) -> Result<Option<String>, String> {
         let is_new = !has_metadata(&self.data_dir);
@@ -150,7 +151,8 @@ impl Config {
         ))
     }
 
-    /// Another place with metadata of this node. The working directory may hold that of an unrelated one.
+    /// Finds a directory, other than the configured one, that holds this node's metadata. The default home counts only
+    /// if its owner matches `logs`, because the working directory may hold an unrelated node's metadata.
     fn find_other_home(&self, logs: Option<Owner>) -> Option<&Path> {
         let default = Some(Path::new(DEFAULT_HOME));
         let default = default.filter(|home| logs.is_some() && metadata_owner(home) == logs);
@@ -186,7 +188,8 @@ impl Config {
         ))
     }
 
-    /// The refusals that a start meets when it opens its directories, found without opening them.
+    /// Checks, without opening them, that the metadata and log directories belong to this node and cluster. It reports
+    /// the errors that a start would meet.
     #[doc(hidden)]
     pub fn check_owners(&self) -> Result<(), String> {
         let meta = self.metadata_dir();

@@ -5,17 +5,18 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Resource, getrlimit};
 
-/// Used where the system reports no memory size.
+/// The memory size that is assumed if the system reports none.
 const MEMORY_ASSUMED: u64 = 8 << 30;
 
-/// Thread stacks and buffers that are mapped but mostly untouched. An rlimit counts them; a control group does not.
+/// An allowance for thread stacks and buffers that are mapped but mostly untouched. An rlimit counts them; a
+/// control group does not.
 const MAPPED_UNUSED: u64 = 96 << 20;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Environment {
     pub(super) memory_bytes: u64,
     pub(super) cpus: u64,
-    /// The hard limit, to which a node raises its own.
+    /// The hard limit on open files. A node raises its soft limit to this value.
     pub(super) open_files: u64,
 }
 
@@ -66,7 +67,8 @@ fn control_groups(memberships: &str, mounts: &str) -> Vec<PathBuf> {
     mounts.lines().filter_map(of_mount).flatten().collect()
 }
 
-/// A field of a control file. `None` also for "max" and "-1", which mean unlimited.
+/// The number in field `field` of a control group's file. `None` if it is missing, or is "max" or "-1",
+/// which mean unlimited.
 fn number(group: &Path, file: &str, field: usize) -> Option<u64> {
     fs::read_to_string(group.join(file)).ok()?.split_whitespace().nth(field)?.parse().ok()
 }
@@ -76,7 +78,7 @@ fn memory_limit(groups: &[PathBuf]) -> Option<u64> {
     groups.iter().flat_map(|group| files.map(|file| number(group, file, 0))).flatten().min()
 }
 
-/// In CPUs, rounded up.
+/// The lowest CPU quota of the control groups, in CPUs, rounded up. `None` if none has a quota.
 fn cpu_quota(groups: &[PathBuf]) -> Option<u64> {
     let quotas = groups.iter().filter_map(|group| {
         let v1 = || number(group, "cpu.cfs_quota_us", 0).zip(number(group, "cpu.cfs_period_us", 0));

@@ -6,7 +6,7 @@ use super::{Config, INT_MAX, Reader};
 use crate::metadata::config::{bound_settings, list_items};
 use crate::types::settings;
 
-/// The range of each setting, whatever the others say.
+/// The name, minimum and maximum of each group setting whose range does not depend on other settings.
 const RANGES: &[(&str, i64, i64)] = &[
     ("group.share.delivery.count.limit", 2, 10),
     ("group.share.max.delivery.count.limit", 5, 25),
@@ -45,7 +45,8 @@ const BOUNDED: [&str; 11] = [
     "streams.task.offset.interval.ms",
 ];
 
-/// Respells assignor classes as short names and refuses unknown ones. Other settings pass unchanged.
+/// Normalizes share and streams assignor class names to their short names. Fails on unknown assignors and on
+/// duplicate rack-aware tags. Other settings pass unchanged.
 pub(super) fn canonical(key: &str, value: String) -> Result<String, String> {
     let (name, class) = match key {
         "group.share.assignors" => ("simple", "assignor.SimpleAssignor"),
@@ -98,7 +99,8 @@ impl Reader<'_> {
         self.check_not_above(&default, max.unwrap_or(&default));
     }
 
-    /// The problem starts with a key that the operator set, so that `config check` marks its row.
+    /// Records a problem if setting `lower` is greater than setting `upper`. The message starts with a key that
+    /// the operator set, so that `config check` marks its row.
     fn check_not_above(&mut self, lower: &str, upper: &str) {
         let (low, high) = (self.kafka_number(lower), self.kafka_number(upper));
         if low > high {
@@ -110,7 +112,8 @@ impl Reader<'_> {
         }
     }
 
-    /// The value that was set, whose type is already checked, or Kafka's default.
+    /// The numeric value of setting `name`, or Kafka's default if it is not set. The value's type has
+    /// already been checked.
     fn kafka_number(&self, name: &str) -> i64 {
         let text = self.set.get(name).copied().or_else(|| settings::find_for_key(name)?.default);
         text.and_then(|text| text.parse().ok()).unwrap_or_default()
@@ -118,7 +121,8 @@ impl Reader<'_> {
 }
 
 impl Config {
-    /// Earlier releases started with any assignment interval of consumer groups, so one out of bounds only warns.
+    /// Warns if the assignment interval of consumer groups is out of bounds. It is not an error, because earlier
+    /// releases accepted any value.
     pub(super) fn group_warnings(&self) -> impl Iterator<Item = String> {
         let checked = self.read(|reader| reader.check_bounds("consumer.assignment.interval.ms"));
         let problems = checked.err().into_iter().flat_map(|problems| problems.0);

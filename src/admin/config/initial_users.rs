@@ -21,7 +21,7 @@ type Fields<'a> = BTreeMap<&'a str, &'a str>;
 /// Computes a salted password.
 pub(super) type Hasher = fn(ScramMechanism, &[u8], &[u8], u32) -> SecretBytes;
 
-/// For checks, which need no usable credential.
+/// A `Hasher` that skips the hashing, for validation runs that need no usable credential.
 pub(super) const SKIP_HASHING: Hasher = |_, _, _, _| SecretBytes::default();
 
 impl Reader<'_> {
@@ -33,7 +33,7 @@ impl Reader<'_> {
     }
 }
 
-/// A warning if an initial user has a credential for none of the mechanisms that `is_enabled`.
+/// Returns a warning if an initial user has no credential for any enabled SASL mechanism.
 pub(super) fn unusable(text: &str, is_enabled: impl Fn(&str) -> bool) -> Option<String> {
     let users = parse(text, SKIP_HASHING).ok()?;
     let user = users.iter().find(|it| !it.credentials.iter().any(|it| is_enabled(it.0.name())))?;
@@ -91,7 +91,8 @@ fn take_entry<'a>(text: &mut &'a str) -> Result<(ScramMechanism, Fields<'a>), St
     }
 }
 
-/// The value at the start of `text`, and the rest from the comma or bracket that ends it.
+/// Splits `text` into the field value at its start, and the rest, which begins with the comma or bracket
+/// that ends the value.
 fn split_value(text: &str) -> Option<(&str, &str)> {
     let is_end = |rest: &str| match rest.strip_prefix(']') {
         Some(after) => after.chars().next().is_none_or(is_separator),
@@ -169,7 +170,8 @@ fn number(fields: &Fields<'_>, key: &str, default: u32) -> Result<u32, String> {
     parsed.map_err(|_| format!("{key} must be a whole number"))
 }
 
-/// The controller accepts every user that the parser accepts, and quotes protect any value without a quote.
+/// Fuzz target: every user that the parser accepts passes the controller's check, and any value without a
+/// quote can be quoted.
 #[cfg(any(test, fuzzing))]
 pub(crate) fn fuzz(data: &[u8]) {
     let text = String::from_utf8_lossy(data);

@@ -26,50 +26,53 @@ const ZOOKEEPER: &str = "zookeeper.connect";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamedListener {
-    /// The setting that defines it, for error messages.
+    /// The name of the setting that defines this listener, for error messages.
     pub key: &'static str,
     pub name: ListenerName,
     pub protocol: SecurityProtocol,
-    /// An empty bind host means every interface.
+    /// The bind address and the advertised address. An empty bind host means every interface.
     pub(crate) addresses: Listener,
 }
 
 #[derive(Debug, Clone)]
 pub struct Topology {
     pub roles: Roles,
-    /// Empty on a dedicated controller. Views with one client address per broker show the first.
+    /// The client listeners; empty on a dedicated controller. Views with one client address per broker show the first.
     pub(crate) clients: Vec<NamedListener>,
-    /// Listeners for other nodes only; the first is advertised. Empty if they use the inter-broker listener.
+    /// The listeners that serve only other nodes; the first is advertised. Empty if other nodes use the
+    /// inter-broker listener.
     pub peers: Vec<NamedListener>,
     pub(crate) inter_broker: (ListenerName, SecurityProtocol),
-    /// The first of `controller.listener.names`, which a broker-only node does not have itself.
+    /// The name and protocol of the first of `controller.listener.names`. A broker-only node connects to it,
+    /// but does not bind it.
     pub controller: Option<(ListenerName, SecurityProtocol)>,
     pub(crate) plaintext: Plaintext,
     pub admin: Listener,
-    /// `admin.listener` is unset in a configuration written for Kafka, so another port may replace the default.
+    /// True if the admin listener may fall back to another port than the default, because `admin.listener` is unset in a
+    /// configuration written for Kafka.
     pub(crate) admin_may_move: bool,
-    /// Of the built-in schema registry.
+    /// The listener of the built-in schema registry, if it is enabled.
     pub(crate) registry: Option<Listener>,
     pub(crate) quorum: QuorumSettings,
     /// Warnings about settings that are valid but probably not intended.
     pub notes: Vec<String>,
-    /// The listeners beyond loopback that accept unauthenticated connections.
+    /// The listeners on non-loopback addresses that accept unauthenticated connections.
     pub unauthenticated: Vec<String>,
 }
 
 impl Topology {
-    /// The advertised address of the first client listener with this protocol, or else of the first.
+    /// The advertised address of the first client listener with this protocol, or else of the first client listener.
     pub fn client_address(&self, protocol: SecurityProtocol) -> Option<&HostPort> {
         let fitting = self.clients.iter().find(|it| it.protocol == protocol);
         fitting.or(self.clients.first()).map(|it| &it.addresses.advertised)
     }
 
-    /// Whether a listener for clients or nodes is beyond loopback.
+    /// Returns true if any client or peer listener binds a non-loopback address.
     pub fn is_exposed(&self) -> bool {
         self.clients.iter().chain(&self.peers).any(|it| !is_loopback(&it.addresses.bind.host))
     }
 
-    /// The listeners beyond loopback that take logins without TLS.
+    /// The SASL_PLAINTEXT listeners on non-loopback addresses, as `NAME://HOST:PORT`.
     pub fn unencrypted_logins(&self) -> Vec<String> {
         let exposed = self.clients.iter().chain(&self.peers).filter(|it| {
             it.protocol == SecurityProtocol::SaslPlaintext && !is_loopback(&it.addresses.bind.host)
@@ -82,13 +85,14 @@ impl Topology {
         self.peers.is_empty() && listener.name == self.inter_broker.0
     }
 
-    /// Whether this secured listener accepts plaintext too.
+    /// Returns true if `listener` is the secured controller listener, and `controller.listener.plaintext` lets it
+    /// accept plaintext too.
     pub(crate) fn accepts_plaintext(&self, listener: &ListenerName) -> bool {
         self.plaintext != Plaintext::Refuse
             && self.controller.as_ref().is_some_and(|(name, _)| name == listener)
     }
 
-    /// Where other nodes connect.
+    /// The listener to which other nodes connect.
     pub fn peer(&self) -> &NamedListener {
         let shared = || self.clients.iter().find(|listener| self.is_shared(listener));
         self.peers.first().or_else(shared).expect("every node has a listener for peers")
@@ -112,7 +116,8 @@ impl Topology {
 }
 
 impl Config {
-    /// Addresses that a program changed in the public fields after loading take precedence over the settings.
+    /// Resolves the node's listeners, roles and quorum settings. Addresses that an embedding program changed in `Config`'s
+    /// public fields after loading take precedence over the settings.
     #[doc(hidden)]
     pub fn topology(&self) -> Result<Topology, Problems> {
         let explicit = self.explicit();
@@ -209,7 +214,8 @@ impl<'a> Reader<'a> {
             .any(|key| self.given(key).is_some())
     }
 
-    /// A listener with a setting of its own. `default` replaces the default of that setting.
+    /// Reads a listener that has its own pair of settings, `key` and `advertised_key`. `default` overrides
+    /// the default of `key`.
     fn single_listener(
         &mut self,
         key: &str,
@@ -236,7 +242,8 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Makes an address fit to be advertised: an empty host becomes the machine's name, and a wildcard is a problem.
+    /// Returns the address to advertise: an empty host becomes the machine's name. A wildcard address is
+    /// recorded as a problem.
     fn reachable(&mut self, key: &str, mut address: HostPort) -> HostPort {
         if address.host.is_empty() {
             match address::machine_name() {
@@ -252,7 +259,8 @@ impl<'a> Reader<'a> {
         address
     }
 
-    /// Refuses a controller at the address of one of this node's client listeners. A member has stored the right ones.
+    /// Records a problem if a voter or bootstrap address is that of one of this node's client listeners. A node that
+    /// already belongs to a cluster is exempt, because it has the correct addresses stored.
     fn check_controller_addresses(&mut self, node_id: NodeId, topology: &Topology) {
         let is_same = |one: &HostPort, other: &HostPort| {
             let hosts =

@@ -15,7 +15,8 @@ fn secret_names() -> impl Iterator<Item = &'static str> {
         .chain(["gcs.credentials.json", "azure.account.key", "azure.sas.token"])
 }
 
-/// Why the value of a setting that is no secret must be refused without being shown.
+/// Checks whether the value of a non-secret setting contains a secret. If so, returns an error message that
+/// does not quote the value.
 pub(super) fn in_value(key: &str, value: &str) -> Option<String> {
     let is_assigned =
         |name: &&str| value.split(*name).skip(1).any(|it| it.trim_start().starts_with('='));
@@ -38,7 +39,8 @@ pub(super) fn in_value(key: &str, value: &str) -> Option<String> {
     }
 }
 
-/// Why an unknown key must not be shown. `follows_secret` is about the previous line.
+/// Checks whether an unknown key may be part of a secret. If so, returns an error message that does not quote
+/// the key. `follows_secret` is true if the previous line set a secret.
 pub(super) fn in_key(key: &str, value: &str, follows_secret: bool) -> Option<String> {
     if is_known(key) {
         None

@@ -1,4 +1,5 @@
-//! How this node dials other nodes, and what each of its listeners requires of them.
+//! Security between nodes: the TLS and SASL settings with which this node connects to others, and what its
+//! listeners require of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,17 +20,20 @@ type Explicit = BTreeMap<String, String>;
 #[derive(Debug, Default)]
 pub struct PeerSecurity {
     pub(crate) principals: NodePrincipals,
-    /// As the controller listener's protocol says, whatever `controller.listener.plaintext` is.
+    /// How to connect to controllers according to the controller listener's protocol, ignoring
+    /// `controller.listener.plaintext`.
     pub(crate) to_controllers: Dial,
     dials_plaintext: bool,
     pub(crate) to_brokers: Dial,
-    /// For each client listener, because another broker may have made it the inter-broker listener.
+    /// How to connect to each client listener of other brokers. All are needed, because another broker may use any as
+    /// its inter-broker listener.
     pub(crate) by_listener: BTreeMap<ListenerName, Dial>,
     /// The controller and inter-broker listeners that authenticate.
     pub(crate) listeners: BTreeMap<ListenerName, PeerListener>,
-    /// Other nodes may send replica streams to the inter-broker listener.
+    /// True if other nodes may send replication traffic to the inter-broker listener instead of the
+    /// controller listener.
     pub(crate) serves_diverted: bool,
-    /// A listener takes unauthenticated callers for nodes.
+    /// True if some listener treats unauthenticated callers as cluster nodes.
     pub(crate) is_open: bool,
     pub notes: Vec<String>,
 }
@@ -41,7 +45,8 @@ pub(crate) struct PeerListener {
     pub(crate) host: String,
     pub(crate) accepts_plaintext: bool,
     pub(crate) tls: Option<Arc<Tls>>,
-    /// Not the one that serves clients: it knows no stored users or tokens, and has its own workers.
+    /// The SASL authenticator for other nodes. It is separate from that for clients: it knows no stored users or
+    /// tokens, and has its own workers.
     pub(crate) authenticator: Option<Arc<Authenticator>>,
     pub(crate) own_login: Option<ClientLogin>,
 }
@@ -51,7 +56,8 @@ impl PeerSecurity {
         if self.dials_plaintext { Dial::default() } else { self.to_controllers.clone() }
     }
 
-    /// Whether replication must avoid the controller listener to be encrypted.
+    /// Returns true if replication must use the inter-broker listener, because that has TLS and connections to the
+    /// controller listener do not.
     pub(crate) fn diverts_replication(&self) -> bool {
         self.current_to_controllers().tls.is_none() && self.to_brokers.tls.is_some()
     }
@@ -127,7 +133,8 @@ impl Loader<'_> {
         self.set.get(key).map_or("", |it| it.trim())
     }
 
-    /// This node's login on that listener of other nodes. Only the two that it dials must have one.
+    /// The SASL login that this node uses on the same-named listener of other nodes. Only the controller and
+    /// inter-broker listeners require one.
     fn login(&self, listener: &NamedListener) -> Option<ClientLogin> {
         let named = (listener.name.clone(), listener.protocol);
         if self.topology.controller.as_ref() == Some(&named) {
@@ -145,7 +152,8 @@ impl Loader<'_> {
         NodeSasl::default().login(&self.set, &named, key).ok().flatten()
     }
 
-    /// `None` if it does not authenticate.
+    /// Builds the settings with which `listener` authenticates other nodes. `None` if it uses neither SASL nor
+    /// client certificates.
     fn listener(
         &self,
         listener: &NamedListener,

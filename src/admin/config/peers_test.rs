@@ -1,4 +1,4 @@
-//! Mistakes in the settings for authentication between nodes.
+//! Tests of mistakes in the settings for authentication between nodes.
 
 use super::*;
 
@@ -13,7 +13,8 @@ const BROKER: &str =
 const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// Returns the warnings.
+/// Loads the peer security settings from `BASE` and `parts`, and returns their
+/// warnings, one per line.
 fn load(parts: &[&str]) -> Result<String, Problems> {
     let pairs =
         [BASE].iter().chain(parts).flat_map(|it| it.split('|')).filter_map(|it| it.split_once('='));

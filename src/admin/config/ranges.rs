@@ -15,14 +15,15 @@ impl Reader<'_> {
         self.duration(CONNECTIONS_IDLE)
     }
 
-    /// The controllers' session timeout decides, and a broker-only node has a different file. In Kafka its heartbeat
-    /// may be 2 seconds with nothing set on the controllers; here that would get it fenced again and again.
+    /// Caps the heartbeat interval of a broker-only node, which cannot see the controllers' session timeout. Kafka's
+    /// 2-second interval would get the broker fenced repeatedly under Kontiki's default timeout.
     pub(super) fn limit_heartbeat(&self, interval: Duration) -> Duration {
         let limit = Duration::from_millis(if self.text(PROFILE) == "wan" { 1000 } else { 250 });
         if self.text(ROLES) == "broker" { interval.min(limit) } else { interval }
     }
 
-    /// At -1 Kafka still bounds its queue, by a count of requests. Kontiki keeps its default budget.
+    /// The byte limit for queued requests. A value of 0 or less selects the default limit, because Kafka also keeps
+    /// its queue bounded at -1, by a count of requests.
     pub(super) fn requests_size_max(&mut self) -> usize {
         if self.text(REQUESTS_SIZE).parse::<i64>().is_ok_and(|bytes| bytes <= 0) {
             let memory = self.text(MEMORY).parse().unwrap_or(0);
@@ -42,7 +43,8 @@ impl Reader<'_> {
     }
 }
 
-/// Lengthens a default session that is too short for the heartbeat interval, by the ratio of Kafka's defaults.
+/// Raises a default broker session timeout that is shorter than two heartbeat intervals to 4.5 intervals, as
+/// in Kafka's defaults.
 pub(super) fn fit_session_to_heartbeat(set: &mut BTreeMap<String, String>) {
     let texts = set.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
     let mut reader = Reader::of_given(texts);

@@ -12,12 +12,13 @@ impl<'a> Reader<'a> {
         Self(settings::Reader::new(texts))
     }
 
-    /// Every entry of `set` counts as given.
+    /// A reader that treats every entry of `set` as explicitly configured.
     pub(super) fn of_given(set: BTreeMap<&'a str, &'a str>) -> Self {
         Self(settings::Reader { set, problems: Vec::new() })
     }
 
-    /// The result of `read`, or every problem that it found.
+    /// Runs `read` on a reader over `texts`. Returns its result, or all the
+    /// problems that it recorded.
     pub(super) fn read<T>(
         texts: &'a BTreeMap<String, String>,
         read: impl FnOnce(&mut Self) -> T,

@@ -1,6 +1,8 @@
-//! Turns the sources of a node into a [`Config`], and records what became of each setting.
+//! Builds a node's [`Config`] from its file, environment variables and overrides, and records the
+//! outcome for each setting.
 //!
-//! A start and `kontiki config check` both run this, so they agree. Nothing in a [`Review`] holds a secret.
+//! Node start-up and `kontiki config check` both run this code, so they agree. Nothing in a
+//! [`Review`] holds a secret.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
@@ -21,7 +23,8 @@ const HIDDEN: &str = "[hidden]";
 const BROKER_ID: &str = "broker.id";
 const HOUR_MS: i64 = 3_600_000;
 
-/// Other name, primary name, and the factor between their units. The primary name wins, then the earlier row.
+/// Setting aliases: (alias, primary name, factor from the alias's unit to the primary's). If several are set,
+/// the primary name wins, then the earlier row.
 const ALIASES: [(&str, &str, i64); 9] = [
     (BROKER_ID, NODE_ID, 1),
     ("log.dir", LOG_DIRS, 1),
@@ -36,7 +39,7 @@ const ALIASES: [(&str, &str, i64); 9] = [
 
 #[derive(Debug, Default)]
 pub struct Review {
-    /// One for each assignment, weakest first.
+    /// One row for each assignment of a setting, from lowest to highest precedence.
     pub rows: Vec<Row>,
     pub warnings: Vec<String>,
 }
@@ -44,7 +47,7 @@ pub struct Review {
 #[derive(Debug)]
 pub struct Row {
     pub key: String,
-    /// For display: secrets are hidden, and placeholders are not resolved.
+    /// The value for display: secrets are hidden, and placeholders are not resolved.
     pub value: String,
     pub origin: Origin,
     pub status: Status,
@@ -75,7 +78,8 @@ impl Row {
 }
 
 impl Review {
-    /// Reads files, and changes nothing.
+    /// Loads the configuration from `sources`, and returns it with the review of each setting. Reads
+    /// files, but writes none.
     pub fn of(sources: Sources<'_>) -> (Self, Result<Config, Problems>) {
         let mut review = Self::default();
         let entries = review.gather(sources).map_err(|problem| Problems(vec![problem]));
@@ -216,7 +220,8 @@ impl Review {
         self.rows.iter().rposition(|row| row.key == key && row.status == Status::Honoured)
     }
 
-    /// Two different ids are an error, unless `node.id` comes from a stronger source.
+    /// Refuses a `broker.id` that differs from `node.id`, unless `node.id` comes from a source
+    /// of higher precedence.
     fn compare_ids(&mut self, set: &mut BTreeMap<String, String>) {
         let Some(old) = self.position(BROKER_ID) else { return };
         match self.position(NODE_ID) {
@@ -237,7 +242,8 @@ impl Review {
         set.remove(BROKER_ID);
     }
 
-    /// An empty value that replaces a directory is usually an unset variable in a script.
+    /// Reports an empty directory setting that overrides a non-empty one. The usual cause is an unset
+    /// variable in a script.
     fn check_emptied_directories(&mut self, set: &mut BTreeMap<String, String>) {
         for key in [LOG_DIRS, DATA_DIR, METADATA_DIR, "log.dir"] {
             let Some(at) = self.position(key).filter(|_| !names_directory(&set[key])) else {
@@ -260,7 +266,8 @@ impl Review {
         }
     }
 
-    /// Marks the host and port settings of Kafka before 3.0 that the listener settings leave unused.
+    /// Marks the host and port settings of Kafka before 3.0 as overridden where `listeners` or
+    /// `advertised.listeners` replace them.
     fn mark_replaced_addresses(&mut self, set: &BTreeMap<String, String>) {
         const PAIRS: [(&str, &str); 2] =
             [("host.name", "advertised.host.name"), ("port", "advertised.port")];
@@ -326,7 +333,8 @@ impl Review {
         }
     }
 
-    /// Moves a problem of the form `key=value: reason` to the row of that key. Returns whether there was one.
+    /// Moves a problem of the form `key=value: reason` to the row of that key. Returns false if
+    /// there is no such row.
     fn attribute(&mut self, problem: &str, set: &BTreeMap<String, String>) -> bool {
         let Some((key, rest)) = problem.split_once(['=', ':']) else { return false };
         let (Some(at), Some(value)) = (self.position(key), set.get(key)) else { return false };
@@ -336,7 +344,8 @@ impl Review {
     }
 }
 
-/// Valid syntax that rarely means what its author intended.
+/// Returns a warning if `value` is valid but probably a mistake: it has a trailing comment, quotes or an
+/// unresolved placeholder.
 fn find_doubt(value: &str) -> Option<&'static str> {
     if value.contains(" #") || value.contains("\t#") {
         Some("the text after # is part of the value; a comment needs its own line")
@@ -349,7 +358,8 @@ fn find_doubt(value: &str) -> Option<&'static str> {
     }
 }
 
-/// A URL of a bucket with a user or a query, where keys and tokens go.
+/// Returns true if `value` is a tiered storage URL with user information or a query string, either of which
+/// may hold credentials.
 fn may_have_login(key: &str, value: &str) -> bool {
     let is_of_bucket = key.starts_with("remote.storage.") || key.starts_with("rsm.config.");
     is_of_bucket && value.contains("://") && value.contains(['@', '?'])

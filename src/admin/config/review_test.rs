@@ -1,4 +1,4 @@
-//! Settings as Kafka's operators write them, in files and in variables.
+//! Tests of settings as Kafka operators write them, in files and in environment variables.
 
 use std::fs;
 use std::time::Duration;
@@ -7,7 +7,8 @@ use super::{Config, Problems, Review, Sources, Status, read_properties};
 use crate::types::NodeId;
 use crate::types::settings::{self, Kind, Support};
 
-/// `variables` and `overrides` are `NAME=value`, separated by white space.
+/// Reviews a properties file with content `text`. `variables` and `overrides` are `NAME=value`
+/// pairs, separated by white space.
 fn review(text: &str, variables: &str, overrides: &str) -> (Review, Result<Config, Problems>) {
     let pairs = |text: &str| -> Vec<(String, String)> {
         let pairs = text.split_whitespace().map(|pair| pair.split_once('=').unwrap());

@@ -22,15 +22,16 @@ pub(super) const INTER_BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.pro
 
 type Explicit = BTreeMap<String, String>;
 
-/// Everywhere, `None` means that SASL is not used.
+/// A node's SASL authenticators for its listeners, and its logins to other nodes. In every field, `None`
+/// means that SASL is not used.
 #[derive(Debug, Default)]
 pub struct NodeSasl {
     listeners: BTreeMap<ListenerName, Arc<Authenticator>>,
-    /// Set if the admin listener has its own `sasl.enabled.mechanisms`.
+    /// The admin listener's authenticator, if that listener has its own `sasl.enabled.mechanisms`.
     pub admin: Option<Arc<Authenticator>>,
-    /// For connections to the controller listeners of other nodes.
+    /// The SASL login for connections to the controller listeners of other nodes.
     pub(crate) to_controllers: Option<ClientLogin>,
-    /// For connections to their inter-broker listeners.
+    /// The SASL login for connections to the inter-broker listeners of other nodes.
     pub(crate) to_brokers: Option<ClientLogin>,
     pub(crate) shared: Shared,
     pub notes: Vec<String>,
@@ -65,7 +66,8 @@ impl NodeSasl {
         Ok(())
     }
 
-    /// This node's login on a listener of other nodes. `key` selects the mechanism.
+    /// Loads the SASL login that this node uses on the given listener of other nodes; `None` if the listener
+    /// has no SASL. `key` is the setting that selects the mechanism.
     pub(super) fn login(
         &self,
         set: &Explicit,
@@ -100,7 +102,7 @@ impl NodeSasl {
 }
 
 impl Config {
-    /// Reads the JAAS file, if one is used.
+    /// Loads and validates the node's SASL settings. Reads the JAAS file, if one is used.
     #[doc(hidden)]
     pub fn sasl(&self, topology: &Topology) -> Result<NodeSasl, Problems> {
         let set = self.explicit();
@@ -137,7 +139,7 @@ impl Config {
     }
 }
 
-/// The listeners that this node serves or dials.
+/// The security protocol of each listener that this node serves or connects to.
 fn protocols(topology: &Topology) -> BTreeMap<ListenerName, SecurityProtocol> {
     let served =
         topology.clients.iter().chain(&topology.peers).map(|it| (it.name.clone(), it.protocol));

@@ -1,4 +1,4 @@
-//! SASL settings as operators write them, and their mistakes.
+//! Tests of SASL settings as operators write them, including common mistakes.
 
 use std::fs;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ const BASE: &str = "node.id=1
 const JAAS: &str = "listener.name.out.plain.sasl.jaas.config";
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
-/// `variables` has one `NAME=value` on each line.
+/// Loads the SASL settings from the properties `text` and from `variables`, which has one
+/// `NAME=value` on each line.
 fn load(text: &str, variables: &str) -> Result<NodeSasl, String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, text).unwrap();

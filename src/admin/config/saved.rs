@@ -1,7 +1,8 @@
 //! A local copy of the dynamic settings that a node needs before it can read the metadata: TLS stores, threads and
 //! SASL renewal.
 //!
-//! The metadata is authoritative. The node rewrites the copy once it has caught up, so a stale one lasts only until then.
+//! The metadata is authoritative. The node rewrites the copy once it has caught up, so a stale copy
+//! applies only until then.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,10 +12,11 @@ use super::{Config, Problems};
 use crate::metadata::config::{IO_THREADS, IO_THREADS_MAX, is_renewal_setting};
 use crate::types::roles::Roles;
 
-/// In the metadata directory: a JSON object of strings. Absent if there are no such settings.
+/// The file in the metadata directory that holds the saved dynamic settings, as a JSON object of strings. It is
+/// absent if there are none.
 pub(crate) const SAVED_SETTINGS: &str = "dynamic-settings.json";
 
-/// The dynamic `num.io.threads`, if it is set. The controller accepts no value outside this range.
+/// The dynamic value of `num.io.threads`. `None` if it is unset, or outside the range that the controller accepts.
 pub(crate) fn dynamic_threads(dynamic: &BTreeMap<String, String>) -> Option<usize> {
     dynamic.get(IO_THREADS)?.parse().ok().filter(|count| (1..=IO_THREADS_MAX).contains(count))
 }
@@ -33,7 +35,8 @@ impl Config {
         set
     }
 
-    /// A damaged copy is an error, because the static trust store may accept a CA that was removed since.
+    /// Reads the saved copy of the dynamic settings. A damaged copy is an error, because the static trust store may
+    /// accept a CA that has since been removed.
     pub(crate) fn saved_settings(&self) -> Result<BTreeMap<String, String>, Problems> {
         let path = self.saved_settings_path();
         if !path.exists() {

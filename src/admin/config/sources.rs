@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-/// The inputs of a node, weakest first.
+/// The sources of a node's settings, from lowest to highest precedence.
 #[derive(Default, Clone, Copy)]
 pub struct Sources<'a> {
     pub file: Option<&'a Path>,

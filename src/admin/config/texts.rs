@@ -1,4 +1,5 @@
-//! `Config::texts`: every setting as text, and which of them the operator set. [`super::Settings`] parses them.
+//! Access to `Config::texts`, which holds every setting as text and records which ones the operator set.
+//! [`super::Settings`] parses them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,12 +28,14 @@ impl Config {
         self.texts.get(EXPLICIT).is_some_and(|keys| keys.split(',').any(|set| set == key))
     }
 
-    /// The settings of the operator, secrets included. An old name appears beside its primary name.
+    /// The settings that the operator set explicitly, including secrets. A setting given by an alias
+    /// appears under both names.
     pub(crate) fn explicit(&self) -> BTreeMap<String, String> {
         settings::explicit(&self.texts)
     }
 
-    /// `texts` for config descriptions: with the directory that holds the metadata, however it was chosen.
+    /// The settings to show in config descriptions: `texts`, with the actual home directory in `data.dir` and
+    /// `metadata.log.dir` if those are unset.
     pub(crate) fn described_texts(&self) -> BTreeMap<String, String> {
         let home = std::path::absolute(&self.data_dir).unwrap_or_else(|_| self.data_dir.clone());
         let derived = ["data.dir", "metadata.log.dir"].into_iter().filter(|key| !self.is_set(key));
@@ -41,19 +44,21 @@ impl Config {
         texts
     }
 
-    /// Everything that may be shown: all of [`super::KEYS`] and the other keys that were set, without secrets.
+    /// The settings that are safe to display: all of [`super::KEYS`] and the other keys that were
+    /// set, without secrets.
     #[doc(hidden)]
     pub fn effective(&self) -> BTreeMap<String, String> {
         let is_shown = |key: &str| key != EXPLICIT && !is_secret(key);
         self.texts.clone().into_iter().filter(|(key, _)| is_shown(key)).collect()
     }
 
-    /// Fails only if a program has put invalid values into `texts` after loading.
+    /// Runs `read` on a reader over the settings. Fails only if a program has put invalid values into
+    /// `texts` after loading.
     pub(super) fn read<T>(&self, read: impl FnOnce(&mut Reader<'_>) -> T) -> Result<T, Problems> {
         Reader::read(&self.texts, read).map_err(Problems)
     }
 
-    /// Needed before a node starts.
+    /// The configured log format. It is read separately because logging starts before the node.
     #[doc(hidden)]
     pub fn log_format(&self) -> Result<Format, Problems> {
         self.read(|reader| reader.log_format())

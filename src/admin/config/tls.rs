@@ -20,14 +20,15 @@ const CLIENT_AUTH: &str = "ssl.client.auth";
 
 type Explicit = BTreeMap<String, String>;
 
-/// Everywhere, `None` means plaintext.
+/// A node's TLS contexts for its listeners and for its connections to other nodes. In every field,
+/// `None` means plaintext.
 #[derive(Debug, Default)]
 pub struct NodeTls {
     listeners: BTreeMap<ListenerName, Arc<Tls>>,
     pub admin: Option<Arc<Tls>>,
-    /// For connections to the controller listeners of other nodes.
+    /// The TLS context for connections to the controller listeners of other nodes.
     pub(crate) to_controllers: Option<Arc<Tls>>,
-    /// For connections to their inter-broker listeners.
+    /// The TLS context for connections to the inter-broker listeners of other nodes.
     pub(crate) to_brokers: Option<Arc<Tls>>,
     pub(crate) metrics: Metrics,
     pub notes: Vec<String>,
@@ -42,14 +43,16 @@ impl NodeTls {
         self.listeners.values().chain(&self.admin)
     }
 
-    /// Whether replication must avoid the controller listener to be encrypted.
+    /// Returns true if replication must use the inter-broker listener, because that has TLS and the
+    /// controller listener does not.
     pub(crate) fn diverts_replication(&self) -> bool {
         self.to_controllers.is_none() && self.to_brokers.is_some()
     }
 }
 
 impl Config {
-    /// Reads the key stores and trust stores: those that were set at run time, or else the static ones.
+    /// Loads the node's TLS contexts. Key stores and trust stores that were set dynamically take precedence
+    /// over the static ones.
     #[doc(hidden)]
     pub fn tls(&self, topology: &Topology) -> Result<NodeTls, Problems> {
         let set = self.explicit();
@@ -111,7 +114,8 @@ impl Config {
     }
 }
 
-/// The rest of an admin address that asks for TLS.
+/// Strips the `https://` or `ssl://` scheme from an admin address. `None` if the address has neither, and
+/// so does not use TLS.
 pub(super) fn strip_https(address: &str) -> Option<&str> {
     let (scheme, rest) = address.trim().split_once("://")?;
     ["https", "ssl"].iter().any(|it| it.eq_ignore_ascii_case(scheme)).then_some(rest)
@@ -129,8 +133,8 @@ fn settings(set: &Explicit, listener: &str, usage: Usage) -> Settings {
     Settings::of_listener(listener, usage, |key| set.get(key).map(String::as_str))
 }
 
-/// The listener whose settings are used to dial brokers. Kafka's dedicated controllers never dial brokers, so their files
-/// may not describe the inter-broker listener. The controller listener stands in then.
+/// The listener whose TLS settings are used to connect to brokers. Kafka's dedicated controllers never connect to
+/// brokers, so their files may not describe the inter-broker listener; the controller listener is used in that case.
 fn broker_listener<'a>(
     set: &Explicit,
     topology: &'a Topology,
@@ -148,7 +152,8 @@ fn broker_listener<'a>(
     }
 }
 
-/// A misspelt listener name would leave the listener without its override.
+/// Returns a problem for each per-listener TLS or connection limit setting that names no known listener. With a misspelt
+/// name, the setting would be silently ignored.
 fn unknown_listeners(set: &Explicit, topology: &Topology) -> Vec<String> {
     let mapped = set.get(PROTOCOL_MAP).into_iter().flat_map(|map| list_items(map));
     let mapped = mapped.filter_map(|item| Some(item.split_once(':')?.0.trim()));
@@ -164,7 +169,7 @@ fn unknown_listeners(set: &Explicit, topology: &Topology) -> Vec<String> {
         .collect()
 }
 
-/// Settings that ask for TLS where this node does not use it.
+/// Returns a problem for each setting that asks for TLS where this node does not use it.
 fn contradictions(set: &Explicit, tls: &NodeTls, topology: &Topology) -> Vec<String> {
     let mut problems = Vec::new();
     let mut refuse = |prefix: &str, reason: &str| {
@@ -203,7 +208,8 @@ fn contradictions(set: &Explicit, tls: &NodeTls, topology: &Topology) -> Vec<Str
     problems
 }
 
-/// Listeners whose certificate would fail host name verification, unless their settings turn that off.
+/// Returns a warning for each listener whose certificate does not name its advertised host, unless host name
+/// verification is off.
 fn unnamed_hosts(set: &Explicit, tls: &NodeTls, topology: &Topology) -> Vec<String> {
     let served = topology.clients.iter().chain(&topology.peers);
     let served = served.map(|it| (it.name.as_str(), tls.of(&it.name), &it.addresses));

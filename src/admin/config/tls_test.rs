@@ -1,4 +1,4 @@
-//! Which listeners get TLS, and which combinations of settings stop the start.
+//! Tests which listeners get TLS, and which combinations of settings prevent start-up.
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Settings in environment variables: `KONTIKI_*`, and `KAFKA_*` as the Apache, Confluent and Bitnami images read them.
 //!
-//! Scripts, clients and Kubernetes use the same prefixes, so an unknown name stops the start only when it is clearly
-//! meant as a setting.
+//! Scripts, clients and Kubernetes use the same prefixes, so an unknown name prevents start-up only if it is
+//! clearly meant as a setting.
 
 use std::path::Path;
 
@@ -23,7 +23,8 @@ const KONTIKI: &str = "KONTIKI_";
 /// Where the Apache and Confluent images look for key stores and password files.
 const SECRETS: &str = "/etc/kafka/secrets";
 
-/// Variables of start scripts, of Kontiki's tools and of Kubernetes services. They are skipped without a warning.
+/// Patterns of the environment variables of start scripts, Kontiki's tools and Kubernetes services. They are
+/// skipped without a warning.
 const NOT_SETTINGS: &[&str] = &[
     "KAFKA_OPTS",
     "KAFKA_*_OPTS",
@@ -46,7 +47,8 @@ const NOT_SETTINGS: &[&str] = &[
     "*_PORT_*_UDP*",
 ];
 
-/// Beginnings of keys that only brokers have. Ignoring a misspelt one could leave the node open.
+/// Prefixes of security keys that only brokers have. An unknown key with such a prefix is an error, because ignoring it
+/// could leave the node unprotected.
 const PROTECTIVE: &[&str] = &[
     "listener.name.",
     "listener.security.",
@@ -59,7 +61,8 @@ const PROTECTIVE: &[&str] = &[
     "connections.max.reauth",
 ];
 
-/// Appends the settings among `variables` to those of the file, weakest first.
+/// Appends the settings found in the environment `variables` to the file's `entries`, from lowest
+/// to highest precedence.
 pub(super) fn append(
     variables: &[(String, String)],
     entries: &mut Vec<Entry>,
@@ -117,7 +120,8 @@ fn key_of(name: &str) -> String {
     [dashed, joined].into_iter().find(|meant| is_known(meant)).unwrap_or(key)
 }
 
-/// Short names must be closer: `KAFKA_NODE_IP` is not a misspelt `KAFKA_NODE_ID`.
+/// Returns true if the unknown `key` is probably a misspelt setting. Shorter names allow fewer edits: `KAFKA_NODE_IP`
+/// is not a misspelt `KAFKA_NODE_ID`.
 fn is_misspelt(prefix: &str, key: &str) -> bool {
     let letters_per_edit = if prefix == KONTIKI { 8 } else { 11 };
     let edits_max = (key.len() / letters_per_edit).min(2);
@@ -127,7 +131,8 @@ fn is_misspelt(prefix: &str, key: &str) -> bool {
         || names.any(|name| osa_distance(name, key) <= edits_max)
 }
 
-/// The images paste values into a properties file, so their users write its escapes.
+/// Resolves properties-file escapes in a variable's value. Kafka's Docker images paste values into a properties file,
+/// so their users write such escapes.
 fn unescape(value: &str) -> String {
     if value.contains('\\')
         && let Ok([one]) = properties::parse(&format!("key={value}")).as_deref()
@@ -137,7 +142,8 @@ fn unescape(value: &str) -> String {
     value.to_owned()
 }
 
-/// The setting that the start script of an image derives from a variable.
+/// The key and value that the start script of a Kafka Docker image derives from variable `name`. `None` if the scripts
+/// do not treat it specially.
 fn of_image(name: &str, value: &str) -> Result<Option<(String, String)>, String> {
     let file = format!("{SECRETS}/{value}");
     let password = || read_text(Path::new(&file));
@@ -173,7 +179,8 @@ fn jaas_file(variables: &[(String, String)]) -> Option<Entry> {
     Some(Entry { key: LOGIN_CONFIG.to_owned(), value, origin: Origin::Variable(name.to_owned()) })
 }
 
-/// Other software uses `CLUSTER_ID` too, so it counts only beside the variables of a Kafka image.
+/// The `cluster.id` entry from the `CLUSTER_ID` variable. Other software uses that name too, so it counts only if a
+/// `KAFKA_*` variable sets the node id or roles.
 fn cluster_id(variables: &[(String, String)], found: &[Entry]) -> Option<Entry> {
     let (name, value) = variables.iter().find(|it| it.0 == "CLUSTER_ID" && !it.1.is_empty())?;
     let is_image = found.iter().any(|entry| {
@@ -184,7 +191,8 @@ fn cluster_id(variables: &[(String, String)], found: &[Entry]) -> Option<Entry> 
     is_image.then(|| Entry { key: CLUSTER_ID.to_owned(), value: value.clone(), origin })
 }
 
-/// Without `listeners`, the Apache and Confluent images bind the advertised ports on all interfaces.
+/// Derives `listeners` from `KAFKA_ADVERTISED_LISTENERS` if it is unset: the advertised ports on all interfaces, as in
+/// the Apache and Confluent images.
 fn implied_listeners(entries: &[Entry]) -> Option<Entry> {
     let advertised = entries.iter().rfind(|entry| entry.key == ADVERTISED_LISTENERS)?;
     let origin = Origin::Variable("KAFKA_ADVERTISED_LISTENERS".to_owned());

@@ -8,7 +8,7 @@ use crate::types::listener::ListenerName;
 /// The longest DNS name, with its final dot.
 const HOST_LENGTH_MAX: usize = 254;
 
-/// `NAME://HOST:PORT`, or `HOST:PORT` for the listener named PLAINTEXT.
+/// Parses `NAME://HOST:PORT`. A bare `HOST:PORT` gets the listener name PLAINTEXT.
 pub(super) fn parse_named(text: &str) -> Result<(ListenerName, HostPort), String> {
     let Some((name, address)) = text.split_once("://") else {
         return Ok((ListenerName::default(), parse(text)?));
@@ -19,7 +19,7 @@ pub(super) fn parse_named(text: &str) -> Result<(ListenerName, HostPort), String
     Ok((ListenerName::new(name), parse(address)?))
 }
 
-/// `HOST:PORT`. The host may be empty.
+/// Parses `HOST:PORT`. The host may be empty.
 pub(super) fn parse(text: &str) -> Result<HostPort, String> {
     let invalid = |reason: &str| format!("{text:?} is not HOST:PORT: {reason}");
     let (host, port) = text.rsplit_once(':').ok_or_else(|| invalid("the port is missing"))?;
@@ -56,7 +56,8 @@ fn ip(host: &str) -> Option<IpAddr> {
     host.parse().ok().map(|ip: IpAddr| ip.to_canonical())
 }
 
-/// Includes the empty host, and short forms of 0.0.0.0 such as `0`.
+/// Returns true if `host` means every interface. That includes the empty host, and short forms of
+/// 0.0.0.0 such as `0`.
 pub(super) fn is_wildcard(host: &str) -> bool {
     host.chars().all(|it| it == '0' || it == '.') || ip(host).is_some_and(|ip| ip.is_unspecified())
 }

@@ -1,4 +1,4 @@
-//! Listener and role settings as operators write them, with their mistakes.
+//! Tests of listener and role settings as operators write them, including common mistakes.
 
 use super::*;
 
@@ -7,7 +7,8 @@ const COMBINED: &str = "process.roles=broker,controller;controller.listener.name
     inter.broker.listener.name=A;listener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT";
 const OPEN: &str = "allow.unauthenticated.listeners=true";
 
-/// Settings are separated by semicolons, and later ones win.
+/// Loads a configuration from `key=value` settings separated by semicolons. Later settings
+/// override earlier ones.
 fn config(settings: &str) -> Result<Config, String> {
     let pairs =
         ["node.id=1"].into_iter().chain(settings.split(';')).filter_map(|it| it.split_once('='));

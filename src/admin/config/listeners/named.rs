@@ -1,4 +1,5 @@
-//! Reads `listeners` and `advertised.listeners`, and gives each listener its purpose.
+//! Reads `listeners` and `advertised.listeners`, and classifies each listener as a client, inter-broker
+//! or controller listener.
 
 use super::NamedListener;
 use super::address::{self, is_loopback, is_wildcard};
@@ -13,7 +14,7 @@ type Entries = Vec<(ListenerName, HostPort)>;
 
 pub(super) struct Named {
     pub(super) clients: Vec<NamedListener>,
-    /// In the order of `controller.listener.names`.
+    /// The controller listeners, in the order of `controller.listener.names`.
     pub(super) controllers: Vec<NamedListener>,
     pub(super) inter_broker: (ListenerName, SecurityProtocol),
     pub(super) controller: Option<(ListenerName, SecurityProtocol)>,
@@ -95,7 +96,8 @@ impl Reader<'_> {
         entries
     }
 
-    /// `listeners`, or its default. Applies the host and port settings that Kafka had before 3.0.
+    /// The entries of `listeners`, or its default. Also applies the host and port settings of Kafka
+    /// before 3.0, which may fill `advertised`.
     fn bound_entries(&mut self, roles: Roles, advertised: &mut Entries) -> Entries {
         let (host, port) = (self.given("host.name"), self.given("port").unwrap_or("9092"));
         let told = (self.given("advertised.host.name"), self.given("advertised.port"));

@@ -7,7 +7,8 @@ use crate::config::keys::*;
 use crate::types::NodeId;
 use crate::types::roles::Roles;
 
-/// Election settings that the controller takes from the brokers.
+/// Leader election settings that the controller takes from the brokers, and that have no effect on
+/// a dedicated controller.
 const BROKER_DEFAULTS: [&str; 3] =
     ["auto.demotion.enable", "unclean.leader.election.enable", "unclean.recovery.timeout.ms"];
 

@@ -1,4 +1,4 @@
-//! Reads the roles of a node and the settings that lead it to its cluster.
+//! Reads a node's roles, and the settings with which it finds the metadata quorum.
 
 use base64::Engine;
 use base64::alphabet::URL_SAFE;
@@ -20,7 +20,8 @@ pub(crate) struct QuorumSettings {
     pub(crate) bootstrap_servers: Vec<HostPort>,
     pub(crate) cluster_id: Option<ClusterId>,
     pub(crate) auto_join: bool,
-    /// Roles or any of the above except `voters` are set.
+    /// True if `process.roles`, `bootstrap_servers`, `cluster_id` or `auto_join` is set, that is,
+    /// more than a static voter list.
     pub(crate) needs_discovery: bool,
 }
 
@@ -97,13 +98,15 @@ impl Reader<'_> {
     }
 }
 
-/// Kafka allows a listener name before the address of a controller, and ignores it.
+/// Parses a controller's address; `None` if it is invalid or has no host. As in Kafka, a listener
+/// name before it is ignored.
 fn remote_address(text: &str) -> Option<HostPort> {
     let (_, address) = address::parse_named(text).ok()?;
     (!address.host.is_empty()).then_some(address)
 }
 
-/// Kafka takes any text as a cluster id. Text that does not encode 16 bytes is hashed.
+/// Converts `cluster.id` to a 16-byte id. Kafka accepts any text, so text that is not the base64
+/// form of a non-zero id is hashed.
 fn cluster_id(text: &str) -> ClusterId {
     let engine = GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
     let decoded = engine.decode(text).ok().and_then(|bytes| bytes.try_into().ok()).map(Uuid);

@@ -1,4 +1,5 @@
-//! The listener of the built-in schema registry, which has the TLS and the logins of the admin listener.
+//! Reads the listener of the built-in schema registry, which shares the admin listener's TLS and
+//! authentication settings.
 
 use super::address;
 use crate::config::keys::{ADMIN_LISTENER, REGISTRY_LISTENERS};

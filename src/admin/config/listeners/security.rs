@@ -14,7 +14,8 @@ use crate::types::listener::{ListenerName, SecurityProtocol};
 
 pub(super) type Protocols = BTreeMap<ListenerName, SecurityProtocol>;
 
-/// `controller.listener.plaintext`. Nodes with neighbouring values can connect to each other.
+/// The value of `controller.listener.plaintext`, for securing that listener in rolling restarts. Nodes
+/// with equal or adjacent values can connect to each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Plaintext {
     Use,
@@ -70,7 +71,8 @@ impl Reader<'_> {
         protocols
     }
 
-    /// A listener that is named after a protocol needs no entry in the map.
+    /// The security protocol of listener `name`. A listener that is named after a protocol needs no
+    /// entry in `protocols`.
     pub(super) fn protocol(
         &mut self,
         protocols: &mut Protocols,
@@ -86,7 +88,8 @@ impl Reader<'_> {
         })
     }
 
-    /// Returns the listeners beyond loopback that accept unauthenticated connections.
+    /// Returns the non-loopback listeners that accept unauthenticated connections, and records a problem
+    /// unless `allow.unauthenticated.listeners` permits them.
     pub(super) fn check_security(&mut self, topology: &Topology) -> Vec<String> {
         let listeners = || topology.clients.iter().chain(&topology.peers);
         let mut open: Vec<_> = listeners()

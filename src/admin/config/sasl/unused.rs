@@ -1,6 +1,7 @@
 //! Finds SASL settings that would not take effect.
 //!
-//! One that suggests authentication where there is none stops the start. One that is merely unused gets a warning.
+//! A setting that suggests authentication where there is none prevents start-up. A setting that is merely
+//! unused gets a warning.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +21,8 @@ use crate::types::listener::{ListenerName, SecurityProtocol};
 use crate::types::roles::Roles;
 use crate::types::settings::{Support, find_for_key, split_listener_prefix};
 
-/// Whether this setting shows that its author expects logins.
+/// Returns true if this is a SASL setting with a non-default value, which shows that the operator expects
+/// clients to authenticate.
 fn asks_for_sasl(key: &str, value: &str) -> bool {
     let Some(setting) = find_for_key(key).filter(|it| it.is_sasl()) else { return false };
     let items = |list: &str| list_items(list).map(str::to_uppercase).collect::<BTreeSet<_>>();
@@ -48,7 +50,8 @@ pub(super) fn problems(set: &Explicit, topology: &Topology) -> Vec<String> {
     found.collect()
 }
 
-/// Why `listener.name.WRITTEN.` cannot have SASL settings, if so.
+/// The reason why SASL settings with the prefix `listener.name.WRITTEN.` cannot take effect, or `None` if
+/// they are acceptable.
 fn check_listener(set: &Explicit, topology: &Topology, written: &str) -> Option<String> {
     let name = ListenerName::new(written);
     let mut mapped = set.get(PROTOCOL_MAP).into_iter().flat_map(|map| list_items(map));

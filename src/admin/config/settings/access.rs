@@ -1,4 +1,4 @@
-//! Authorization and audit.
+//! The authorizer and audit log settings of a node.
 
 use super::both;
 use crate::config::keys::ALLOW_UNENFORCED_ACLS;
@@ -9,7 +9,8 @@ use crate::security::audit::Destination;
 #[derive(Debug)]
 pub(crate) struct AccessSettings {
     pub(crate) authorizer: Option<AclSettings>,
-    /// The node has no authorizer, and must not serve a cluster that has ACLs.
+    /// True if the node must refuse to serve a cluster that has ACLs: it has no authorizer, and
+    /// unenforced ACLs are not explicitly allowed.
     pub(crate) guards_acls: bool,
     pub(crate) audit: Destination,
 }
@@ -24,7 +25,7 @@ impl AccessSettings {
 }
 
 impl Config {
-    /// `None` if the node has no authorizer.
+    /// Parses the authorizer's settings. `None` if the node has no authorizer.
     pub(in crate::config) fn authorizer(&self) -> Result<Option<AclSettings>, Problems> {
         AclSettings::parse(|key| self.texts.get(key).map(String::as_str))
             .map_err(|problem| Problems(vec![problem]))

@@ -8,7 +8,7 @@ use crate::config::{Config, Topology};
 use crate::net::{ConnectionLimits, listener_prefix};
 use crate::types::listener::ListenerName;
 
-/// The static limits, which dynamic settings override key by key.
+/// The connection limits from the static configuration. Dynamic settings override them key by key.
 #[derive(Debug, Clone)]
 pub(crate) struct ConnectionSettings {
     clients: Vec<ListenerName>,
@@ -36,7 +36,8 @@ impl ConnectionSettings {
         Ok(settings)
     }
 
-    /// `dynamic` holds the settings that were changed at run time. Call it once per change.
+    /// Computes the effective connection limits, with the settings in `dynamic` overriding the
+    /// static ones. Call it once per change.
     pub(crate) fn limits(
         &self,
         dynamic: &BTreeMap<String, String>,

@@ -8,12 +8,13 @@ use crate::config::{Config, NodeSasl, NodeTls, PeerSecurity, Problems, Topology}
 
 #[derive(Debug)]
 pub(crate) struct ListenerSettings {
-    /// As configured: a port may still be 0.
+    /// The listeners as configured, before they are bound: a port may still be 0.
     pub(crate) topology: Topology,
     pub(crate) tls: NodeTls,
     pub(crate) sasl: NodeSasl,
     pub(crate) peers: Arc<PeerSecurity>,
-    /// Without an audit log, which the node starts later.
+    /// The access rules of the admin listener. Their audit log is not set yet, because the
+    /// node starts it later.
     pub(crate) admin: Access,
     pub(crate) connections: ConnectionSettings,
 }

@@ -1,4 +1,4 @@
-//! Delegation tokens and initial users.
+//! The settings for delegation tokens and initial SCRAM users.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::security::initial_users::InitialUsers;
 use crate::security::tokens::TokenSettings;
 use crate::types::settings::check_resolved;
 
-/// The second is the name before Kafka 2.8.
+/// The names of the setting for the delegation token secret. The second is the name before Kafka 2.8.
 const SECRET_KEYS: [&str; 2] = ["delegation.token.secret.key", "delegation.token.master.key"];
 
 #[derive(Debug)]

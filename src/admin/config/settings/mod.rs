@@ -1,7 +1,7 @@
 //! The settings of a node, parsed once, with one struct per subject.
 //!
-//! [`Config`] is released and cannot take a field. [`Settings`] holds all that has no field there. It is built from the
-//! `Config` that a node is started with, so what a program changed after loading applies.
+//! [`Config`] is public API and cannot gain fields, so [`Settings`] holds every setting that has no field there. It is
+//! built from the `Config` that a node is started with, so changes that an embedding program made after loading apply.
 //!
 //! Invariant: loading and starting run the same parser, and an invalid value fails both.
 
@@ -36,7 +36,7 @@ pub(crate) struct Settings {
     pub(crate) requests: RequestSettings,
     pub(crate) logins: LoginSettings,
     pub(crate) broker: BrokerSettings,
-    /// Of tiered storage.
+    /// The location of the tiered storage bucket, if one is configured.
     pub(crate) bucket: Option<Location>,
     pub(crate) listeners: ListenerSettings,
     pub(crate) access: AccessSettings,
@@ -46,12 +46,13 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Reads key stores and JAAS files, and hashes the passwords of initial users.
+    /// Parses the settings of `config`. Reads key stores and JAAS files, and hashes the passwords of initial users.
     pub(crate) fn of(config: &Config) -> Result<Self, Problems> {
         Self::parse(config, Vec::new(), ScramMechanism::salt_password)
     }
 
-    /// Fails with `problems`, which were found in the fields of `config`, and with those of the other settings.
+    /// Validates the settings without hashing passwords. The error lists `problems`, which the caller found in the
+    /// fields of `config`, followed by any in the other settings.
     pub(super) fn check(config: &Config, problems: Vec<String>) -> Result<(), Problems> {
         Self::parse(config, problems, SKIP_HASHING).map(drop)
     }
@@ -86,7 +87,7 @@ impl Settings {
     }
 }
 
-/// Both values, or the problems of both.
+/// Combines two results into a pair. If either failed, the error has the problems of both.
 fn both<A, B>(a: Result<A, Problems>, b: Result<B, Problems>) -> Result<(A, B), Problems> {
     match (a, b) {
         (Ok(a), Ok(b)) => Ok((a, b)),

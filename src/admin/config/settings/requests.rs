@@ -9,7 +9,7 @@ use crate::security::quota::{QuotaSettings, Windows};
 #[derive(Debug)]
 pub(crate) struct RequestSettings {
     pub(crate) delete_topic_enable: bool,
-    /// Of one DescribeTopicPartitions response.
+    /// The most partitions in one DescribeTopicPartitions response.
     pub(crate) partitions_per_page_max: usize,
     pub(crate) quotas: QuotaSettings,
 }

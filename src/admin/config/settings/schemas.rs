@@ -1,4 +1,5 @@
-//! The schema registry that a node decodes records with, and checks of the settings of its own.
+//! Reads the settings of the schema registry with which a node decodes records, and validates those
+//! of the built-in registry.
 
 use kontiki_schemas::registry::LEVELS;
 

@@ -1,4 +1,5 @@
-//! Invalid values of every typed setting, and changes that a program makes after loading.
+//! Tests invalid values for every typed setting, and changes that an embedding program
+//! makes after loading.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,7 +23,8 @@ fn changed(config: &Config, texts: &[(&str, &str)]) -> Result<Settings, Problems
     Settings::of(&config)
 }
 
-/// Every honoured setting that is a number or a boolean. A new row of either table is included.
+/// Every honoured setting that is a number or a boolean. It is derived from the tables of Kontiki's
+/// and Kafka's settings, so new ones are included.
 fn typed_keys(config: &Config) -> BTreeSet<&'static str> {
     let is_typed = |text: &str| text.parse::<i64>().is_ok() || text.parse::<bool>().is_ok();
     let own = KEYS.iter().map(|key| key.name).filter(|key| is_typed(&config.texts[*key]));

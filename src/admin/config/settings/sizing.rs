@@ -14,7 +14,8 @@ const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
 const MEMORY_MIN: u64 = 32 * MIB;
 
-/// Setting, bytes of node memory per unit of it, lowest default, highest default.
+/// The settings whose defaults scale with memory: (name, bytes of node memory per unit of the setting,
+/// lowest default, highest default).
 const BY_MEMORY: [(&str, u64, u64, u64); 16] = [
     (MAX_PARTITIONS, 16 * KIB, 1, 1_000_000),
     (MAX_GROUPS, 32 * KIB, 1, u64::MAX),
@@ -35,7 +36,7 @@ const BY_MEMORY: [(&str, u64, u64, u64); 16] = [
     (JOURNAL_BYTES, 8, 4 * MIB, journal::SIZE_DEFAULT),
 ];
 
-/// The size of a node: its threads and limits.
+/// A node's memory size, thread count and resource limits.
 #[derive(Debug)]
 pub(crate) struct Sizing {
     pub(crate) memory_bytes: u64,
@@ -44,7 +45,8 @@ pub(crate) struct Sizing {
     pub(crate) quotas: Quotas,
 }
 
-/// Gives a value to each derived setting that the operator has not set.
+/// Fills in the defaults that depend on the node's memory and CPUs, for each such setting that the
+/// operator has not set.
 pub(in crate::config) fn fill_defaults(
     set: &mut BTreeMap<String, String>,
     environment: Environment,
@@ -69,7 +71,7 @@ pub(in crate::config) fn derived(name: &str, memory: u64) -> u64 {
 }
 
 impl Sizing {
-    /// Expects that [`fill_defaults`] has run.
+    /// Reads the sizing settings. [`fill_defaults`] must have run first.
     pub(super) fn read(reader: &mut Reader<'_>) -> Self {
         let partitions_max = reader.number(MAX_PARTITIONS, 1..=partition_limit::HIGHEST.into());
         let mut quota = |key| Quota::new(key, reader.number(key, 1..=i64::MAX));
