@@ -1,6 +1,8 @@
-//! The private parsers by name, for `make fuzz-security` and `make fuzz-schemas`. Not part of a release build.
+//! Fuzz targets for private parsers, by name, for `make fuzz-security` and `make fuzz-schemas`. Not
+//! part of a release build.
 //!
-//! Each function takes any bytes, and panics if its parser breaks a rule. `fuzz/seeds/NAME` has valid inputs for it.
+//! Each target takes arbitrary bytes, and panics if its parser violates an invariant. `fuzz/seeds/NAME` has
+//! valid inputs for it.
 
 use kontiki_schemas::{fuzz as registry, language};
 
@@ -40,7 +42,7 @@ const PARSERS: &[(&str, Check)] = &[
     ("scram", scram::fuzz),
 ];
 
-/// The check of the parser with this name.
+/// The fuzz target for the parser with this name.
 pub fn find_parser(name: &str) -> Option<Check> {
     PARSERS.iter().find(|(other, _)| *other == name).map(|(_, check)| *check)
 }

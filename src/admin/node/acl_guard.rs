@@ -1,4 +1,4 @@
-//! Connects the [`AclGuard`] of a node without an authorizer to its quorum and its start.
+//! Runs the [`AclGuard`], which keeps a node without an authorizer from serving a cluster that has ACLs.
 
 use std::io;
 use std::sync::Arc;
@@ -14,10 +14,12 @@ use crate::quorum::Quorum;
 use crate::security::acl::AclGuard;
 use crate::types::tasks::boxed;
 
-/// How long a node with ACLs on its disk waits to learn that they have been deleted.
+/// How long a starting node that has ACLs in its stored metadata, but no authorizer, waits to learn that the
+/// ACLs have been deleted.
 const VERDICT_WAIT: Duration = Duration::from_secs(10);
 
-/// With `awaits_verdict`, fails unless the cluster turns out to have no ACLs.
+/// Spawns the task that lets `guard` decide once the metadata is current. With `awaits_verdict`, also waits for the
+/// decision, and fails unless the cluster has no ACLs.
 pub(super) async fn start(
     guard: &Arc<AclGuard>,
     quorum: &Quorum,
@@ -35,7 +37,8 @@ pub(super) async fn start(
     Ok(())
 }
 
-/// Holds back a client's request to the controller until the verdict. Without a controller, it fails as that request would.
+/// Delays a client's request to the controller until `guard` has checked the current metadata for ACLs, and returns its
+/// verdict. If no controller answers, it fails as the request itself would.
 pub(super) async fn admit_change(
     guard: &AclGuard,
     quorum: &Quorum,
@@ -50,7 +53,8 @@ pub(super) async fn admit_change(
 }
 
 impl Node {
-    /// Completes if the metadata that this node was missing at its start has ACLs that it cannot enforce.
+    /// Completes with an error if the node, on catching up after its start, finds ACLs that it cannot enforce.
+    /// Otherwise it never completes.
     pub(super) async fn late_refusal(&self) -> Error {
         if let Some(guard) = &self.acl_guard
             && guard.stops_node().await

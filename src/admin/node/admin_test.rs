@@ -1,4 +1,4 @@
-//! The admin port's threads and operations, in a real node.
+//! Tests of the admin port's threads and operations in a real node.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;

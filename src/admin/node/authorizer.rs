@@ -16,10 +16,12 @@ use crate::types::text::nodes;
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(50);
-/// Bounds the cost of comparisons while metadata changes often.
+/// The pause before each comparison of the brokers' authorizer settings. It bounds the cost while
+/// metadata changes often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Ends with the quorum.
+/// Activates the authorizer once the metadata is current, then logs a warning whenever brokers' authorizer
+/// settings conflict. Runs until the quorum stops.
 pub(super) async fn run(authorizer: Option<Arc<StandardAuthorizer>>, quorum: Quorum) {
     let (mut images, node_id) = (quorum.images(), quorum.status().node_id);
     if let Some(authorizer) = &authorizer {
@@ -45,7 +47,8 @@ pub(super) async fn run(authorizer: Option<Arc<StandardAuthorizer>>, quorum: Quo
     }
 }
 
-/// Waits until this node has applied all that the active controller has. False if the quorum stops first.
+/// Waits until this node's metadata has caught up with the active controller's. Returns false if
+/// the quorum stops first.
 pub(super) async fn catch_up(quorum: &Quorum) -> bool {
     let index = loop {
         let call = ControllerCall::new("", ControllerRequest::nothing());

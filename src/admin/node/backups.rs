@@ -1,6 +1,8 @@
-//! Scheduled backups to the bucket. Every broker with `remote.backup.interval.ms` runs this task, and one acts at a time.
+//! Takes scheduled backups to the tiered storage bucket. Every broker with `remote.backup.interval.ms` runs this task,
+//! but only one takes backups at a time.
 //!
-//! A backup blocks, so each attempt has a thread and a runtime of its own. The backup's lock keeps two brokers apart.
+//! A backup blocks, so each attempt has its own thread and runtime. The backup's lock prevents two brokers
+//! from writing at once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,11 +21,11 @@ use crate::types::log::{info, warn};
 use crate::types::time;
 
 const POLL: Duration = Duration::from_millis(250);
-/// After a failure, unless the interval is shorter.
+/// The delay before a failed backup is retried, unless the backup interval is shorter.
 const RETRY: Duration = Duration::from_secs(30);
 const STACK_SIZE: usize = 8 << 20;
 
-/// Ends the attempt when the node stops.
+/// Interrupts the running backup attempt when dropped, for example when the node stops.
 struct Running(Interrupt);
 
 impl Drop for Running {

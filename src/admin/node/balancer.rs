@@ -1,4 +1,5 @@
-//! Continuous balancing. Every node runs this task, and one acts at a time.
+//! Continuous balancing of partition replicas. Every node runs this task, but only one starts balance
+//! operations at a time.
 
 use std::net::Ipv4Addr;
 use std::num::NonZeroU64;
@@ -16,7 +17,8 @@ use crate::types::NodeId;
 use crate::types::listener::ListenerName;
 use crate::types::log::{info, warn};
 
-/// `service` must allow everything: the operator was authorized when turning this on.
+/// Starts a balance operation at each interval while the balancer is enabled. `service` must allow every
+/// operation, because authorization happened when the balancer was turned on.
 pub(super) async fn run(quorum: Quorum, service: Service, access: Arc<BrokerAccess>) {
     let context = RequestContext::new(
         Principal::own("balancer"),
@@ -54,13 +56,15 @@ pub(super) async fn run(quorum: Quorum, service: Service, access: Arc<BrokerAcce
     }
 }
 
-/// The active controller, unless it is dedicated: that one may have no credentials to ask brokers for their sizes.
+/// The node that runs the balancer: the active controller if it is a broker, otherwise the broker with the lowest
+/// id. A dedicated controller may lack the credentials to ask brokers for their replica sizes.
 fn acting_node(image: &MetadataImage, controller: Option<NodeId>) -> Option<NodeId> {
     let controller = controller?;
     image.broker(controller).map(|_| controller).or_else(|| image.brokers.keys().next().copied())
 }
 
-/// Replicas that are catching up or moving need the network more.
+/// Returns true if no operation is running, all brokers are active and all replicas are in sync. Balancing waits
+/// for that, because replicas that are catching up or moving need the network more.
 fn is_quiet(image: &MetadataImage) -> bool {
     let mut partitions = image.topics.values().flat_map(|topic| &topic.partitions);
     image.running_operation().is_none()

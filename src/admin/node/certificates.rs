@@ -1,7 +1,8 @@
 //! Decides whether a verified certificate belongs to a node, on listeners that authenticate by certificate.
 //!
 //! A trusted CA is not enough, because it may sign client certificates too. Nor is a host name, because clients may
-//! run on a node's host. Where the settings do not name the nodes, a principal counts if a node's address serves it.
+//! run on a node's host. If the settings do not list the node principals, a principal is accepted if a known node's
+//! address presents it in its server certificate.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,7 +18,7 @@ use crate::types::HostPort;
 #[derive(Debug)]
 pub(super) struct NodeCertificates {
     security: Arc<PeerSecurity>,
-    /// The principal that each dialled address presented last.
+    /// For each address that this node has connected to, the principal of the latest server certificate.
     served: Mutex<BTreeMap<HostPort, String>>,
 }
 
@@ -26,15 +27,16 @@ impl NodeCertificates {
         Self { security, served: Mutex::default() }
     }
 
-    /// Whether `user` is listed, or is this node's own principal. Controllers may dial brokers with the certificate of
-    /// the controller listener, so that one counts on every listener.
+    /// Returns true if `user` is a configured node principal, or this node's own. Controllers may connect to brokers
+    /// with the controller listener's certificate, so its principal is accepted on every listener.
     pub(super) fn is_named(&self, tls: &Tls, user: &str) -> bool {
         let stores = [tls].into_iter().chain(self.security.to_controllers.tls.as_deref());
         let mut own = stores.filter_map(|it| tls.user_of(&it.own_certificate()?));
         self.security.principals.contains(user) || own.any(|it| it == user)
     }
 
-    /// False if the settings name the nodes: in `peer.principals`, or in a `super.users` that has this node.
+    /// Returns true if node principals may be inferred from server certificates. False if the settings list them: in
+    /// `peer.principals`, or in a `super.users` that includes this node.
     pub(super) fn may_infer(&self, tls: &Tls) -> bool {
         let principals = &self.security.principals;
         let own = tls.own_certificate().and_then(|it| tls.user_of(&it));

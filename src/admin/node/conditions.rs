@@ -1,7 +1,7 @@
-//! Shows this node's conditions in its log and in the metric `kontiki_conditions`.
+//! Reports this node's health conditions in its log and in the metric `kontiki_conditions`.
 //!
-//! The active controller adds those of the whole cluster. It asks other nodes only while a voter lags, so an idle cluster
-//! stays idle.
+//! The active controller also reports the conditions of the whole cluster. It queries other nodes only while a voter
+//! lags, so that an idle cluster stays idle.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,17 +26,17 @@ use crate::types::log::{info, warn};
 use crate::types::metrics::gauges;
 use crate::types::text::nodes;
 
-/// The pause between two looks, and what each partition of the cluster adds to it.
+/// The base pause between two health checks. Each partition of the cluster adds `PAUSE_PER_PARTITION_US` to it.
 const PAUSE: Duration = Duration::from_secs(5);
 const PAUSE_PER_PARTITION_US: u64 = 100;
 
-/// What stays the same while a condition lasts. Counts and errors in its message change.
+/// Identifies a health condition across checks. It omits the message, because the counts and errors in it change.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     code: String,
     severity: Severity,
     nodes: String,
-    /// The message, which tells one limit from another.
+    /// For a condition about a resource limit, the message, which distinguishes one limit from another.
     limit: Option<String>,
 }
 
@@ -52,12 +52,13 @@ impl Key {
     }
 }
 
-/// The conditions of the last look. Cheap to clone.
+/// The health conditions that the latest check found. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Raised(Arc<Mutex<BTreeMap<Key, Condition>>>);
 
 impl Raised {
-    /// `service` must allow everything.
+    /// Checks the health conditions periodically, and logs those that are raised or cleared. `service` must
+    /// allow every operation.
     pub(super) async fn follow(self, monitor: Arc<Monitor>, quorum: Quorum, service: Service) {
         let context = RequestContext::new(
             Principal::own("conditions"),

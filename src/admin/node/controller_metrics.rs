@@ -1,4 +1,5 @@
-//! The state of the whole cluster. Only the active controller reports values, so none comes from stale metadata.
+//! Metrics for the state of the whole cluster. Only the active controller reports values, so none comes
+//! from stale metadata.
 
 use std::fmt;
 
@@ -42,7 +43,7 @@ impl Counts {
     }
 }
 
-/// `image` is `None` on every node but the active controller.
+/// Encodes the `kontiki_controller_*` metrics. `image` is `None` on every node but the active controller.
 pub(super) fn encode(
     encoder: &mut DescriptorEncoder<'_>,
     image: Option<&MetadataImage>,

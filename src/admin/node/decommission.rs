@@ -11,7 +11,8 @@ use crate::types::log::info;
 use crate::types::tasks::boxed;
 
 impl Node {
-    /// Completes once this node is decommissioned; with an error if that happened before it was started.
+    /// Completes once this node is decommissioned. The result is an error if the node was already
+    /// decommissioned when it started.
     pub(super) async fn decommissioned(&self) -> Result<(), Error> {
         // Connections to other nodes belong to the control runtime.
         let Some(control) = &self.control else { return pending().await };

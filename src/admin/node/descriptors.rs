@@ -1,4 +1,5 @@
-//! Divides the open-file limit among the three ports, so that connections leave enough for storage and the quorum.
+//! Divides the open-file limit among the client, peer and admin ports, so that connections leave enough
+//! descriptors for storage and the quorum.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -6,10 +7,11 @@ use crate::admin;
 use crate::net::Limits;
 use crate::types::log::warn;
 
-/// For runtimes, listeners, the metadata log and connections to other nodes.
+/// The file descriptors reserved for runtimes, listeners, the metadata log and outgoing
+/// connections to other nodes.
 const RESERVED: usize = 48;
 
-/// The most connections of each port.
+/// The maximum number of connections on each kind of port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Connections {
     pub(super) clients: usize,
@@ -18,7 +20,8 @@ pub(super) struct Connections {
 }
 
 impl Connections {
-    /// Raises the soft limit to the hard one first. `clients_max` is `max.connections`.
+    /// Raises the process's soft open-file limit to the hard limit, and divides it among the ports. `clients_max`
+    /// is `max.connections`.
     pub(super) fn of_process(clients_max: usize) -> Self {
         let maximum = getrlimit(Resource::Nofile).maximum;
         // If the system refuses, the soft limit is divided.

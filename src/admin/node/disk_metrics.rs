@@ -1,7 +1,7 @@
-//! Space and sync latency of this node's disks.
+//! Metrics for the space and sync latency of this node's disks.
 //!
-//! Invariant: a hung disk does not hang a scrape. Each directory is asked on a thread of its own, one at a time, and
-//! keeps its last values while it does not answer.
+//! Invariant: a hung disk does not hang a scrape. Each directory is queried on its own thread, with at most one
+//! query in flight, and keeps its last values while it does not answer.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ pub(super) struct DiskMetrics(Vec<Arc<Directory>>);
 #[derive(Debug)]
 struct Directory {
     path: PathBuf,
-    /// `metadata` or `data`
+    /// The value of the `kind` label: `metadata` or `data`.
     kind: &'static str,
     is_asked: AtomicBool,
     space: Mutex<Option<Space>>,
@@ -44,7 +44,8 @@ impl DiskMetrics {
 }
 
 impl Directory {
-    /// Drops `busy` when it is done, or at once if an earlier question is unanswered.
+    /// Queries the directory's space on a new thread, and drops `busy` when done. If an earlier query is still
+    /// running, it drops `busy` at once.
     fn ask(self: &Arc<Self>, busy: SyncSender<()>) {
         if self.is_asked.swap(true, Ordering::AcqRel) {
             return;

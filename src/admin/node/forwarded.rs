@@ -1,4 +1,5 @@
-//! Applies this node's policy to client requests that other nodes forward to its controller, and reports its conditions.
+//! Wraps the peer service: applies this node's policy to client requests that other nodes forward to its controller, and
+//! answers calls for mutation quota charges and health conditions.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! Admits other nodes to a listener: first authentication as its protocol says, then the check that the principal is a
-//! node's.
+//! Admits other nodes to a listener: authenticates the connection by the listener's protocol, then checks that the
+//! principal is a node's.
 //!
-//! Invariant: ACLs, stored SCRAM users and delegation tokens play no part. Clients can change them, and a node that
-//! starts may not have them.
+//! Invariant: ACLs, stored SCRAM users and delegation tokens play no part, because clients can change them, and a
+//! starting node may not have them yet.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -25,7 +25,8 @@ use crate::security::sasl::{Authenticator, ClientLogin, Failure, NativeLogin, St
 use crate::types::listener::ListenerName;
 use crate::types::log::warn;
 
-/// What the gates of one node share.
+/// Creates the admission check for other nodes (`PeerGate`) of each listener, and holds the state
+/// that these checks share.
 #[derive(Clone)]
 pub(super) struct Gates {
     routes: Arc<PeerRoutes>,
@@ -38,7 +39,7 @@ impl Gates {
         Self { routes, audit, refusals: Counter::default() }
     }
 
-    /// `None` for a listener that does not authenticate.
+    /// The admission check for other nodes on listener `name`. `None` if the listener does not authenticate.
     pub(super) fn of(&self, name: &ListenerName) -> Option<Arc<dyn PeerGate>> {
         let listener = self.routes.security.listeners.get(name)?.clone();
         let (own_user, warnings) = Default::default();
@@ -157,7 +158,8 @@ impl Gate {
     }
 }
 
-/// The name that `login` gets on this listener. With Kerberos and OAuth only a login tells, so one is run in memory.
+/// The user name that `login` authenticates as on this listener. With Kerberos and OAuth only a real login reveals it,
+/// so one is run in memory.
 async fn user_of(
     login: &ClientLogin,
     authenticator: &Arc<Authenticator>,

@@ -1,4 +1,5 @@
-//! Returns freed heap memory to the operating system after metadata changes in a large cluster, and after uploads.
+//! Returns freed heap memory to the operating system after metadata changes in a large cluster, and after
+//! uploads to tiered storage.
 //!
 //! A failover of 100,000 partitions uses tens of megabytes for a few seconds, on several threads. glibc keeps freed pages in
 //! the arena of each thread, where no other thread can reuse them.
@@ -12,14 +13,14 @@ use tokio::time::timeout;
 use crate::metadata::MetadataImage;
 use crate::metadata::tier::Tier;
 
-/// Smaller clusters have too little to return.
+/// The partition count from which the heap is trimmed after metadata changes. Smaller clusters free too little memory.
 const PARTITIONS_MIN: usize = 10_000;
-/// A burst of changes has ended after this long without one.
+/// A burst of metadata changes has ended after this long without a change.
 const QUIET: Duration = Duration::from_secs(1);
-/// Changes after which a burst counts as ended anyway.
+/// The number of metadata changes after which the heap is trimmed even if the burst continues.
 const BURST_MAX: usize = 200;
 
-/// Runs until the quorum stops.
+/// Trims the heap after each burst of metadata changes. Runs until the quorum stops.
 pub(super) async fn run(mut images: watch::Receiver<Arc<MetadataImage>>) {
     while is_due(&mut images, QUIET).await {
         // It fails only when the runtime shuts down.
@@ -27,7 +28,7 @@ pub(super) async fn run(mut images: watch::Receiver<Arc<MetadataImage>>) {
     }
 }
 
-/// Waits for the end of a burst of changes in a large or tiered cluster. False when there will be no more.
+/// Waits for the end of a burst of metadata changes in a large or tiered cluster. Returns false once the quorum has stopped.
 async fn is_due(images: &mut watch::Receiver<Arc<MetadataImage>>, quiet: Duration) -> bool {
     while images.changed().await.is_ok() {
         let image = images.borrow().clone();
@@ -58,7 +59,7 @@ fn trim() {
     malloc_trim(0);
 }
 
-/// Other allocators have no such call.
+/// Does nothing: only glibc has `malloc_trim`.
 #[cfg(not(all(target_os = "linux", not(feature = "portable"), target_env = "gnu")))]
 fn trim() {}
 

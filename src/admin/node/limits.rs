@@ -20,7 +20,8 @@ pub(super) struct LimitsFollower {
 }
 
 impl LimitsFollower {
-    /// Returns when the current limits are in force. A task applies later changes until the broker stops.
+    /// Applies the current connection limits, and spawns a task that applies later changes
+    /// until the broker stops.
     pub(super) async fn start(self: Arc<Self>, broker: &Broker) {
         let mut settings = broker.live_settings();
         let current = settings.borrow_and_update().clone();

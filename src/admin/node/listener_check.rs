@@ -1,4 +1,5 @@
-//! Warns when the listeners of the live brokers do not fit together.
+//! Warns when the listeners of the live brokers conflict: duplicate addresses, missing listeners or
+//! different inter-broker listeners.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,10 +13,11 @@ use crate::types::NodeId;
 use crate::types::listener::SecurityProtocol;
 use crate::types::log::{info, warn};
 
-/// Bounds the cost while metadata changes often, and skips most of its replay.
+/// The pause before each check. It bounds the cost while metadata changes often, and skips most of
+/// the metadata replay at start-up.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Logs each conflict when it appears. Ends with the quorum.
+/// Logs each conflict between the brokers' listeners when it appears. Runs until the quorum stops.
 pub(super) async fn run(mut images: watch::Receiver<Arc<MetadataImage>>) {
     let mut logged = Vec::new();
     while images.changed().await.is_ok() {

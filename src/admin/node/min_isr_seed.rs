@@ -1,7 +1,7 @@
-//! `min.insync.replicas` in the file of a dedicated controller.
+//! Stores a dedicated controller's static `min.insync.replicas` as the cluster's dynamic default.
 //!
-//! Kafka stores the controller's value as the dynamic cluster default, so its operators may have set it only there.
-//! Kontiki does the same, unless that would override a broker's file or weaken the built-in default.
+//! Kafka does this, so its operators may have set the value only on the controllers. Kontiki does the same, unless
+//! that would override a broker's file or weaken the built-in default.
 
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ use crate::types::{ConfigResource, MetadataIndex};
 const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Starts a task on the current runtime. It ends once the cluster has a value.
+/// If `min_isr` is at least 2, spawns a task that stores it as the cluster's default. The task ends once the
+/// cluster has a default.
 pub(super) fn spawn(min_isr: Option<u32>, quorum: &Quorum) {
     if let Some(count @ 2..) = min_isr {
         tokio::spawn(boxed(seed(quorum.clone(), count)));

@@ -1,4 +1,5 @@
-//! Keeps one connection on offer to each controller (see `net::offers`). Runs on broker-only nodes with a secured listener.
+//! Keeps a connection open to each controller, which the controller can use to call this broker (see `net::offers`).
+//! Runs on broker-only nodes with a secured listener.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,22 +17,25 @@ use crate::types::log::debug;
 use crate::types::roles::Roles;
 use crate::types::tasks::boxed;
 
-/// Between two looks at the members of the quorum.
+/// How often the list of controllers is refreshed.
 const MEMBERS_INTERVAL: Duration = Duration::from_millis(500);
-/// The pause after a failed attempt doubles from the first value to the second. A controller that has just started cannot
-/// reach this broker until the next one.
+/// The first pause after a failed attempt to offer a connection; it doubles up to `RETRY_MAX`. A controller that has just
+/// started cannot reach this broker until the next attempt.
 const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(500);
-/// A combined node or an older release declines until it restarts, and any controller while a copy of this node runs.
+/// The pause after a controller declines an offered connection. A combined node or an older release declines until it
+/// restarts, and any controller declines while a duplicate of this node runs.
 const DECLINED_PAUSE: Duration = Duration::from_secs(5);
 
-/// Without any security, a controller's own settings are enough to connect.
+/// Returns true if this node must offer connections to the controllers: it is a broker-only node with a secured controller
+/// or inter-broker listener. Without security, a controller can connect by itself.
 pub(super) fn are_needed(topology: &Topology) -> bool {
     let mut protocols = topology.controller.iter().chain([&topology.inter_broker]);
     topology.roles == Roles::Broker && protocols.any(|(_, it)| *it != SecurityProtocol::Plaintext)
 }
 
-/// Never returns. `own` is this node's peer address.
+/// Keeps one connection on offer to each controller, following changes of the quorum. Never returns. `own` is this
+/// node's peer address.
 pub(super) async fn run(routes: Arc<PeerRoutes>, peers: Peers, server: PeerServer, own: HostPort) {
     // A set aborts its task when it is dropped.
     let mut tasks = BTreeMap::<HostPort, JoinSet<()>>::new();

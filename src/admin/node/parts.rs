@@ -14,7 +14,8 @@ use crate::quorum::Quorum;
 use crate::storage::RecoveryProgress;
 use crate::types::ConfigResource;
 
-/// What peers and the admin port are served with. The broker comes last.
+/// The components that serve peer calls and the admin port: the quorum, and the broker
+/// once it has started.
 #[derive(Debug)]
 pub(super) struct Parts {
     pub(super) quorum: Quorum,
@@ -23,7 +24,7 @@ pub(super) struct Parts {
 }
 
 impl admin::Node for Parts {
-    /// Before the broker has started: what the quorum has applied.
+    /// The broker's metadata image or, until the broker has started, the quorum's.
     fn image(&self) -> Arc<MetadataImage> {
         self.broker.get().map_or_else(|| self.quorum.image(), |broker| broker.image())
     }
@@ -52,7 +53,8 @@ impl admin::Node for Parts {
 }
 
 impl Parts {
-    /// Refuses while the node starts, with what it waits for. Whoever asks again later is served.
+    /// The broker or, while the node is starting, a retriable error that says what the
+    /// node is waiting for.
     fn broker(&self) -> Result<&Arc<Broker>, Refusal> {
         const FORMING: &str = "this node is starting: it waits for the other initial voters";
         const JOINING: &str = "this node is starting: it waits for the cluster's metadata";

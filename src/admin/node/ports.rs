@@ -15,13 +15,13 @@ const ADMIN_KEY: &str = "admin.listener";
 
 pub(super) type Listening = (NamedListener, TcpListener);
 
-/// Bound before anything else, so that a port in use is reported before any file is touched.
+/// The node's bound sockets. They are bound first, so that a port in use is reported before any file is touched.
 pub(super) struct Listeners {
-    /// Its client and peer listeners advertise the real port where the configured one is 0.
+    /// The listener topology, in which client and peer listeners configured with port 0 advertise the port that was bound.
     pub(super) topology: Topology,
-    /// Refuse connections until the broker has started, so that clients ask another broker meanwhile.
+    /// The client ports. They refuse connections until the broker has started, so that clients try another broker meanwhile.
     pub(super) client: Ports,
-    /// The inter-broker listener, if other nodes use it.
+    /// The inter-broker listener, if it also serves as this node's peer listener.
     pub(super) shared: Option<Listening>,
     pub(super) peer: Vec<Listening>,
     pub(super) admin: TcpListener,
@@ -56,7 +56,8 @@ impl Listeners {
     }
 }
 
-/// Kafka's files have no admin listener, so several nodes on one host would all want the default port.
+/// Binds the admin port, or a free port if the default one is taken and may be replaced. Kafka's configuration files have no
+/// admin listener, so all nodes on one host would compete for the default.
 fn listen_for_admin(topology: &Topology) -> Result<TcpListener, Error> {
     let listen = |listener| Port::bind(ADMIN_KEY, listener)?.listen();
     let Topology { admin, quorum, clients, .. } = topology;
@@ -89,7 +90,7 @@ fn listen_for_registry(listener: &Listener) -> Result<TcpListener, Error> {
 pub(super) struct Ports(Vec<(NamedListener, Port)>);
 
 impl Ports {
-    /// Fills in each advertised port that is 0.
+    /// Binds each of `listeners`, and replaces an advertised port of 0 by the bound port.
     fn bind(listeners: &mut [NamedListener]) -> Result<Self, Error> {
         let mut ports = Vec::new();
         for listener in listeners {
@@ -107,7 +108,8 @@ impl Ports {
     }
 }
 
-/// A bound port that still refuses connections. Other processes may bind it too; the first that listens has it.
+/// A port that is bound but not yet listening, so it refuses connections. Other processes may bind it too; the
+/// first to listen gets it.
 #[derive(Debug)]
 pub(super) struct Port {
     key: &'static str,
@@ -116,7 +118,7 @@ pub(super) struct Port {
 }
 
 impl Port {
-    /// Fails where another process listens.
+    /// Binds the listener's address without listening. Fails if another process is listening on it.
     pub(super) fn bind(key: &'static str, listener: &Listener) -> Result<Self, Error> {
         let address = listener.bind.clone();
         match bind(&address) {
@@ -125,9 +127,9 @@ impl Port {
         }
     }
 
-    /// From now on connections wait to be accepted.
+    /// Starts listening, so that connections are queued instead of refused.
     fn listen(self) -> Result<TcpListener, Error> {
-        /// Connections that may wait: after a failure, all clients reconnect at once.
+        /// The length of the accept queue. It is long because after a failure, all clients reconnect at once.
         const BACKLOG: i32 = 1024;
         let Self { key, address, socket } = self;
         match socket.listen(BACKLOG) {
@@ -137,7 +139,7 @@ impl Port {
     }
 }
 
-/// How to change the address in the setting `key`.
+/// Advice for an error message on how to change the address in the setting `key`.
 pub(super) fn advice(key: &str) -> &'static str {
     match key {
         ADMIN_KEY => "choose another address with that setting or --admin-listen",

@@ -1,4 +1,5 @@
-//! Feeds client quotas from the metadata, and carries mutation charges to the active controller.
+//! Updates the client quotas from the metadata, and reports controller mutation quota usage to
+//! the active controller.
 
 use std::sync::Arc;
 use std::time::Duration;

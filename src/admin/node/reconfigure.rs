@@ -26,7 +26,7 @@ type Dynamic = BTreeMap<String, String>;
 pub(super) struct Reconfigurer {
     tls: Vec<Arc<Tls>>,
     metadata_dir: PathBuf,
-    /// The contents of the saved copy.
+    /// The dynamic settings that are currently saved on disk for the next start.
     saved: Dynamic,
     static_threads: usize,
     pub(super) running_threads: usize,
@@ -44,7 +44,7 @@ impl Reconfigurer {
         })
     }
 
-    /// Runs until the broker stops.
+    /// Applies and saves the dynamic settings whenever they change. Runs until the broker stops.
     pub(super) async fn run(mut self, broker: Weak<Broker>) {
         // While metadata is replayed, it can name earlier stores, which other nodes no longer accept.
         let mut settings = loop {
@@ -73,7 +73,8 @@ impl Reconfigurer {
         }
     }
 
-    /// Returns whether the saved copy is current. Blocks.
+    /// Saves the `wanted` dynamic settings and rotates the TLS stores. Returns false if saving
+    /// failed. Blocks on file I/O.
     fn apply(&mut self, wanted: Dynamic) -> bool {
         let saved = if wanted == self.saved { Ok(()) } else { self.save(&wanted) };
         self.tls.iter().for_each(|tls| tls.rotate(&wanted));

@@ -1,4 +1,4 @@
-//! Pages of a partition that cannot be read.
+//! Tests reading pages of records from a partition that is unavailable.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

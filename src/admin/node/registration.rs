@@ -14,7 +14,8 @@ use crate::protocol::native::QuorumStatus;
 use crate::quorum::Quorum;
 use crate::security::acl::AclGuard;
 
-/// The quorum as the broker uses it.
+/// The broker's `ControlPlane`: it passes calls to the quorum, and adds this node's listeners to
+/// broker registrations.
 #[derive(Debug)]
 pub(super) struct WithListeners {
     pub(super) quorum: Quorum,

@@ -1,4 +1,5 @@
-//! Starts a node a second time after its damaged metadata directory was repaired.
+//! Starts a node. If its metadata directory is damaged, repairs the directory and
+//! starts the node again.
 
 use std::pin::pin;
 
@@ -15,7 +16,8 @@ use crate::types::log::warn;
 use crate::types::tasks::boxed_local;
 
 impl Node {
-    /// As [`Node::start`]. `None` if `cancelled` completes before this node has found its cluster.
+    /// Like [`Node::start`], but returns `None` if `cancelled` completes before this node
+    /// has found its cluster.
     pub(super) fn start_unless(
         config: Config,
         cancelled: impl Future,

@@ -23,7 +23,8 @@ use crate::types::listener::{ListenerName, SecurityProtocol};
 use crate::types::tasks::boxed;
 use crate::types::{HostPort, random};
 
-/// For reading another node's certificate. Shorter than the time that the caller waits for its hello.
+/// The timeout for connecting back to another node to read its certificate. It is shorter than the calling
+/// node's handshake timeout.
 const CALL_BACK_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
@@ -33,7 +34,8 @@ pub(super) struct PeerRoutes {
     source: Option<IpAddr>,
     inter_broker: (ListenerName, SecurityProtocol),
     configured_controllers: Vec<HostPort>,
-    /// Until it is set, every address counts as a controller listener.
+    /// The quorum's directory of node addresses. Until it is set, every address is treated as a
+    /// controller listener.
     directory: OnceLock<PeerDirectory>,
 }
 
@@ -57,7 +59,7 @@ impl PeerRoutes {
         })
     }
 
-    /// Connections over these routes, served by the current runtime.
+    /// Creates a pool of peer connections that use these routes and run on the current runtime.
     pub(super) fn peers(self: &Arc<Self>, identity: Arc<Identity>) -> Peers {
         Peers::over(self.connector(), Some(identity), Limits::DEFAULT)
     }
@@ -66,7 +68,8 @@ impl PeerRoutes {
         Connector::of_node(self.source).with_routes(self.clone())
     }
 
-    /// Whether a caller's certificate is a node's. May connect to the nodes whose hosts it names.
+    /// Returns true if a caller's certificate belongs to a cluster node. To find out, it may connect to the
+    /// known nodes whose hosts the certificate names.
     pub(super) async fn is_node_certificate(
         self: &Arc<Self>,
         tls: &Tls,
@@ -96,7 +99,8 @@ impl PeerRoutes {
         is_served()
     }
 
-    /// The TLS listeners of the known nodes, each with a peer address and purpose that lead to it.
+    /// The addresses of the known nodes' TLS listeners, each with the peer address and `Purpose` that
+    /// route a connection to it.
     fn tls_listeners(&self) -> BTreeMap<HostPort, (HostPort, Purpose)> {
         let members = self.directory.get().map(PeerDirectory::members).unwrap_or_default();
         let mut found = BTreeMap::new();
@@ -109,7 +113,7 @@ impl PeerRoutes {
         found
     }
 
-    /// The configured controllers, and the voters.
+    /// The peer addresses of the configured controllers and of the current voters.
     pub(super) fn controllers(&self) -> BTreeSet<HostPort> {
         let members = self.directory.get().map(PeerDirectory::controllers).unwrap_or_default();
         members.into_iter().chain(self.configured_controllers.iter().cloned()).collect()
@@ -119,7 +123,8 @@ impl PeerRoutes {
         self.directory.get_or_init(|| quorum.peer_directory());
     }
 
-    /// The route to a combined node or broker for a follower that wants TLS.
+    /// The route for replication from the broker at peer address `to`, when the controller listener is
+    /// plaintext: over that broker's inter-broker listener, if it has TLS.
     fn diverted(&self, to: &HostPort) -> io::Result<Route> {
         let image = self.directory.get().and_then(PeerDirectory::image);
         let brokers = image.iter().flat_map(|image| image.brokers.values());
@@ -135,7 +140,7 @@ impl PeerRoutes {
         Ok(Route { address, dial: self.dial(&name, protocol)? })
     }
 
-    /// For the inter-broker listener of a broker-only node.
+    /// The TLS and SASL settings for connecting to `to`, the inter-broker listener of a broker-only node.
     fn broker_dial(&self, to: &HostPort) -> io::Result<Dial> {
         let image = self.directory.get().and_then(PeerDirectory::image);
         let brokers = image.iter().flat_map(|image| image.brokers.values());

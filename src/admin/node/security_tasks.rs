@@ -1,4 +1,5 @@
-//! The changes that a node makes to the security metadata by itself: its initial users, and expired tokens.
+//! Background tasks that change the security metadata: they create the initial SCRAM users, and remove
+//! expired delegation tokens.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -19,7 +20,8 @@ use crate::types::tasks::boxed;
 const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Starts, on the current runtime, the tasks that the settings call for.
+/// Spawns, on the current runtime, the task that creates the initial users and the task that removes
+/// expired tokens, each only if configured.
 pub(super) fn spawn(quorum: &Quorum, users: &InitialUsers, tokens: &TokenSettings, audit: &Audit) {
     if !users.0.is_empty() {
         tokio::spawn(boxed(seed(quorum.clone(), users.clone(), audit.clone())));
@@ -57,7 +59,7 @@ async fn seed(quorum: Quorum, users: InitialUsers, audit: Audit) {
     }
 }
 
-/// Returns false if the node stops first.
+/// Waits until the cluster's format level supports SCRAM users. Returns false if the node stops first.
 async fn wait_for_level(quorum: &Quorum) -> bool {
     let (mut images, mut has_warned) = (quorum.images(), false);
     loop {
@@ -86,7 +88,7 @@ async fn sweep(quorum: Quorum, interval: Duration) {
     }
 }
 
-/// Returns whether the controller applied the request.
+/// Submits a security change to the controller, and returns true if it was applied.
 async fn submit(quorum: &Quorum, request: SecurityRequest) -> bool {
     let (summary, node_id) = (request.summary(), quorum.status().node_id);
     let call = ControllerCall::new(format!("node-{node_id}"), ControllerRequest::Security(request));

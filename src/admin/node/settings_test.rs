@@ -1,4 +1,4 @@
-//! `Node::start` with a `Config` that a program changed after loading.
+//! Tests `Node::start` with a `Config` that a program changed after loading.
 
 use std::path::Path;
 use std::time::Duration;

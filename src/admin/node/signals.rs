@@ -15,7 +15,7 @@ use crate::config::Config;
 use crate::types::log::{info, warn};
 use crate::types::tasks::boxed_local;
 
-/// How long a stop waits for a step of the start that cannot be interrupted, such as log recovery.
+/// How long a shutdown waits for a start-up step that cannot be interrupted, such as log recovery.
 const START_STEP_WAIT: Duration = Duration::from_secs(4);
 
 /// SIGTERM, SIGINT and SIGHUP, each of which asks for a controlled shutdown, as in Kafka.
@@ -23,12 +23,13 @@ const START_STEP_WAIT: Duration = Duration::from_secs(4);
 pub struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
-    /// `None` under `nohup`.
+    /// `None` if SIGHUP is ignored, as under `nohup`.
     hangup: Option<Signal>,
 }
 
 impl StopSignals {
-    /// Call within a runtime. Signals are remembered from now on.
+    /// Installs the signal handlers; signals that arrive afterwards are kept until `recv`. Must be called
+    /// within a Tokio runtime.
     pub fn new() -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -37,7 +38,7 @@ impl StopSignals {
         })
     }
 
-    /// The name of the next one. Cancel safe.
+    /// Waits for the next stop signal, and returns its name. Cancel safe.
     pub async fn recv(&mut self) -> &'static str {
         tokio::select! {
             _ = self.terminate.recv() => "SIGTERM",
@@ -47,7 +48,8 @@ impl StopSignals {
     }
 }
 
-/// Also true where the system does not tell: the inherited disposition is then left alone.
+/// Returns true if this process ignores SIGHUP, or if the system does not say. In both cases no handler
+/// is installed for it.
 fn is_hangup_ignored() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -55,7 +57,7 @@ fn is_hangup_ignored() -> bool {
     mask.is_none_or(|mask| mask & (1 << (Number::HUP.as_raw() - 1)) != 0)
 }
 
-/// This process, with its signal handlers installed.
+/// Runs a node in this process until a signal stops it. Creating a runner installs the signal handlers.
 #[derive(Debug)]
 pub struct Runner {
     signals: StopSignals,
@@ -73,7 +75,7 @@ impl Runner {
         Ok(Self { signals, runtime })
     }
 
-    /// Returns when the node has stopped, or cannot start.
+    /// Starts the node and blocks until it has stopped. Fails if it cannot start.
     pub fn run(self, config: Config) -> Result<(), Error> {
         let Self { mut signals, runtime } = self;
         let (cancel, cancelled) = oneshot::channel::<()>();

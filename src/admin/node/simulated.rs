@@ -22,7 +22,7 @@ use crate::service::{Policy, Service};
 use crate::types::roles::Roles;
 use crate::types::{Endpoints, NodeId};
 
-/// One life of a node. Its tasks belong to the group that opens it.
+/// A simulated node, from one start to its stop or crash. Its tasks belong to the simulator's task group that opens it.
 pub struct SimulatedNode {
     config: Config,
     settings: Settings,
@@ -40,7 +40,7 @@ impl fmt::Debug for SimulatedNode {
     }
 }
 
-/// They open no socket: the simulator's network carries their calls.
+/// Creates a peer connection pool that never opens a socket, because the simulator's network carries the calls.
 fn peers(identity: &Arc<Identity>, idle: &Handle) -> Peers {
     let _entered = idle.enter();
     Peers::new(identity.clone(), Limits::DEFAULT)
@@ -55,8 +55,8 @@ fn endpoints(config: &Config) -> Endpoints {
 }
 
 impl SimulatedNode {
-    /// Opens the quorum. `connect` may change its configuration, and returns its way to the other nodes. `idle` is a
-    /// runtime that never runs.
+    /// Opens the node's metadata quorum. `connect` may change the quorum's configuration, and returns the transport to the
+    /// other nodes. `idle` is a runtime that never runs.
     pub async fn open(
         config: Config,
         idle: Handle,
@@ -118,22 +118,22 @@ impl SimulatedNode {
         &self.parts.quorum
     }
 
-    /// `None` on a dedicated controller, and until the logs are recovered.
+    /// The node's broker. `None` on a dedicated controller, and until the logs are recovered.
     pub fn broker(&self) -> Option<&Arc<Broker>> {
         self.parts.broker.get()
     }
 
-    /// By the metadata that this node has applied.
+    /// The running cluster operation, according to the metadata that this node has applied.
     pub fn running_operation(&self) -> Option<Operation> {
         self.parts.quorum.image().running_operation()
     }
 
-    /// What the peer listener would serve.
+    /// The service that a real node would offer on its peer listener.
     pub fn peer_service(&self) -> Arc<dyn PeerService> {
         Arc::new(WithPolicy { parts: self.parts.clone(), policy: self.policy.clone() })
     }
 
-    /// What this broker answers to `kontiki broker safe-to-stop`.
+    /// This broker's answer to `kontiki broker safe-to-stop` for `node`.
     pub async fn check_stop(&self, node: NodeId) -> Result<StopCheck, Refusal> {
         Service::new(self.parts.clone(), self.policy.clone()).check_stop(Some(node)).await
     }
@@ -143,7 +143,7 @@ impl SimulatedNode {
         self.parts.quorum.decommissioned().await;
     }
 
-    /// What SIGTERM does.
+    /// Performs a controlled shutdown, as SIGTERM does on a real node.
     pub async fn shut_down(&self) {
         if let Some(broker) = self.broker() {
             broker.shut_down().await;

@@ -44,11 +44,11 @@ use crate::types::tasks::{boxed, boxed_local};
 use crate::types::{DirectoryId, Endpoints};
 use crate::{admin, broker, telemetry};
 
-/// What the steps of a start share. They run in the context of the control runtime.
+/// The state that the steps of a node's start-up share. The steps run in the context of the control runtime.
 struct Start<'a> {
     config: &'a Config,
     settings: &'a Settings,
-    /// With the ports that were bound.
+    /// The listener topology, with the ports that were actually bound.
     topology: Topology,
     routes: Arc<PeerRoutes>,
     gates: Gates,
@@ -142,7 +142,8 @@ impl Node {
 }
 
 impl Start<'_> {
-    /// `None` if `cancelled` completes before the node has found its cluster.
+    /// Opens the quorum and starts serving. Returns `None` if `cancelled` completes before the node
+    /// has found its cluster.
     async fn run(
         &mut self,
         directory: MetaDirectory,
@@ -164,7 +165,8 @@ impl Start<'_> {
         Ok(is_serving?.then_some(parts))
     }
 
-    /// Completes the policy, and starts the tasks that follow the metadata from the first image on.
+    /// Fills in the fields of `self.policy` that need the quorum, and starts the tasks that watch the metadata
+    /// from the first image on.
     fn follow_quorum(&mut self, quorum: &Quorum) {
         let guards_acls = self.settings.access.guards_acls;
         self.policy.acl_guard =
@@ -188,7 +190,8 @@ impl Start<'_> {
         tokio::spawn(boxed(super::listener_check::run(quorum.images())));
     }
 
-    /// Serves peers and the admin port, enters the cluster, and then serves clients. False if it was cancelled.
+    /// Serves peers and the admin port, enters the cluster, and then serves clients. Returns false if
+    /// `cancelled` completes first.
     async fn serve(
         &self,
         parts: &Arc<Parts>,
@@ -513,7 +516,8 @@ fn log_start(
     );
 }
 
-/// Leaves a `meta.properties` where `kafka-metadata-quorum add-controller` looks for one. Log directories have their own.
+/// Writes the metadata directory's id to a `meta.properties` file where `kafka-metadata-quorum add-controller` looks for
+/// one. Log directories have their own such file.
 fn publish_directory_id(config: &Config, roles: Roles, directory_id: DirectoryId) {
     if (roles == Roles::Controller || (roles == Roles::Combined && config.has_separate_metadata()))
         && let Err(error) = home_properties::write(&config.data_dir, directory_id)

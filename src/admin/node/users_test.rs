@@ -1,4 +1,5 @@
-//! Initial users, SCRAM credentials and delegation tokens on a whole node, through Kafka's protocol and real logins.
+//! Tests initial users, SCRAM credentials and delegation tokens on a whole node, through Kafka's
+//! protocol and real logins.
 
 use std::time::Duration;
 

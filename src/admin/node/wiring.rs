@@ -112,7 +112,7 @@ pub(super) fn server_config(
     }
 }
 
-/// Without the parts that need the quorum.
+/// Builds the node's request policy, except for the fields that need the quorum, which are filled in later.
 pub(super) fn policy(
     settings: &Settings,
     authorizer: Option<Arc<StandardAuthorizer>>,
