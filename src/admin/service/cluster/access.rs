@@ -1,4 +1,5 @@
-//! Explains an authorization decision, with the matching code of the brokers and their own settings.
+//! Explains an authorization decision, using the brokers' own ACL matching code and their
+//! authorizer settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -95,7 +96,8 @@ impl ClusterService {
         Ok(explanation)
     }
 
-    /// Of each live broker; `None` if it has no authorizer.
+    /// Fetches the authorizer settings of each live broker. A broker without an
+    /// authorizer has `Ok(None)`.
     pub(super) async fn authorizer_settings(
         &self,
         context: &RequestContext,
@@ -159,7 +161,7 @@ fn explain(
     AccessExplanation { allowed, reason, acls: acls.into_iter().cloned().collect(), missing, notes }
 }
 
-/// ACLs that look as if they applied, and why they do not.
+/// Returns notes on ACLs that seem to apply to `access` but do not, each with the reason.
 fn near_misses(
     acls: &[AclBinding],
     index: &AclIndex,

@@ -44,7 +44,7 @@ impl ClusterService {
         Ok(acls)
     }
 
-    /// The result leaves out the ACLs that already existed.
+    /// Creates the `wanted` ACLs. The result lists only those that did not exist before.
     pub async fn add_acls(
         &self,
         context: &RequestContext,
@@ -84,7 +84,8 @@ impl ClusterService {
         })
     }
 
-    /// Warns of principals that are no stored user and have no ACL, but resemble one that is or has.
+    /// Warns of each principal in `added` that is unknown, but resembles a stored user or the
+    /// principal of an existing ACL.
     async fn misspelt_users(
         &self,
         context: &RequestContext,
@@ -107,7 +108,7 @@ impl ClusterService {
         new.filter(|name| !known.contains(name)).filter_map(hint).collect()
     }
 
-    /// What removing the matching ACLs would do. Changes nothing.
+    /// Plans the removal of the ACLs that match `filters`, with warnings about its effects. Changes nothing.
     pub async fn plan_acl_removal(
         &self,
         context: &RequestContext,
@@ -156,7 +157,7 @@ impl ClusterService {
         Ok(AclChange { changed: !plan.acls.is_empty(), ..plan })
     }
 
-    /// If a request failed for lack of an authorizer, names the brokers that have none.
+    /// If `result` failed because a broker has no authorizer, replaces the error by one that names those brokers.
     async fn name_open_brokers<T>(&self, context: &RequestContext, result: Result<T>) -> Result<T> {
         let code = ErrorCode::SecurityDisabled;
         if !result.as_ref().is_err_and(|error| error.code() == Some(code)) {
@@ -176,7 +177,8 @@ impl ClusterService {
         ))
     }
 
-    /// What any broker allows without ACLs. Only for warnings, so it is empty if the caller may not read configs.
+    /// The union of all brokers' `super.users` and `allow.everyone.if.no.acl.found`. It serves only for warnings,
+    /// so it is empty if the caller may not read broker configs.
     async fn widest_settings(&self, context: &RequestContext) -> AclSettings {
         let mut widest = AclSettings::default();
         let brokers = self.authorizer_settings(context).await.unwrap_or_default();
@@ -188,7 +190,7 @@ impl ClusterService {
     }
 }
 
-/// The decision on the access that the ACL describes.
+/// The authorizer's decision, under the ACLs in `index`, on the access that `acl` describes.
 fn decide<'a>(index: &'a AclIndex, settings: &AclSettings, acl: &AclBinding) -> Decision<'a> {
     let AclBinding { operation, resource_type, .. } = *acl;
     let access = Access {
@@ -204,7 +206,7 @@ fn is_open(index: &AclIndex, settings: &AclSettings, acl: &AclBinding) -> bool {
     settings.allow_if_no_acl && !index.protects(acl.resource_type, &sample_name(acl))
 }
 
-/// A name that the ACL covers, and that no narrower pattern does.
+/// A resource name that the ACL's pattern matches, and that no narrower pattern does.
 pub fn sample_name(acl: &AclBinding) -> String {
     match acl.pattern_type {
         PatternType::Literal => acl.resource_name.clone(),
@@ -216,7 +218,8 @@ fn super_user(acl: &AclBinding) -> String {
     format!("{} is in super.users, so ACLs do not restrict it", acl.principal)
 }
 
-/// Why an ACL would not match what it seems to. The controller makes the other checks.
+/// The reason why an ACL would not match what it seems to, or `None` if there is no such mistake. The controller
+/// makes the other checks.
 pub fn mistake(acl: &AclBinding) -> Option<&'static str> {
     let is_all =
         acl.pattern_type == PatternType::Literal && acl.resource_name == AclBinding::WILDCARD;

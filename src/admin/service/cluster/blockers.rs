@@ -1,4 +1,5 @@
-//! Names the partitions that hold up an operation. Nodes answer with counts and brokers only, as topics may be hidden.
+//! Names the partitions that hold up a cluster operation. Nodes report only counts and broker ids, because the caller
+//! may not be allowed to see the topics.
 
 use super::moves::without;
 use crate::client::ClusterView;
@@ -9,7 +10,8 @@ use crate::types::{NodeId, TopicIdPartition};
 
 const NAMED_MAX: usize = 5;
 
-/// For a running operation: its reassignments, or those that it waits for, that lack a leader or a target broker.
+/// Lists the reassignments that a running operation is waiting for. If some lack a leader or an active target broker,
+/// only those are listed, with advice.
 pub(super) fn of_running(cluster: &ClusterView, operation: &Operation) -> Option<String> {
     let is_active = |node: &NodeId| {
         cluster.brokers.get(node).is_some_and(|it| !it.fenced && !it.in_controlled_shutdown)
@@ -36,7 +38,7 @@ pub(super) fn of_running(cluster: &ClusterView, operation: &Operation) -> Option
     ))
 }
 
-/// For a cancelled operation: the moves that go on.
+/// Describes the reassignments of a cancelled operation that could not be reverted. `None` if there are none.
 pub(super) fn of_cancelled(cluster: &ClusterView, operation: &Operation) -> Option<String> {
     let listed: Vec<_> =
         moving(cluster).filter(|(topic, view)| is_listed(operation, topic, view)).collect();
@@ -63,7 +65,7 @@ fn is_listed(operation: &Operation, topic: &TopicView, view: &PartitionView) -> 
     operation.active.iter().any(|it| it.partition == id)
 }
 
-/// `None` for no partitions.
+/// Lists the first few moving partitions with their target brokers, for a message. `None` if `partitions` is empty.
 pub(super) fn list(partitions: &[(&TopicView, &PartitionView)]) -> Option<String> {
     let named = partitions.iter().take(NAMED_MAX).map(|(topic, view)| {
         let target = nodes(&without(&view.replicas, &view.removing));

@@ -1,4 +1,4 @@
-//! A node as a client of the cluster's brokers.
+//! Client connections from a node to the cluster's brokers, for admin operations and backups.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -17,16 +17,17 @@ use crate::types::listener::ListenerName;
 
 /// How long a node retries one call to a broker.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Operations of one node that hold broker connections at a time. This bounds their file descriptors.
+/// The most admin operations of one node that may hold broker connections at once. This bounds their file descriptors.
 const CONNECTED_MAX: usize = 4;
-/// Of those, the ones that may wait for new records. The rest stay free for other requests.
+/// How many of the `CONNECTED_MAX` operations may be waiting for new records. The other slots stay
+/// free for other requests.
 const WAITING_MAX: usize = 2;
 
 /// How a node connects to brokers.
 #[derive(Debug, Clone)]
 pub(crate) struct BrokerAccess {
     connector: Connector,
-    /// The inter-broker listener. A broker without that name is reached at its main address.
+    /// The name of the inter-broker listener. A broker without such a listener is reached at its main client address.
     listener: ListenerName,
     slots: Arc<Semaphore>,
     waits: Arc<Semaphore>,
@@ -50,7 +51,8 @@ impl BrokerAccess {
         })
     }
 
-    /// Has brokers authorize and audit the requests as the caller's. The limit of connections stays shared.
+    /// Returns a copy whose requests the brokers authorize and audit as those of the caller in `context`. It shares the
+    /// connection limit with `self`.
     pub(crate) fn on_behalf_of(&self, context: &RequestContext) -> Arc<Self> {
         let user = context.principal().as_str().strip_prefix("User:");
         let caller =
@@ -58,7 +60,8 @@ impl BrokerAccess {
         Arc::new(Self { caller, ..self.clone() })
     }
 
-    /// Has brokers allow every read, if they know the sender as a node.
+    /// Returns a copy for scheduled backups. Brokers allow it every read, provided that they authenticate
+    /// the sender as a node.
     pub(crate) fn for_backups(&self) -> Arc<Self> {
         let caller = Some(OnBehalf { user: None, address: Ipv4Addr::LOCALHOST.into() });
         Arc::new(Self { caller, ..self.clone() })

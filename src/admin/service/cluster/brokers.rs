@@ -42,7 +42,8 @@ pub struct BrokerSummary {
 }
 
 impl BrokerSummary {
-    /// Without an active controller, no broker is fenced when it stops. One that was fenced stays so.
+    /// Marks the broker's state as unknown, for use when there is no active controller to fence stopped brokers. A fenced
+    /// broker stays fenced.
     pub fn mark_stale(&mut self) {
         self.is_controller = false;
         if self.state != "fenced" {
@@ -52,7 +53,7 @@ impl BrokerSummary {
 }
 
 impl ClusterService {
-    /// Also returns a warning if the counts may be incomplete.
+    /// Lists the registered brokers. Also returns a warning if the replica counts may be incomplete.
     pub async fn list_brokers(
         &self,
         context: &RequestContext,

@@ -20,11 +20,12 @@ use crate::protocol::native::{PartitionView, TopicView};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{ConfigResource, NodeId, Offset, TopicIdPartition};
 
-/// Bytes of one digest, unless a batch is larger.
+/// The bytes of log that one digest covers, unless a single batch is larger.
 const CHUNK_SIZE: u32 = 1 << 20;
-/// The same range may be larger elsewhere, before compaction.
+/// The byte limit for the same offset range on another replica, where it may be larger because it
+/// is not yet compacted.
 const CHUNK_SIZE_MAX: u32 = 8 << 20;
-/// Keys of one replica that are in memory at a time, at about 40 bytes each.
+/// The most record keys of one replica that are held in memory at once, at about 40 bytes each.
 const KEYS_MAX: usize = 500_000;
 
 /// The result for one partition.
@@ -49,7 +50,8 @@ pub enum ReplicaProblem {
 }
 
 impl ReplicaProblem {
-    /// A denial says nothing about the replica, so it fails the whole comparison.
+    /// Records a read error as a problem of `replica`. An authorization error says nothing about the replica, so it
+    /// fails the whole comparison instead.
     fn unreadable(replica: NodeId, error: Error) -> Result<Self> {
         if error.is_access_denied() {
             return Err(error);
@@ -74,7 +76,8 @@ impl fmt::Display for ReplicaProblem {
 }
 
 impl ClusterService {
-    /// Compares one partition, or all of the topic. `on_bytes` gets the size of each compared range.
+    /// Compares the replicas of one partition, or of all partitions of `topic`. `on_bytes` is called with the size
+    /// of each compared range.
     pub async fn compare_replicas(
         &self,
         context: &RequestContext,
@@ -170,7 +173,8 @@ impl Comparison {
         Ok(own)
     }
 
-    /// Fails when the first replica cannot be read, or access is denied.
+    /// Compares `others` with replica `first`, and records the differences in `self.problems`. Fails if `first`
+    /// cannot be read, or if access is denied.
     async fn compare(
         &mut self,
         replicas: &Replicas<'_>,
@@ -217,7 +221,8 @@ impl Comparison {
 /// How two replicas compare in one range.
 enum Found {
     SameBytes,
-    /// The records that both have are equal. Only the whole log shows whether the others were replaced.
+    /// The bytes differ, but the records that both replicas have are equal. Only a scan of the whole log shows
+    /// whether compaction explains the rest.
     OtherCompaction,
     Difference(Difference),
 }
@@ -247,7 +252,7 @@ impl Replicas<'_> {
         ReadReplicaRequest { partition, from, upper, bytes_max: CHUNK_SIZE, with_bytes: true }
     }
 
-    /// Everything from `from` on and below `upper`.
+    /// Reads the batches of the replica on `node` from offset `from` up to, but excluding, `upper`.
     async fn bytes(&self, node: NodeId, from: Offset, upper: Offset) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         let mut from = from;
@@ -262,7 +267,8 @@ impl Replicas<'_> {
         Ok(bytes)
     }
 
-    /// The first difference between two replicas in a range, of which one has told its digest.
+    /// Compares the offsets `from..upper` on replicas `first` and `other`. `range` holds the digest that `first`
+    /// has returned for them.
     async fn find(
         &self,
         first: NodeId,
@@ -283,7 +289,8 @@ impl Replicas<'_> {
         })
     }
 
-    /// A difference between two replicas that compaction does not explain.
+    /// Finds a difference between two replicas that compaction does not explain, by comparing the
+    /// latest value of each key.
     async fn find_by_key(
         &self,
         [first, other]: [NodeId; 2],
@@ -309,7 +316,8 @@ impl Replicas<'_> {
         Ok(None)
     }
 
-    /// Reads a replica up to its own high watermark.
+    /// Reads the replica on `node` up to its own high watermark, and collects the latest entry of each key whose
+    /// hash is in `hashes`.
     async fn latest(
         &self,
         node: NodeId,
@@ -330,7 +338,8 @@ impl Replicas<'_> {
         Ok(latest)
     }
 
-    /// The replicas that lack the leader's first records. Those of a tiered topic differ in what they have evicted.
+    /// Reports the replicas whose log starts later than the leader's. Tiered topics are exempt, because their
+    /// replicas evict local segments independently.
     async fn later_starts(
         &self,
         leader: NodeId,
@@ -350,7 +359,7 @@ impl Replicas<'_> {
         Ok(later.collect())
     }
 
-    /// By a config of the topic, or of the cluster.
+    /// Returns true if the topic's effective `cleanup.policy` includes `compact`.
     async fn is_compacted(&self) -> Result<bool> {
         Ok(super::trim::cleanup_policy(self.admin, self.topic).await?.compact)
     }

@@ -1,4 +1,4 @@
-//! What a change of configs replaces, and which records it gives up.
+//! Previews a config change: the values that it replaces, and the records that would be deleted as a result.
 
 use serde::Serialize;
 
@@ -18,12 +18,12 @@ const TOMBSTONES: &str = "delete.retention.ms";
 #[derive(Debug, Clone, Serialize)]
 pub struct PlannedConfig {
     pub name: String,
-    /// The effective value. Null if it is secret, or the caller may not read it.
+    /// The current effective value. Null if it is secret, or if the caller may not read it.
     pub old: Option<String>,
-    /// Null if it is secret, or is reset to its default.
+    /// The new value. Null if it is secret, or if the config is reset to its default.
     pub new: Option<String>,
     pub unchanged: bool,
-    /// The records that the new value gives up.
+    /// A description of the records that may be deleted under the new value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub loss: Option<String>,
 }
@@ -50,7 +50,8 @@ fn records(counts: impl Iterator<Item = i64>) -> Option<String> {
 }
 
 impl ClusterService {
-    /// The values are in Kafka's syntax. A change needs no right to read, so this says what it can find out.
+    /// Previews `operations`, whose values must be in Kafka's syntax. Altering configs needs no read
+    /// permission, so the preview omits what the caller may not read instead of failing.
     pub async fn plan_configs(
         &self,
         context: &RequestContext,

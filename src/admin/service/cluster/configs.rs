@@ -40,11 +40,11 @@ impl From<ConfigView> for ShownConfig {
 #[derive(Debug, Serialize)]
 pub struct ConfigUpdate {
     pub name: String,
-    /// 0 in a dry run.
+    /// The number of config operations that were applied; 0 in a dry run.
     changed: usize,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// Only in a dry run.
+    /// The preview of each change. Filled only in a dry run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<PlannedConfig>,
 }
@@ -53,13 +53,13 @@ fn plain(key: &str, value: &str) -> Result<String> {
     without_unit(key, value).map_err(|problem| refused(ErrorCode::InvalidConfig, problem))
 }
 
-/// The configs of a new topic in Kafka's syntax.
+/// Converts config values with units, such as `7d`, to Kafka's syntax, for a new topic.
 pub(crate) fn plain_configs(typed: &[(String, String)]) -> Result<Vec<(String, String)>> {
     typed.iter().map(|(key, value)| Ok((key.clone(), plain(key, value)?))).collect()
 }
 
 impl ClusterService {
-    /// Effective values, sorted by name.
+    /// The effective configs of `resource`, sorted by name.
     pub async fn describe_configs(
         &self,
         context: &RequestContext,

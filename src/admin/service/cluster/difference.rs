@@ -1,11 +1,11 @@
-//! Where two replicas of the same offsets differ. Pure.
+//! Finds the first difference between two replicas' batches for the same offset range. Does no I/O.
 
 use std::collections::BTreeMap;
 
 use crate::record::{Batch, DECOMPRESSED_SIZE_MAX, Record, Refusal, batches, records};
 use crate::types::Offset;
 
-/// The first difference, and what it is.
+/// The first offset at which two replicas differ, with a description of the difference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Difference {
     pub(super) offset: Offset,
@@ -18,7 +18,7 @@ impl Difference {
     }
 }
 
-/// Byte for byte.
+/// Compares two sequences of batches byte for byte, and returns the first difference.
 pub(super) fn of_bytes(one: &[u8], other: &[u8]) -> Option<Difference> {
     let mut others = batches(other);
     for one in batches(one) {
@@ -63,7 +63,8 @@ fn of_batches(one: &Batch<'_>, other: &Batch<'_>) -> Option<Difference> {
     of_records(one.bytes, other.bytes)
 }
 
-/// Record by record, of the offsets that both have.
+/// Compares two sequences of batches record by record, at the offsets that both have, and returns
+/// the first difference.
 pub(super) fn of_records(one: &[u8], other: &[u8]) -> Option<Difference> {
     let (one, other) = match (digests(one), digests(other)) {
         (Ok(one), Ok(other)) => (one, other),
@@ -88,7 +89,8 @@ fn digests(bytes: &[u8]) -> Result<BTreeMap<Offset, u64>, Refusal> {
     Ok(digests)
 }
 
-/// Lengths and all, so that no two fields can trade bytes.
+/// Hashes a record's timestamp, key, value and headers. The fields are delimited, so moving bytes
+/// from one to another changes the hash.
 fn digest(record: &Record<'_>) -> u64 {
     let Record { timestamp_ms, key, value, headers, .. } = record;
     xxhash_rust::xxh3::xxh3_64(format!("{timestamp_ms} {key:?} {value:?} {headers:?}").as_bytes())

@@ -1,4 +1,4 @@
-//! Takes a broker out of service and back, and says whether a node is safe to stop.
+//! Drains and undrains brokers, and checks whether a node is safe to stop.
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use schemars::JsonSchema;
@@ -88,7 +88,8 @@ impl ClusterService {
         }
     }
 
-    /// The first answer of a broker whose metadata is current.
+    /// Asks all live brokers whether `node_id` is safe to stop, and returns the first answer from
+    /// one whose metadata is current.
     async fn check_stop_elsewhere(&self, node_id: NodeId) -> Option<StopCheck> {
         let admin = self.source.admin().await.ok()?;
         let view = admin.refresh().await.ok()?;

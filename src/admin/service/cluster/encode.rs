@@ -14,7 +14,8 @@ use crate::service::search::Load;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::time;
 
-/// For the keys, and for the values. A schema's defaults can make a record far larger than its JSON.
+/// The most bytes that the encoded keys of one request may total, and likewise its values. A
+/// schema's defaults can make a record far larger than its JSON.
 const SIZE_MAX: usize = 4 << 20;
 const TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -26,12 +27,14 @@ pub struct Encoding {
 }
 
 impl ClusterService {
-    /// That of `schema.registry.url`, or else the cluster's own.
+    /// The schema registry to use: the one at `schema.registry.url`, or else the
+    /// cluster's built-in one.
     pub(super) fn registry(&self) -> Option<Arc<Registry>> {
         self.policy.schema_registry.clone().or_else(|| self.policy.own_registry.source())
     }
 
-    /// Fails as a whole if one record does not fit the schema. Null stays null.
+    /// Encodes the JSON keys or values of `records` with a schema; null ones stay null. Fails as a
+    /// whole if one record does not fit the schema.
     pub async fn encode(
         &self,
         context: &RequestContext,

@@ -16,7 +16,7 @@ use crate::service::broker_probes::BrokerProbes;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{NodeId, TopicIdPartition};
 
-/// The broker may be unreachable, and its answer is optional.
+/// How long to wait for optional details from a broker, which may be unreachable.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -82,7 +82,8 @@ impl ClusterService {
         Ok(diagnosis::amend(explanation, partition.map_or(&[], |it| &it.elr), found))
     }
 
-    /// The metadata only says that a replica is offline; its broker knows why.
+    /// Asks broker `node` why its replica is offline, which the metadata does not record. `None` if it
+    /// reports no storage error.
     async fn damage(&self, topic: &str, partition: i32, node: NodeId) -> Option<String> {
         let admin = self.source.admin().await.ok()?;
         let topic_id = admin.describe_topic(topic).await.ok()?.topic_id;
@@ -90,7 +91,8 @@ impl ClusterService {
     }
 }
 
-/// `None` if the replica is readable. Fails with the reason if that is not known, as without Read on the topic.
+/// Returns the storage error of the replica on `node`, or `None` if the replica is readable. Fails with the reason
+/// if that cannot be determined, for example without Read on the topic.
 pub(super) async fn find_damage(
     admin: &Admin,
     node: NodeId,

@@ -27,9 +27,9 @@ use crate::types::tasks::boxed;
 use crate::types::text::count;
 use crate::types::{Offset, TopicPartition};
 
-/// Topics whose end offsets are requested concurrently.
+/// The most topics whose end offsets are requested concurrently.
 const TOPICS_IN_FLIGHT_MAX: usize = 32;
-/// Groups whose offsets are requested concurrently. Each request has its own connection.
+/// The most groups whose offsets are requested concurrently. Each request has its own connection.
 const GROUPS_IN_FLIGHT_MAX: usize = 8;
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -98,7 +98,7 @@ pub struct GroupDeletion {
 }
 
 impl ClusterService {
-    /// As in Kafka, Describe on the cluster shows every group.
+    /// Lists the groups that the caller may describe. As in Kafka, Describe on the cluster shows every group.
     pub async fn list_groups(&self, context: &RequestContext) -> Result<Vec<GroupSummary>> {
         let mut groups = self.source.admin().await?.list_groups().await?;
         if !self.may_describe(context, Resource::Cluster) {
@@ -114,8 +114,8 @@ impl ClusterService {
         Ok(summaries.collect())
     }
 
-    /// Removes the offsets of topics that the caller may not describe. Returns their number, with those that the
-    /// coordinator has left out. It tells that from format level 6 on.
+    /// Removes the offsets of topics that the caller may not describe. Returns how many offsets are hidden, including
+    /// those that the coordinator left out, which it reports from format level 6 on.
     async fn omit_hidden<T>(
         &self,
         context: &RequestContext,
@@ -173,7 +173,7 @@ impl ClusterService {
         Ok(())
     }
 
-    /// Members, committed offsets and lag, of the topics that the caller may describe.
+    /// Describes a group's members, committed offsets and lag, limited to the topics that the caller may describe.
     pub async fn describe_group(
         &self,
         context: &RequestContext,
@@ -234,7 +234,7 @@ impl ClusterService {
         })
     }
 
-    /// Deletes groups in order, and stops at the first that is refused. The refusal then says which are gone.
+    /// Deletes groups in order, and stops at the first failure. The error then says which groups were already deleted.
     pub async fn delete_groups(
         &self,
         context: &RequestContext,
@@ -263,7 +263,8 @@ impl ClusterService {
     }
 }
 
-/// The sum over the partitions that have a committed offset. `None` if there is none, or if the end of one is unknown.
+/// The total lag over the partitions that have a committed offset. `None` if none has one, or if the end
+/// offset of one is unknown.
 fn total_lag(
     committed: &BTreeMap<TopicPartition, Offset>,
     ends: &BTreeMap<TopicPartition, Offset>,
@@ -276,7 +277,8 @@ fn sum(lags: impl Iterator<Item = Option<i64>>) -> Option<i64> {
     lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
 }
 
-/// A client may commit any number. Consumers treat a negative one as "no offset".
+/// The lag in one partition, never negative. `None` if either offset is unknown; a negative committed offset means "no
+/// offset", as it does to consumers.
 fn lag(committed: Option<Offset>, end: Option<Offset>) -> Option<i64> {
     Some(end?.saturating_sub(committed.filter(|offset| *offset >= 0)?).max(0))
 }

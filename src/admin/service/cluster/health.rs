@@ -28,7 +28,7 @@ const CATCH_UP_CHECKS: usize = 10;
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 const UNJUDGED: &str = "the state of topics that this user may not describe is unknown; grant it Describe on all \
     topics, or finalize the upgrade to format level 6";
-/// Bounds the delay that a hung broker adds.
+/// The timeout for the optional queries of a health check. It bounds the delay that a hung broker adds.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -64,7 +64,8 @@ pub struct DedicatedController {
 }
 
 impl ClusterService {
-    /// Inside a node this needs no broker, so it also answers during start-up and while all brokers are down.
+    /// Checks the health of the cluster. When it runs inside a node it needs no broker, so it also answers during
+    /// start-up and while all brokers are down.
     pub async fn health(&self, context: &RequestContext) -> Result<Health> {
         self.policy.authorize(context, AclOperation::Describe, Resource::Cluster)?;
         let (stale, view, mut found) = Box::pin(self.probed_metadata(context)).await?;
@@ -138,7 +139,8 @@ impl ClusterService {
         })
     }
 
-    /// The staleness warning, the metadata, and what the nodes and their probes observe.
+    /// Returns a warning if the metadata is stale, the metadata itself, and the observations from the nodes and
+    /// from probing the brokers.
     async fn probed_metadata(
         &self,
         context: &RequestContext,
@@ -164,8 +166,9 @@ impl ClusterService {
         Ok((stale, view, probes.into_observations().chain(found).collect()))
     }
 
-    /// A broker that gets no metadata does not know which partitions refuse `acks=all`. So those in `short`, which
-    /// other brokers have named, count too.
+    /// Finds the partitions that are offline, under-replicated or below `min.insync.replicas`. `short` holds
+    /// those that other brokers report as below it; they count too, because the broker that is asked may
+    /// have stale metadata.
     async fn partition_states(
         &self,
         context: &RequestContext,
@@ -215,7 +218,8 @@ impl ClusterService {
     }
 }
 
-/// That a node did not report is no news if another observation says that it is down or silent.
+/// Drops the `NOT_CHECKED` observation of a node if another observation already says that the node is
+/// down or unresponsive.
 fn without_repeated_silence(mut found: Vec<Observation>) -> Vec<Observation> {
     let silences = [
         &kinds::BROKER_FENCED,

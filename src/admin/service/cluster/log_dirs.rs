@@ -26,7 +26,7 @@ const HIDDEN_TOPIC: &str = "(hidden topic)";
 pub(super) struct BrokerDirs {
     pub(super) address: HostPort,
     pub(super) dirs: Vec<DescribeLogDirsResult>,
-    /// Its `log.dirs.min.free`. `None`: the default, or not asked for.
+    /// The broker's `log.dirs.min.free`. `None` if it has the default, or was not requested.
     pub(super) min_free: Option<u64>,
 }
 
@@ -123,7 +123,8 @@ impl Log<'_> {
 }
 
 impl ClusterService {
-    /// Of every unfenced broker, or the error that it gave.
+    /// Describes the log directories of every unfenced broker. Returns the answers, and the errors of the
+    /// brokers that failed.
     pub(super) async fn all_log_dirs(
         &self,
         cluster: &ClusterView,
@@ -179,7 +180,8 @@ impl ClusterService {
         Ok(BrokerDirs { dirs: admin.log_dirs(&address).await?, address, min_free: None })
     }
 
-    /// As in Kafka, permissions on the cluster cover all replicas of a log directory. Only their names are hidden here.
+    /// Hides the topic names in `moves` that the caller may not describe. The moves stay listed: as in Kafka, cluster
+    /// permissions cover all replicas of a log directory.
     async fn masked(
         &self,
         context: &RequestContext,
@@ -257,7 +259,7 @@ impl ClusterService {
         self.send_logs(context, &broker, moves, |it| &it.to, dry_run).await
     }
 
-    /// Leaves each replica that is being moved where it is.
+    /// Cancels a broker's moves between log directories. Each replica stays in its original directory.
     pub async fn cancel_log_moves(
         &self,
         context: &RequestContext,

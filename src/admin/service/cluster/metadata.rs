@@ -73,7 +73,8 @@ impl From<&TopicView> for TopicMetadata {
 }
 
 impl ClusterService {
-    /// With the topics that the caller may describe, or with one of them.
+    /// Returns the cluster's metadata, with all topics that the caller may describe, or only
+    /// `topic` if it is given.
     pub async fn metadata_snapshot(
         &self,
         context: &RequestContext,

@@ -66,7 +66,8 @@ use crate::types::text::count;
 
 type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Lives for one command or HTTP request. Dropping it closes the connections that it opened.
+/// Runs cluster-wide admin operations. An instance lives for one command or HTTP request; dropping it closes the
+/// connections that it opened.
 #[derive(Debug)]
 pub struct ClusterService {
     source: Source,
@@ -74,39 +75,42 @@ pub struct ClusterService {
 }
 
 impl ClusterService {
-    /// For a process outside the cluster, with the context of its own requests.
+    /// Creates the service for a process outside the cluster, such as the CLI, and the request context to use with it.
     pub fn remote(admin: Admin) -> (Self, RequestContext) {
         let address = Ipv4Addr::LOCALHOST.into();
         let context = RequestContext::new(Principal::anonymous(), ListenerName::default(), address);
         (Self { source: Source::Remote(admin), policy: Policy::default() }, context)
     }
 
-    /// Inside a node. Without `access`, operations that need a broker are refused.
+    /// Creates the service inside a node. Without `access`, operations that need a broker connection are refused.
     pub(crate) fn local(service: Service, access: Option<Arc<BrokerAccess>>) -> Self {
         let policy = service.policy.clone();
         let service = Box::new(service);
         Self { source: Source::Local { service, access, connection: OnceCell::new() }, policy }
     }
 
-    /// `None` if an active controller confirms its leadership; metadata read afterwards is then current. Needs no permission.
+    /// Returns a warning that the metadata may be stale, unless an active controller confirms its leadership. After `None`,
+    /// metadata that is read next is current. Needs no permission.
     pub async fn staleness_warning(&self, context: &RequestContext) -> Option<String> {
         const STALE: &str = "no active controller answers: the metadata shown may be old, and no change is possible";
         (!self.source.is_current(context).await).then(|| STALE.to_owned())
     }
 
-    /// For a success that rests only on metadata which was just read.
+    /// Fails if no active controller answers. Call it before reporting a result that relies only on
+    /// metadata which may be stale.
     pub async fn require_current(&self, context: &RequestContext) -> Result<()> {
         let stale = Box::pin(self.staleness_warning(context)).await;
         stale.map_or(Ok(()), |stale| Err(refused(ErrorCode::LeaderNotAvailable, stale)))
     }
 
-    /// A warning if the caller may not describe every topic. Needs Describe on the cluster to give their number.
+    /// Returns a warning if the caller may not describe every topic. It gives the number of hidden topics only to a caller
+    /// with Describe on the cluster.
     pub async fn omitted_topics(&self, context: &RequestContext) -> Option<String> {
         let is_told = self.may_describe(context, Resource::Cluster);
         omission(self.source.hidden_topics(context).await.filter(|_| is_told).as_ref())
     }
 
-    /// How many user topics the caller may not describe. `None` if no broker tells.
+    /// The number of user topics that the caller may not describe. `None` if no broker reports it.
     pub(crate) async fn hidden_user_topics(&self, context: &RequestContext) -> Option<usize> {
         self.source.hidden_topics(context).await.map(|it| it.user_topics)
     }
@@ -139,7 +143,8 @@ impl ClusterService {
     }
 }
 
-/// The warning of a result that covers only the topics that the caller may describe. `None` stands for an unknown number.
+/// The warning that a result omits topics which the caller may not describe; `None` if no topic is hidden. If `hidden` is
+/// `None`, their number is unknown.
 fn omission(hidden: Option<&HiddenTopics>) -> Option<String> {
     let topics = match hidden {
         Some(HiddenTopics { topics: 0, .. }) => return None,

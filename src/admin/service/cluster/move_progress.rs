@@ -17,7 +17,7 @@ use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::nodes;
 use crate::types::{NodeId, TopicIdPartition, time};
 
-/// Between the two samples that give a rate.
+/// The time between the two samples from which the copy rate is computed.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default, Serialize, JsonSchema)]
@@ -56,7 +56,8 @@ impl MoveProgress {
         self.moving.iter().filter_map(|it| it.bytes_left).sum()
     }
 
-    /// Of the visible moves. `None` if a size is unknown in either sample.
+    /// The bytes that the visible reassignments have copied since the sample `before`. `None` if a size is
+    /// unknown in either sample.
     fn copied_since(&self, before: &Self) -> Option<u64> {
         let is_known = self.moving.iter().chain(&before.moving).all(|it| it.bytes_left.is_some());
         is_known.then(|| before.known_bytes_left().saturating_sub(self.known_bytes_left()))
@@ -64,8 +65,9 @@ impl MoveProgress {
 }
 
 impl ClusterService {
-    /// Samples twice, or with `wait` until all reassignments are complete. While waiting, `on_sample` gets the bytes
-    /// that were copied in each interval and the bytes left, as far as they are known.
+    /// Reports the progress of reassignments from two samples or, with `wait`, keeps sampling until all are
+    /// complete. While waiting, `on_sample` is called with the bytes copied in each interval and the bytes left, as
+    /// far as they are known.
     pub async fn move_progress(
         &self,
         context: &RequestContext,
@@ -97,7 +99,8 @@ impl ClusterService {
         Ok(progress)
     }
 
-    /// Whether an operation has moves that it has not started. Asked before a sample, which then shows those that it has.
+    /// Returns true if a running operation has moves that it has not started yet. Call it before sampling, so that a move
+    /// that starts in between shows in the sample.
     async fn has_queued_moves(&self, context: &RequestContext) -> bool {
         let listed = Box::pin(self.operate(context, OperationRequest::List)).await;
         let Ok(OperationReply::List { operations, .. }) = listed else { return false };
@@ -146,7 +149,8 @@ fn per_second(bytes: u64, elapsed: Duration) -> u64 {
     u64::try_from(rate).unwrap_or(u64::MAX)
 }
 
-/// How far the target replicas are behind the leader, in bytes. Of a tiered partition, they copy only its `tail`.
+/// The total bytes by which the target replicas are behind the leader. For a tiered partition, `tail` is the size of the
+/// local part that they copy.
 async fn bytes_left(
     admin: &Admin,
     id: TopicIdPartition,

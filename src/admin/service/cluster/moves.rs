@@ -21,7 +21,7 @@ use crate::types::{ConfigResource, NodeId};
 #[derive(Debug)]
 pub struct MoveRequest {
     pub scope: MoveScope,
-    /// Bytes per second and broker.
+    /// The replication throttle, in bytes per second for each broker.
     pub throttle: Option<u64>,
     pub dry_run: bool,
 }
@@ -73,7 +73,8 @@ pub struct Election {
 }
 
 impl ClusterService {
-    /// Returns once the reassignments have started.
+    /// Plans partition reassignments and, unless it is a dry run, starts them. Does not wait
+    /// for them to complete.
     pub async fn move_partitions(
         &self,
         context: &RequestContext,
@@ -205,7 +206,7 @@ impl ClusterService {
         Ok(CancelledMove { topic: topic.to_owned(), partition })
     }
 
-    /// In one topic, or in all.
+    /// Elects the preferred leaders of the partitions of `topic`, or of all topics if it is `None`.
     pub async fn elect_preferred_leaders(
         &self,
         context: &RequestContext,
@@ -261,7 +262,8 @@ fn fenced_target(cluster: &ClusterView, node: NodeId) -> Option<String> {
     is_fenced.then(|| format!("broker {node} is fenced; a move to it waits until it returns"))
 }
 
-/// For a dry run, which does not reach the controller.
+/// Checks that `to` is a non-empty list of distinct, known brokers. A dry run needs this because it does
+/// not reach the controller.
 fn check_replicas(cluster: &ClusterView, view: &PartitionView, to: &[NodeId]) -> Result<()> {
     let is_unknown =
         |node: &&NodeId| !cluster.brokers.contains_key(node) && !view.replicas.contains(node);
@@ -275,13 +277,14 @@ fn check_replicas(cluster: &ClusterView, view: &PartitionView, to: &[NodeId]) ->
     Err(refused(ErrorCode::InvalidReplicaAssignment, message))
 }
 
-/// An unregistered broker may still have replicas.
+/// Returns true if `node` is a registered broker, or an unregistered one that still has replicas.
 fn is_known(cluster: &ClusterView, node: NodeId) -> bool {
     let mut partitions = cluster.topics.values().flat_map(|topic| &topic.partitions);
     cluster.brokers.contains_key(&node) || partitions.any(|it| it.replicas.contains(&node))
 }
 
-/// Submits every topic even after a refusal, so that the controller clears the throttles of refused moves.
+/// Submits the reassignments, one request per topic. It continues after a refusal, so that the controller
+/// clears the throttles of the refused moves.
 async fn start(admin: &Admin, moves: &[Move]) -> Result<()> {
     let mut by_topic: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     for Move { topic, partition, to, .. } in moves {

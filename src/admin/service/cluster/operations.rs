@@ -1,4 +1,5 @@
-//! Follows, throttles and cancels operations, and configures continuous balancing.
+//! Lists, throttles and cancels long-running cluster operations, such as a balance or a
+//! decommission, and configures continuous balancing.
 
 use std::num::{NonZeroU32, NonZeroU64};
 use std::time::Duration;
@@ -20,7 +21,8 @@ use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::nodes;
 use crate::types::{TimestampMs, TopicId};
 
-/// For asking brokers how much they have copied. Progress is then counted in whole moves.
+/// The timeout for asking brokers how many bytes they have copied. Without an answer, progress
+/// counts only completed moves.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(1);
 const DEFAULT_INTERVAL: NonZeroU32 = NonZeroU32::new(300).expect("not zero");
 
@@ -96,7 +98,7 @@ impl ClusterService {
         }
     }
 
-    /// Newest first.
+    /// Lists the running and past cluster operations, newest first.
     pub async fn list_operations(&self, context: &RequestContext) -> Result<Vec<OperationView>> {
         let OperationReply::List { operations, waits_for, .. } =
             self.operate(context, OperationRequest::List).await?
@@ -128,7 +130,7 @@ impl ClusterService {
         Ok(views)
     }
 
-    /// Names the copies that wait for free space.
+    /// Describes the reassignments that are waiting for free disk space. `None` if there are none.
     async fn shortage(&self, cluster: &ClusterView) -> Option<String> {
         let shortages = self.shortages(cluster).await;
         let waiting = blockers::moving(cluster)
@@ -151,7 +153,7 @@ impl ClusterService {
         Ok(())
     }
 
-    /// The newest one by default.
+    /// Describes the operation `id`, or the newest one if `id` is `None`.
     pub async fn describe_operation(
         &self,
         context: &RequestContext,
@@ -225,7 +227,7 @@ impl ClusterService {
     }
 }
 
-/// For a topic that is deleted, or hidden from the caller.
+/// A placeholder name for a topic that is deleted, or hidden from the caller.
 pub(super) fn unnamed(topic_id: TopicId) -> String {
     format!("(topic id {topic_id})")
 }

@@ -1,4 +1,4 @@
-//! Each cluster-wide operation requires its permission before it contacts a broker.
+//! Tests that each cluster-wide operation checks its permission before it contacts a broker.
 
 use super::groups::{ResetRequest, ResetTarget};
 use super::links::create::NewLink;
@@ -28,7 +28,8 @@ fn without(operation: AclOperation) -> ClusterService {
     ClusterService { source: Source::Remote(Client::of_nobody().admin()), policy }
 }
 
-/// `Send` is what an HTTP route needs of an operation.
+/// Asserts that `operation` fails with `{on}_AUTHORIZATION_FAILED`. The `Send` bound also checks
+/// that an HTTP route can run it.
 async fn denied<T: std::fmt::Debug>(on: &str, operation: impl Future<Output = Result<T>> + Send) {
     let code = operation.await.unwrap_err().code().unwrap();
     assert_eq!(code.name(), format!("{on}_AUTHORIZATION_FAILED"));

@@ -25,7 +25,7 @@ use crate::types::metrics::shortened;
 use crate::types::text::count;
 use crate::types::{NodeId, TopicIdPartition};
 
-/// In `log_dirs`: the broker chooses.
+/// The entry in a reassignment plan's `log_dirs` that lets the broker choose the directory.
 const ANY_DIR: &str = "any";
 
 #[derive(Debug)]
@@ -109,11 +109,12 @@ pub struct PlanMove {
 }
 
 type Assignments = Vec<(TopicIdPartition, Vec<NodeId>)>;
-/// Directory, topic and partition, by broker.
+/// For each broker, the replicas to place in a named log directory, as (directory, topic, partition).
 type Placements = BTreeMap<NodeId, Vec<(String, String, i32)>>;
 
 impl ClusterService {
-    /// Returns once the operation is stored. It then runs without the caller.
+    /// Plans a cluster operation and, unless `dry_run`, starts it. Returns once the controller has stored it;
+    /// it then runs without the caller.
     pub async fn start_operation(
         &self,
         context: &RequestContext,
@@ -217,7 +218,8 @@ impl ClusterService {
         })
     }
 
-    /// Returns the warnings about the quorum, assuming that every running learner may vote.
+    /// Checks that the `leaving` nodes are brokers that can be decommissioned. Returns warnings about the
+    /// effect on the quorum, assuming that every running learner may become a voter.
     async fn check_decommission(
         &self,
         context: &RequestContext,
@@ -290,7 +292,8 @@ impl ClusterService {
     }
 }
 
-/// A plan counts preferred leaders, and elects them only in the partitions that it moves.
+/// Warns if partitions are not led by their preferred leader. A balance plan counts preferred leaders, but
+/// elects them only in the partitions that it moves.
 fn misplaced_leaders(cluster: &ClusterView) -> Option<String> {
     let partitions = cluster.topics.values().flat_map(|topic| &topic.partitions);
     let settled = partitions.filter(|it| it.adding.is_empty() && it.removing.is_empty());

@@ -1,6 +1,7 @@
-//! Permissions that are checked before a change or in its dry run, and errors that name what was already applied.
+//! Permission checks before a change or in its dry run, and errors that say which part of a change was already applied.
 //!
-//! The CLI's own policy is open, so it asks a broker. If none can tell, as below format level 6, the change itself decides.
+//! The CLI's own policy allows everything, so it asks a broker. If no broker can answer, as below format level 6, the check
+//! passes and the change itself is authorized when it is made.
 
 use super::source::Source;
 use super::{ClusterService, Error, Result, refused};
@@ -11,7 +12,7 @@ use crate::service::command_checks::{CheckAccess, CheckDeletion};
 use crate::service::{AclOperation, RequestContext, Resource};
 
 impl ClusterService {
-    /// Requires a permission on the cluster, a topic or a group, also in the CLI.
+    /// Fails unless the caller may perform `operation` on the cluster, a topic or a group. In the CLI, it asks a broker.
     pub async fn check_access(
         &self,
         context: &RequestContext,
@@ -61,7 +62,7 @@ impl ClusterService {
     }
 }
 
-/// The error of deleting `names[deleted]`, after the names before it were deleted.
+/// Extends the error from deleting `names[deleted]` with the names that were deleted before it, and those that were not.
 pub(super) fn after_deleting(error: Error, names: &[String], deleted: usize) -> Error {
     if names.len() == 1 {
         return error;
@@ -72,7 +73,7 @@ pub(super) fn after_deleting(error: Error, names: &[String], deleted: usize) -> 
     with_progress(error, &format!("deleted: {gone:?}, {outcome}: {kept:?}"))
 }
 
-/// Appends to the message. The exit code stays.
+/// Appends `progress` to the error's message, without changing the CLI exit code that the error maps to.
 pub(super) fn with_progress(mut error: Error, progress: &str) -> Error {
     let text = match &mut error {
         Error::Refused(refusal) => &mut refusal.message,

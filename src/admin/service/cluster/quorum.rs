@@ -17,7 +17,8 @@ use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::{count, nodes};
 use crate::types::{NodeId, time};
 
-/// A transfer is accepted before its election. This is how long its result is waited for.
+/// How long to wait for the new quorum leader after a leadership transfer, which is acknowledged
+/// before its election.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -83,7 +84,8 @@ impl ClusterService {
         })
     }
 
-    /// Returns the quorum after the change.
+    /// Adds or removes a voter, or transfers leadership. Returns the quorum's
+    /// description after the change.
     pub async fn change_quorum(
         &self,
         context: &RequestContext,
@@ -110,7 +112,8 @@ impl ClusterService {
     }
 }
 
-/// For a quorum without an active controller. Names the voters that refuse a connection from this host.
+/// Advice for a quorum without an active controller: which voters to start, namely those that refuse a
+/// connection from this host.
 pub(super) async fn voters_to_start(status: &QuorumStatus) -> String {
     let connector = Connector::of_client();
     let probes = status.voters.iter().map(|voter| {

@@ -14,7 +14,7 @@ use crate::service::slips::slip;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::units::{with_unit, without_unit};
 
-/// A value to set.
+/// A quota value to set, with a warning if it is probably a mistake.
 #[derive(Debug, Clone)]
 pub struct NewQuota {
     key: QuotaKey,
@@ -23,7 +23,7 @@ pub struct NewQuota {
 }
 
 impl NewQuota {
-    /// The controller judges the number.
+    /// Creates a quota from a number without validating it; the controller does that.
     pub(crate) fn new(key: QuotaKey, value: f64) -> Self {
         Self { key, value, warning: slip(key.name(), &value.to_string(), None) }
     }
@@ -82,7 +82,7 @@ impl ClusterService {
         Ok(all.iter().flat_map(|(entity, values)| QuotaView::all(entity, values)).collect())
     }
 
-    /// The quotas that brokers apply to these subjects.
+    /// The quotas that brokers apply to `subjects`: a user with a client id, or an IP address.
     pub async fn effective_quotas(
         &self,
         context: &RequestContext,
@@ -97,7 +97,7 @@ impl ClusterService {
         Ok(found.map(|rule| QuotaView::new(&rule.entity, rule.key, rule.value)).collect())
     }
 
-    /// Sets all values or none.
+    /// Sets the given quotas of `entity` atomically: all values or none.
     pub async fn set_quotas(
         &self,
         context: &RequestContext,
@@ -111,7 +111,7 @@ impl ClusterService {
         self.update_quotas(context, entity, QuotaUpdate { quotas, dry_run, warnings }, value).await
     }
 
-    /// Without `keys`, deletes all quotas of the entity.
+    /// Deletes the quotas `keys` of `entity`, or all its quotas if `keys` is empty.
     pub async fn delete_quotas(
         &self,
         context: &RequestContext,

@@ -15,11 +15,13 @@ use crate::service::search::{Criteria, Filter, Load, use_only_idle_time};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{Offset, time};
 
-/// A page ends after this long.
+/// The longest time spent reading one page of records.
 const SCAN_TIME_MAX: Duration = Duration::from_secs(5);
-/// A page of a search ends sooner, to show progress and to let other searches take their turn.
+/// The longest time spent on one page of a search. It is short, to show progress and to let other
+/// searches take their turn.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(1);
-/// Beyond this, a page of a search uses only idle time. So it advances on a busy node too.
+/// The bytes that a search page scans at normal priority, so that it advances on a busy node too. Beyond this,
+/// it uses only idle CPU time.
 const SEARCH_SIZE_ASSURED: usize = 4 << 20;
 const FETCH_SIZE: u32 = 1 << 20;
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,19 +29,20 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct BrowseRequest {
     pub(crate) topic: String,
-    /// Empty for all partitions.
+    /// The partitions to read. If empty, all partitions are read.
     pub(crate) partitions: Vec<i32>,
     pub(crate) start: Start,
     pub(crate) limit: usize,
     pub(crate) criteria: Criteria,
     pub(crate) decode: bool,
     pub(crate) committed_only: bool,
-    /// For new records, if no others are found.
+    /// How long to wait for new records if there are none to read.
     pub(crate) wait: Duration,
 }
 
 impl ClusterService {
-    /// Reads one page. The service moves to a worker thread, so that its connections run there too.
+    /// Reads one page of records, and returns it with the cursor for the next. The service moves to a worker
+    /// thread, so that its connections run there too.
     pub(crate) async fn browse(
         self,
         context: &RequestContext,
@@ -123,7 +126,8 @@ impl ClusterService {
     }
 }
 
-/// Fetches until the page is complete or the range is read. A tail goes on until it has a record.
+/// Fetches records until the page is complete or `range` is read. With `is_tail`, it keeps waiting until it has
+/// a record or the deadline passes.
 pub(crate) async fn fill(
     mut consumer: Consumer,
     scan: &Scan<'_>,
@@ -181,7 +185,8 @@ pub(crate) async fn fill(
     Ok(page)
 }
 
-/// The producer reports a batch that it may not send again as out of time.
+/// Rewrites a `Deadline` error from a producer without retries, which reports any failed attempt that way, as
+/// `LeaderNotAvailable` or `RequestTimedOut`.
 fn of_one_attempt(error: Error) -> Error {
     match error {
         Error::Deadline { cause, .. } if cause.ends_with("has no leader") => {

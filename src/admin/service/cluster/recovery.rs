@@ -12,14 +12,14 @@ use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::nodes;
 use crate::types::{NodeId, TopicIdPartition};
 
-/// A reachable replica.
+/// A reachable replica of a leaderless partition: its broker and the state of its log.
 type Survivor = (NodeId, ReplicaState);
 
 #[derive(Debug)]
 pub struct RecoveryRequest {
     pub topic: String,
     pub partition: i32,
-    /// `None` for the replica with the most recent log.
+    /// The replica to elect. If `None`, the one with the most recent log is chosen.
     pub leader: Option<NodeId>,
     pub dry_run: bool,
 }
@@ -112,8 +112,8 @@ impl ClusterService {
         Ok(RecoveryPlan { topic, partition, dry_run, leader, survivors, absent, losses, id })
     }
 
-    /// Elects the plan's leader, unless the plan is a dry run, and waits until it serves the partition. A damaged one first
-    /// rewrites its log.
+    /// Elects the plan's leader, unless the plan is a dry run, and waits until it serves the partition. A damaged replica
+    /// first rewrites its log.
     pub async fn recover(&self, context: &RequestContext, plan: &RecoveryPlan) -> Result<()> {
         if plan.dry_run {
             return Ok(());
@@ -131,7 +131,7 @@ impl ClusterService {
     }
 }
 
-/// The longest log of the latest leader epoch.
+/// Chooses the new leader: the `asked` replica, or else the one with the longest log in the latest leader epoch.
 fn choose(survivors: &[Survivor], asked: Option<NodeId>) -> Result<&Survivor, String> {
     let may_lead = |(node, _): &&Survivor| asked.is_none_or(|asked| asked == *node);
     let chosen = survivors

@@ -1,7 +1,7 @@
-//! Where cluster-wide operations get their facts.
+//! The source of cluster state for admin operations: a remote client, or the local node.
 //!
-//! The CLI asks brokers for everything. A node reads metadata and the quorum itself, and connects to brokers only when
-//! an operation needs their partitions or coordinators.
+//! The CLI asks brokers for everything. A node reads the metadata and the quorum's status itself, and connects to
+//! brokers only when an operation needs their partitions or coordinators.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,13 +25,14 @@ use crate::service::link_calls::ListMirrorTopics;
 use crate::service::{RequestContext, Service};
 use crate::types::TopicId;
 
-/// An active controller answers within milliseconds, and an election takes less than this.
+/// How long to wait for the active controller. It normally answers within milliseconds, and an election
+/// takes less than this.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a change may wait for the controller and for the other brokers.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
-/// For a broker's answer, which may wait for its own probes of the others.
+/// The timeout for a broker's answer to a probe, which may wait for that broker's own probes of the others.
 const PROBES_TIMEOUT: Duration = Duration::from_secs(3);
-/// No broker probes itself, so it takes two to cover all.
+/// How many brokers are asked to probe the others. No broker probes itself, so two are needed to cover all.
 const PROBING_BROKERS: usize = 2;
 
 #[derive(Debug)]
@@ -45,7 +46,7 @@ pub(super) enum Source {
 }
 
 impl Source {
-    /// Checks no permission.
+    /// The admin client for the brokers. Inside a node, it connects on first use. Checks no permission.
     pub(super) async fn admin(&self) -> Result<&Admin> {
         match self {
             Self::Remote(admin) => Ok(admin),
@@ -56,7 +57,8 @@ impl Source {
         }
     }
 
-    /// Permission to hold the connection while waiting. `None`: answer at once.
+    /// Acquires a permit to hold a broker connection while waiting for new records. If `None`, the caller must
+    /// answer without waiting.
     pub(super) fn begin_wait(&self) -> Option<OwnedSemaphorePermit> {
         let Self::Local { access: Some(access), .. } = self else { return None };
         access.begin_wait()
@@ -74,7 +76,8 @@ impl Source {
         }
     }
 
-    /// The node that takes the request authorizes it.
+    /// Sends `request` to the controller. Checks no permission here, because the node that receives the
+    /// request authorizes it.
     pub(super) async fn submit(
         &self,
         context: &RequestContext,
@@ -95,7 +98,8 @@ impl Source {
         }
     }
 
-    /// `None` if topics may be hidden, and the brokers cannot count them. They can from format level 6 on.
+    /// Counts the topics that the caller may not describe. `None` if some may be hidden but the brokers cannot count
+    /// them, as below format level 6.
     pub(super) async fn hidden_topics(&self, context: &RequestContext) -> Option<HiddenTopics> {
         let admin = match self {
             Self::Remote(admin) => admin,
@@ -107,7 +111,7 @@ impl Source {
         matches!(Box::pin(admin.may_hide_topics()).await, Ok(false)).then(HiddenTopics::default)
     }
 
-    /// The link of each mirror topic. Brokers list none below format level 7.
+    /// The link name of each mirror topic, by topic id. Below format level 7, brokers report none.
     pub(super) async fn mirror_topics(
         &self,
         context: &RequestContext,
@@ -120,7 +124,8 @@ impl Source {
         }
     }
 
-    /// The live brokers that do not answer other brokers, or a remote caller. Checks no permission.
+    /// Probes the live brokers, and returns those that do not answer other brokers or, in the CLI, this client.
+    /// Checks no permission.
     pub(super) async fn probe_brokers(&self, view: &ClusterView) -> BrokerProbes {
         let admin = match self {
             Self::Remote(admin) => admin,
@@ -137,7 +142,8 @@ impl Source {
         BrokerProbes::merged(found.into_iter().chain([nearest.unwrap_or_default()]))
     }
 
-    /// What the nodes and the controller observe. The caller must have checked the access of [`ObserveCluster`].
+    /// Collects the health observations of the nodes and the controller. The caller must have checked the permissions
+    /// that [`ObserveCluster`] requires.
     pub(super) async fn observe(
         &self,
         context: &RequestContext,
@@ -150,7 +156,7 @@ impl Source {
         }
     }
 
-    /// The leader's view if it answers, else that of another node.
+    /// The quorum's status as its leader sees it or, if the leader does not answer, as another node does.
     pub(super) async fn quorum(&self, context: &RequestContext) -> Result<QuorumStatus> {
         let service = match self {
             Self::Remote(admin) => return admin.quorum_status().await,
@@ -182,7 +188,8 @@ impl Source {
     }
 }
 
-/// Any one broker may be the faulty one, so several are asked, and the most complete answer counts.
+/// Asks several brokers for the cluster's health observations, because any one may be faulty, and returns the
+/// most complete answer.
 async fn observe_through_brokers(
     admin: &Admin,
     view: &ClusterView,

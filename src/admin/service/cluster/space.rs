@@ -1,6 +1,8 @@
-//! The disk space that moves may use: checks before they start, and which copies wait for more.
+//! Disk space for replica moves: checks before moves start, and finds the copies that are
+//! waiting for free space.
 //!
-//! Brokers stop a copy by themselves (`storage::room`). These checks only refuse early what could not end.
+//! Brokers pause a copy by themselves when space runs low (`storage::room`). These checks only refuse early
+//! the moves that could never finish.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,9 +21,11 @@ use crate::storage::Space;
 use crate::types::settings::keys::LOG_DIRS_MIN_FREE;
 use crate::types::{ConfigResource, NodeId, TopicIdPartition};
 
-/// A single move must be possible while some broker does not answer.
+/// The timeout for asking brokers for their free space. A move must remain possible while some
+/// broker does not answer.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
-/// Progress is shown without the shortages if they take longer.
+/// The timeout for finding the copies that wait for free space. After it, progress is shown
+/// without that information.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 const UNCHECKED: &str =
@@ -30,7 +34,8 @@ const UNCHECKED: &str =
 /// The brokers on which the copy of a partition waits for free space, by topic and partition.
 pub(super) type Shortages = BTreeMap<(String, i32), Vec<NodeId>>;
 
-/// `None` for the default, which is also assumed if the caller may not describe configs.
+/// The broker's `log.dirs.min.free`. `None` means the default, which is also assumed if the caller may
+/// not describe configs.
 pub(super) async fn min_free(admin: &Admin, node: NodeId) -> Option<u64> {
     let configs = Box::pin(admin.describe_configs(ConfigResource::Broker(node))).await.ok()?;
     configs.into_iter().find(|it| it.name == LOG_DIRS_MIN_FREE)?.value?.trim().parse().ok()
@@ -45,7 +50,8 @@ impl BrokerDirs {
         Some(space_of(dir)?.room_for_moves(self.min_free))
     }
 
-    /// Refuses replicas of these sizes in `dir` if they do not fit beside those that are on their way there.
+    /// Fails if replicas of these `sizes` do not fit into the log directory `dir`, together with those
+    /// already being moved there.
     pub(super) fn check_room<'a>(
         &'a self,
         dir: &DescribeLogDirsResult,
@@ -74,7 +80,8 @@ impl BrokerDirs {
     }
 }
 
-/// What a new replica of each partition copies, and the room that each broker has for further moves.
+/// Computes the bytes that a new replica of each partition must copy, and the free space that each broker
+/// has for further moves.
 pub(super) fn usage(
     cluster: &ClusterView,
     brokers: &BTreeMap<NodeId, BrokerDirs>,
@@ -114,7 +121,8 @@ fn incoming(cluster: &ClusterView, node: NodeId) -> BTreeSet<(&str, i32)> {
 }
 
 impl ClusterService {
-    /// Refuses moves that do not fit on their targets. Returns a warning if that cannot be told.
+    /// Fails if the moves do not fit on their target brokers. Returns a warning if that
+    /// cannot be determined.
     pub(super) async fn check_moves_fit(
         &self,
         cluster: &ClusterView,
@@ -146,7 +154,8 @@ impl ClusterService {
         Ok((!failures.is_empty()).then(|| UNCHECKED.to_owned()))
     }
 
-    /// The room of all live brokers together; `None` if one does not report it.
+    /// The total free disk space of all live brokers, beyond `log.dirs.min.free`. `None` if a
+    /// broker does not report it.
     pub(crate) async fn total_room(&self, cluster: &ClusterView) -> Option<u64> {
         let (dirs, failures) =
             timeout(CHECK_TIMEOUT, self.all_log_dirs(cluster)).await.ok()?.ok()?;

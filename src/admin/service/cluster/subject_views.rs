@@ -53,7 +53,8 @@ fn avro() -> String {
 type Answer = Result<String, Failure>;
 
 impl ClusterService {
-    /// Those that the caller may describe. `None` if the registry is off.
+    /// The names of the schema registry subjects that the caller may describe. `None` if
+    /// the registry is off.
     pub(crate) async fn subject_names(
         &self,
         context: &RequestContext,
@@ -83,7 +84,7 @@ impl ClusterService {
         })
     }
 
-    /// `version` is a number or `latest`.
+    /// Returns one version of the subject `name`. `version` is a number or `latest`.
     pub(crate) async fn subject_version(
         &self,
         context: &RequestContext,
@@ -107,7 +108,8 @@ impl ClusterService {
         Ok(setting[field].as_str().unwrap_or_default().to_owned())
     }
 
-    /// A node that cannot answer, such as a dedicated controller, asks a broker.
+    /// Sends a GET for `target` to the built-in schema registry. A node that cannot serve it, such
+    /// as a dedicated controller, asks a broker.
     async fn read_registry(&self, context: &RequestContext, target: &str) -> Result<Answer> {
         if let Source::Local { service, .. } = &self.source {
             match Box::pin(service.call_registry(context, Call::get(target))).await {

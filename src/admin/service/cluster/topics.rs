@@ -31,7 +31,7 @@ pub struct CreateRequest {
 pub struct TopicCreation {
     pub name: String,
     created: bool,
-    /// `None` if the topic already existed.
+    /// The new topic's id, partition count and replication factor. `None` if the topic already existed.
     #[serde(flatten)]
     pub layout: Option<Layout>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -40,7 +40,7 @@ pub struct TopicCreation {
 
 #[derive(Debug, Serialize)]
 pub struct Layout {
-    /// `None` in a dry run.
+    /// The new topic's id. `None` in a dry run.
     topic_id: Option<String>,
     partition_count: i32,
     pub partitions: i32,
@@ -51,7 +51,7 @@ pub struct Layout {
 pub struct ListedTopic {
     #[serde(flatten)]
     pub summary: TopicSummary,
-    /// Older names of two fields of the summary.
+    /// This and `under_replicated` repeat two fields of the summary under their older names.
     partitions: usize,
     under_replicated: usize,
 }
@@ -60,7 +60,7 @@ pub struct ListedTopic {
 pub struct TopicDescription {
     #[serde(flatten)]
     pub detail: TopicDetail,
-    /// Overrides only; empty without DescribeConfigs on the topic.
+    /// The configs set on the topic itself. Empty without DescribeConfigs on the topic.
     pub configs: BTreeMap<String, String>,
     /// Why `configs` is not shown.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -78,7 +78,7 @@ pub struct DeleteRequest {
 pub struct TopicDeletion {
     pub found: Vec<String>,
     deleted: Vec<String>,
-    /// Of each topic in `found`.
+    /// The partition count of each topic in `found`.
     #[serde(skip)]
     pub partition_counts: Vec<usize>,
 }
@@ -185,7 +185,7 @@ impl ClusterService {
         })
     }
 
-    /// Checks that every topic exists and may be deleted before it deletes any.
+    /// Deletes topics. Before it deletes any, it checks that every one exists and may be deleted.
     pub async fn delete_topics(
         &self,
         context: &RequestContext,
@@ -266,7 +266,8 @@ pub fn retention_warning(topic: &str, operations: &[(String, ConfigOperation)]) 
     deletes.then(|| format!("the internal topic {topic} needs cleanup.policy=compact; with this change, retention deletes {loss}"))
 }
 
-/// Metadata looks the same for a topic without overrides and for one whose configs the caller may not read.
+/// Returns true if the caller may not read the topic's configs. In the metadata, such a topic looks the same as
+/// one without overrides.
 async fn hides_configs(admin: &Admin, topic: &str) -> Result<bool> {
     match admin.describe_configs(ConfigResource::Topic(topic.into())).await {
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(true),
@@ -274,8 +275,8 @@ async fn hides_configs(admin: &Admin, topic: &str) -> Result<bool> {
     }
 }
 
-/// The voters that are brokers. Clients are not told roles, but a combined node of a new cluster registers within
-/// moments, and a dedicated controller never does.
+/// The voters that are also brokers. Clients cannot see node roles, so this waits briefly for registrations: a combined
+/// node of a new cluster registers within moments, and a dedicated controller never does.
 async fn voting_brokers(admin: &Admin, voters: Vec<NodeId>) -> Vec<NodeId> {
     const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1);
     let mut brokers: Vec<NodeId> = Vec::new();

@@ -18,9 +18,10 @@ use crate::service::hanging_calls::{AbortHanging, ListHanging, abort_permission}
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{HostPort, time};
 
-/// The state of a producer that only partitions know.
+/// The state shown for a transaction that is open in partitions, but that no coordinator knows.
 const HANGING: &str = "Hanging";
-/// A broker that is frozen must not hold up the abort of an ordinary transaction.
+/// The timeout for asking a broker for hanging transactions, so that a frozen broker does not hold up the
+/// abort of an ordinary one.
 const HANGING_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -62,14 +63,15 @@ pub struct TransactionAbort {
 
 #[derive(Default)]
 struct Hanging {
-    /// Each with the address of its partition's leader.
+    /// The hanging transactions, each with the address of its partition's leader.
     found: Vec<(HostPort, HangingTransaction)>,
-    /// Why there may be more.
+    /// The reasons why the search may have missed hanging transactions.
     gaps: BTreeSet<String>,
 }
 
 impl Hanging {
-    /// For an abort in this state of the coordinator. Fails if it would do nothing, but a transaction may hang unseen.
+    /// The warnings for aborting a transaction whose coordinator state is `state`. Fails if there is nothing to abort,
+    /// but the search for hanging transactions was incomplete.
     fn warnings(&self, state: &str) -> Result<Vec<String>, Refusal> {
         let mut all: Vec<_> = self
             .gaps
@@ -140,7 +142,8 @@ impl ClusterService {
         Ok(all)
     }
 
-    /// Of one id, or of all. Finds none below format level 7.
+    /// Asks all live brokers for the hanging transactions of transactional id `id`, or of all ids. Finds none
+    /// below format level 7.
     async fn hanging(&self, context: &RequestContext, id: Option<&str>) -> Result<Hanging> {
         let admin = self.source.admin().await?;
         let (view, call, mut asked) = (admin.refresh().await?, Sealed::new(&ListHanging), vec![]);
@@ -217,7 +220,8 @@ impl ClusterService {
         })
     }
 
-    /// What an abort would do, and the transactions that hang under this id.
+    /// Plans the abort of transactional id `id` without changing anything. Also returns the hanging
+    /// transactions of this id.
     async fn plan_abort(
         &self,
         context: &RequestContext,
@@ -253,7 +257,7 @@ impl ClusterService {
         Ok(Box::pin(self.plan_abort(context, id)).await?.0)
     }
 
-    /// Aborts the open transaction and fences its producer. Also aborts what hangs under this id.
+    /// Aborts the open transaction of `id` and fences its producer. Also aborts the hanging transactions of this id.
     pub async fn abort_transaction(
         &self,
         context: &RequestContext,

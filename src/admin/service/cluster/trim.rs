@@ -10,17 +10,18 @@ use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{ConfigResource, Offset, time};
 
-/// A time that is further ahead is a mistake.
+/// The allowance for clock skew. A trim to a time further in the future than this is treated as a mistake.
 const CLOCK_SKEW_MS: i64 = 60_000;
 
 #[derive(Debug)]
 pub struct TrimRequest {
     pub topic: String,
-    /// Empty for all partitions.
+    /// The partitions to trim. If empty, all partitions are trimmed.
     pub partitions: Vec<i32>,
     /// The first position to keep.
     pub to: StartAt,
-    /// By partition number, the highest offset to trim to. Partitions beyond the list are left alone.
+    /// An upper limit on the new log start offset, indexed by partition number. Partitions beyond the end of the
+    /// list are not trimmed.
     pub at_most: Option<Vec<Offset>>,
     pub dry_run: bool,
 }
@@ -41,7 +42,7 @@ pub struct TrimmedPartition {
     end: Offset,
 }
 
-/// The effective one, which the topic may inherit.
+/// The topic's effective `cleanup.policy`, which it may inherit from the brokers.
 pub(super) async fn cleanup_policy(admin: &Admin, topic: &str) -> Result<CleanupPolicy> {
     let configs = admin.describe_configs(ConfigResource::Topic(topic.into())).await?;
     let policy = configs.into_iter().find(|it| it.name == "cleanup.policy");
@@ -55,7 +56,8 @@ pub(super) fn refuses_trims(policy: CleanupPolicy) -> bool {
 }
 
 impl ClusterService {
-    /// Refuses an offset beyond the end of a partition, or a future time beyond its last record: a mistyped one would delete every record.
+    /// Deletes the records before `request.to`. Refuses an offset beyond the end of a partition, or a future time beyond its
+    /// last record, because such a typing mistake would delete every record.
     pub async fn trim(&self, context: &RequestContext, request: TrimRequest) -> Result<Trim> {
         let TrimRequest { topic, partitions, to, at_most, dry_run } = request;
         let admin = self.admin_for(context, AclOperation::Delete, Resource::Topic(&topic)).await?;

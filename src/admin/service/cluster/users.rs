@@ -38,7 +38,8 @@ impl ClusterService {
         self.change_user(context, user, UserEdit::SetPassword(new)).await
     }
 
-    /// Deletes one credential of a user, or all. ACLs, quotas and tokens stay.
+    /// Deletes a user's credential for `mechanism`, or all its credentials if that is `None`. Its
+    /// ACLs, quotas and delegation tokens remain.
     pub async fn delete_user(
         &self,
         context: &RequestContext,
@@ -58,7 +59,7 @@ impl ClusterService {
         found.ok_or_else(|| not_found(name))
     }
 
-    /// Returns the user after the change.
+    /// Applies `edit` to the user's SCRAM credentials, and returns the user after the change.
     async fn change_user(
         &self,
         context: &RequestContext,

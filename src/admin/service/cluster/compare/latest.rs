@@ -1,7 +1,7 @@
-//! What a `read_committed` consumer ends up with from one replica of a compacted partition. Pure.
+//! Computes the state that a `read_committed` consumer would build from one replica of a compacted partition. Does no I/O.
 //!
-//! Replicas compact at different times, so their records differ. The latest committed value of each key does not, and neither
-//! do the open transactions.
+//! Replicas compact at different times, so their records differ. The latest committed value of each key must still agree,
+//! and so must the open transactions.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -11,16 +11,16 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use crate::record::{DECOMPRESSED_SIZE_MAX, Refusal, batches, end_marker, records};
 use crate::types::{Offset, ProducerId};
 
-/// What holds for a record, and on which replica.
+/// Two parts of a message about a difference: what is true of a record, and on which replica ("here" or "there").
 pub(in crate::service::cluster) type Reason = (&'static str, &'static str);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Entry {
     Value(Offset),
     OpenTransaction(Offset),
-    /// A tombstone or a marker.
+    /// The key has a tombstone, or the transaction has a marker, at this offset.
     Ended(Offset),
-    /// It changed above the range that all replicas have.
+    /// The key or transaction changed above the offset range that all replicas have, so it is not compared.
     Unsettled,
 }
 
@@ -35,13 +35,14 @@ impl Entry {
 
 #[derive(Debug)]
 pub(in crate::service::cluster) struct Latest {
-    /// By the hash of a key or of a producer id.
+    /// The latest entry of each record key and of each producer's transaction, by the hash of the key or producer id.
     entries: BTreeMap<u64, Entry>,
     entries_max: usize,
-    /// The hashes that are tracked. The range shrinks to keep `entries_max`; the rest needs another pass.
+    /// The range of hashes that this pass tracks. It shrinks to stay within `entries_max`; the hashes above
+    /// it need another pass.
     pub(in crate::service::cluster) hashes: RangeInclusive<u64>,
     uncommitted: BTreeMap<ProducerId, Vec<(u64, Entry)>>,
-    /// The highest log start seen while reading.
+    /// The highest log start offset seen while reading the replica.
     pub(in crate::service::cluster) start_offset: Offset,
     end_offset: Offset,
 }
@@ -56,7 +57,8 @@ impl Latest {
         Self { entries, entries_max, hashes, uncommitted, start_offset: 0, end_offset }
     }
 
-    /// Takes the next batches. Those from `end_offset` on count too, because they can have replaced earlier ones.
+    /// Adds the replica's next batches. Batches from `end_offset` on count too, because compaction may have removed earlier
+    /// records in their favour.
     pub(in crate::service::cluster) fn read(&mut self, bytes: &[u8]) -> Result<(), Refusal> {
         for batch in batches(bytes) {
             let batch = batch?;
@@ -106,7 +108,7 @@ impl Latest {
         }
     }
 
-    /// What is in force on only one of the two replicas, by offset.
+    /// The latest values and open transactions that only one of the two replicas has, by offset.
     pub(in crate::service::cluster) fn differences(
         &self,
         other: &Self,
@@ -135,7 +137,8 @@ mod tests {
     use crate::record::{BatchBuilder, Compression, EndMarker, assign_offset};
     use crate::types::LeaderEpoch;
 
-    /// One word for each offset: a key, `-key` for its tombstone, `+key` in a transaction, `commit`, `abort`, or `.` for none.
+    /// Reads a test log into `latest`. `log` has one word per offset: a key, `-key` for its tombstone, `+key` in a
+    /// transaction, `commit`, `abort`, or `.` for no record.
     fn latest(log: &str, mut latest: Latest) -> Latest {
         for (offset, word) in (0..).zip(log.split(' ')).filter(|(_, word)| *word != ".") {
             let mut builder = BatchBuilder::new(Compression::None);

@@ -1,4 +1,5 @@
-//! The messages of conditions, their entries in the manual, and their effect on an explanation.
+//! Tests the messages of health conditions, their entries in the manual, and their effect on a
+//! partition's explanation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +34,7 @@ fn the_manual_lists_exactly_the_codes_with_their_severity() {
     assert_eq!(BTreeSet::from_iter(rows), BTreeSet::from_iter(fixed.chain(judged)));
 }
 
-/// Node 1 leads the replicas 1, 2 and 3.
+/// The explanation of a partition with replicas 1, 2 and 3, which node 1 leads.
 fn explanation(state: PartitionState, isr: &[i32], advice: &str) -> Explanation {
     let replicas = (1..=3).map(|id| ReplicaVerdict {
         node_id: NodeId(id),

@@ -1,6 +1,8 @@
-//! Amends a partition's explanation, which rests on the metadata alone, with what the nodes observe.
+//! Amends a partition's explanation, which is based on the metadata alone, with the conditions
+//! that the nodes observe.
 //!
-//! Invariant: while a node is blamed, no advice protects it, and no other node is named as the cause.
+//! Invariant: while a node is identified as faulty, the advice never says to keep it running, and no
+//! other node is named as the cause.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +12,8 @@ use crate::service::conditions::{Observation, Scope, is_finding, kinds};
 use crate::types::NodeId;
 use crate::types::text::nodes;
 
-/// Returns the conditions that concern the partition. `eligible` is its ELR.
+/// Adds the observations in `found` that concern the partition to `explanation`, and returns them as
+/// conditions. `eligible` is the partition's eligible leader replicas (ELR).
 pub(in crate::service::cluster) fn amend(
     explanation: &mut Explanation,
     eligible: &[NodeId],
@@ -63,7 +66,8 @@ fn narrow(found: &mut Observation, partition: i32) {
     *numbers = vec![partition];
 }
 
-/// A follower cannot catch up while it, its leader or the link between them is at fault.
+/// Replaces "node N to catch up" in `waits_for` by the repair that `finding` calls for. A follower
+/// cannot catch up while it, its leader or the link between them is faulty.
 fn replace_waits(explanation: &mut Explanation, finding: &Observation) {
     let Some(leader) = explanation.replicas.iter().find(|it| it.is_leader) else { return };
     let has_leader = finding.nodes.contains(&leader.node_id);
@@ -88,7 +92,8 @@ fn replace_waits(explanation: &mut Explanation, finding: &Observation) {
     explanation.waits_for.dedup();
 }
 
-/// The metadata's advice for a partition with a leader counts every unfenced broker as working.
+/// Replaces the advice for a partition with a leader by advice on repairing the `blamed` nodes. The
+/// original advice assumes that every unfenced broker works.
 fn advise_on_stops(explanation: &mut Explanation, eligible: &[NodeId], blamed: &[NodeId]) {
     if blamed.is_empty() || explanation.state == PartitionState::Unavailable {
         return;

@@ -1,4 +1,5 @@
-//! What the metadata and the quorum's status show: the state of partitions, brokers, voters and listeners.
+//! Derives health observations about partitions, brokers, voters and listeners from the metadata and
+//! the quorum's status.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,8 @@ pub(in crate::service::cluster) fn is_out_of_sync(partition: &PartitionView) -> 
     partition.leader.known().is_some() && ReplicaSet::from(partition).is_under_replicated()
 }
 
-/// `is_short` says whether a partition that is out of sync refuses `acks=all`.
+/// Finds the partitions that are offline, under-replicated or below `min.insync.replicas`. `is_short` says whether
+/// an under-replicated partition refuses `acks=all`.
 pub(in crate::service::cluster) fn observe_partitions(
     view: &ClusterView,
     hidden: &HiddenTopics,
@@ -78,7 +80,7 @@ pub(crate) fn observe_nodes(view: &ClusterView, unresponsive: &[NodeId]) -> Vec<
     found
 }
 
-/// Of the live brokers.
+/// The fingerprint of each live broker's authorizer settings; `None` for a broker without an authorizer.
 pub(crate) fn fingerprints(image: &MetadataImage) -> Vec<(NodeId, Option<String>)> {
     let live = image.brokers.values().filter(|it| !it.fenced).map(|it| &it.registration);
     live.map(|it| (it.node_id, AclSettings::fingerprint_of(it).cloned())).collect()
@@ -104,7 +106,7 @@ pub(crate) fn observe_authorizers(
     })
 }
 
-/// Only the leader knows the lag of the other members.
+/// Returns true if `status` comes from the quorum leader, the only node that knows the lag of the other members.
 pub(in crate::service::cluster) fn is_from_leader(status: &QuorumStatus) -> bool {
     status.leader_id == Some(status.node_id)
 }
@@ -116,7 +118,8 @@ pub(in crate::service::cluster) fn dedicated<'a>(
     status.voters.iter().filter(|voter| !view.brokers.contains_key(&voter.node_id))
 }
 
-/// Dedicated controllers that have lost contact with the leader, or have not replicated `index`.
+/// The dedicated controllers that have lost contact with the quorum leader, or have not replicated the
+/// metadata log up to `index`.
 pub(crate) fn unresponsive(view: &ClusterView, status: &QuorumStatus, index: u64) -> Vec<NodeId> {
     dedicated(view, status)
         .filter(|voter| is_from_leader(status) && voter.node_id != status.node_id)
@@ -127,7 +130,8 @@ pub(crate) fn unresponsive(view: &ClusterView, status: &QuorumStatus, index: u64
         .collect()
 }
 
-/// Keeps one condition for each voter: that its broker is fenced, else why it is not ready, else that it is silent.
+/// Keeps only one observation for each faulty voter: that its broker is fenced, else that it is not ready, else
+/// that it is unresponsive.
 pub(crate) fn without_repeated_voters(mut found: Vec<Observation>) -> Vec<Observation> {
     let order = [&kinds::BROKER_FENCED, &kinds::VOTER_NOT_READY, &kinds::VOTER_UNRESPONSIVE];
     for (rank, kind) in order.iter().enumerate() {

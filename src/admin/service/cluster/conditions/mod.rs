@@ -1,4 +1,5 @@
-//! The one list of conditions. Status, `doctor`, `explain`, the console, the metric and the log all render it.
+//! Health conditions: the single list of a cluster's problems, which status, `doctor`, `explain`, the console,
+//! the metric and the log all render.
 
 #[cfg(test)]
 mod conditions_test;
@@ -15,7 +16,7 @@ use crate::service::conditions::{ConditionKind, Observation, Scope, is_finding, 
 use crate::types::NodeId;
 use crate::types::text::count;
 
-/// The partitions that a message names.
+/// The most partitions that a condition's message lists by name.
 const NAMES_MAX: usize = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
@@ -56,7 +57,8 @@ impl Condition {
         self.code == kind.code
     }
 
-    /// Worst first. The partitions of one code become one condition.
+    /// Converts observations to conditions, worst first. Observations of the same kind about partitions are
+    /// merged into one condition.
     pub(crate) fn list(mut found: Vec<Observation>) -> Vec<Self> {
         crate::service::conditions::merge_full_disks(&mut found);
         found.sort_by_cached_key(|it| {
@@ -99,7 +101,8 @@ impl Condition {
     }
 }
 
-/// A faulty node is the cause of what follows, so only a lost quorum precedes it.
+/// The sort key of a kind of condition: errors first, in the order of `kinds::ALL`. A faulty node causes other
+/// conditions, so only a lost quorum sorts before it.
 fn rank(kind: &ConditionKind) -> (bool, usize) {
     let listed = kinds::ALL.iter().position(|it| it.is(kind));
     (!kind.is_error, if is_finding(kind) { 1 } else { listed.map_or(usize::MAX, |it| 2 * it) })

@@ -9,7 +9,8 @@ use crate::service::inventory::{TopicConsumers, TopicDetail, TopicGroup};
 use crate::service::{RequestContext, Resource};
 
 impl ClusterService {
-    /// The topic's partitions must have their contents.
+    /// Asks all group coordinators for the groups that read `topic`. The `contents` of its
+    /// partitions must be filled in, because the lag needs their end offsets.
     pub(super) async fn consumers(
         &self,
         context: &RequestContext,

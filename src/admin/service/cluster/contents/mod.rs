@@ -1,7 +1,8 @@
-//! What topics and disks hold, gathered from all brokers at once and added to views of the metadata.
+//! Adds the sizes, offsets and disk use that brokers report to views of the metadata. All brokers
+//! are asked concurrently.
 //!
-//! Invariant: nothing here fails or retries. A number that lacks a broker's part is `None`, with the reason beside it.
-//! The views that are passed in have been authorized.
+//! Invariant: nothing here fails or retries. A number that lacks some broker's report is `None`, with the reason
+//! beside it. The caller must already have authorized the views that it passes in.
 
 mod consumers;
 mod disks;

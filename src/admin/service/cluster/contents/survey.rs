@@ -1,4 +1,4 @@
-//! Sends a call to all live brokers concurrently, and keeps why some gave no answer.
+//! Sends a call to all live brokers concurrently, and records why any of them did not answer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,13 +17,15 @@ use crate::service::envelope::ClientCall;
 use crate::types::text::nodes;
 use crate::types::{ClusterId, HostPort, NodeId};
 
-/// A frozen broker delays a survey once by this much, until it is fenced.
+/// How long to wait for a broker's answer. Until it is fenced, a frozen broker delays each
+/// survey once by this much.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(in crate::service::cluster) struct Survey {
-    /// `Err` says why no broker can be asked.
+    /// The admin client and the cluster's id, or the reason why no broker can be asked.
     client: Result<(Admin, Option<ClusterId>), String>,
-    /// Each broker's address, or why it is not asked again.
+    /// Each broker's address, or the reason why it is skipped: it is fenced, or an
+    /// earlier call to it failed.
     brokers: BTreeMap<NodeId, Result<HostPort, String>>,
     denial: Option<Refusal>,
 }
@@ -80,12 +82,12 @@ impl Survey {
         reports
     }
 
-    /// A broker's refusal of the caller.
+    /// The authorization error with which a broker refused the caller, if any did.
     pub(in crate::service::cluster) fn denial(&self) -> Option<&Refusal> {
         self.denial.as_ref()
     }
 
-    /// Why this broker gave no answer.
+    /// The reason why `broker` did not answer.
     pub(in crate::service::cluster) fn problem_of(&self, broker: NodeId) -> String {
         match (&self.client, self.brokers.get(&broker)) {
             (Err(problem), _) | (_, Some(Err(problem))) => problem.clone(),
@@ -93,7 +95,8 @@ impl Survey {
         }
     }
 
-    /// `lack`, followed by the brokers that gave no answer.
+    /// Builds the explanation for a missing value: the text `lack`, followed by the brokers that
+    /// did not answer and why.
     pub(super) fn explain(&self, lack: &str) -> String {
         let mut silent = BTreeMap::<&str, Vec<NodeId>>::new();
         for (id, address) in &self.brokers {

@@ -10,13 +10,13 @@ use crate::service::content_calls::ReportTopics;
 use crate::service::inventory::{PartitionContents, TopicContents, TopicDetail, TopicSummary};
 use crate::types::{NodeId, TopicId};
 
-/// For more topics than this, brokers are asked for all.
+/// The most topics that a request lists by id. For more, the brokers are asked to report all topics.
 const NAMED_MAX: usize = 1000;
 const NO_RATES: &str = "rates are not measured for topics beyond metrics.max.series";
 
 struct Reports {
     by_broker: BTreeMap<NodeId, BTreeMap<TopicId, TopicReport>>,
-    /// What to say of a topic that lacks a partition.
+    /// The explanation to show for a topic if some partition's leader did not report.
     lack: String,
 }
 
@@ -27,7 +27,7 @@ impl Reports {
         Self { by_broker, lack: survey.explain("not every partition's leader reported") }
     }
 
-    /// Returns the contents of the partitions.
+    /// Sets `topic.contents` from the brokers' reports, and returns the contents of each partition.
     fn fill(&self, topic: &mut TopicSummary) -> Vec<PartitionContents> {
         let reports: Vec<_> = self.by_broker.values().filter_map(|it| it.get(&topic.id)).collect();
         let partitions = by_partition(&reports, topic.partition_count);
@@ -43,7 +43,7 @@ impl Reports {
 }
 
 impl ClusterService {
-    /// Costs one request to each broker.
+    /// Fills in the size, record count and rates of each topic. Costs one request to each broker.
     pub async fn add_contents(&self, topics: Vec<&mut TopicSummary>) {
         if topics.is_empty() {
             return;
@@ -55,7 +55,8 @@ impl ClusterService {
         }
     }
 
-    /// Adds the contents of topics and of their partitions. Groups cost another request for each topic.
+    /// Fills in the sizes and offsets of the topics and their partitions. `with_groups` also adds their
+    /// consumer groups, at one more request per topic to each broker.
     pub async fn add_details(
         &self,
         context: &RequestContext,
@@ -78,7 +79,8 @@ impl ClusterService {
     }
 }
 
-/// During an election, two brokers can report a partition. The later high watermark counts.
+/// Collects each partition's contents from its leader's report. If two brokers report a partition
+/// during an election, the higher high watermark wins.
 fn by_partition(reports: &[&TopicReport], count: usize) -> Vec<PartitionContents> {
     let mut partitions = vec![PartitionContents::default(); count];
     for led in reports.iter().flat_map(|report| &report.led) {

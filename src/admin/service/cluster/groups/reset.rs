@@ -21,9 +21,9 @@ const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct ResetRequest {
     pub group: String,
-    /// Empty for the partitions in which the group has offsets.
+    /// The topics to reset. If empty, all partitions in which the group has offsets are reset.
     pub topics: Vec<String>,
-    /// Of each topic in `topics`. Empty for all partitions.
+    /// The partitions to reset in each of `topics`. If empty, all their partitions are reset.
     pub partitions: Vec<i32>,
     pub to: ResetTarget,
     pub dry_run: bool,
@@ -32,9 +32,9 @@ pub struct ResetRequest {
 #[derive(Debug)]
 pub enum ResetTarget {
     Position(StartAt),
-    /// Added to the committed offset.
+    /// Move each committed offset by this amount. A negative amount rewinds.
     Shift(i64),
-    /// In place of the request's topics and partitions.
+    /// Set these explicit offsets. They take the place of the request's `topics` and `partitions`.
     Listed(Committed),
 }
 
@@ -136,7 +136,7 @@ impl ClusterService {
         Ok(OffsetReset { name: group, topic, reset: !dry_run, offsets, warnings })
     }
 
-    /// The end of a sentence, or nothing.
+    /// Returns `; did you mean "NAME"?` if a group with a similar name exists, and otherwise an empty string.
     async fn suggest_group(&self, context: &RequestContext, name: &str) -> String {
         let Ok(Ok(groups)) = timeout(SUGGESTION_TIMEOUT, self.list_groups(context)).await else {
             return String::new();
@@ -190,7 +190,8 @@ async fn plan(
     Ok(offsets)
 }
 
-/// In one request, of which the coordinator may still refuse only some partitions. The error then names the others.
+/// Commits the new offsets in one request. If the coordinator refuses only some partitions, the error names
+/// those that were changed.
 async fn commit(admin: &Admin, group: &str, is_share: bool, offsets: &[NewOffset]) -> Result<()> {
     let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     for it in offsets {

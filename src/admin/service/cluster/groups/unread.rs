@@ -1,6 +1,7 @@
-//! The partitions in which a group has no offset yet.
+//! Lag in the partitions in which a group has no offset yet.
 //!
-//! A share group's configs say where it will start in them. A consumer group's clients decide that, so it has no lag there.
+//! A share group's configs say where it will start in such a partition. For a consumer group the clients decide that, so
+//! it has no lag there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,7 @@ use crate::client::{Admin, ClusterView};
 use crate::service::share_lag::{MeasureShareLag, ShareLags};
 use crate::types::TopicPartition;
 
-/// These partitions, and all others of their topics.
+/// Returns `partitions` together with all other partitions of their topics.
 pub(super) fn with_siblings<'a>(
     cluster: &ClusterView,
     partitions: impl Iterator<Item = &'a TopicPartition>,
@@ -23,7 +24,8 @@ pub(super) fn with_siblings<'a>(
     all
 }
 
-/// The lag in each of `partitions`. Before format level 6, it is unknown in those without a start offset.
+/// The lag of a share group in each of `partitions`. Before format level 6, it is unknown where the group
+/// has no start offset.
 pub(super) async fn share_lags(
     admin: &Admin,
     group: &str,

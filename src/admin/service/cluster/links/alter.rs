@@ -1,4 +1,5 @@
-//! Changes a link. A new selection is checked and adopted as that of a new link is.
+//! Alters a cluster link. A changed selection of topics or groups is checked against the source in
+//! the same way as for a new link.
 
 use super::create::{LinkSettings, invalid};
 use super::logs::is_passing;
@@ -12,7 +13,8 @@ use crate::metadata::link::Start;
 use crate::service::cluster::{ClusterService, Result};
 use crate::service::{AclOperation, RequestContext};
 
-/// What the mirrors would lose by following the source's log start.
+/// Describes the records that the mirrors would delete if they followed the source's log start offset
+/// (`mirror.retention=source`).
 async fn deletions(calls: Calls<'_>, status: &LinkStatus) -> Result<Vec<String>> {
     let topics = cut_over::following(status, &status.choose(&[])?);
     let ends = calls.ends(&topics).await?;
@@ -30,7 +32,8 @@ async fn deletions(calls: Calls<'_>, status: &LinkStatus) -> Result<Vec<String>>
 }
 
 impl ClusterService {
-    /// A new address needs the credentials again, so that stored ones cannot be sent to another host.
+    /// Alters a link's settings. A new source address must come with the credentials again, so that
+    /// stored ones cannot be sent to another host.
     pub async fn alter_link(
         &self,
         context: &RequestContext,

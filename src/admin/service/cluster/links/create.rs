@@ -1,4 +1,4 @@
-//! Creates links, after a look at the source.
+//! Creates cluster links, after inspecting the source cluster.
 
 use std::collections::BTreeMap;
 
@@ -97,7 +97,8 @@ pub(super) fn invalid(message: impl Into<String>) -> Error {
 }
 
 impl LinkSettings {
-    /// Returns the source's address and credentials if they are given, and adds to `warnings`.
+    /// Applies these settings to `options`, and adds any `warnings`. Returns the source's address
+    /// and credentials if either is given.
     pub(super) fn apply(
         self,
         options: &mut LinkOptions,
@@ -159,7 +160,8 @@ impl LinkSettings {
     }
 }
 
-/// Also on a cluster at format level 6, which does not tell the replication factors.
+/// Inspects the source cluster. At format level 6 it falls back to the older call, which returns no
+/// replication factors.
 async fn inspect(admin: &Admin, asked: InspectSource) -> Result<(Inspection, Factors)> {
     match relay(admin, &InspectSourceV2::from(asked.clone())).await {
         Err(error) if is_too_new(&error) => Ok((relay(admin, &asked).await?, Factors::new())),

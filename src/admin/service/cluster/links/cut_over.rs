@@ -1,4 +1,5 @@
-//! Ends the mirroring of topics, so that clients can write to them without loss, by a promotion.
+//! Promotes mirror topics: ends their mirroring once they have caught up, so that clients can write
+//! to them without loss.
 
 use std::time::Duration;
 
@@ -18,17 +19,18 @@ use crate::protocol::ErrorCode;
 use crate::service::cluster::{ClusterService, Result};
 use crate::service::{AclOperation, RequestContext};
 
-/// Ends that have not moved for this long show that the producers have stopped.
+/// If the source's end offsets have not moved for this long, its producers count as stopped.
 pub(super) const QUIET: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Default)]
 pub struct CutOverRequest {
     pub link: String,
-    /// Empty for all.
+    /// The mirror topics to cut over, as names or prefixes followed by `*`. If empty, all topics of
+    /// the link are chosen.
     pub topics: Vec<String>,
-    /// First denies all users to write to the topics at the source.
+    /// If true, first adds an ACL at the source that denies all users writes to the topics.
     pub fences_source: bool,
-    /// Promotes mirrors that have deleted records which the source still has.
+    /// If true, mirrors are promoted even if they have deleted records that the source still has.
     pub accepts_loss: bool,
     /// How long to wait for writes to stop and mirrors to catch up.
     pub wait: Duration,
@@ -58,7 +60,7 @@ impl CutOverReport {
     }
 }
 
-/// Why a partition cannot be promoted now.
+/// The reason why a mirror partition cannot be promoted yet, or `None` if there is none.
 fn obstacle(mirror: &MirrorStatus, ends: &Ends, status: &LinkStatus) -> Option<String> {
     let source = match (mirror.state, ends.get(&mirror.name)) {
         (MirrorState::Failed, _) => return mirror.failure.clone(),
@@ -122,7 +124,8 @@ fn obstacles(status: &LinkStatus, topics: &[String], ends: &Ends) -> Vec<String>
     summarised(found)
 }
 
-/// The problems and the warnings of a pass.
+/// Splits the result of the link's last sync of topics, configs, ACLs and group offsets into (problems,
+/// warnings) for `topics`.
 pub(super) fn judge_sync(sync: &SyncStatus, topics: &[String]) -> (Vec<String>, Vec<String>) {
     let notes = |is_problem| {
         let notes =
@@ -137,7 +140,7 @@ pub(super) fn judge_sync(sync: &SyncStatus, topics: &[String]) -> (Vec<String>, 
     )
 }
 
-/// The chosen topics that still follow their source.
+/// The topics among `chosen` that are still being mirrored from their source.
 pub(super) fn following(status: &LinkStatus, chosen: &[String]) -> Vec<String> {
     let following = status.mirrors_of(chosen).filter(|it| it.state.follows());
     let mut topics: Vec<_> = following.map(|it| it.name.topic.to_string()).collect();
@@ -145,18 +148,20 @@ pub(super) fn following(status: &LinkStatus, chosen: &[String]) -> Vec<String> {
     topics
 }
 
-/// Watches the source's ends until they stand still.
+/// Watches the source's end offsets during a promotion, to detect when writes have stopped.
 #[derive(Default)]
 struct Watch {
     seen: Option<(Ends, Instant)>,
-    /// The last partition that grew.
+    /// The source partition whose end offset moved most recently.
     written: Option<String>,
-    /// The records that only the source still has. Waiting does not bring them.
+    /// Descriptions of the old records that the source has but the mirrors have deleted. Waiting does
+    /// not bring them back.
     missing: Vec<String>,
 }
 
 impl Watch {
-    /// What stands in the way, besides the time for which the ends must stand still.
+    /// Polls the link and the source's end offsets once. Returns the link's status and the obstacles to a
+    /// promotion, apart from the wait for writes to stop.
     async fn look(
         &mut self,
         calls: Calls<'_>,
@@ -211,7 +216,8 @@ impl Watch {
 }
 
 impl ClusterService {
-    /// `on_wait` gets the first reason for each wait.
+    /// Promotes mirrors once writes at the source have stopped and the mirrors have caught up. Before each
+    /// wait, `on_wait` is called with the first reason for it.
     pub async fn promote_link(
         &self,
         context: &RequestContext,
@@ -313,7 +319,8 @@ impl ClusterService {
         Ok(report)
     }
 
-    /// No `topics` stand for all.
+    /// Stops mirroring `topics`, and waits until they are writable. If `topics` is empty, all mirrors of
+    /// the link are stopped.
     pub(super) async fn stop_mirrors(
         &self,
         context: &RequestContext,
@@ -348,7 +355,8 @@ impl ClusterService {
     }
 }
 
-/// Without a fence, a producer can have written to the source at the last moment.
+/// Fails if the source has records beyond the cut-over offsets. Unless the source is fenced, a producer may
+/// have written there at the last moment.
 async fn check_nothing_is_left(calls: Calls<'_>, report: &mut CutOverReport) -> Result<()> {
     let ends = match calls.ends(&report.topics).await {
         Ok(ends) => ends,

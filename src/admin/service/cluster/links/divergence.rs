@@ -1,4 +1,5 @@
-//! How a topic with records beyond a cut-over becomes a mirror: by a truncation, or else by a whole new copy.
+//! Turns a topic that has diverged from its source since a cut-over back into a mirror: by truncating it, or else by
+//! copying it again in full.
 
 use std::collections::BTreeMap;
 
@@ -20,13 +21,13 @@ use crate::service::link_calls::added::CheckTruncation;
 use crate::types::text::count;
 use crate::types::{Offset, TopicIdPartition, TopicPartition};
 
-/// What the operator allows for such a topic.
+/// What to do with a topic that has records beyond its cut-over offsets when it is to become a mirror again.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum OnDivergence {
     #[default]
     Refuse,
     SetAside,
-    /// Sets the whole topic aside only if it cannot be truncated.
+    /// Truncate the topic to its cut-over offsets. If that is not possible, set its logs aside and copy it again.
     Truncate,
 }
 
@@ -40,7 +41,7 @@ impl OnDivergence {
     }
 }
 
-/// A group that has read records which are cut off.
+/// A group that has consumed records which will be truncated, with the offsets to which it is moved back.
 struct Rewind {
     group: String,
     is_share: bool,
@@ -56,7 +57,8 @@ pub(super) struct Rejoining {
 }
 
 impl Rejoining {
-    /// Leaves out the topics that do not exist here. A topic without cut-over offsets shares no records with the source.
+    /// Plans how each of `topics` becomes a mirror again. Topics that do not exist in this cluster are skipped. A topic
+    /// without cut-over offsets is treated as sharing no records with the source.
     pub(super) async fn plan(
         admin: &Admin,
         topics: &BTreeMap<String, Reversed>,
@@ -230,7 +232,8 @@ impl Rejoining {
             .any(|it| self.change.truncates.contains(&*it.topic)))
     }
 
-    /// Before the truncation, so that no interruption leaves a group beyond it.
+    /// Moves groups back to the cut-over offsets. Call it before the truncation, so that an interruption cannot leave a
+    /// group beyond the end of the log.
     pub(super) async fn rewind_groups(&self, admin: &Admin) -> Result<()> {
         for Rewind { group, is_share, offsets } in &self.rewinds {
             let mut topics = BTreeMap::<&str, Vec<_>>::new();
@@ -243,7 +246,7 @@ impl Rejoining {
     }
 }
 
-/// Where each of these cut-over topics last agreed with the source.
+/// For each of the cut-over `topics`, the offsets and time at which it last agreed with the source.
 pub(super) fn cut_overs(
     status: &LinkStatus,
     topics: &[String],

@@ -1,4 +1,5 @@
-//! Makes mirrors writable at once, and names all that is known to differ from the source.
+//! Fails over a link: makes its mirrors writable at once, and reports every known
+//! difference from the source.
 
 use super::cut_over::{CutOverReport, CutOverRequest, judge_sync};
 use super::views::{missing_start, skipped_work, summarised};
@@ -8,7 +9,8 @@ use crate::metadata::link::MirrorState;
 use crate::service::cluster::{ClusterService, Result};
 use crate::service::{AclOperation, RequestContext};
 
-/// From the last pass of the link coordinator.
+/// Warnings about how this cluster may differ from the source, based on the link
+/// coordinator's last sync.
 fn differences(status: &LinkStatus, request: &CutOverRequest) -> Vec<String> {
     let mut found = Vec::from_iter(skipped_work(status));
     if status.is_cut_over {
@@ -33,7 +35,8 @@ fn differences(status: &LinkStatus, request: &CutOverRequest) -> Vec<String> {
 }
 
 impl ClusterService {
-    /// Does not contact the source. What is not copied yet stays there.
+    /// Makes mirrors writable at once, without contacting the source. Records that are not copied
+    /// yet remain only at the source.
     pub async fn fail_over_link(
         &self,
         context: &RequestContext,

@@ -1,4 +1,5 @@
-//! Reads a partition's batches here or at the source, for commands that compare the two.
+//! Reads a partition's batches from this cluster or from a link's source, for commands
+//! that compare the two.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -16,9 +17,10 @@ use crate::service::link_calls::AskSource;
 use crate::service::link_calls::added::AskSourceV2;
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition, TopicPartition};
 
-/// How long a source may be unable to answer.
+/// How long a request to the source cluster is retried after transient errors.
 pub(super) const SOURCE_PATIENCE: Duration = Duration::from_secs(20);
-/// Empty answers below the source's end that count as a gap left by compaction.
+/// After this many empty fetches below the source's end offset, the rest of the range counts as a
+/// gap left by compaction.
 const EMPTY_ANSWERS: usize = 3;
 
 #[derive(Clone, Copy)]
@@ -27,7 +29,7 @@ pub(super) enum Side<'a> {
     Source(Calls<'a>, &'a TopicPartition),
 }
 
-/// Whether a source may answer the same question later.
+/// Returns true if `error` is transient, so that the same request to the source may succeed later.
 pub(super) fn is_passing(error: &Error) -> bool {
     use ErrorCode as E;
     matches!(
@@ -55,12 +57,14 @@ pub(super) fn unreadable(refusal: Refusal) -> Error {
 }
 
 impl Calls<'_> {
-    /// Only for a question that may be repeated.
+    /// Sends `question` to the source cluster, and retries transient errors for `SOURCE_PATIENCE`.
+    /// Use it only for requests that are safe to repeat.
     pub(super) async fn insist(self, question: Question) -> Result<Answer> {
         self.insist_with(question, &[]).await
     }
 
-    /// With the metadata of a commit, which format level 6 cannot pass on.
+    /// Like `insist`, but also sends the `metadata` strings of an offset commit. They are dropped
+    /// at format level 6, which cannot forward them.
     pub(super) async fn insist_with(
         self,
         question: Question,
@@ -85,7 +89,7 @@ impl Calls<'_> {
     }
 }
 
-/// One batch.
+/// A record batch that owns its bytes, with its parsed header.
 pub(super) struct Held {
     pub(super) header: BatchHeader,
     pub(super) bytes: Bytes,
@@ -96,7 +100,8 @@ impl Held {
         Batch { header: self.header, bytes: &self.bytes }
     }
 
-    /// A trim can end within a batch.
+    /// Removes the records below offset `start` from the batch. This is needed because a log start
+    /// offset can lie within a batch.
     pub(super) fn without_records_below(self, start: Offset) -> Result<Self> {
         if self.header.base_offset >= start {
             return Ok(self);
@@ -107,12 +112,12 @@ impl Held {
     }
 }
 
-/// The batches that have offsets in a range.
+/// Reads the batches that overlap an offset range, from this cluster or from the source.
 pub(super) struct Batches<'a> {
     side: Side<'a>,
     offsets: Range<Offset>,
     buffer: Bytes,
-    /// The source's, in its last answer.
+    /// The source's high watermark in its latest response.
     high_watermark: Offset,
 }
 
@@ -133,7 +138,8 @@ impl<'a> Batches<'a> {
         Ok(())
     }
 
-    /// Fails with OFFSET_OUT_OF_RANGE if the log start passes the reader.
+    /// Returns the next batch, or `None` at the end of the range. Fails with OFFSET_OUT_OF_RANGE if
+    /// the log start offset has moved past the read position.
     pub(super) async fn next(&mut self) -> Result<Option<Held>> {
         while !self.offsets.is_empty() {
             if self.buffer.is_empty() {
@@ -161,7 +167,7 @@ impl<'a> Batches<'a> {
         Ok(None)
     }
 
-    /// As [`Batches::next`], without empty batches.
+    /// Like [`Batches::next`], but skips empty batches.
     pub(super) async fn next_with_records(&mut self) -> Result<Option<Held>> {
         loop {
             match self.next().await? {

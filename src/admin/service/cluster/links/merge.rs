@@ -1,27 +1,30 @@
-//! Merges small batches on their way back to the source, which takes one batch of a partition per round trip.
+//! Merges small batches before a rollback writes them to the source, which accepts one batch per
+//! partition per round trip.
 
 use super::logs::{Held, unreadable};
 use crate::record::{BatchBuilder, Compression, DECOMPRESSED_SIZE_MAX, records};
 use crate::service::cluster::Result;
 
-/// Of a merged batch, before compression.
+/// The size limit of a merged batch in bytes, before compression.
 const SIZE_MAX: usize = 256 << 10;
-/// The most that the encoding adds to a record, and to each of its headers.
+/// The most bytes that the batch encoding adds to a record, and to each of its headers.
 const OVERHEAD: usize = 40;
 
-/// A merged batch has only whole batches, and the same input gives the same output. A repeated write is then a duplicate.
+/// Merges consecutive small batches. It never splits a batch, and the same input gives the same output, so the source
+/// recognizes a repeated write as a duplicate.
 pub(super) struct Merger {
     size_max: usize,
     open: Option<BatchBuilder>,
 }
 
 impl Merger {
-    /// Half of the source's limit leaves room for a codec that expands.
+    /// Creates a merger for a source whose batch size limit is `batch_size_max`. It fills batches to at most half of
+    /// that, in case compression expands the data.
     pub(super) fn new(batch_size_max: usize) -> Self {
         Self { size_max: SIZE_MAX.min(batch_size_max / 2), open: None }
     }
 
-    /// Returns the batches that are complete now.
+    /// Adds a batch, and returns the batches that are ready to be sent.
     pub(super) fn push(&mut self, held: &Held) -> Result<Vec<Vec<u8>>> {
         let codec = Compression::from_codec(held.header.codec());
         let Some(codec) = codec.filter(|_| held.bytes.len() < self.size_max / 2) else {

@@ -1,7 +1,7 @@
 //! The commands of cluster links: create, describe, promote, fail over, roll back, reverse and verify (`docs/links.md`).
 //!
-//! They keep no state. Each follows from the link's rows and from both clusters' logs, so an interrupted one can be run
-//! again. Brokers relay what concerns the source, because only they have its credentials.
+//! The commands keep no state. Each works from the link's metadata and from both clusters' logs, so an interrupted
+//! command can be run again. Brokers relay all requests to the source cluster, because only they have its credentials.
 
 mod alter;
 pub mod create;
@@ -42,33 +42,34 @@ use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{NodeId, TopicIdPartition, TopicPartition, random};
 
 const POLL: Duration = Duration::from_millis(100);
-/// How long a call is tried at one broker after the other.
+/// The timeout of a link call to one broker, and the time for which a failed call is retried on the brokers in turn.
 const CALL_WITHIN: Duration = Duration::from_secs(10);
 /// How long a command waits for its change to take effect.
 const EFFECT_WITHIN: Duration = Duration::from_secs(20);
-/// The reasons that an error lists.
+/// The most reasons that an error message lists.
 const LISTED_MAX: usize = 10;
 
 type Ends = BTreeMap<TopicPartition, std::result::Result<SourceEnds, Refusal>>;
 
-/// The calls about one link.
+/// An admin client together with a link's name, for the broker calls that concern this link.
 #[derive(Clone, Copy)]
 struct Calls<'a> {
     admin: &'a Admin,
     link: &'a str,
 }
 
-/// Asks one broker at a time, because some calls are slow or have an effect.
+/// Sends `call` to one live broker after another until one answers. They are not asked in parallel, because some calls
+/// are slow or have side effects.
 async fn ask<C: ClientCall<Reply: Send> + Sync>(admin: &Admin, call: &C) -> Result<C::Reply> {
     ask_within(admin, call, CALL_WITHIN).await
 }
 
-/// For a call that waits for the source.
+/// Like `ask`, but with a longer timeout, for a call that the broker relays to the source cluster.
 async fn relay<C: ClientCall<Reply: Send> + Sync>(admin: &Admin, call: &C) -> Result<C::Reply> {
     Box::pin(ask_within(admin, call, ANSWER_MAX + CALL_WITHIN)).await
 }
 
-/// Whether the cluster lacks the format level of a call.
+/// Returns true if `error` says that the cluster's format level is too low for the call.
 fn is_too_new(error: &Error) -> bool {
     error.code() == Some(ErrorCode::UnsupportedVersion)
 }
@@ -104,7 +105,8 @@ async fn ask_within<C: ClientCall<Reply: Send> + Sync>(
     }
 }
 
-/// A broker that hangs would otherwise take all the time that a slow source may need.
+/// Completes once broker `id` is fenced. Callers then give up on it, because a hung broker would otherwise use up the
+/// long timeout that is meant for a slow source.
 async fn until_fenced(admin: &Admin, id: NodeId) {
     loop {
         sleep(10 * POLL).await;
@@ -169,7 +171,7 @@ impl Calls<'_> {
         self.source(Question::SetFence { topics: topics.to_vec(), is_fenced }).await.map(drop)
     }
 
-    /// The result of a pass that begins now.
+    /// Has the link start a new sync of `topics` with its source, and waits for the result until `deadline`.
     async fn sync(self, topics: &[String], deadline: Instant) -> Result<SyncStatus> {
         let call = AwaitSync {
             link: self.link.to_owned(),
@@ -193,7 +195,8 @@ impl Calls<'_> {
         }
     }
 
-    /// Waits until the link has created or replaced its topics. Returns what stands in the way at the deadline.
+    /// Waits until the link has created or replaced its mirror topics. Returns the problems that remain at the
+    /// timeout; none means success.
     async fn await_topics(self, topics: &[String]) -> Result<Vec<String>> {
         let deadline = Instant::now() + EFFECT_WITHIN / 2;
         loop {
@@ -211,7 +214,8 @@ impl Calls<'_> {
     }
 }
 
-/// Whether a note is about a topic that `topics` select, or about no topic. No topics stand for all.
+/// Returns true if `note` is about a topic that the patterns in `topics` select, or is not about a topic. If `topics` is
+/// empty, it selects all.
 fn concerns(note: &Note, topics: &[String]) -> bool {
     match &note.subject {
         Subject::Topic(name) => LinkOptions::selects(topics, name),
@@ -219,7 +223,7 @@ fn concerns(note: &Note, topics: &[String]) -> bool {
     }
 }
 
-/// An error with the first of its reasons.
+/// Builds an `InvalidRequest` error from `headline` and the first `LISTED_MAX` of `reasons`.
 fn refusal(headline: &str, reasons: &[String]) -> Error {
     let mut listed = reasons[..reasons.len().min(LISTED_MAX)].to_vec();
     listed.extend(
@@ -248,7 +252,8 @@ impl ClusterService {
         self.change_link_with(context, name, (change, AddedChange::default()), dry_run).await
     }
 
-    /// Needs format level 7 only if something is `added`.
+    /// Submits a link change to the controller. It needs format level 7 only if `added`, the part of the change that
+    /// level 6 lacks, is not empty.
     async fn change_link_with(
         &self,
         context: &RequestContext,
@@ -266,7 +271,8 @@ impl ClusterService {
         Ok(ChangeLinkV2::read_reply(&submit(ChangeLinkV2(request, added).to_request()).await?)?)
     }
 
-    /// Inside a node, the brokers may not have filtered by the caller's permissions.
+    /// Removes from `status` what the caller may not describe. This is needed inside a node, where the brokers may not
+    /// have filtered by the caller's permissions.
     fn visible_link(&self, context: &RequestContext, mut status: LinkStatus) -> LinkStatus {
         if !self.policy.allows(context, AclOperation::Alter, Resource::Cluster) {
             hide(&mut status, |resource| self.may_describe(context, resource));
@@ -295,7 +301,8 @@ impl ClusterService {
         Ok(LinkView::of(&self.visible_link(context, calls.status().await?)))
     }
 
-    /// All of the link if no topic is named. Resuming also retries failed mirrors.
+    /// Pauses or resumes the mirrors of `topics`, or the whole link if `topics` is empty. Resuming also
+    /// retries failed mirrors.
     pub async fn pause_link(
         &self,
         context: &RequestContext,
@@ -317,7 +324,8 @@ impl ClusterService {
         self.describe_link(context, name).await
     }
 
-    /// Lifts the fences that the link has set on these topics, or on all that are still mirrors. Returns their names.
+    /// Removes the write-denying ACLs that the link has set at the source on `topics` or, if that is empty, on all
+    /// topics that are still mirrors. Returns the topics' names.
     pub async fn unfence_source(
         &self,
         context: &RequestContext,
@@ -343,7 +351,7 @@ impl ClusterService {
         Ok(fenced)
     }
 
-    /// Its topics stay, as ordinary ones.
+    /// Deletes a link. Its topics remain, as ordinary topics.
     pub async fn delete_link(
         &self,
         context: &RequestContext,

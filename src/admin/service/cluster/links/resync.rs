@@ -1,4 +1,4 @@
-//! Has topics and groups follow the source again.
+//! Resynchronizes mirror topics and group offsets with a link's source cluster.
 
 use tokio::time::Instant;
 
@@ -30,7 +30,7 @@ impl Calls<'_> {
         Ok(status)
     }
 
-    /// A full pass that has reached the source.
+    /// Runs a new sync of `topics` with the source, and returns its result. Fails if the source could not be read.
     async fn compare(self, topics: &[String]) -> Result<SyncStatus> {
         let sync = self.sync(topics, Instant::now() + ANSWER_MAX).await?;
         match sync.source_problem {
@@ -40,7 +40,7 @@ impl Calls<'_> {
     }
 }
 
-/// The topic of a note that says that it has no mirror.
+/// If `note` says that a topic is not mirrored, returns that topic's name.
 pub(super) fn unmirrored(note: &Note) -> Option<&String> {
     match &note.subject {
         Subject::Topic(name) if note.text.starts_with(NOT_MIRRORED) => Some(name),
@@ -49,8 +49,9 @@ pub(super) fn unmirrored(note: &Note) -> Option<&String> {
 }
 
 impl ClusterService {
-    /// Sets the records of mirror topics aside, and copies the topics again. If it `truncates`, a cut-over topic loses only
-    /// its own records, and a working mirror stays as it is. Also returns what happens to the records.
+    /// Sets the logs of the matching mirror topics aside, and copies the topics again. With `truncates`, a cut-over topic
+    /// loses only the records written since the cut-over, and a working mirror is left unchanged. Also returns warnings
+    /// about the affected records.
     pub async fn resync_mirrors(
         &self,
         context: &RequestContext,
@@ -159,7 +160,8 @@ impl ClusterService {
         Ok((self.describe_link(context, name).await?, plan.warnings))
     }
 
-    /// Replaces a group's own offsets in these mirrors, or in all, with the source's. Returns the topics.
+    /// Replaces a group's local offsets by the source's, in the mirror topics that match `patterns` (all, if it is empty).
+    /// Returns those topics.
     pub async fn resync_group(
         &self,
         context: &RequestContext,

@@ -1,4 +1,4 @@
-//! Turns a link around: its source becomes a mirror of this cluster.
+//! Reverses a cluster link: its source becomes a mirror of this cluster.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,8 @@ async fn selected_acls(calls: Calls<'_>, options: &LinkOptions) -> Result<BTreeS
     Ok(known.into_iter().filter(|it| is_copied_acl(it, options)).collect())
 }
 
-/// The ACLs at the old source that were revoked here. Each ACL that only the old source has gets a warning.
+/// Returns the ACLs that the old source still has although they were revoked in this cluster. Adds a warning for
+/// each ACL that only the old source has.
 async fn revoked_acls(
     (here, there): (Calls<'_>, Calls<'_>),
     status: LinkStatus,
@@ -55,7 +56,8 @@ async fn revoked_acls(
     Ok(Vec::from_iter(revoked))
 }
 
-/// Names the topics here that are not `followed`. A failback would leave them behind.
+/// Returns a warning that lists this cluster's topics which the reversed link will not mirror, because they
+/// are not in `followed`.
 fn left_behind(own: &ClusterView, followed: &BTreeSet<String>, link: &str) -> Option<String> {
     let is_left = |name: &&str| InternalTopic::of_name(name).is_none() && !followed.contains(*name);
     let left = Vec::from_iter(own.topics.keys().map(String::as_str).filter(is_left));
@@ -69,7 +71,8 @@ fn left_behind(own: &ClusterView, followed: &BTreeSet<String>, link: &str) -> Op
     })
 }
 
-/// For a sentence of the old source, whose "here" is not the cluster that the command went to.
+/// Prefixes a message from the old source with "the old source says: " if it contains "here" or "this cluster",
+/// which the user would take for the local cluster.
 fn name_the_side(text: &mut String) {
     if text.contains(" here") || text.contains("this cluster") {
         text.insert_str(0, "the old source says: ");
@@ -77,7 +80,8 @@ fn name_the_side(text: &mut String) {
 }
 
 impl ClusterService {
-    /// On the old source, which has the new link already: takes over the topics that are not its mirrors yet.
+    /// Resumes an interrupted reversal on the old source, which already has the new link: turns the remaining
+    /// topics into mirrors.
     async fn continue_reversal(
         &self,
         context: &RequestContext,

@@ -1,6 +1,7 @@
-//! Takes cut-over topics back to their source: writes the records that were committed here since, and moves the groups.
+//! Rolls back a cut-over: writes the records that were committed in this cluster since then to the source, and commits
+//! the groups' offsets there.
 //!
-//! All of it is first tried without a change, so that a refusal leaves the topics writable.
+//! Every step is first checked without changing anything, so that a refusal leaves the topics writable.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -68,7 +69,8 @@ type Limits = BTreeMap<String, WriteLimit>;
 type Bounds = BTreeMap<TopicIdPartition, Range<Offset>>;
 
 impl ClusterService {
-    /// `on_written` gets the number of records of each write.
+    /// Rolls cut-over topics back to the link's source. `on_written` is called with the number of
+    /// records in each write.
     pub async fn roll_back_link(
         &self,
         context: &RequestContext,
@@ -199,7 +201,8 @@ fn incomplete(link: &str, topics: &[String], error: Error) -> Error {
     )
 }
 
-/// Refuses partitions that were added here. Returns warnings.
+/// Fails if a topic has gained partitions since the cut-over. Returns warnings about topics that will not
+/// go back to the source.
 async fn check_topics(
     reader: &LogReader,
     status: &LinkStatus,
@@ -288,7 +291,8 @@ struct Returning<'a> {
 }
 
 impl Returning<'_> {
-    /// The local logs, once their ends have stood still for `quiet` and no transaction is open.
+    /// Waits until the local end offsets have not moved for `quiet` and no transaction is open. Returns each
+    /// partition's offset range.
     async fn await_quiet(&self, quiet: Duration, deadline: Instant) -> Result<Bounds> {
         let ids: Vec<_> = self.mirrors.iter().map(|it| it.id()).collect();
         let (mut ends, mut since) =

@@ -13,10 +13,10 @@ use crate::service::cluster::log_dirs::BrokerDirs;
 use crate::service::cluster::space::min_free;
 use crate::types::NodeId;
 
-/// A broker that does not answer is assumed to have room.
+/// How long to wait for a broker's report of its log directories. A broker that does not answer is assumed to have room.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The offsets that a partition loses, and all that it has.
+/// The extent of a partition's truncation: the number of offsets that are cut off, and the number in the whole log.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Tail {
     pub(super) cut: u64,
@@ -30,12 +30,12 @@ impl Tail {
     }
 }
 
-/// By topic and partition.
+/// The extent of each planned truncation, by topic name and partition.
 pub(super) type Tails = BTreeMap<(String, i32), Tail>;
 
 #[derive(Debug, Default)]
 pub(super) struct Shortfalls {
-    /// A partition would lose all its replicas.
+    /// A message for each partition in which no in-sync replica has room to save the truncated records.
     pub(super) problems: Vec<String>,
     pub(super) warnings: Vec<String>,
 }

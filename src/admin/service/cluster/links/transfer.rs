@@ -1,7 +1,7 @@
-//! Writes the records of one partition back to the source.
+//! Writes the records of one partition back to the source, for a rollback.
 //!
-//! The source's end says how many records an earlier attempt wrote. They are compared before anything more is written, so
-//! a source that another producer has written to is refused.
+//! The source's end offset shows how many records an earlier attempt wrote. Those records are compared with the local
+//! ones before more are written, so a source that another producer has written to is refused.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -24,17 +24,17 @@ use crate::record::{
 use crate::service::cluster::{Error, Result, refused};
 use crate::types::{Offset, ProducerId, TimestampMs, TopicPartition, time};
 
-/// Of one call to a broker.
+/// Batches are collected up to this many bytes before they are sent to a broker in one call.
 const WRITE_SIZE: usize = 1 << 20;
 
 #[derive(Clone, Copy)]
 pub(super) enum Mode {
-    /// Fails where a write would, as far as the source has told.
+    /// Write nothing, but fail where a write would, judging by the limits and configs that the source has reported.
     Check,
     Write,
 }
 
-/// For each producer, the ranges of its aborted transactions.
+/// Scans `offsets` of a log, and returns the offset ranges of each producer's aborted transactions.
 pub(super) async fn aborted_batches(
     side: Side<'_>,
     offsets: Range<Offset>,
@@ -56,22 +56,24 @@ pub(super) async fn aborted_batches(
     Ok(aborted)
 }
 
-/// The way of one partition's records to the source.
+/// The state of writing one partition's records back to the source.
 pub(super) struct Transfer<'a> {
     pub(super) calls: Calls<'a>,
     pub(super) name: &'a TopicPartition,
     pub(super) cut_over: Offset,
     pub(super) aborted: BTreeMap<ProducerId, Vec<Range<Offset>>>,
-    /// The group offsets to translate.
+    /// The committed group offsets beyond the cut-over, which must be translated to the source's offsets.
     pub(super) marks: BTreeSet<Offset>,
     pub(super) mode: Mode,
     pub(super) limit: Option<WriteLimit>,
     pub(super) rules: &'a WriteRules,
-    /// Gets the number of records of each write.
+    /// Called with the number of records in each write to the source.
     pub(super) on_written: &'a (dyn Fn(u64) + Sync),
-    /// An earlier attempt may have written records that the source has deleted since.
+    /// True if this rollback was attempted before. The source may since have deleted records that the
+    /// earlier attempt wrote.
     pub(super) is_repeated: bool,
-    /// With the source's offset of its first record. It outlives an attempt, so that a late write is a duplicate.
+    /// The producer id and epoch used at the source, and the source offset of its first record. It is kept across
+    /// retries, so that the source recognizes a delayed write as a duplicate.
     pub(super) producer: Option<((ProducerId, i16), Offset)>,
 }
 
@@ -283,7 +285,7 @@ impl Transfer<'_> {
         Ok(*self.producer.insert(((id, epoch), next)))
     }
 
-    /// Returns the offset after the batches.
+    /// Writes the batches in `unsent` to the source at `offset`. Returns the offset after the last one.
     async fn write(&self, mut offset: Offset, mut unsent: Vec<u8>) -> Result<Offset> {
         while !unsent.is_empty() {
             let question =
@@ -309,18 +311,18 @@ impl Transfer<'_> {
 #[derive(Default)]
 struct Unsent {
     batches: Vec<u8>,
-    /// At the source.
+    /// The offsets that the queued batches will have at the source.
     offsets: Range<Offset>,
-    /// Of all batches so far.
+    /// The number of batches queued so far, including those already sent.
     count: u32,
     size: u64,
 }
 
-/// What a record is compared by.
+/// A record's offset, content hash and timestamp, for comparing it with its copy at the source.
 struct Digest {
     offset: Offset,
     content: u64,
-    /// `None` if a broker has set it.
+    /// The record's timestamp, or `None` if a broker assigned it (`LogAppendTime`).
     timestamp_ms: Option<TimestampMs>,
 }
 
@@ -342,8 +344,9 @@ impl Digest {
     }
 }
 
-/// Takes the records at `offsets`, and tells whether each is the one at its position in `original`. The source's cleaner
-/// or retention may have removed some.
+/// Removes the source's records at `offsets` from `written`, and returns true if each equals the record at the
+/// same position in `original`. Missing records are tolerated, because compaction or retention at the source
+/// may have removed them.
 fn take_equal(
     written: &mut VecDeque<Digest>,
     offsets: Range<Offset>,

@@ -28,12 +28,13 @@ use crate::service::cluster::{ClusterService, Result};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{ConfigResource, Offset, TopicIdPartition};
 
-/// How long active mirrors may take to reach the ends that the source had at the start.
+/// How long a verification waits for active mirrors to reach the end offsets that the source had when it began.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(10);
 const PARTITIONS_AT_ONCE: usize = 4;
-/// Keys of one side that are in memory at a time, at about 40 bytes each.
+/// The most record keys of one cluster that are held in memory at once, at about 40 bytes each.
 const KEYS_MAX: usize = 250_000;
-/// Retention can pass the comparison, which then starts again.
+/// The most attempts to compare one partition. The comparison restarts if retention deletes the
+/// records that it is reading.
 const ATTEMPTS: usize = 5;
 
 #[derive(Debug, Clone, Serialize, JsonSchema)]
@@ -66,7 +67,8 @@ struct Verifier<'a> {
 }
 
 impl ClusterService {
-    /// No `topics` stand for all. `on_bytes` gets the size of each compared batch.
+    /// Compares the mirrors of `topics` with their source; if `topics` is empty, all mirrors of the link. `on_bytes` is
+    /// called with the size of each compared batch.
     pub async fn verify_link(
         &self,
         context: &RequestContext,
@@ -156,7 +158,7 @@ fn is_catching_up(status: &LinkStatus, topics: &[String], ends: &Ends) -> bool {
     })
 }
 
-/// What the source has and the comparison cannot cover.
+/// Describes the source's topics and partitions that cannot be compared, for example because they are not mirrored.
 fn omissions(status: &LinkStatus, named: &[String], ends: &Ends) -> Vec<String> {
     let mut found = Vec::new();
     for (name, end) in ends {
@@ -281,7 +283,8 @@ impl Verifier<'_> {
     }
 }
 
-/// The first offset of the earlier batch and what is wrong with it, unless both are the same.
+/// Compares the next batch of each cluster. Unless they are identical, returns the lower base offset and a
+/// description of the difference.
 fn mismatch(ours: Option<&Held>, theirs: Option<&Held>) -> Option<(Offset, &'static str)> {
     // The length and the leader epoch lie between the offset and the checksummed part.
     const AFTER_EPOCH: usize = 16;
@@ -318,7 +321,8 @@ async fn compare_keys(
     Ok(None)
 }
 
-/// Reads beyond `offsets` as well, because later records can have replaced those within.
+/// Collects the latest entry of each key whose hash is in `hashes`. Reads beyond `offsets` too, because compaction may
+/// have removed records in that range in favour of later ones.
 async fn latest(
     side: Side<'_>,
     hashes: RangeInclusive<u64>,

@@ -124,7 +124,8 @@ impl MirrorView {
     }
 }
 
-/// One sentence for each distinct text, with the first partition that has it.
+/// Merges (partition, text) pairs into one sentence per distinct text, which names the first partition
+/// and counts the others.
 pub(super) fn summarised(texts: impl IntoIterator<Item = (String, String)>) -> Vec<String> {
     let mut groups = BTreeMap::<String, (String, usize)>::new();
     for (name, text) in texts {
@@ -139,7 +140,8 @@ pub(super) fn summarised(texts: impl IntoIterator<Item = (String, String)>) -> V
     sentences
 }
 
-/// The offsets below a mirror's start that the source still has.
+/// Describes the offsets that the source still has but the mirror has already deleted.
+/// `None` if there are none.
 pub(super) fn missing_start(mirror: &MirrorStatus, source_start: Offset) -> Option<String> {
     let start = mirror.leader.as_ref().filter(|_| mirror.state.follows())?.start;
     (start > source_start).then(|| {
@@ -149,7 +151,8 @@ pub(super) fn missing_start(mirror: &MirrorStatus, source_start: Offset) -> Opti
     })
 }
 
-/// Group offsets wait only for active mirrors.
+/// Warns that groups may skip work after a failover if some topic is not being copied. The sync of group
+/// offsets waits only for active mirrors, so it can get ahead of such a topic.
 pub(super) fn skipped_work(status: &LinkStatus) -> Option<String> {
     let is_behind = |it: &&MirrorStatus| {
         matches!(it.state, MirrorState::Failed | MirrorState::Paused | MirrorState::RolledBack)

@@ -20,9 +20,9 @@ use crate::service::tier_calls::{CheckTier, RepairTier};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{Offset, TopicIdPartition};
 
-/// How long a partition may change its leader before a check gives up on it.
+/// How long a tier check waits for a partition's leader election before it gives up on the partition.
 const ELECTION_MAX: Duration = Duration::from_secs(5);
-/// Partitions that are checked at a time, unless their objects are read.
+/// How many partitions are checked concurrently. If their objects are downloaded too, they are checked one at a time.
 const LISTINGS_MAX: usize = 16;
 
 #[derive(Debug, Default, Serialize)]
@@ -32,11 +32,11 @@ pub struct TierCheck {
     pub objects: u64,
     pub missing: Vec<Damage>,
     pub corrupt: Vec<Damage>,
-    /// Replaced or expired objects, which wait for `remote.log.delete.delay.ms`.
+    /// The number of replaced or expired objects, which are deleted after `remote.log.delete.delay.ms`.
     pub unreferenced: u64,
-    /// Why the check did not end.
+    /// Why the check of this partition is incomplete, if it is.
     pub problem: Option<String>,
-    /// These decide the remedy.
+    /// The leader's local log start offset. It and the next two fields determine the remedy for a damaged object.
     #[serde(skip)]
     pub local_start_offset: Option<Offset>,
     #[serde(skip)]
@@ -109,7 +109,8 @@ async fn ask_leader<C: ClientCall<Reply: Send>>(
     Box::pin(admin.call_leader((topic, partition), &Sealed::new(call), Some(ELECTION_MAX))).await
 }
 
-/// A call that adopts a root does not look at its objects. This reads those from `offset` on, and repairs or names the damaged ones.
+/// Reads the objects from `offset` on after a repair has adopted a root, which does not itself verify them. Repairs the
+/// damaged objects, or fails and names one.
 async fn verify_adopted(
     admin: &Admin,
     topic: &str,
@@ -136,7 +137,7 @@ impl TierCheck {
         missing.chain(self.corrupt.iter().map(|it| ("corrupt", it)))
     }
 
-    /// What an operator can do about one object.
+    /// Advice to the operator on how to repair one missing or corrupt object.
     pub fn remedy(&self, damage: &Damage) -> String {
         let (Self { topic, partition, .. }, end) = (self, damage.end_offset);
         let trim = format!(
@@ -194,7 +195,8 @@ impl TierCheck {
 }
 
 impl ClusterService {
-    /// Looks for every listed object. With `reads`, also downloads it and verifies its checksums.
+    /// Checks that every object that the tiered partitions refer to exists. With `reads`, also downloads each and
+    /// verifies its checksums.
     pub async fn check_tiers(
         &self,
         context: &RequestContext,
@@ -206,7 +208,8 @@ impl ClusterService {
         Box::pin(reports.check(admin, &topics, reads)).await
     }
 
-    /// Why the records of the tiered ones among these topics may not all be readable.
+    /// Checks the tiered topics among `names`, and returns a message for each partition whose objects are damaged
+    /// or cannot be checked.
     pub(in crate::service::cluster) async fn tier_obstacles(
         &self,
         context: &RequestContext,
@@ -226,7 +229,8 @@ impl ClusterService {
         Ok(checks.into_iter().filter_map(obstacle).collect())
     }
 
-    /// Also for a topic that is no longer tiered, as after older metadata was restored.
+    /// Has each partition's leader repair the tiered storage of `topic`. Also works for a topic that is no longer tiered, as
+    /// after older metadata was restored.
     pub async fn repair_tiers(
         &self,
         context: &RequestContext,

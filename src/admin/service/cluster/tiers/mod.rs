@@ -113,13 +113,15 @@ impl Reports {
         Self { survey, by_broker }
     }
 
-    /// During an election two brokers can report a partition, so each report is keyed by its sender.
+    /// The leaders' reports, keyed by partition and reporting broker, because two brokers can report a
+    /// partition during an election.
     fn led(&self) -> BTreeMap<(TopicIdPartition, NodeId), &LedTier> {
         let all = self.by_broker.iter();
         all.flat_map(|(node, report)| report.led.iter().map(|it| ((it.id, *node), it))).collect()
     }
 
-    /// The metadata lacks the configs that the caller may not describe, and older metadata may lack the tiering.
+    /// Returns true if `topic` is to be treated as tiered. The leaders' reports count besides its config, because
+    /// the caller may not be allowed to see that, and restored older metadata may lack it.
     fn covers(&self, topic: &TopicView) -> bool {
         let mut led = self.by_broker.values().flat_map(|it| &it.led);
         is_tiered(topic)
@@ -166,7 +168,8 @@ impl Reports {
 }
 
 impl ClusterService {
-    /// All tiered topics that the caller may describe, or the named one.
+    /// Returns the tiered topics that the caller may describe, or only the named one, with the cluster's metadata
+    /// and the brokers' reports.
     async fn tiered_topics(
         &self,
         context: &RequestContext,
@@ -236,7 +239,8 @@ impl ClusterService {
         Ok(ChangeTiers::read_reply(&Box::pin(reply).await?)?)
     }
 
-    /// The bytes that a new replica of each tiered partition copies. It lacks those whose leader does not answer.
+    /// The bytes that a new replica of each tiered partition must copy. Partitions whose leader does
+    /// not answer are omitted.
     pub(super) async fn tier_tails(
         &self,
         cluster: &ClusterView,
@@ -248,7 +252,8 @@ impl ClusterService {
         reports.led().into_values().map(|it| (it.id, it.tail_bytes)).collect()
     }
 
-    /// A sentence on where the records are, and the problem if there is one. Empty unless it is tiered.
+    /// For a tiered partition, a sentence on which offsets are in the bucket, and its tiered storage problem if
+    /// it has one. Empty for other partitions.
     pub(super) async fn explain_tier(
         &self,
         context: &RequestContext,
