@@ -153,7 +153,10 @@ impl<'a> Job<'a> {
             // A deposed leader or coordinator may have answered with an old state.
             let now = self.leader_epochs().await?;
             let has_moved = epochs.iter().any(|(id, old)| now.get(id).is_some_and(|it| it != old));
-            match self.objection().or_else(|| has_moved.then(|| "a leader changed".to_owned())) {
+            match self
+                .find_cut_problem()
+                .or_else(|| has_moved.then(|| "a leader changed".to_owned()))
+            {
                 Some(objection) => reason = objection,
                 None => return Ok(cut),
             }
@@ -318,7 +321,7 @@ impl<'a> Job<'a> {
     }
 
     /// The reason why the cut of the last pass is unusable, or `None` if it is consistent.
-    fn objection(&self) -> Option<String> {
+    fn find_cut_problem(&self) -> Option<String> {
         let findings = || self.copies.values().map(|copy| &copy.findings);
         findings().find_map(|it| it.spoiled.clone()).or_else(|| {
             findings().flat_map(|it| &it.consumed).find_map(|((group, topic, partition), offset)| {

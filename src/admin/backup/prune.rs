@@ -22,7 +22,7 @@ pub(super) struct Pruned {
 
 /// Decides which older generations must be kept because of newer ones. Pass each generation to `keeps`, newest first.
 #[derive(Debug, Default)]
-struct Needs {
+struct KeepRules {
     /// The number of complete generations seen so far.
     complete: usize,
     /// The partitions for which no whole copy has been seen yet, as (topic id, partition). Internal topics go
@@ -31,7 +31,7 @@ struct Needs {
     forgotten: BTreeSet<u32>,
 }
 
-impl Needs {
+impl KeepRules {
     fn keeps(&mut self, manifest: &Manifest, is_newest: bool, keep: usize) -> bool {
         let topics = || manifest.topics.iter();
         let ids: BTreeMap<_, _> = topics().map(|it| (&it.name, &it.id)).collect();
@@ -71,7 +71,7 @@ pub(super) fn prune(
     spares_dropped: bool,
     observer: &dyn Observer,
 ) -> Result<Pruned> {
-    let (mut pruned, mut needs) = (Pruned::default(), Needs::default());
+    let (mut pruned, mut needs) = (Pruned::default(), KeepRules::default());
     let mut later_topics = BTreeSet::new();
     let (mut spared_topics, mut removed_topics) = (Vec::<Topic>::new(), BTreeSet::new());
     for (age, &generation) in store.generations().iter().rev().enumerate() {
@@ -142,7 +142,7 @@ mod tests {
     /// Returns which generations pruning keeps. Each entry of `generations`, newest first, lists which of three
     /// partitions it lacks.
     fn needed<const N: usize>(generations: [&[i32]; N]) -> [bool; N] {
-        let (mut needs, mut is_newest) = (Needs::default(), true);
+        let (mut needs, mut is_newest) = (KeepRules::default(), true);
         generations.map(|lacking| {
             let partitions = vec![Partition::default(); 3];
             let topic = Topic { name: "t".into(), id: "id".into(), partitions, ..Topic::default() };

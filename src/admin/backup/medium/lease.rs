@@ -30,7 +30,7 @@ const STALE: Duration = Duration::from_mins(2);
 /// The timeout for deleting a lock object. If the deletion fails, the lock still expires.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A conflicting lock younger than this may belong to a command that started at the same moment, so locking is retried.
-const TIE: Duration = Duration::from_secs(2);
+const RACE_WINDOW: Duration = Duration::from_secs(2);
 const ATTEMPTS: usize = 4;
 const PAUSE_MAX_MS: u64 = 500;
 
@@ -69,7 +69,7 @@ impl Lease {
             match Self::try_take(bucket, access) {
                 Ok(Ok(lease)) => return Ok(lease),
                 // Both may have given way.
-                Ok(Err(age)) if age < TIE && attempt < ATTEMPTS => {
+                Ok(Err(age)) if age < RACE_WINDOW && attempt < ATTEMPTS => {
                     std::thread::sleep(Duration::from_millis(random::seed() % PAUSE_MAX_MS));
                 }
                 Ok(Err(_)) => break,
