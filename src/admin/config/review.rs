@@ -202,7 +202,7 @@ impl Review {
                     Ok(accepted) => {
                         if let Some(reason) = accepted.no_effect {
                             row.mark(Status::NoEffect, reason);
-                        } else if let Some(doubt) = find_doubt(&accepted.value) {
+                        } else if let Some(doubt) = find_likely_mistake(&accepted.value) {
                             self.warnings.push(format!("{key}: {doubt} ({origin})"));
                         }
                         set.insert(key.clone(), accepted.value);
@@ -346,7 +346,7 @@ impl Review {
 
 /// Returns a warning if `value` is valid but probably a mistake: it has a trailing comment, quotes or an
 /// unresolved placeholder.
-fn find_doubt(value: &str) -> Option<&'static str> {
+fn find_likely_mistake(value: &str) -> Option<&'static str> {
     if value.contains(" #") || value.contains("\t#") {
         Some("the text after # is part of the value; a comment needs its own line")
     } else if value.starts_with(['"', '\'']) && value.ends_with(['"', '\'']) {

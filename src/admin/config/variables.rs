@@ -49,7 +49,7 @@ const NOT_SETTINGS: &[&str] = &[
 
 /// Prefixes of security keys that only brokers have. An unknown key with such a prefix is an error, because ignoring it
 /// could leave the node unprotected.
-const PROTECTIVE: &[&str] = &[
+const SECURITY_PREFIXES: &[&str] = &[
     "listener.name.",
     "listener.security.",
     "authorizer.class",
@@ -127,7 +127,7 @@ fn is_misspelt(prefix: &str, key: &str) -> bool {
     let edits_max = (key.len() / letters_per_edit).min(2);
     // The keys of clients and of old releases have many unofficial spellings.
     let mut names = known_names().filter(|name| others().iter().all(|other| other.name != *name));
-    PROTECTIVE.iter().any(|start| key.starts_with(start))
+    SECURITY_PREFIXES.iter().any(|start| key.starts_with(start))
         || names.any(|name| osa_distance(name, key) <= edits_max)
 }
 
