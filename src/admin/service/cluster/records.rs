@@ -120,7 +120,7 @@ impl ClusterService {
         producer.flush().await;
         let mut results = Vec::with_capacity(deliveries.len());
         for delivery in deliveries {
-            results.push(async { delivery?.await }.await.map_err(of_one_attempt));
+            results.push(async { delivery?.await }.await.map_err(map_produce_error));
         }
         Ok(results)
     }
@@ -187,7 +187,7 @@ pub(crate) async fn fill(
 
 /// Rewrites a `Deadline` error from a producer without retries, which reports any failed attempt that way, as
 /// `LeaderNotAvailable` or `RequestTimedOut`.
-fn of_one_attempt(error: Error) -> Error {
+fn map_produce_error(error: Error) -> Error {
     match error {
         Error::Deadline { cause, .. } if cause.ends_with("has no leader") => {
             refused(ErrorCode::LeaderNotAvailable, cause)

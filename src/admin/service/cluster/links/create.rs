@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 pub use super::divergence::OnDivergence;
 use super::divergence::Rejoining;
-use super::{Calls, ask, is_too_new, refusal, relay};
+use super::{Calls, ask, lacks_format_level, refusal, relay};
 use crate::broker::link::inspect::{Factors, InspectSource, InspectSourceV2, Inspection};
 use crate::broker::link::sync::Note;
 use crate::client::Admin;
@@ -164,7 +164,9 @@ impl LinkSettings {
 /// replication factors.
 async fn inspect(admin: &Admin, asked: InspectSource) -> Result<(Inspection, Factors)> {
     match relay(admin, &InspectSourceV2::from(asked.clone())).await {
-        Err(error) if is_too_new(&error) => Ok((relay(admin, &asked).await?, Factors::new())),
+        Err(error) if lacks_format_level(&error) => {
+            Ok((relay(admin, &asked).await?, Factors::new()))
+        }
         found => found,
     }
 }
@@ -191,7 +193,7 @@ impl ClusterService {
         if !new.reverses.is_empty() {
             match Box::pin(ask(calls.admin, &DescribeLinksV2(DescribeLinks(None)))).await {
                 Ok(_) => options.added.reversed = new.reverses.keys().cloned().collect(),
-                Err(error) if is_too_new(&error) => {}
+                Err(error) if lacks_format_level(&error) => {}
                 Err(error) => return Err(error),
             }
         }

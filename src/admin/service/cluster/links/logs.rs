@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
-use super::{Calls, POLL, is_too_new, relay};
+use super::{Calls, POLL, lacks_format_level, relay};
 use crate::broker::link::questions::{Answer, Question};
 use crate::client::{LogRead, LogReader, OffsetQuery, unexpected};
 use crate::protocol::ErrorCode;
@@ -79,7 +79,7 @@ impl Calls<'_> {
                 relay(self.admin, &AskSourceV2(call, metadata.to_vec())).await
             };
             match answer {
-                Err(error) if is_too_new(&error) && !metadata.is_empty() => metadata = &[],
+                Err(error) if lacks_format_level(&error) && !metadata.is_empty() => metadata = &[],
                 Err(error) if is_passing(&error) && Instant::now() < deadline => {
                     sleep(2 * POLL).await
                 }

@@ -70,7 +70,7 @@ async fn relay<C: ClientCall<Reply: Send> + Sync>(admin: &Admin, call: &C) -> Re
 }
 
 /// Returns true if `error` says that the cluster's format level is too low for the call.
-fn is_too_new(error: &Error) -> bool {
+fn lacks_format_level(error: &Error) -> bool {
     error.code() == Some(ErrorCode::UnsupportedVersion)
 }
 
@@ -120,7 +120,7 @@ async fn until_fenced(admin: &Admin, id: NodeId) {
 async fn statuses(admin: &Admin, name: Option<&str>) -> Result<Vec<LinkStatus>> {
     let call = DescribeLinksV2(DescribeLinks(name.map(str::to_owned)));
     let links = match Box::pin(ask(admin, &call)).await {
-        Err(error) if is_too_new(&error) => return Box::pin(ask(admin, &call.0)).await,
+        Err(error) if lacks_format_level(&error) => return Box::pin(ask(admin, &call.0)).await,
         links => links?.into_iter(),
     };
     Ok(links
@@ -135,7 +135,7 @@ async fn statuses(admin: &Admin, name: Option<&str>) -> Result<Vec<LinkStatus>> 
 async fn all_links(admin: &Admin) -> Result<Vec<LinkStatus>> {
     match statuses(admin, None).await {
         // A cluster below the format level of links has none.
-        Err(error) if is_too_new(&error) => Ok(Vec::new()),
+        Err(error) if lacks_format_level(&error) => Ok(Vec::new()),
         links => links,
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::create::{LinkPlan, NewLink, Reversed, invalid};
 use super::divergence::{Rejoining, cut_overs};
-use super::{Calls, is_too_new, refusal};
+use super::{Calls, lacks_format_level, refusal};
 use crate::broker::link::status::LinkStatus;
 use crate::client::ClusterView;
 use crate::controller::link::{AddedChange, LinkChange};
@@ -73,7 +73,7 @@ fn left_behind(own: &ClusterView, followed: &BTreeSet<String>, link: &str) -> Op
 
 /// Prefixes a message from the old source with "the old source says: " if it contains "here" or "this cluster",
 /// which the user would take for the local cluster.
-fn name_the_side(text: &mut String) {
+fn attribute_to_old_source(text: &mut String) {
     if text.contains(" here") || text.contains("this cluster") {
         text.insert_str(0, "the old source says: ");
     }
@@ -106,7 +106,7 @@ impl ClusterService {
             match self.change_link_with(context, &name, (change, rest.change), false).await {
                 // Format level 6 keeps the plan of the first attempt.
                 Err(error)
-                    if is_too_new(&error)
+                    if lacks_format_level(&error)
                         && reverses.keys().all(|it| known.pending.contains(it)) => {}
                 changed => changed?,
             }
@@ -201,8 +201,10 @@ impl ClusterService {
             _ => Box::pin(other.create_link(other_context, new, dry_run)).await,
         };
         match &mut plan {
-            Ok(plan) => plan.problems.iter_mut().chain(&mut plan.warnings).for_each(name_the_side),
-            Err(Error::Refused(refusal)) => name_the_side(&mut refusal.message),
+            Ok(plan) => {
+                plan.problems.iter_mut().chain(&mut plan.warnings).for_each(attribute_to_old_source)
+            }
+            Err(Error::Refused(refusal)) => attribute_to_old_source(&mut refusal.message),
             Err(_) => {}
         }
         let mut plan = plan?;

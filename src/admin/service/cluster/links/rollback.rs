@@ -17,7 +17,7 @@ use super::logs::{SOURCE_PATIENCE, Side, is_passing};
 use super::transfer::{Mode, Transfer, aborted_batches};
 use crate::service::link_calls::added::ReadWriteRules;
 
-use super::{Calls, Ends, POLL, is_too_new, refusal, relay};
+use super::{Calls, Ends, POLL, lacks_format_level, refusal, relay};
 use crate::broker::link::questions::{Answer, Question, WriteRules};
 use crate::broker::link::status::{LinkStatus, MirrorStatus};
 use crate::client::share_groups::is_share;
@@ -121,7 +121,7 @@ impl ClusterService {
         )
         .await
         {
-            Err(error) if is_too_new(&error) => BTreeMap::new(),
+            Err(error) if lacks_format_level(&error) => BTreeMap::new(),
             rules => rules?,
         };
         // That took three requests to the source.

@@ -223,7 +223,7 @@ impl Transfer<'_> {
                     }
                     written.extend(Digest::of(&there)?);
                 }
-                if end > source_end || !take_equal(&mut written, next..end, &held)? {
+                if end > source_end || !pop_and_compare(&mut written, next..end, &held)? {
                     return Err(self.grown(source_end));
                 }
             } else {
@@ -347,7 +347,7 @@ impl Digest {
 /// Removes the source's records at `offsets` from `written`, and returns true if each equals the record at the
 /// same position in `original`. Missing records are tolerated, because compaction or retention at the source
 /// may have removed them.
-fn take_equal(
+fn pop_and_compare(
     written: &mut VecDeque<Digest>,
     offsets: Range<Offset>,
     original: &Held,
