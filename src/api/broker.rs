@@ -1,4 +1,5 @@
-//! A broker: the partitions of this node, what moves them, and what clients may do with them.
+//! The broker: this node's partition replicas, their replication, and the operations that clients
+//! perform on them.
 
 internals!(kontiki_broker::broker);
 pub use kontiki_broker::broker::{

@@ -1,4 +1,4 @@
-//! What a log promised its clients, held against what they saw.
+//! The history checker: compares what clients observed with the guarantees of the log.
 
 internals!(kontiki_tools::checker);
 pub use kontiki_tools::checker::{

@@ -6,14 +6,14 @@ pub use kontiki_control::coordinator::{
     RecordView, StateMachine, Ticket, partition_of,
 };
 
-/// Groups of consumers and how far they have read: a shard of `__consumer_offsets`.
+/// The group coordinator: consumer groups and their committed offsets, sharded by partition of `__consumer_offsets`.
 pub mod group {
     internals!(kontiki_control::coordinator::group);
     pub use kontiki_control::coordinator::group::{
         Caller, Effect, GroupConfig, GroupShard, Late, MigrationPolicy,
     };
 
-    /// Consumer groups whose assignment the coordinator makes.
+    /// Consumer groups whose partition assignment is computed by the coordinator (KIP-848).
     pub mod consumer {
         internals!(kontiki_control::coordinator::group::consumer);
         pub use kontiki_control::coordinator::group::consumer::{
@@ -25,9 +25,8 @@ pub mod group {
     }
 }
 
-/// What the coordinator of transactions decides. Pure: a shard is the content of one partition of
-/// `__transaction_state`, and a request against it comes out as a record to write and a reply to give once that record
-/// is committed.
+/// The transaction coordinator's decisions, without I/O. A shard holds the state of one `__transaction_state`
+/// partition. Each request yields a record to write and a reply to send once that record is committed.
 pub mod transaction {
     internals!(kontiki_control::coordinator::transaction);
     pub use kontiki_control::coordinator::transaction::{

@@ -1,4 +1,4 @@
-//! Cluster metadata: the records of its log, the immutable image they make, and config definitions.
+//! Cluster metadata: the records of the metadata log, the immutable image built from them, and config definitions.
 
 internals!(kontiki_control::metadata);
 pub use kontiki_control::metadata::{
@@ -10,7 +10,7 @@ pub use kontiki_control::metadata::{
     TopicImage, TopicRecord, partition_of, supported_features,
 };
 
-/// Dynamic configs: what exists, what a value may be, and what holds for a topic.
+/// Dynamic configs: their definitions, the validation of values, and the effective configuration of a topic.
 pub mod config {
     internals!(kontiki_control::metadata::config);
     pub use kontiki_control::metadata::config::{

@@ -2,7 +2,8 @@
 //!
 //! An item is `pub` in a member crate whenever a higher crate needs it. It is public only if it is listed here.
 
-/// Gives `cli` the rest of a member's module. Builds for fault tests export it.
+/// Re-exports the remaining items of a member crate's module for use by `cli`. With the `mutants` feature
+/// (fault tests), the re-export is public.
 macro_rules! internals {
     ($($module:ident)::+) => {
         #[cfg(not(feature = "mutants"))]

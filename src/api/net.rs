@@ -1,4 +1,5 @@
-//! Connections: streams over TCP or TLS, native frames over streams, calls over frames.
+//! Networking: TCP and TLS streams, native protocol frames on those streams, and request/response
+//! calls.
 
 internals!(kontiki_client::net);
 #[doc(inline)]

@@ -1,4 +1,4 @@
-//! One node: what is started, in which order, and how it stops.
+//! The lifecycle of a node: the startup order of its components, and shutdown.
 
 internals!(kontiki_admin::node);
 pub use kontiki_admin::node::{Error, Node, run};

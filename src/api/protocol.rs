@@ -1,4 +1,5 @@
-//! The two wire protocols: Kafka's for everyone, Kontiki's own between nodes and for Rust programs.
+//! The two wire protocols: Kafka's for all clients, and Kontiki's native protocol for nodes and
+//! Rust programs.
 
 internals!(kontiki_protocol::protocol);
 pub use kontiki_protocol::protocol::{ErrorCode, Refusal};

@@ -1,15 +1,15 @@
-//! The metadata quorum: a replicated log of `MetadataBatch`(crate::metadata::MetadataBatch)es and who may write it.
+//! The metadata quorum: a Raft-replicated log of `MetadataBatch` entries, and the election of its leader.
 
 internals!(kontiki_broker::quorum);
 pub use kontiki_broker::quorum::{Error, MetaDirectory, Quorum, QuorumConfig, Timing};
 
-/// The metadata directory of a stopped node, for `kontiki fsck`: whether the node could start with it.
+/// Checks whether a stopped node could start from its metadata directory. Used by `kontiki fsck`.
 pub mod check {
     internals!(kontiki_broker::quorum::check);
     pub use kontiki_broker::quorum::check::{Checked, check, lock};
 }
 
-/// Raft's types, filled in with ours.
+/// The Raft library's generic types, instantiated with Kontiki's types.
 #[doc(hidden)]
 pub mod raft {
     internals!(kontiki_broker::quorum::raft);
@@ -19,20 +19,21 @@ pub mod raft {
     };
 }
 
-/// `kontiki quorum recover`: the majority is lost for good, and one survivor becomes a quorum of its own.
+/// `kontiki quorum recover`: turns one surviving node into a single-voter quorum after the majority
+/// is permanently lost.
 pub mod recover {
     internals!(kontiki_broker::quorum::recover);
     pub use kontiki_broker::quorum::recover::{Survivor, recover};
 }
 
-/// How calls reach other nodes: over sockets, or through a router in memory when many nodes share a test process.
+/// The transport for calls to other nodes: sockets, or an in-memory router when several nodes share a test process.
 #[doc(hidden)]
 pub mod transport {
     internals!(kontiki_broker::quorum::transport);
     pub use kontiki_broker::quorum::transport::{Router, Transport};
 }
 
-/// The metadata directory: who owns it, and that only one process does.
+/// The metadata directory: the identity of the node that owns it, and the lock that limits it to one process.
 pub mod directory {
     internals!(kontiki_broker::quorum::directory);
     pub use kontiki_broker::quorum::directory::{Error, MetaDirectory};
@@ -52,7 +53,7 @@ pub mod snapshot_store {
     pub use kontiki_broker::quorum::snapshot_store::SnapshotStore;
 }
 
-/// Replays committed entries into images, and publishes them.
+/// The Raft state machine: replays committed entries into metadata images and publishes the images.
 #[doc(hidden)]
 pub mod state_machine {
     internals!(kontiki_broker::quorum::state_machine);

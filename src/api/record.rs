@@ -1,4 +1,4 @@
-//! Record batches v2, Kafka's unit of everything: how to look at one, check one, make one.
+//! Kafka record batches (format v2): parsing, validation and building.
 
 internals!(kontiki_protocol::record);
 pub use kontiki_protocol::record::{

@@ -1,4 +1,4 @@
-//! How one partition is kept the same on several brokers: roles, ISR, high watermark, truncation.
+//! Partition replication: leader and follower roles, the ISR, the high watermark and truncation.
 
 internals!(kontiki_control::replication);
 pub use kontiki_control::replication::{

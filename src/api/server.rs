@@ -1,4 +1,5 @@
-//! The clients port: Kafka's protocol for everyone, Kontiki's own for Rust programs.
+//! The client port, which serves the Kafka protocol and Kontiki's native protocol for Rust
+//! programs.
 
 internals!(kontiki_server::server);
 pub use kontiki_server::server::{Metrics, ServerConfig, SharedMemory, serve_clients};

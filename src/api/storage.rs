@@ -8,7 +8,7 @@ pub use kontiki_storage::storage::{
     StorageConfig, TimestampedOffset, TransactionMarker, ValidBatch, VerificationGuard,
 };
 
-/// Reading partition directories offline, ours and Kafka's: what the tools of the command line show and check.
+/// Offline inspection and verification of Kontiki and Kafka partition directories, for the command-line tools.
 pub mod inspect {
     internals!(kontiki_storage::storage::inspect);
     pub use kontiki_storage::storage::inspect::{
@@ -18,8 +18,8 @@ pub mod inspect {
     };
 }
 
-/// Mending a log directory offline, for `kontiki fsck`: what `inspect`(super::inspect) found and a node would have to
-/// make anew, or refuse to start over.
+/// Offline repair of a log directory, for `kontiki fsck`. Fixes problems found by `inspect` that would make a node
+/// rebuild files or refuse to start.
 pub mod repair {
     internals!(kontiki_storage::storage::repair);
     pub use kontiki_storage::storage::repair::{Repair, leftovers, lock, repair, repair_of};

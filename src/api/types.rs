@@ -1,4 +1,4 @@
-//! Ids, epochs, offsets and time: the words of every other module.
+//! Basic types shared by all modules: ids, epochs, offsets and time.
 
 internals!(kontiki_protocol::types);
 pub use kontiki_protocol::types::{
@@ -7,8 +7,8 @@ pub use kontiki_protocol::types::{
     RaftNodeId, TimestampMs, TopicId, TopicIdPartition, TopicPartition, Uuid, nearest,
 };
 
-/// Entropy, from the operating system. Decisions never call this: they get a seed, and `Seeded` makes
-/// numbers of it.
+/// Randomness from the operating system. Deterministic decision code never calls it, but receives a seed from
+/// which `Seeded` generates numbers.
 pub mod random {
     internals!(kontiki_protocol::types::random);
     pub use kontiki_protocol::types::random::{Seeded, seed, uuid};
@@ -23,7 +23,7 @@ pub mod tasks {
     };
 }
 
-/// The clock. Everything that needs the time gets it from here, so that pure modules can be given it instead.
+/// The single source of the current time. Pure modules receive the time as an argument instead.
 pub mod time {
     internals!(kontiki_protocol::types::time);
     pub use kontiki_protocol::types::time::{
