@@ -1,6 +1,7 @@
-//! Lists that are complete only if every partition of an internal topic has answered.
+//! Lists groups or transactions completely, which requires an answer for every partition of an internal topic.
 //!
-//! ListGroups and ListTransactions do not say which partitions they cover, so the leaders are read before and after.
+//! ListGroups and ListTransactions responses do not say which partitions they cover, so the partition leaders are
+//! looked up before and after the request and must be unchanged.
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -26,7 +27,8 @@ impl Message for ListCoordinators {
 }
 
 impl Admin {
-    /// The answers of all brokers. Waits until the deadline for every partition of `topic` to have a leader.
+    /// Sends `request` to all brokers and returns their responses. Retries until the deadline while a partition of
+    /// `topic` has no leader or the leaders change.
     pub(super) async fn ask_coordinators<Q: Request>(
         &self,
         topic: InternalTopic,
@@ -62,7 +64,8 @@ impl Admin {
         }
     }
 
-    /// By partition. Empty if the topic does not exist or, below format level 6, is hidden from this user.
+    /// Returns the leader of each partition of `topic`. The list is empty if the topic does not exist or, below
+    /// format level 6, if this user may not describe it.
     async fn coordinators(&self, topic: InternalTopic) -> Result<Vec<NodeId>, Error> {
         let call = ListCoordinators { topic: topic.name().to_owned() };
         if let Ok(leaders) = self.call_enveloped(&call).await {

@@ -3,7 +3,8 @@
 use crate::controller::Refusal;
 use crate::protocol::ErrorCode;
 
-/// The denial that a broker sent as the text of a failed call.
+/// Extracts a topic or cluster authorization error from the error text of a failed call, if the
+/// text contains one.
 pub(super) fn in_cause(cause: &str) -> Option<Refusal> {
     let codes = [ErrorCode::TopicAuthorizationFailed, ErrorCode::ClusterAuthorizationFailed];
     codes.into_iter().find_map(|code| {

@@ -11,19 +11,21 @@ use super::{Admin, Client, Consumer, ConsumerConfig, Error, FetchedChunk, Member
 use crate::protocol::{ErrorCode, Refusal};
 use crate::types::{Offset, TopicId};
 
-/// Also how long a rebalance waits for this member.
+/// The group session timeout, which is also how long a rebalance waits for this member.
 const SESSION: Duration = Duration::from_secs(20);
 
-/// Offsets by partition, to read from and up to.
+/// The start offsets and optional end offsets of a read, by partition.
 #[derive(Debug)]
 pub struct Bounds {
-    /// A committed offset takes precedence. A partition with neither is read from its first record.
+    /// The start offset of each partition, used if the group has no committed offset. A partition with neither is read
+    /// from its first record.
     pub starts: BTreeMap<i32, Offset>,
     pub ends: Option<BTreeMap<i32, Offset>>,
 }
 
 impl Bounds {
-    /// Exclusive. Nothing is read from a partition that is newer than the end offsets.
+    /// Returns the exclusive end offset of `partition`: `Offset::MAX` if the read is unbounded, and 0 if the partition
+    /// was created after the end offsets were taken.
     pub fn end(&self, partition: i32) -> Offset {
         self.ends.as_ref().map_or(Offset::MAX, |ends| ends.get(&partition).copied().unwrap_or(0))
     }
@@ -35,7 +37,7 @@ pub struct GroupConsumer {
     member: Member,
     consumer: Consumer,
     bounds: Bounds,
-    /// As of the first join.
+    /// The topic's id at the first join, used to detect that the topic was deleted and created again.
     topic_id: Option<TopicId>,
     must_join: bool,
     /// The first unprocessed offset of each assigned partition.
@@ -46,7 +48,7 @@ pub struct GroupConsumer {
 }
 
 impl GroupConsumer {
-    /// The first poll joins the group.
+    /// Creates the consumer without joining the group; the first poll joins it.
     pub fn new(
         client: &Client,
         group: &str,
@@ -68,7 +70,8 @@ impl GroupConsumer {
         }
     }
 
-    /// Gives up all partitions, and resumes those of the next generation at their committed offsets.
+    /// Commits and releases all partitions, rejoins the group, and resumes the newly assigned
+    /// partitions at their committed offsets.
     async fn rebalance(&mut self) -> Result<(), Error> {
         match self.commit().await {
             Err(error) if is_outdated(&error) => self.warnings.push(

@@ -8,12 +8,13 @@ use crate::protocol::kafka::{
     StreamsGroupDescribeRequest, StreamsTaskIds,
 };
 
-/// Group types, as ListGroups names them.
+/// The name of the share group type in ListGroups. `STREAMS` is the name of the streams group type.
 pub(super) const SHARE: &str = "Share";
 const STREAMS: &str = "Streams";
 
 impl Admin {
-    /// `None` if the group is of neither type. Its type is asked for first, as older brokers lack the other APIs.
+    /// Describes a share group or streams group. Returns `None` for any other group. The type is looked up with
+    /// ListGroups first, because older brokers lack the describe APIs for these types.
     pub(super) async fn describe_typed_group(
         &self,
         group: &str,
@@ -59,7 +60,8 @@ fn share_view(group: DescribedShareGroup) -> GroupView {
     }
 }
 
-/// A member's partitions are the inputs of its active tasks.
+/// Converts a streams group to a `GroupView`. A member's assigned partitions are the input
+/// partitions of its active tasks.
 fn streams_view(group: DescribedStreamsGroup) -> GroupView {
     let subtopologies = group.topology.0.and_then(|it| it.subtopologies).unwrap_or_default();
     let inputs = |tasks: &StreamsTaskIds| {

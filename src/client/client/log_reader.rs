@@ -24,7 +24,7 @@ use crate::protocol::native::{
 };
 use crate::types::{HostPort, LeaderEpoch, Offset, TopicIdPartition};
 
-/// After this, a silent leader is asked again, if it still leads.
+/// How long to wait for a partition leader's response before the leaders are refreshed and the request is retried.
 const ANSWER_MAX: Duration = Duration::from_secs(15);
 const FETCH_SIZE: u32 = 4 << 20;
 const FETCH_WAIT_MS: u32 = 500;
@@ -34,14 +34,14 @@ const NO_LEADER: &str = "the partition has no leader";
 pub enum LogRead {
     /// Whole batches below the high watermark; at least one.
     Batches(Bytes),
-    /// The log no longer continues at the offset: it was trimmed or truncated.
+    /// The log can no longer be read from the requested offset, because it was trimmed or truncated.
     Discontinued,
     TopicDeleted,
 }
 
 #[derive(Debug, Default)]
 struct Route {
-    /// `TOPIC-PARTITION`, for messages.
+    /// The partition's name as `TOPIC-PARTITION`, for error messages.
     name: String,
     leader: Option<HostPort>,
 }
@@ -50,26 +50,27 @@ struct Route {
 pub struct LogReader {
     admin: Admin,
     routes: ArcSwap<BTreeMap<TopicIdPartition, Route>>,
-    /// How long a partition is tried.
+    /// How long a request for a partition is retried before it fails.
     patience: ArcSwap<Duration>,
 }
 
 impl LogReader {
-    /// The most that [`LogReader::read`] returns, unless one batch is larger.
+    /// The maximum number of bytes that [`LogReader::read`] returns, unless a single batch is larger.
     pub const READ_SIZE: usize = FETCH_SIZE as usize;
 
-    /// Knows no partition until [`LogReader::refresh`] is called.
+    /// Creates a reader that knows no partitions until [`LogReader::refresh`] is called.
     pub fn new(admin: &Admin) -> Self {
         let patience = ArcSwap::from_pointee(admin.cluster.deadline);
         Self { admin: admin.clone(), routes: ArcSwap::default(), patience }
     }
 
-    /// Later calls give a partition up after this time, in place of the client's deadline.
+    /// Sets how long later calls retry a partition before they fail. The default is the client's deadline.
     pub fn set_patience(&self, patience: Duration) {
         self.patience.store(Arc::new(patience));
     }
 
-    /// All topics, from a node that is in touch with the active controller.
+    /// Reloads the leaders of all partitions from a node that can reach the active controller, and
+    /// returns the cluster view.
     pub async fn refresh(&self) -> Result<ClusterView, Error> {
         self.admin.check_quorum().await?;
         let view = self.admin.describe_cluster().await?;
@@ -86,7 +87,8 @@ impl LogReader {
         Ok(view)
     }
 
-    /// Asks all leaders at once. Partitions of deleted topics are left out.
+    /// Looks up the offsets of `partitions`, querying all leaders concurrently. Partitions of
+    /// deleted topics are omitted.
     pub async fn offsets(
         &self,
         partitions: &[TopicIdPartition],
@@ -146,7 +148,8 @@ impl LogReader {
         }
     }
 
-    /// Reads from an offset that the high watermark has passed. `last_epoch` is that of the batch before, if known.
+    /// Reads batches from `offset`, which must be below the high watermark. `last_epoch` is the leader epoch of the
+    /// preceding batch, if known.
     pub async fn read(
         &self,
         id: TopicIdPartition,
@@ -156,7 +159,7 @@ impl LogReader {
         self.fetch(id, offset, last_epoch, FETCH_SIZE).await
     }
 
-    /// Only the batch that holds the offset, or the next one.
+    /// Reads a single batch: the one that contains `offset`, or else the next one.
     pub async fn read_one(&self, id: TopicIdPartition, offset: Offset) -> Result<LogRead, Error> {
         self.fetch(id, offset, LeaderEpoch::NONE, 1).await
     }
@@ -211,7 +214,7 @@ impl LogReader {
         }
     }
 
-    /// The inner error is the cause of a failure that may be retried.
+    /// Sends one request to `leader`. The outer error is permanent; the inner error describes a retriable failure.
     async fn call<R: DeserializeOwned>(
         &self,
         leader: &HostPort,
@@ -230,7 +233,7 @@ impl LogReader {
         Retry::until(Instant::now() + **self.patience.load())
     }
 
-    /// Waits and looks for new leaders. False at the deadline.
+    /// Backs off before a retry and refreshes the partition leaders. Returns false if the deadline has passed.
     async fn pause(&self, retry: &mut Retry) -> bool {
         let goes_on = retry.pause().await;
         if goes_on {

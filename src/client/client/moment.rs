@@ -9,11 +9,11 @@ use crate::types::TimestampMs;
 use crate::types::time::wall_ms;
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
-/// The Gregorian calendar repeats after this many years, which have this many milliseconds.
+/// The length of the Gregorian calendar's 400-year cycle, in years and in milliseconds.
 const CYCLE: (i64, i64) = (400, 146_097 * DAY_MS);
 const EXPECTED: &str = "expected earliest, latest, an offset, a time (2026-03-14T15:09:26Z or @MILLISECONDS) or an age (90s, 10m, 2h, 7d)";
 
-/// `earliest`, `latest`, an offset, or a time.
+/// A start position parsed from text: `earliest`, `latest`, an offset, a time or an age.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct From(pub StartAt);
 
@@ -43,7 +43,8 @@ impl From {
     }
 }
 
-/// Refuses a number that is a time of this century in another unit.
+/// Checks that a timestamp is in milliseconds. Rejects a number that would be a time in this century if read as
+/// seconds, microseconds or nanoseconds.
 fn check_unit(number: i64) -> Result<TimestampMs, String> {
     const SECONDS: std::ops::Range<i64> = 946_684_800..4_102_444_800;
     let units = [("seconds", 1), ("microseconds", 1_000_000), ("nanoseconds", 1_000_000_000)];
@@ -55,7 +56,7 @@ fn check_unit(number: i64) -> Result<TimestampMs, String> {
     Err(format!("@ takes milliseconds, and this looks like {unit}; write @{ms}, or a date"))
 }
 
-/// `90s`, `10m`, `2h`, `7d`.
+/// Parses an age such as `90s`, `10m`, `2h` or `7d` into milliseconds.
 pub fn age_ms(text: &str) -> Option<i64> {
     let unit_ms = match text.as_bytes().last()? {
         b's' => 1000,
@@ -68,7 +69,7 @@ pub fn age_ms(text: &str) -> Option<i64> {
     count.checked_mul(unit_ms).filter(|age| *age >= 0)
 }
 
-/// The numbers of a date and time, which need not exist.
+/// The numeric fields of a parsed date and time, not yet checked against the calendar.
 #[derive(Debug, Default)]
 struct Fields {
     date: [i64; 3],
@@ -79,7 +80,8 @@ struct Fields {
 }
 
 impl Fields {
-    /// RFC 3339: `2026-03-14T15:09:26.535+01:00`. Without a time of day, midnight; without a zone, UTC.
+    /// Parses an RFC 3339 time such as `2026-03-14T15:09:26.535+01:00`. The time of day defaults to
+    /// midnight, and the zone to UTC.
     fn parse(text: &str) -> Option<Self> {
         let (date, rest) = text.split_at_checked(10)?;
         let date = numbers(date, '-')?;
@@ -109,7 +111,8 @@ impl Fields {
         Some(Self { date, clock: numbers(clock, ':')?, millisecond, zone })
     }
 
-    /// A leap second counts as the first second of the next day, as in Unix time.
+    /// Validates the fields and converts them to Unix milliseconds. A leap second counts as the
+    /// first second of the next day.
     fn timestamp_ms(&self) -> Result<TimestampMs, String> {
         let ([year, month, day], [hour, minute, second]) = (self.date, self.clock);
         let [sign, zone_hours, zone_minutes] = self.zone;
@@ -142,7 +145,7 @@ fn find_time(hour: i64, minute: i64, second: i64) -> Option<Time> {
     Time::from_hms(hour.try_into().ok()?, minute.try_into().ok()?, second.try_into().ok()?).ok()
 }
 
-/// Exactly N unsigned numbers with separators between.
+/// Parses exactly `N` unsigned integers separated by `separator`.
 fn numbers<const N: usize>(text: &str, separator: char) -> Option<[i64; N]> {
     let parse = |part: &str| -> Option<i64> {
         part.bytes().all(|byte| byte.is_ascii_digit()).then(|| part.parse().ok())?

@@ -1,4 +1,4 @@
-//! Requests about operations, and about the log directories of one broker.
+//! Admin requests for long-running cluster operations, and for the log directories of one broker.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,8 @@ impl Admin {
         Ok(exchange.attempt(&whom, DESCRIBE_VERSION, &request, |it| it.error_code).await?.results)
     }
 
-    /// `moves` are directory, topic and partition. A replica that the broker does not hold yet is created there later.
+    /// Moves replicas between the log directories of `broker`. Each move is `(directory, topic, partition)`. A replica
+    /// that the broker does not host yet is later created in the given directory.
     #[doc(hidden)]
     pub async fn alter_log_dirs(
         &self,

@@ -15,7 +15,7 @@ const GROWTH_CHECK: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Copy)]
 pub struct Place {
     pub start: Offset,
-    /// From `start` to the high watermark.
+    /// The resolved offset, clamped to the range from `start` to the high watermark.
     pub at: Offset,
     pub end: Offset,
 }
@@ -35,7 +35,8 @@ impl Admin {
         }
     }
 
-    /// Resolves `at` in the chosen partitions, or in all if none is chosen.
+    /// Resolves the position `at` to an offset in each `chosen` partition. If `chosen` is empty, all
+    /// partitions are used.
     #[doc(hidden)]
     pub async fn find_places(
         &self,
@@ -65,7 +66,8 @@ impl Admin {
         Ok(partitions.into_iter().map(place).collect())
     }
 
-    /// The same for a reader. With `committed_only`, its end and `latest` are the last stable offset.
+    /// Like [`Admin::find_places`], but with `committed_only`, the end offset and `latest` are the
+    /// last stable offset.
     #[doc(hidden)]
     pub async fn find_readable(
         &self,
@@ -90,7 +92,8 @@ impl Admin {
 }
 
 impl Place {
-    /// `found` is where the records of a time begin.
+    /// Resolves `at` within `start..=end`. If `at` is a time, `found` is the offset that the
+    /// timestamp lookup returned.
     fn new(at: StartAt, found: Option<Offset>, start: Offset, end: Offset) -> Self {
         let at = match at {
             StartAt::Earliest => start,

@@ -1,22 +1,22 @@
-//! The producer against a broker that no longer recognises a batch whose response was lost.
+//! Tests the producer against a broker that no longer recognises a batch whose response was lost.
 
 use super::scripted_test::{Answer, DOUBT, POISON, TOPIC, World, brokers, tiny_batches, values};
 use super::{Error, Record};
 use crate::types::Offset;
 
-/// The broker restarts as Apache Kafka does, with only the last batch of each producer.
+/// A scripted broker restart after which, as in Apache Kafka, only the last batch of each producer is remembered.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Restart {
-    /// Batches that it receives before, and does not answer.
+    /// The number of batches that the broker receives before the restart and does not answer.
     received: usize,
-    /// The first so many of them are appended.
+    /// How many of the unanswered batches, counted from the first, are appended to the log.
     appended: usize,
-    /// Records of other producers before each.
+    /// The number of records from other producers that precede each appended batch.
     foreign: Offset,
 }
 
 impl World {
-    /// What becomes of a batch while a restart is due.
+    /// Handles a produced batch while a scripted restart is pending. Returns `None` if no restart is pending.
     pub(super) fn interrupt(&mut self, batch: &[u8]) -> Option<Answer> {
         let Restart { received, appended, foreign } = self.restart.take()?;
         if appended > 0 {
@@ -35,12 +35,13 @@ impl World {
     }
 }
 
-/// Longer than half of a batch, so that each travels alone.
+/// Returns a record value longer than half the batch size, so that each record is sent in its own batch.
 fn value(number: i64) -> String {
     format!("{number:070}")
 }
 
-/// Writes 0, perhaps a record that is refused, and then 1 to 8 across the restart. Returns their outcomes and the log.
+/// Produces record 0, then a record that the broker rejects if `has_gap`, then records 1 to 8 across the restart.
+/// Returns the outcomes of records 1 to 8 and the values in the log.
 async fn write_across(
     restart: Restart,
     has_gap: bool,
@@ -90,7 +91,7 @@ async fn batches_in_doubt_that_the_log_lacks_get_new_numbers_after_a_gap() {
     assert_eq!(outcomes, Vec::from_iter((1..=8).map(Ok)));
 }
 
-/// Brokers remember five batches of a producer, and take what came before them for out of order.
+/// Brokers remember the last five batches of a producer, and reject a retry of an older batch as out of order.
 #[tokio::test]
 async fn a_batch_in_doubt_is_not_forgotten_while_a_later_one_is_split() {
     let (world, client) = brokers(1, 0).await;

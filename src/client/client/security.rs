@@ -1,4 +1,4 @@
-//! How a client secures its connections, in Kafka's client settings.
+//! The TLS and SASL configuration of a client, read from Kafka client properties.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -32,13 +32,13 @@ pub struct Security {
     login: Option<ClientLogin>,
 }
 
-/// Names the setting that is wrong or missing.
+/// An error in a client's security settings. The message names the setting that is wrong or missing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidSecurity(String);
 
 impl Security {
-    /// Takes the security settings from Kafka client properties, and reads the stores that they name. Blocks.
+    /// Builds the security settings from Kafka client properties. Blocks while it reads the key and trust stores.
     pub fn from_properties(
         properties: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
     ) -> Result<Self, InvalidSecurity> {
@@ -59,7 +59,7 @@ impl Security {
         login.user().zip(ScramMechanism::from_name(&login.mechanism().to_string()))
     }
 
-    /// Whether this key had an effect on these settings.
+    /// Returns true if the client property `key` is relevant to the configured security protocol.
     #[doc(hidden)]
     pub fn uses(&self, key: &str) -> bool {
         key == PROTOCOL

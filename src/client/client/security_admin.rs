@@ -46,14 +46,15 @@ impl Admin {
         ask!(self, SecurityRequest::DescribeAcls(filter), Acls)
     }
 
-    /// Whether there is a topic name that this user may not describe, so that metadata may omit topics. A user that may not
-    /// read the ACLs cannot rule it out.
+    /// Returns true if metadata responses may omit topics because this user may not describe some topic name. Also
+    /// returns true if the user may not read the ACLs.
     #[doc(hidden)]
     pub async fn may_hide_topics(&self) -> Result<bool, Error> {
         self.may_hide_among(&[], &|_| true).await
     }
 
-    /// As [`Admin::may_hide_topics`], for the names that `is_wanted`. It may tell names apart by these `prefixes`.
+    /// Like [`Admin::may_hide_topics`], but considers only topic names accepted by `is_wanted`. `prefixes` lists the
+    /// name prefixes that `is_wanted` distinguishes.
     #[doc(hidden)]
     pub async fn may_hide_among(
         &self,
@@ -78,7 +79,7 @@ impl Admin {
         Ok(self.cluster.fetch(Some(Vec::from_iter(names))).await?.has_denial())
     }
 
-    /// All ACLs, asked of one broker if its address is known.
+    /// Returns all ACLs, sending the request to `broker` if its address is known.
     #[doc(hidden)]
     pub async fn describe_acls_at(&self, broker: NodeId) -> Result<Vec<AclBinding>, Error> {
         let address =
@@ -125,7 +126,8 @@ impl Admin {
         only(ask!(self, SecurityRequest::CreateToken(token), Tokens)?)
     }
 
-    /// Returns the new expiry. A period that is not positive means the longest that the broker allows.
+    /// Renews a delegation token and returns its new expiry time. If `period_ms` is not positive,
+    /// the broker's maximum applies.
     pub async fn renew_token(&self, token_id: &str, period_ms: i64) -> Result<TimestampMs, Error> {
         ask!(self, SecurityRequest::RenewToken { token_id: token_id.to_owned(), period_ms }, Expiry)
     }

@@ -16,17 +16,18 @@ pub fn is_share(group_type: &str) -> bool {
     group_type.eq_ignore_ascii_case(SHARE)
 }
 
-/// How far a share group is in one partition.
+/// The progress of a share group in one partition.
 #[derive(Debug, Clone, Copy)]
 pub struct ShareProgress {
-    /// Negative until the first fetch.
+    /// The share-partition start offset. Negative until the group's first fetch.
     pub start_offset: Offset,
-    /// Offsets from the start on that still need a delivery; `None` if the leader does not answer.
+    /// The number of offsets from the start offset on that still need delivery. `None` if the
+    /// leader does not answer.
     pub lag: Option<i64>,
 }
 
 impl Admin {
-    /// Of the partitions that have a start offset.
+    /// Returns the progress of a share group in each partition that has a start offset.
     #[doc(hidden)]
     pub async fn share_progress(
         &self,
@@ -37,7 +38,8 @@ impl Admin {
         Ok(all)
     }
 
-    /// Of all partitions that the group has state for.
+    /// Returns the progress of a share group in every partition for which it has state, even
+    /// without a start offset.
     #[doc(hidden)]
     pub async fn share_partitions(
         &self,
@@ -85,7 +87,8 @@ impl Admin {
             .collect())
     }
 
-    /// As [`Admin::commit_group_offsets`], for a group of any type. A share group has no use for metadata.
+    /// Like [`Admin::commit_group_offsets`], but sets the start offsets if `is_share`. Offset metadata is
+    /// ignored for a share group.
     #[doc(hidden)]
     pub async fn set_offsets_by_type(
         &self,

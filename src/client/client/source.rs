@@ -1,4 +1,4 @@
-//! Connections of a cluster link to its source, and the client settings that a link may have.
+//! Connects a cluster link to its source cluster, and validates the link's client security settings.
 //!
 //! Invariant: a link's settings come from a request, so they must not make a broker read a file or use its own identity.
 
@@ -17,13 +17,14 @@ use crate::protocol::envelope::{FRAME_KIND, Sealed};
 use crate::protocol::kafka::{Api, Encoded};
 use crate::types::HostPort;
 
-/// Whether a client property is about the connection's security.
+/// Returns true if the client property `key` is a TLS, SASL or other security setting.
 pub fn is_security_key(key: &str) -> bool {
     key == "security.protocol"
         || ["ssl.", "sasl.", "java.security."].iter().any(|it| key.starts_with(it))
 }
 
-/// A key as errors may show it. One with other characters may be a stray line of a private key.
+/// Returns `key` for use in an error message, or a placeholder if it is not a well-formed property name. A malformed
+/// key could be a stray line of a private key.
 pub fn shown_key(key: &str) -> &str {
     let is_name = key.bytes().all(|it| matches!(it, b'a'..=b'z' | b'.' | b'_' | b'-'));
     if is_name { key } else { "(malformed key)" }

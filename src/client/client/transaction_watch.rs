@@ -15,9 +15,9 @@ use crate::types::{HostPort, ProducerId, TimestampMs};
 pub struct TransactionState {
     pub producer_id: ProducerId,
     pub epoch: i16,
-    /// Kafka's name for it: `Ongoing`, `PrepareCommit`, `CompleteAbort` and so on.
+    /// Kafka's name for the transaction state: `Ongoing`, `PrepareCommit`, `CompleteAbort` and so on.
     pub state: String,
-    /// Of the current or last transaction.
+    /// The start time of the current or most recent transaction.
     pub started_ms: TimestampMs,
 }
 
@@ -28,7 +28,7 @@ pub struct TransactionWatch {
 }
 
 impl TransactionWatch {
-    /// Knows no broker until [`TransactionWatch::refresh`] is called.
+    /// Creates a watch that knows no brokers until [`TransactionWatch::refresh`] is called.
     pub fn new(admin: &Admin) -> Self {
         Self { admin: admin.clone(), brokers: BTreeMap::new() }
     }
@@ -38,7 +38,7 @@ impl TransactionWatch {
         self.admin.cluster.deadline
     }
 
-    /// Follows the set of live brokers, and keeps open connections.
+    /// Updates the set of live brokers, keeping the open connections to those that remain.
     pub async fn refresh(&mut self) -> Result<(), Error> {
         let serving = self.admin.refresh().await?.serving()?;
         self.brokers.retain(|address, _| serving.contains(address));
@@ -50,7 +50,8 @@ impl TransactionWatch {
         Ok(())
     }
 
-    /// The value is `None` for an id that does not exist. An id is left out unless exactly one coordinator answered for it.
+    /// Returns the state of each transactional id, or `None` for an id that does not exist. An id is omitted unless
+    /// exactly one coordinator answered for it.
     pub async fn sample(
         &mut self,
         ids: &[String],

@@ -1,4 +1,4 @@
-//! Format levels as a client sees them, and finalising an upgrade.
+//! Reads the cluster's format levels and finalises an upgrade.
 //!
 //! Levels are read with ApiVersions, which every release serves, so this works on old and mixed clusters too.
 
@@ -19,7 +19,7 @@ use crate::protocol::kafka::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::types::tasks::boxed;
 use crate::types::{HostPort, NodeId};
 
-/// A node that takes longer is reported as not answering.
+/// How long to wait for a node's ApiVersions response before the node is reported as not answering.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first version of ApiVersions that lists features.
 const FEATURES_FROM: i16 = 3;
@@ -28,7 +28,7 @@ const FEATURES_FROM: i16 = 3;
 #[derive(Debug)]
 pub struct FormatLevels {
     pub finalized: i16,
-    /// Each registered node; `None` if it does not answer.
+    /// The format levels that each registered node supports. `None` if the node does not answer.
     pub supported: BTreeMap<NodeId, Option<RangeInclusive<i16>>>,
 }
 
@@ -98,7 +98,8 @@ async fn api_versions(mut exchange: Exchange, address: HostPort) -> Option<ApiVe
     timeout(NODE_TIMEOUT, asked).await.ok()?.ok()
 }
 
-/// A level-1 binary does not list the feature.
+/// Returns the finalized format level in an ApiVersions response. The default is 1, because level-1 binaries
+/// do not list the feature.
 fn finalized_level(response: &ApiVersionsResponse) -> i16 {
     let feature =
         response.finalized_features.iter().find(|it| it.name.as_str() == KAFKA_FORMAT_FEATURE);

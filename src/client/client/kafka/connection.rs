@@ -26,7 +26,7 @@ pub struct KafkaConnection {
     stream: Stream,
     versions: Versions,
     correlation_id: i32,
-    /// When to stop using it, because its SASL login expires.
+    /// The time at which to replace this connection because its SASL session is about to expire.
     renew_at: Option<Instant>,
 }
 
@@ -66,12 +66,12 @@ impl KafkaConnection {
         &self.address
     }
 
-    /// Whether its login expires soon, so that a new connection should replace it.
+    /// Returns true if the SASL session expires soon, so the connection should be replaced.
     pub(in crate::client) fn is_expiring(&self) -> bool {
         self.renew_at.is_some_and(|at| at <= Instant::now())
     }
 
-    /// The highest version that both sides know.
+    /// Returns the highest version of `api` that both this client and the broker support.
     pub fn version(&self, api: Api) -> Result<i16, Error> {
         self.versions.highest(api).ok_or_else(|| {
             Error::Protocol(format!("the broker at {} does not serve {}", self.address, api.name()))
@@ -88,8 +88,8 @@ impl KafkaConnection {
         bounded(&address, within, self.call_in(version, request)).await
     }
 
-    /// For a request whose meaning depends on its version. Has no time limit, and sends nothing to a broker that lacks
-    /// the version.
+    /// Sends `request` in exactly `version`, without a time limit. Fails without sending anything if the broker does
+    /// not support that version.
     pub(in crate::client) async fn call_in<Q: Request>(
         &mut self,
         version: i16,
@@ -126,13 +126,14 @@ impl KafkaConnection {
     }
 }
 
-/// The records of a response's record set, those of aborted transactions included.
+/// Decodes the record set of a fetch response, including the records of aborted transactions.
 pub fn decode_records(bytes: &[u8]) -> Result<Vec<ConsumedRecord>, Error> {
     let (records, ..) = decode(&Bytes::copy_from_slice(whole_batches(bytes)), 0, Vec::new())?;
     Ok(records)
 }
 
-/// The records of a response's record set from `offset` on, without those of `aborted` transactions, and the next offset.
+/// Decodes the record set of a fetch response from `offset` on, skipping the records of `aborted` transactions. Returns
+/// the records and the next offset to fetch.
 pub fn decode_fetched(
     bytes: &[u8],
     offset: i64,

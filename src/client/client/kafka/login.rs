@@ -14,7 +14,8 @@ use crate::protocol::kafka::{
     Api, Request, SaslAuthenticateRequest, SaslHandshakeRequest, decode_response, encode_request,
 };
 
-/// Of both requests. Before Kafka 2.2, SaslAuthenticate has only version 0.
+/// The version used for SaslHandshake and SaslAuthenticate. Before Kafka 2.2, SaslAuthenticate has
+/// only version 0.
 const VERSION: i16 = 1;
 
 /// Logs in if the route has credentials. Returns the session's lifetime, if it has one.
@@ -40,7 +41,8 @@ pub(super) async fn log_in(
     Ok(channel.lifetime)
 }
 
-/// Fails if the listener requires SASL. Such a listener closes other connections without saying why.
+/// Fails if the listener requires SASL. Such a listener would otherwise close the unauthenticated
+/// connection without giving a reason.
 pub(super) async fn check_not_required(stream: &mut Stream) -> io::Result<()> {
     match propose(stream, "").await? {
         (ErrorCode::UnsupportedSaslMechanism, enabled) => {
@@ -50,7 +52,8 @@ pub(super) async fn check_not_required(stream: &mut Stream) -> io::Result<()> {
     }
 }
 
-/// Returns the outcome and the enabled mechanisms.
+/// Sends a SaslHandshake for `mechanism`. Returns the error code and the broker's enabled
+/// mechanisms, comma-separated.
 async fn propose(stream: &mut Stream, mechanism: &str) -> io::Result<(ErrorCode, String)> {
     let response =
         ask(stream, VERSION, SaslHandshakeRequest { mechanism: mechanism.to_owned().into() })

@@ -20,13 +20,13 @@ use crate::types::TopicId;
 /// The Java client's default `max.request.size`. A larger batch is sent alone.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 
-/// The batches of one request.
+/// The record batches that are merged into one Produce request.
 #[derive(Debug)]
 pub(super) struct Merged {
     acks: i16,
     timeout_ms: u32,
     bytes: usize,
-    /// Entry, request id and batch, by partition.
+    /// For each partition: its request entry, the id of the request that it came from, and its record batch.
     batches: BTreeMap<(TopicId, i32), (ProduceEntry, u64, Bytes)>,
 }
 
@@ -44,7 +44,8 @@ impl Merged {
         }
     }
 
-    /// Adds the frames that are already queued. Returns the first one that does not fit; it must be sent next.
+    /// Merges the produce frames that are already in `queue`. Returns the first frame that cannot be merged, which
+    /// the caller must send next.
     pub(super) fn fill(&mut self, queue: &mut mpsc::Receiver<Frame>) -> Option<Frame> {
         loop {
             let frame = queue.try_recv().ok()?;
@@ -65,7 +66,7 @@ impl Merged {
             && next.batches.keys().all(|partition| !self.batches.contains_key(partition))
     }
 
-    /// The request, with the request id and the batch of each of its entries.
+    /// Returns the merged request and, for each of its entries, the original request id and the record batch.
     pub(super) fn into_parts(self) -> (ProduceRequest, Vec<u64>, Vec<Bytes>) {
         let (entries, request_ids, batches) = self.batches.into_values().collect();
         let request = ProduceRequest { acks: self.acks, timeout_ms: self.timeout_ms, entries };
@@ -73,7 +74,8 @@ impl Merged {
     }
 }
 
-/// The request with its length in front and one batch in each gap.
+/// Serializes a length-prefixed request, inserting one of `batches` at each gap that the encoder
+/// left for record data.
 pub(super) fn framed_with(encoded: &Encoded, batches: &[Bytes]) -> Vec<u8> {
     assert_eq!(encoded.gaps.len(), batches.len(), "one batch per gap");
     let size = encoded.bytes.len() + batches.iter().map(Bytes::len).sum::<usize>();
@@ -89,7 +91,7 @@ pub(super) fn framed_with(encoded: &Encoded, batches: &[Bytes]) -> Vec<u8> {
     framed
 }
 
-/// One reply per merged frame, from a reply with one result for each.
+/// Splits the reply to a merged Produce request into one reply frame for each original request id.
 pub(super) fn split_reply(merged: &Frame, request_ids: &[u64]) -> Vec<Frame> {
     let merged: ProduceReply = merged.body().expect("the translator encoded it");
     let reply = |(result, id): (_, &u64)| {
@@ -98,7 +100,7 @@ pub(super) fn split_reply(merged: &Frame, request_ids: &[u64]) -> Vec<Frame> {
     merged.results.into_iter().zip(request_ids).map(reply).collect()
 }
 
-/// The replies for `acks=0`, to which brokers send no response.
+/// Builds successful replies for `acks=0` requests, to which brokers send no response.
 pub(super) fn unacknowledged(request_ids: &[u64]) -> Vec<Frame> {
     let sent = Produced { base_offset: -1, log_append_time_ms: -1, log_start_offset: -1 };
     let reply = ProduceReply { results: vec![Ok(sent)] };

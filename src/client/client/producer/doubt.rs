@@ -1,27 +1,30 @@
-//! Whether a batch is in the log, when its response was lost and the broker calls the next attempt out of order. Pure.
+//! Decides whether a batch was written when its response was lost and the broker rejects the retry
+//! as out of order. No I/O.
 //!
-//! Apache Kafka recognises the last five batches of a producer, but its snapshot holds only the last one. After a restart it
-//! therefore refuses the others with `OUT_OF_ORDER_SEQUENCE_NUMBER`, as if they were missing. It still recognises the last
-//! batch, so the later ones decide: if one is acknowledged, all before it are in the log; if all are refused, none is.
+//! Apache Kafka remembers the last five batches of a producer, but its snapshot holds only the last one. After a
+//! restart it therefore rejects retries of the other four with `OUT_OF_ORDER_SEQUENCE_NUMBER`, as if they were missing.
+//! It still recognises the last batch, so the later batches decide: if one is acknowledged, all batches before it are
+//! in the log; if all are rejected, none is in the log.
 
 use crate::protocol::native::Produced;
 
-/// What earlier attempts of a batch have left open.
+/// What the producer knows about whether an earlier attempt to send a batch was written to the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Doubt {
-    /// No attempt is in the log.
+    /// No earlier attempt wrote the batch to the log.
     None,
-    /// An attempt may be in the log.
+    /// An earlier attempt may have written the batch; the response to a later batch can still settle this.
     Open,
-    /// An attempt may be in the log, and no later batch can tell.
+    /// An earlier attempt may have written the batch, and the responses to later batches cannot settle this.
     Lasting,
-    /// The acknowledgement of a later batch shows that it is in the log.
+    /// The acknowledgement of a later batch proves that this batch is in the log.
     Written(Produced),
 }
 
-/// The offset of an acknowledged batch minus its sequence number.
+/// The base offset of an acknowledged batch minus its base sequence number.
 ///
-/// While the log has all batches of a producer, this stays the same, or grows by the records of other producers.
+/// As long as the log has all batches of a producer, this difference stays the same, or grows by the number of records
+/// that other producers wrote in between.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Skew(i64);
 
@@ -31,18 +34,20 @@ impl Skew {
     }
 }
 
-/// The acknowledgement of a batch that came after some in doubt.
+/// The acknowledgement of a batch that was sent after batches whose outcome is unknown.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LaterAck {
-    /// Of the last batch that was acknowledged before those in doubt.
+    /// The skew (offset minus sequence number) of the last batch acknowledged before the batches
+    /// whose outcome is unknown.
     pub(super) skew_before: Option<Skew>,
     pub(super) skew: Option<Skew>,
-    /// The broker has just refused a sequence number. One that has forgotten the producer takes any, even after a gap.
+    /// True if the broker has just rejected a sequence number, which proves that it checks them. A broker that has
+    /// forgotten the producer accepts any sequence number, even after a gap.
     pub(super) checks_sequences: bool,
 }
 
 impl Doubt {
-    /// The doubt about the batch at `base_sequence` after this acknowledgement.
+    /// Returns the updated state of the batch at `base_sequence`, given the acknowledgement of a later batch.
     pub(super) fn after(self, ack: LaterAck, base_sequence: i32) -> Self {
         let written = |base_offset| {
             Self::Written(Produced { base_offset, log_append_time_ms: -1, log_start_offset: -1 })

@@ -1,7 +1,8 @@
 //! Reads a topic as a member of a share group.
 //!
-//! A record that is acquired and not processed loses one of its few delivery attempts. So leaders are asked in turn,
-//! each for no more records than the caller wants, and only after the last ones were acknowledged.
+//! A record that is acquired but not processed uses up one of its limited delivery attempts. The consumer therefore
+//! fetches from one leader at a time, requests no more records than the caller wants, and fetches again only after
+//! the previous records were acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::types::gather::Gather;
 use crate::types::{HostPort, Offset, TopicId, TopicPartition};
 
 const RECORDS_MAX: i32 = 500;
-/// How long a leader holds a fetch after a round without records.
+/// The maximum wait of a fetch request after a round of fetches that returned no records.
 const IDLE_WAIT_MS: i32 = 100;
 const RETRY: Duration = Duration::from_millis(100);
 
@@ -33,14 +34,14 @@ pub struct ShareConsumer {
     is_at_end: bool,
     sessions: BTreeMap<HostPort, ShareSession>,
     round: Round,
-    /// The end of the first of the latest rounds that all had an error.
+    /// When the first of the current run of failed fetch rounds ended. `None` if the last round had no error.
     failing_since: Option<Instant>,
     held: Option<Held>,
     upkeep_at: Instant,
     warnings: Vec<String>,
 }
 
-/// One fetch from each leader.
+/// The state of one fetch round, in which each partition leader is fetched from once.
 #[derive(Debug, Default)]
 struct Round {
     unasked: BTreeMap<(HostPort, TopicId), BTreeSet<i32>>,
@@ -49,7 +50,7 @@ struct Round {
     error: Option<Error>,
 }
 
-/// What one fetch has acquired, and the session that must acknowledge it.
+/// The records acquired by one fetch, and the share session that must acknowledge them.
 #[derive(Debug)]
 struct Held {
     session: ShareSession,
@@ -59,7 +60,8 @@ struct Held {
 }
 
 impl ShareConsumer {
-    /// It is at its end once the group has finished the records before `ends`. It may deliver later ones until then.
+    /// Creates the consumer. If `ends` is set, the consumer is finished once the group has completed all records
+    /// before these offsets; until then it may also deliver later records.
     pub fn new(
         client: &Client,
         group: &str,
@@ -116,7 +118,8 @@ impl ShareConsumer {
         Ok(())
     }
 
-    /// Asks the next leader. Keeps the records of some partitions even if it returns the error of another.
+    /// Fetches from the next leader of the round. Records from successful partitions are kept even if the error of
+    /// another partition is returned.
     async fn fetch(&mut self, wanted: u64) -> Result<(), Error> {
         let Some(((address, topic_id), partitions)) = self.round.unasked.pop_first() else {
             return Ok(());
@@ -152,7 +155,8 @@ impl ShareConsumer {
         result
     }
 
-    /// Accepts what was processed, and renews the other locks. An error releases all records that are held.
+    /// Accepts the processed records and renews the acquisition locks of the rest. An error
+    /// releases all held records.
     async fn acknowledge(&mut self) -> Result<(), Error> {
         let Some(mut held) = self.held.take() else { return Ok(()) };
         held.accept().await?;
@@ -241,7 +245,8 @@ impl Subscriber for ShareConsumer {
 }
 
 impl Held {
-    /// A response has whole batches, of which only the acquired ranges belong to this member.
+    /// Adds the acquired records of one partition. The response contains whole batches, so records outside the
+    /// acquired offset ranges are dropped.
     fn add(&mut self, row: &ShareFetchPartitionResponse) -> Result<(), Error> {
         succeeded(row.error_code, row.error_message.as_ref())?;
         let ranges = row.acquired_records.iter().map(|it| it.first_offset..=it.last_offset);
@@ -270,7 +275,7 @@ impl Held {
     }
 }
 
-/// Whether a new session, perhaps with another leader, may succeed.
+/// Returns true if a retry with a new share session, possibly on another leader, may succeed.
 fn is_transient(error: &Error) -> bool {
     is_passing(error)
         || matches!(

@@ -1,4 +1,4 @@
-//! The heartbeats of one member, which bring its assignment.
+//! Share group membership: sends a member's heartbeats and tracks the assignment in the responses.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,8 @@ use crate::protocol::kafka::{
 };
 use crate::types::random;
 
-/// The first heartbeat joins the group. The last assignment stays in force while the coordinator is away.
+/// The membership of one share group member. The first heartbeat joins the group. The last assignment stays in force
+/// while the coordinator is unavailable.
 #[derive(Debug)]
 pub struct Membership {
     exchange: Exchange,
@@ -33,7 +34,8 @@ impl Membership {
         }
     }
 
-    /// Follows the coordinator until the client's deadline. A member that was removed joins again with the next call.
+    /// Sends a heartbeat, retrying across coordinator changes until the client's deadline. A member that was removed
+    /// from the group rejoins on the next call.
     pub async fn heartbeat(&mut self) -> Result<(), Error> {
         let answer = self.send(self.epoch).await;
         let code = answer.as_ref().err().and_then(Error::code);

@@ -11,7 +11,7 @@ use super::Error;
 use crate::protocol::kafka::Text;
 use crate::protocol::{ErrorCode, Refusal};
 
-/// The names in the requests of one member.
+/// The group id and member id that a share group member sends in its requests.
 #[derive(Debug, Clone)]
 pub struct Identity {
     group: Text,

@@ -12,30 +12,31 @@ use crate::protocol::kafka::{
 };
 use crate::types::TopicId;
 
-/// By partition: ascending offsets with their acknowledge types.
+/// Share acknowledgements by partition: `(offset, acknowledge type)` pairs in ascending offset order.
 pub type Acknowledgements = BTreeMap<i32, Vec<(i64, i8)>>;
 
 #[derive(Debug, Clone, Copy)]
 pub struct FetchLimits {
     pub wait_ms: i32,
     pub records_max: i32,
-    /// Otherwise the leader rounds `records_max` up to whole batches.
+    /// If true, `records_max` is a hard limit. If false, the leader rounds it up to whole batches.
     pub is_strict: bool,
 }
 
-/// Drop it after an error or a cancelled call. That closes the connection, which releases its records.
+/// A share session with one leader. Drop the session after an error or a cancelled call: closing the
+/// connection releases the acquired records.
 #[derive(Debug)]
 pub struct ShareSession {
     pub(super) connection: KafkaConnection,
     identity: Identity,
     topic_id: TopicId,
     pub partitions: BTreeSet<i32>,
-    /// Of the next request.
+    /// The share session epoch of the next request.
     epoch: i32,
 }
 
 impl ShareSession {
-    /// The first fetch opens the session on the broker.
+    /// Creates the client side of a session. The first fetch opens the session on the broker.
     pub fn new(
         connection: KafkaConnection,
         identity: Identity,
@@ -45,7 +46,8 @@ impl ShareSession {
         Self { connection, identity, topic_id, partitions, epoch: SHARE_SESSION_OPEN }
     }
 
-    /// Acknowledges `sent`, and acquires more records.
+    /// Sends a ShareFetch request that carries the acknowledgements in `sent` and acquires more
+    /// records.
     pub async fn fetch(
         &mut self,
         sent: &Acknowledgements,
@@ -68,7 +70,8 @@ impl ShareSession {
         succeeded(response.error_code, response.error_message.as_ref()).map(|()| response)
     }
 
-    /// [`acknowledged`] finds the result of a partition in the response.
+    /// Sends the acknowledgements in `sent`. Use [`acknowledged`] to get the result of each
+    /// partition from the response.
     pub async fn acknowledge(
         &mut self,
         sent: &Acknowledgements,
