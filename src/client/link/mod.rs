@@ -1,9 +1,11 @@
-//! The source's side of a cluster link: requests to it in Kafka's protocol, and what its answers mean for a mirror.
+//! The part of a cluster link that talks to the source cluster: sends Kafka requests and interprets
+//! the responses for mirror topics.
 //!
 //! `broker::link` runs the copy, and `service::cluster::links` the cut-over. See
 //! `docs/decisions/0032-cluster-links.md`.
 //!
-//! Invariant: no answer of a source is trusted. None may panic, allocate without bound, or wait without a limit.
+//! Invariant: responses from the source are untrusted. They must not cause a panic, an unbounded
+//! allocation or an unbounded wait.
 
 pub mod plan;
 #[cfg(feature = "simulation")]

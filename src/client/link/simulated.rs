@@ -1,4 +1,4 @@
-//! The simulator's source cluster, in place of sockets.
+//! Connects cluster links to the simulator's scripted source cluster instead of real sockets.
 
 use std::cell::RefCell;
 use std::io;
@@ -12,15 +12,16 @@ use crate::net::BoxFuture;
 use crate::protocol::kafka::{Api, Encoded};
 use crate::types::HostPort;
 
-/// Answers Kafka requests.
+/// A simulated source cluster that answers Kafka requests.
 pub trait ScriptedSource: Send + Sync {
-    /// Returns a number for the connection. May never complete.
+    /// Opens a simulated connection and returns its id. The future may never complete.
     fn connect(&self, address: HostPort) -> BoxFuture<'static, io::Result<u64>>;
 
-    /// The highest version that it serves.
+    /// Returns the highest version of `api` that the simulated source supports.
     fn highest(&self, api: Api) -> Option<i16>;
 
-    /// Both frames are without their length. May never complete.
+    /// Sends a request frame and returns the response frame, both without the length prefix. The
+    /// future may never complete.
     fn exchange(
         &self,
         address: HostPort,
@@ -33,7 +34,7 @@ thread_local! {
     static SOURCE: RefCell<Option<Arc<dyn ScriptedSource>>> = const { RefCell::new(None) };
 }
 
-/// Sets the source of all links on this thread.
+/// Sets the simulated source cluster of all links on this thread.
 pub fn install(source: Option<Arc<dyn ScriptedSource>>) {
     SOURCE.set(source);
 }

@@ -1,4 +1,4 @@
-//! What a source's answers mean for one mirror partition (INV-28). Pure.
+//! Decides from the source's responses what one mirror partition appends, or why it must stop (INV-28). No I/O.
 
 use std::fmt;
 
@@ -12,35 +12,35 @@ use crate::record::{
 use crate::types::probes::regressed;
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
-/// Changes of the source's epoch that one append may add to a mirror's row.
+/// The maximum number of source leader epoch changes that one append may add to a mirror's metadata.
 const NEW_EPOCHS_MAX: usize = 64;
-/// By how much the clocks of brokers may differ, if `delete.retention.ms` is at least four times that.
+/// The assumed maximum clock skew between brokers. The margin applied is at most a quarter of `delete.retention.ms`.
 const CLOCK_SKEW_MAX_MS: i64 = 3_600_000;
 
-/// Why a mirror stops. It keeps its records.
+/// The reason why a mirror partition stops copying. The mirror keeps the records that it has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Failure {
-    /// The source no longer has, or has replaced, records below this offset.
+    /// The source has lost or replaced records below `end`, the mirror's log end offset.
     Diverged {
         end: Offset,
     },
     Recreated,
     Deleted,
-    /// The source's leader epoch is below that of mirrored records.
+    /// The source's leader epoch is lower than that of records already mirrored.
     EpochWentBack,
-    /// The log had records that the link did not write.
+    /// The mirror's log contains records that the link did not write.
     OwnRecords {
         end: Offset,
         expected: Offset,
     },
-    /// The source has removed records from this offset on that may have ended a key or a transaction.
+    /// The source has removed records from `offset` on that may have included tombstones or transaction markers.
     MissedDeletions {
         offset: Offset,
     },
 }
 
 impl Failure {
-    /// The cause and the remedy.
+    /// Returns a message for the operator with the cause of the failure and the commands that resolve it.
     pub fn explain(self, link: &str, topic: &str) -> String {
         let resync = format!(
             "`kontiki mirror resync {topic}` sets the records here aside and copies the topic again"
@@ -83,10 +83,11 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Judges the source's answer to where `asked`, the epoch of the mirror's last batch, ends (KIP-279).
+/// Checks for divergence, given the source's OffsetForLeaderEpoch response for `asked`, the leader epoch of the
+/// mirror's last batch (KIP-279).
 ///
-/// An empty batch that fills a gap has the epoch of the leader that reported the gap. The source forgets such an epoch
-/// if it has no records, so `has_records` tells whether the source must know it.
+/// An empty batch that fills an offset gap has the epoch of the leader that reported the gap. The source forgets an
+/// epoch without records, so `has_records` tells whether the source must still know `asked`.
 pub fn check_epoch(
     asked: LeaderEpoch,
     (epoch, epoch_end): (LeaderEpoch, Offset),
@@ -102,7 +103,7 @@ pub fn check_epoch(
     }
 }
 
-/// Compares the mirror's last batch with what the source returns for its last offset.
+/// Checks for divergence by comparing the mirror's last batch with the source's batch at the same offset.
 pub fn check_last_batch(ours: &[u8], theirs: &[u8], end: Offset) -> Result<(), Failure> {
     let (Ok((ours, _)), Ok((theirs, _))) = (Batch::split_first(ours), Batch::split_first(theirs))
     else {
@@ -115,42 +116,46 @@ pub fn check_last_batch(ours: &[u8], theirs: &[u8], end: Offset) -> Result<(), F
     }
 }
 
-/// Whether tombstones and markers that the source wrote after `current_ms` may have expired. Another broker's clock may
-/// have given that time.
+/// Returns true if tombstones and transaction markers that the source wrote after `current_ms` may have expired. Allows
+/// for clock skew, because `current_ms` may come from another broker's clock.
 pub fn is_late(current_ms: TimestampMs, now_ms: TimestampMs, delete_retention_ms: i64) -> bool {
     let margin_ms = CLOCK_SKEW_MAX_MS.min(delete_retention_ms / 4);
     now_ms.saturating_sub(current_ms) > delete_retention_ms - margin_ms
 }
 
-/// A mirror partition as its leader has it.
+/// The state of a mirror partition on its leader.
 #[derive(Debug, Clone, Copy)]
 pub struct Local<'a> {
     pub start: Offset,
     pub end: Offset,
-    /// By [`is_late`].
+    /// True if the mirror is so far behind that tombstones may have expired at the source; see [`is_late`].
     pub is_late: bool,
-    /// What the source has deleted by retention or a trim is deleted here too.
+    /// True if records that the source deletes by retention or trimming are also deleted from the mirror.
     pub follows_start: bool,
     pub is_compacted: bool,
-    /// The producers of open transactions. Needed only if none of its records stay.
+    /// The id and epoch of each producer with an open transaction. Needed only if none of the
+    /// mirror's records are kept.
     pub open: &'a [(ProducerId, i16)],
-    /// Of the source's leader.
+    /// The leader epoch of the source partition's leader.
     pub source_epoch: LeaderEpoch,
-    /// The next batch is the first one of this leader, and other replicas may have uncommitted ones from `end` on.
+    /// True if the next batch is this leader's first, so other replicas may have uncommitted batches from `end` on.
     pub begins_epoch: bool,
 }
 
-/// What to append.
+/// The batches to append to a mirror partition after one fetch from the source.
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// They carry the source's leader epochs.
+    /// The batches to append, which still carry the source's leader epochs.
     pub batches: BytesMut,
-    /// Offsets that the source deleted before they were copied.
+    /// The number of offsets that the source deleted before they were copied.
     pub skipped: i64,
 }
 
-/// A source whose high watermark is at its log start looks empty, so the mirror skips to that offset. If that lies inside a
-/// batch, this removes the deleted records from it. `has_records`: the mirror ends with records, not with a skip.
+/// Removes the records below `end` from the first fetched batch if the mirror has skipped into the
+/// middle of that batch.
+///
+/// A source whose high watermark equals its log start offset looks empty, so the mirror skips to that offset, which may
+/// lie inside a batch. `has_records` returns true if the mirror ends with records rather than with such a skip.
 pub fn cut_skipped_head(
     fetched: &mut BytesMut,
     end: Offset,
@@ -168,8 +173,9 @@ pub fn cut_skipped_head(
     }
 }
 
-/// `fetched` are the checked batches that the source returned, and `source_start` is its log start. It is known to have no
-/// record between the mirror's end and `gap_end`.
+/// Decides what the mirror appends, or why it must stop. `fetched` holds the validated batches from
+/// the source, and `source_start` is the source's log start offset. The source is known to have no
+/// records between the mirror's end and `gap_end`.
 pub fn plan(
     local: &Local<'_>,
     mut fetched: BytesMut,
@@ -245,7 +251,8 @@ impl Plan {
         self.batches.extend_from_slice(&batch);
     }
 
-    /// Keeps the batches whose source epochs are `noted`. Returns what must be noted before the others are appended.
+    /// Truncates the plan at the first batch whose source leader epoch is not recorded in `noted`. Returns the epochs
+    /// to record before the removed batches can be appended, or `None` if no batch was removed.
     pub fn split_at_new_epoch(
         &mut self,
         noted: &SourceEpochs,

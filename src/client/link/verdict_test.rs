@@ -1,9 +1,9 @@
-//! Tables of source answers, and what a mirror does with each.
+//! Table tests of how a mirror partition reacts to each kind of response from the source.
 
 use super::*;
 use crate::record::end_marker;
 
-/// Batches as (first offset, records, source epoch).
+/// Builds record batches from `(base offset, record count, source leader epoch)` tuples.
 fn log(batches: &[(Offset, usize, i32)]) -> BytesMut {
     let mut bytes = BytesMut::new();
     for &(offset, count, epoch) in batches {
@@ -28,7 +28,8 @@ const AT_10: Local<'static> = Local {
 };
 const MISSED: Result<(Vec<Offset>, i64), Failure> = Err(Failure::MissedDeletions { offset: 10 });
 
-/// The first offsets of the appended batches, and the skipped offsets.
+/// Runs `plan` and returns the base offsets of the batches to append, and the number of skipped
+/// offsets.
 fn planned(
     local: Local<'_>,
     batches: &[(Offset, usize, i32)],

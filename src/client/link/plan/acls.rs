@@ -1,4 +1,5 @@
-//! Which of the source's ACLs are added here, and which copies are removed.
+//! Plans a cluster link's ACL sync: which source ACLs to add to this cluster, and which earlier
+//! copies to remove.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,8 @@ use crate::metadata::link::{LinkOptions, LinkedAcl};
 use crate::metadata::security::{AclBinding, PatternType, ResourceType};
 use crate::types::text::count;
 
-/// Ends the remark on ACLs such as those of `link promote --fence-source`.
+/// The end of the note that reports uncopied write-denying ACLs, such as those created by
+/// `link promote --fence-source`.
 pub const FENCES: &str =
     "denying all users to write, which would stop producers after the cut-over";
 
@@ -16,11 +18,12 @@ pub const FENCES: &str =
 pub struct AclChanges {
     pub added: Vec<AclBinding>,
     pub removed: Vec<AclBinding>,
-    /// The source's ACLs that this cluster is to have.
+    /// The number of source ACLs that should exist on this cluster, including those already copied.
     pub count: usize,
 }
 
-/// `None` for an ACL of the cluster, its users or its tokens.
+/// Returns whether the link's options select the ACL's resource. `None` for an ACL on the cluster, a
+/// user or a delegation token, which is never copied.
 fn is_selected(acl: &AclBinding, options: &LinkOptions) -> Option<bool> {
     let name = &acl.resource_name;
     let is_broad = acl.pattern_type == PatternType::Prefixed || name == AclBinding::WILDCARD;
@@ -32,13 +35,14 @@ fn is_selected(acl: &AclBinding, options: &LinkOptions) -> Option<bool> {
     }
 }
 
-/// By a new link with these options.
+/// Returns true if a new link with these options would copy `acl`.
 pub fn is_copied_acl(acl: &AclBinding, options: &LinkOptions) -> bool {
     is_selected(acl, options) == Some(true) && !is_fence(acl)
 }
 
 impl Plan<'_> {
-    /// A copy goes only when the source no longer has it, so a narrower selection revokes nothing.
+    /// Computes the ACLs to add to and remove from this cluster. A copied ACL is removed only when the
+    /// source no longer has it, so narrowing the link's selection revokes nothing.
     pub fn acls(
         &self,
         of_source: SourceAcls,

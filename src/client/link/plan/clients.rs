@@ -1,4 +1,4 @@
-//! Which users, quotas and group configs are copied.
+//! Plans which SCRAM users, client quotas and group configs a cluster link copies.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +50,8 @@ impl SettingKind {
         }
     }
 
-    /// A group's name gets a note of its own, which only those see who may describe the group.
+    /// Adds "not copied" notes for `settings`. Each group gets a separate note, so that its name is
+    /// visible only to users who may describe that group.
     fn remark(self, settings: &[Setting], text: &str, notes: &mut Vec<Note>) {
         let head = |number| format!("not copied: {}{text}", count(number, self.noun()));
         match self {
@@ -66,7 +67,8 @@ impl SettingKind {
 }
 
 impl Plan<'_> {
-    /// The values to write, or to remove. `of_source` has no credentials unless users are copied.
+    /// Returns the settings of `kind` to write (`Some`) or remove (`None`) on this cluster.
+    /// `of_source` contains credentials only if the link copies users.
     pub fn settings(
         &self,
         kind: SettingKind,

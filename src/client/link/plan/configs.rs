@@ -1,4 +1,4 @@
-//! The configs that a mirror needs to behave as its source topic does.
+//! Plans the topic configs that a mirror topic needs in order to behave like its source topic.
 
 use std::collections::BTreeMap;
 
@@ -7,17 +7,19 @@ use crate::link::source::SourceConfig;
 use crate::metadata::config::{schemas, topic_def, validate_topic};
 use crate::metadata::link::{ADDITIONS_LEVEL, LinkOptions, Start};
 
-/// These decide which records a topic keeps and takes, so a new mirror must not follow later changes of its brokers' defaults.
+/// Topic configs that decide which records a topic accepts and retains. They are set explicitly on a new mirror, so
+/// that later changes of broker defaults do not affect it.
 const PINNED: [&str; 5] =
     ["cleanup.policy", "retention.ms", "retention.bytes", TOMBSTONES, "max.message.bytes"];
 const TOMBSTONES: &str = "delete.retention.ms";
-/// The built-in values of these suit only the source's storage engine.
+/// Prefixes of topic configs whose built-in defaults suit only the source's storage engine and are not copied.
 const TUNING: [&str; 5] = ["segment.", "flush.", "index.", "file.", "preallocate"];
-/// A first copy can well take longer than this.
+/// A `delete.retention.ms` below this value causes a warning, because the initial copy of a topic can take longer.
 const SHORT_TOMBSTONES_MS: i64 = 3_600_000;
 
 impl Plan<'_> {
-    /// A new mirror also gets its first local configs.
+    /// Returns the configs to set on the mirror of `topic`, given the source topic's configs. A new mirror also gets
+    /// initial values for its local configs, which are not synced afterwards.
     pub fn configs(
         &self,
         topic: &Selected<'_>,
@@ -96,7 +98,8 @@ impl Plan<'_> {
         configs
     }
 
-    /// Whether the topic here was in use, as in a reversal or after a drill. It then keeps its local configs.
+    /// Returns true if the local topic was already in use, as after a link reversal or a failover drill. Such a topic
+    /// keeps its local configs.
     fn has_past(&self, topic: &str) -> bool {
         let has_records = match self.link.pending.get(topic) {
             Some(Start::Adopt { ends, .. }) => ends.iter().any(|end| *end > 0),
@@ -109,7 +112,8 @@ impl Plan<'_> {
         has_records || is_reversed || self.here.mirror_topic(topic).is_some()
     }
 
-    /// What the source's brokers do, and those here will not.
+    /// Adds notes on the source's broker settings that do not carry over: dynamic broker configs
+    /// and automatic topic creation.
     pub fn brokers(&self, of_source: &[SourceConfig], creates_topics: bool, notes: &mut Vec<Note>) {
         let dynamic = listed(of_source.iter().filter(|it| it.is_own).map(|it| &it.key));
         notes.extend(dynamic.map(|keys| Subject::Link.remark(format!("not copied: the dynamic broker configs {keys}; set those that are needed with `kontiki broker config`"))));

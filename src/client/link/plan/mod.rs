@@ -1,7 +1,8 @@
-//! Compares what a link selects at its source with this cluster: what is to change, and what stays different. Pure.
+//! Compares what a cluster link selects at its source with this cluster, and plans what to change
+//! and which differences to report. No I/O.
 //!
-//! `link create`, `alter` and `reverse` show this plan first. Each pass of the link coordinator carries it out, and the
-//! other commands and the link's conditions report its notes.
+//! `link create`, `alter` and `reverse` show this plan first. Each pass of the link coordinator carries the plan out,
+//! and the other commands and the link's conditions report its notes.
 
 mod acls;
 mod clients;
@@ -19,7 +20,7 @@ use super::source::Layout;
 use crate::metadata::MetadataImage;
 use crate::metadata::link::Link;
 
-/// Names in one note.
+/// The maximum number of names listed in one note.
 const NAMED_MAX: usize = 20;
 
 pub struct Plan<'a> {
@@ -27,16 +28,16 @@ pub struct Plan<'a> {
     pub link: &'a Link,
     pub source: &'a Layout,
     pub here: &'a MetadataImage,
-    /// Of a topic that is created here without one.
+    /// The replication factor of a topic that is created on this cluster without an explicit one.
     pub default_factor: usize,
 }
 
-/// Something that does not carry over.
+/// A message about something at the source that the link does not carry over to this cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
     pub subject: Subject,
     pub text: String,
-    /// It should carry over, so it holds up a promotion.
+    /// True if the item should have been carried over, in which case the note blocks a promotion.
     pub is_problem: bool,
 }
 
@@ -67,7 +68,7 @@ impl std::fmt::Display for Note {
     }
 }
 
-/// The first names, or `None` if there is none.
+/// Joins the first `NAMED_MAX` names with commas and counts the rest. Returns `None` if `names` is empty.
 fn listed(names: impl IntoIterator<Item = impl Display>) -> Option<String> {
     let mut names = names.into_iter();
     let first = Vec::from_iter(names.by_ref().take(NAMED_MAX).map(|it| it.to_string()));

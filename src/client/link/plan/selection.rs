@@ -1,4 +1,4 @@
-//! Which of the source's topics and groups are copied, and which patterns take less than they seem to.
+//! Plans which source topics and groups a link copies, and warns about patterns that match less than they appear to.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::metadata::config::schemas::{self, SCHEMAS_TOPIC};
 use crate::metadata::link::{LinkOptions, Moved};
 use crate::protocol::ErrorCode;
 
-/// Begins the note on a selected topic that the link does not create.
+/// The start of the note about a selected topic for which the link creates no mirror.
 pub const NOT_MIRRORED: &str = "it is selected and has no mirror";
 
 /// A topic of the source that has a mirror, or is to get one.
@@ -16,12 +16,13 @@ pub const NOT_MIRRORED: &str = "it is selected and has no mirror";
 pub struct Selected<'a> {
     pub name: &'a str,
     pub topic: &'a SourceTopic,
-    /// The partitions of its mirror. `None` if there is none yet.
+    /// The partition count of the topic's mirror. `None` if the mirror does not exist yet.
     pub present: Option<usize>,
 }
 
 impl<'a> Plan<'a> {
-    /// In the order of their names. Each other selected topic is cut over, has a failed mirror, or gets a note.
+    /// Returns the source topics to mirror, sorted by name. A selected topic that is omitted is cut over, has a failed
+    /// mirror, or is reported in `notes`.
     pub fn topics(&self, notes: &mut Vec<Note>) -> Vec<Selected<'a>> {
         let (link, mut found, mut of_vendor) = (self.link, Vec::new(), Vec::new());
         for name in link.pending.keys().filter(|it| !self.source.topics.contains_key(*it)) {
@@ -107,7 +108,8 @@ impl<'a> Plan<'a> {
         Note { subject: Subject::Topic(topic.to_owned()), text, is_problem }
     }
 
-    /// Checks the patterns that `before` did not have. `groups` is `None` if some may be missing.
+    /// Adds notes on topic and group patterns, new since `before`, that match nothing or less than they appear to.
+    /// `groups` lists the source's groups, or is `None` if the list may be incomplete.
     pub fn patterns(&self, before: &LinkOptions, groups: Option<&[&str]>, notes: &mut Vec<Note>) {
         let (options, topics) =
             (&self.link.options, Vec::from_iter(self.source.topics.keys().map(String::as_str)));
@@ -157,7 +159,8 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Keeps the groups whose offsets are copied. Names those that cannot be read, and the others with offsets in chosen topics.
+    /// Returns the groups whose offsets are copied. Adds notes for selected groups that cannot be read, and for
+    /// unselected groups that have offsets in topics accepted by `is_chosen`.
     pub fn groups(
         &self,
         read: BTreeMap<String, Result<GroupOffsets>>,

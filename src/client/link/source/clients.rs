@@ -1,4 +1,4 @@
-//! The source's users, quotas and group configs.
+//! Reads the source cluster's SCRAM users, client quotas and group configs.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +15,10 @@ use crate::protocol::kafka::{
     RESOURCE_GROUP,
 };
 
-/// By user.
+/// SCRAM credentials by user name and mechanism.
 pub type Credentials = BTreeMap<String, BTreeMap<ScramMechanism, ScramCredential>>;
 
-/// Asks a Kontiki cluster for its SCRAM credentials. Any other cluster than the named one refuses.
+/// Asks a Kontiki cluster for its SCRAM credentials. The cluster refuses unless its id is `cluster_id`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ExportCredentials {
     pub cluster_id: String,
@@ -51,7 +51,8 @@ impl Source {
             .collect())
     }
 
-    /// Without the entities and keys that Kafka itself does not have.
+    /// Reads the source's client quotas, omitting entity types and quota keys that Apache Kafka
+    /// does not define.
     pub async fn quotas(&self, layout: &Layout) -> Result<BTreeMap<Setting, SettingValue>> {
         let response = self.ask(&layout.asked, |_| DescribeClientQuotasRequest::default()).await?;
         check(response.error_code, || "list its quotas".to_owned())
@@ -72,7 +73,8 @@ impl Source {
         Ok(quotas.collect())
     }
 
-    /// Kafka lists them from 4.1 on.
+    /// Reads the dynamic configs of the selected groups at the source. Listing them requires Kafka
+    /// 4.1 or later.
     pub async fn group_configs(
         &self,
         layout: &Layout,

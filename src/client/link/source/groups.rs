@@ -1,4 +1,4 @@
-//! The source's groups and their offsets.
+//! Reads the source cluster's groups and their offsets, and commits offsets to it.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +15,16 @@ use crate::protocol::kafka::{
 use crate::protocol::{ErrorCode, Refusal};
 use crate::types::{HostPort, Offset, TopicPartition};
 
-/// Groups of one request.
+/// The maximum number of groups in one request.
 const GROUPS_MAX: usize = 100;
 
 #[derive(Debug, Clone)]
 pub struct SourceGroup {
     pub name: String,
     pub is_share: bool,
-    /// The broker that listed it.
+    /// The id of the source broker that listed the group.
     coordinator: i32,
-    /// `None` before Kafka 2.6.
+    /// Whether the group has members. `None` before Kafka 2.6, whose ListGroups response has no group state.
     has_members: Option<bool>,
 }
 
@@ -34,7 +34,8 @@ pub struct SourceOffset {
     pub metadata: String,
 }
 
-/// An error stands for an offset that cannot be read now, such as one that a transaction is changing.
+/// A group's offsets by partition. An error marks an offset that cannot be read at present, such as one with a
+/// pending transactional commit.
 pub type GroupOffsets = BTreeMap<TopicPartition, Result<SourceOffset>>;
 
 fn add_rows(offsets: &mut GroupOffsets, topic: &str, rows: &[OffsetFetchPartitionResponse]) {
@@ -53,7 +54,8 @@ fn checked(code: i16, offsets: GroupOffsets) -> Result<GroupOffsets> {
 }
 
 impl Source {
-    /// The groups that the link's user may describe, and why some may be missing.
+    /// Lists the source's groups that the link's user may describe. Also returns the errors of brokers whose
+    /// groups could not be listed.
     pub async fn groups(&self, layout: &Layout) -> (Vec<SourceGroup>, Vec<Refusal>) {
         let list = |address| self.ask(address, |_| ListGroupsRequest::default());
         let responses = join_all(layout.brokers.values().map(list)).await;
@@ -77,7 +79,7 @@ impl Source {
         (groups, failures)
     }
 
-    /// Those of `groups` that are known to have members.
+    /// Returns the names of the `groups` that are known to have members.
     pub async fn with_members(&self, layout: &Layout, groups: &[&SourceGroup]) -> Vec<String> {
         let mut found = Vec::from_iter(
             groups.iter().filter(|it| it.has_members == Some(true)).map(|it| it.name.clone()),
@@ -107,7 +109,8 @@ impl Source {
         found
     }
 
-    /// By group name. A group that is missing was not answered.
+    /// Fetches the offsets of `groups`, keyed by group name. A group for which the source returned
+    /// nothing is omitted.
     pub async fn group_offsets(
         &self,
         layout: &Layout,
@@ -145,7 +148,8 @@ impl Source {
         all
     }
 
-    /// Before Kafka 3.0, only the first group is answered.
+    /// Fetches the committed offsets of `groups` with one OffsetFetch request. Before Kafka 3.0, the result
+    /// covers only the first group.
     async fn committed_offsets(
         &self,
         address: &HostPort,
@@ -195,7 +199,8 @@ impl Source {
         Ok(found.collect())
     }
 
-    /// A group's coordinator and its offsets. Unlike a listing, this fails for a group that is hidden or loading.
+    /// Returns the address of a group's coordinator and the group's offsets. Unlike ListGroups, this fails if the
+    /// user may not describe the group or the coordinator is still loading.
     pub async fn find_group<'a>(
         &self,
         layout: &'a Layout,
@@ -218,7 +223,8 @@ impl Source {
         Ok((address, known))
     }
 
-    /// For a group without members at the source. Later offsets there stay.
+    /// Commits `offsets` for a group at the source, which must have no members there. Never moves a
+    /// committed offset backwards.
     pub async fn commit(
         &self,
         group: &str,
@@ -253,7 +259,8 @@ impl Source {
         rows.try_for_each(|it| commit_result(it.error_code, group))
     }
 
-    /// Fails as a commit would, as far as the source tells.
+    /// Dry run of an offset commit: fails if the source reports that the group has members or that
+    /// the user lacks Read on it.
     async fn check_commit(&self, coordinator: &HostPort, group: &str) -> Result<()> {
         let groups = vec![group.to_owned().into()];
         let request = DescribeGroupsRequest { groups, include_authorized_operations: true };

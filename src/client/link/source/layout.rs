@@ -1,4 +1,4 @@
-//! The source's brokers, topics and leaders.
+//! Reads the source cluster's metadata: its brokers, topics and partition leaders.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -14,34 +14,35 @@ use crate::protocol::{ErrorCode, Refusal};
 use crate::types::tasks::sleep;
 use crate::types::{HostPort, LeaderEpoch, TopicId, TopicPartition};
 
-/// After this, the next broker is asked for metadata as well.
+/// How long to wait for a Metadata response before the request is also sent to the next broker.
 const PATIENCE: std::time::Duration = std::time::Duration::from_millis(500);
-/// Brokers that are asked for one answer, besides the bootstrap servers.
+/// The maximum number of known brokers tried for one metadata lookup, in addition to the bootstrap
+/// servers.
 const ASKED_MAX: usize = 5;
 
 #[derive(Debug, Clone)]
 pub struct Layout {
     pub cluster_id: String,
     pub brokers: BTreeMap<i32, HostPort>,
-    /// The broker that answered.
+    /// The broker that returned this metadata.
     pub asked: HostPort,
-    /// Without internal topics.
+    /// The source's topics by name, excluding internal topics.
     pub topics: BTreeMap<String, Result<SourceTopic>>,
 }
 
 #[derive(Debug, Clone)]
 pub struct SourceTopic {
-    /// Zero before Kafka 2.8.
+    /// The topic's id at the source. Zero before Kafka 2.8.
     pub topic_id: TopicId,
     pub leaders: Vec<Leader>,
-    /// Of the partition with the fewest.
+    /// The smallest replica count among the topic's partitions.
     pub replicas: usize,
     rights: i32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Leader {
-    /// Negative if there is none.
+    /// The leader's broker id. Negative if the partition has no leader.
     pub broker: i32,
     pub epoch: LeaderEpoch,
 }
@@ -140,7 +141,7 @@ impl Channel {
 }
 
 impl Source {
-    /// Of these topics, or of all.
+    /// Fetches the source's metadata for `topics`, or for all topics if `None`.
     pub async fn layout(&self, topics: Option<&[String]>) -> Result<Layout> {
         self.layout_by(&request(topics, false)).await
     }
@@ -149,7 +150,8 @@ impl Source {
         self.layout_by(&request(topics, true)).await
     }
 
-    /// Each call begins at another broker, so that one with old metadata cannot mislead for long.
+    /// Sends a Metadata request to the source. Each call starts with a different broker, so that a
+    /// broker with stale metadata cannot mislead the link for long.
     async fn layout_by(&self, request: &MetadataRequest) -> Result<Layout> {
         let mut addresses = self.brokers.lock().clone();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % addresses.len().max(1);

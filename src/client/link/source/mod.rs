@@ -1,5 +1,6 @@
-//! A client of a source cluster, from Kafka 2.1 on. It addresses topics by name, and retries nothing but a stale
-//! connection. Failures are refusals whose message names the source's broker.
+//! A client for the source cluster of a link (Kafka 2.1 or later). It addresses topics by name, and
+//! retries a request only if an idle connection turns out to be broken. Errors are `Refusal`s whose
+//! message names the source broker.
 
 mod clients;
 mod groups;
@@ -33,14 +34,16 @@ use crate::types::tasks::timeout;
 
 pub(crate) type Result<T> = std::result::Result<T, Refusal>;
 
-/// For the TCP and TLS handshakes and the login.
+/// The time limit for the TCP and TLS handshakes and the SASL login together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Requests of one kind that go to a broker side by side, and unused connections that are kept to it.
+/// The maximum number of concurrent requests of one kind to a source broker, and of idle
+/// connections kept to that broker.
 pub const AT_ONCE: usize = 16;
 pub const CLIENT_ID: &str = "kontiki-link";
 
-/// Makes the connector of a link. The error names the setting that is wrong.
+/// A function that builds a link's connector from its source settings. The error names the setting
+/// that is wrong.
 pub type MakeConnector = fn(&SourceAccess) -> std::result::Result<Arc<dyn Connector>, String>;
 
 /// Connects and logs in with the credentials of one link.
@@ -50,7 +53,7 @@ pub trait Connector: Send + Sync {
         address: &'a HostPort,
     ) -> BoxFuture<'a, io::Result<Box<dyn Transport>>>;
 
-    /// Asks in Kontiki's own protocol.
+    /// Requests the source's SCRAM credentials over Kontiki's native protocol. Unsupported by default.
     fn credentials<'a>(
         &'a self,
         _: &'a HostPort,
@@ -60,19 +63,19 @@ pub trait Connector: Send + Sync {
     }
 }
 
-/// One connection, with one request at a time.
+/// One connection to a source broker, which carries one request at a time.
 pub trait Transport: Send {
-    /// The highest version that both sides know.
+    /// Returns the highest version of `api` that both this client and the broker support.
     fn highest(&self, api: Api) -> Option<i16>;
 
-    /// Whether its login expires soon.
+    /// Returns true if the connection's SASL session expires soon.
     fn is_expiring(&self) -> bool;
 
-    /// Both frames are without their length.
+    /// Sends a request frame and returns the response frame, both without the length prefix.
     fn exchange<'a>(&'a mut self, request: &'a Encoded) -> BoxFuture<'a, io::Result<BytesMut>>;
 }
 
-/// A connection to a broker of the right cluster. Drop it after an error.
+/// A connection to a source broker whose cluster id has been checked. Drop the connection after an error.
 pub struct Channel {
     transport: Box<dyn Transport>,
     pub address: HostPort,
@@ -82,11 +85,11 @@ pub struct Channel {
 pub struct Source {
     connector: Arc<dyn Connector>,
     bootstrap: Vec<HostPort>,
-    /// `None` accepts any cluster.
+    /// The expected id of the source cluster. If `None`, any cluster is accepted.
     cluster_id: Option<String>,
-    /// Of the last metadata.
+    /// The broker addresses from the most recent Metadata response.
     brokers: Mutex<Vec<HostPort>>,
-    /// Selects the broker that is asked for metadata first.
+    /// A round-robin counter that selects the first broker to ask for metadata.
     turn: AtomicUsize,
     idle: Mutex<BTreeMap<String, Vec<Channel>>>,
 }
@@ -101,7 +104,8 @@ fn failed(address: &HostPort, cause: impl fmt::Display) -> Refusal {
     Refusal::new(ErrorCode::NetworkException, format!("source broker {address}: {cause}"))
 }
 
-/// An error code of the source as an error. `action` completes "the source refuses to".
+/// Converts a non-zero error code from the source into an error. `action` completes the message
+/// "the source refuses to ...".
 pub fn check(code: i16, action: impl FnOnce() -> String) -> Result<()> {
     if code == 0 {
         return Ok(());
@@ -111,7 +115,7 @@ pub fn check(code: i16, action: impl FnOnce() -> String) -> Result<()> {
     Err(Refusal::new(known, format!("the source refuses to {}: {name}", action())))
 }
 
-/// Adds the permission that a denied request needs.
+/// If `refusal` is an authorization failure, appends the advice to grant `permission` to the link's user.
 pub fn needing(permission: &str, mut refusal: Refusal) -> Refusal {
     if refusal.code.name().ends_with("_AUTHORIZATION_FAILED") {
         refusal.message += &format!("; grant the link's user {permission}");
@@ -119,7 +123,8 @@ pub fn needing(permission: &str, mut refusal: Refusal) -> Refusal {
     refusal
 }
 
-/// `rights` has a bit for each allowed operation. It is negative unless asked for, and before Kafka 2.3.
+/// Returns true if the authorized-operations bit field `rights` lacks `operation`. Returns false if `rights` is
+/// negative, which it is unless the request asked for it, and always before Kafka 2.3.
 fn is_denied(rights: i32, operation: AclOperation) -> bool {
     rights > 0 && rights & (1 << operation.code()) == 0
 }
@@ -129,7 +134,8 @@ impl Channel {
         self.transport.is_expiring()
     }
 
-    /// The version in which requests are sent. Later ones name topics only by id.
+    /// Returns the version to use for `api`: the highest common version, capped for some APIs, mostly because
+    /// their later versions identify topics only by id.
     pub fn version(&self, api: Api) -> Result<i16> {
         let limit = match api {
             Api::Fetch => 13,
@@ -197,7 +203,8 @@ impl Source {
         })
     }
 
-    /// Checks the cluster id, because an address can pass to another cluster at any time.
+    /// Connects to a source broker and checks its API versions and cluster id. The id is checked on every
+    /// connection, because an address can be reassigned to another cluster at any time.
     pub async fn connect(&self, address: &HostPort) -> Result<Channel> {
         let transport = timeout(CONNECT_TIMEOUT, self.connector.connect(address)).await;
         let transport = transport.map_err(|_| silent(address, CONNECT_TIMEOUT))?;
@@ -225,7 +232,8 @@ impl Source {
         Ok(channel)
     }
 
-    /// Sends the request that `make` builds for the broker's version. It may be sent twice.
+    /// Sends the request that `make` builds for the negotiated API version. If a reused connection fails, the
+    /// request is sent again on a new one.
     async fn ask<Q: Request>(
         &self,
         address: &HostPort,

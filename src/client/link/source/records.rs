@@ -1,4 +1,5 @@
-//! Offsets and records of the source, for everything but the copy itself.
+//! Lists offsets, reads records and writes records at the source cluster, for tasks other than the
+//! mirroring itself.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ use crate::record::ForeignBatches;
 use crate::types::{LeaderEpoch, Offset, ProducerId, TopicPartition};
 
 const READ_SIZE: i32 = 2 << 20;
-/// Shorter than the time limit of a request.
+/// The timeout in Produce requests to the source. Shorter than the client-side `REQUEST_TIMEOUT`.
 const PRODUCE_TIMEOUT_MS: i32 = 25_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +31,7 @@ pub enum Bound {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct SourceRead {
     pub high_watermark: Offset,
-    /// Whole batches of format 2.
+    /// Complete record batches in format v2.
     #[serde(with = "crate::codec::byte_string")]
     pub batches: Vec<u8>,
 }
@@ -40,7 +41,8 @@ fn unanswered(id: &TopicPartition) -> Refusal {
 }
 
 impl Bound {
-    /// Each partition with the leader epoch that the caller knows.
+    /// Builds a ListOffsets request for this bound. Each partition is paired with the leader epoch
+    /// known to the caller.
     pub fn request(self, partitions: &[(&TopicPartition, LeaderEpoch)]) -> ListOffsetsRequest {
         let timestamp = if self == Self::Start { TIMESTAMP_EARLIEST } else { TIMESTAMP_LATEST };
         let topics = partitions.chunk_by(|a, b| a.0.topic == b.0.topic).map(|of_topic| {
@@ -58,7 +60,7 @@ impl Bound {
 }
 
 impl Source {
-    /// One result for each of `partitions`, which must be in order.
+    /// Looks up the offset at `bound` for each of `partitions`, which must be sorted.
     pub async fn offsets(
         &self,
         layout: &Layout,
@@ -102,7 +104,8 @@ impl Source {
         found
     }
 
-    /// The batches from the one that holds `offset`, those of open and aborted transactions included.
+    /// Fetches batches starting with the one that contains `offset`, including those of open and
+    /// aborted transactions.
     pub async fn read(&self, id: &TopicPartition, offset: Offset) -> Result<SourceRead> {
         let layout = self.layout(Some(&[id.topic.to_string()])).await?;
         let (leader, address) = layout.leader(id)?;

@@ -1,4 +1,5 @@
-//! The source's configs, ACLs and disk usage.
+//! Reads the source cluster's configs, ACLs and disk usage, and sets or removes the ACLs that fence
+//! writes to its topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,11 +18,11 @@ use crate::protocol::kafka::{
 use crate::protocol::{ErrorCode, Refusal};
 use crate::types::HostPort;
 
-/// Topics of one request.
+/// The maximum number of resources in one DescribeConfigs request.
 const TOPICS_MAX: usize = 200;
-/// In an ACL filter, matches every value.
+/// The code that matches every value of a field in an ACL filter.
 const ANY: i8 = 1;
-/// The sources of a config.
+/// DescribeConfigs `config_source` codes: this constant and the three that follow it.
 const OF_TOPIC: i8 = 1;
 const OF_GROUP: i8 = 8;
 const DYNAMIC: [i8; 2] = [2, 3];
@@ -31,30 +32,30 @@ const BUILT_IN: i8 = 5;
 pub struct SourceConfig {
     pub key: String,
     pub value: String,
-    /// Set on the topic or group itself. Of a broker: dynamic.
+    /// True if the config is set on the topic or group itself or, for a broker config, is set dynamically.
     pub(crate) is_own: bool,
-    /// Set neither on the topic nor on the brokers.
+    /// True if the value is the built-in default, set neither on the topic nor on the brokers.
     pub(crate) is_built_in: bool,
 }
 
 #[derive(Debug, Default)]
 pub struct SourceAcls {
     pub known: Vec<AclBinding>,
-    /// ACLs with a resource type or an operation that Kafka itself does not have.
+    /// The number of ACLs with a resource type, operation or other code that Apache Kafka does not define.
     pub unknown: usize,
 }
 
-/// What the link's user may write to a topic.
+/// Whether the link's user may write to a source topic, and the maximum batch size.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct WriteLimit {
-    /// `None` behind a fence, which hides the permission.
+    /// Whether the link's user may write to the topic. `None` if the link's own write-denying ACL hides the answer.
     pub is_allowed: Option<bool>,
     /// The topic's `max.message.bytes`.
     pub batch_size_max: Option<u32>,
 }
 
 impl Source {
-    /// A topic that is missing was not answered.
+    /// Reads the configs of `topics` at the source. A topic for which the source returned no result is omitted.
     pub async fn configs(
         &self,
         layout: &Layout,
@@ -63,7 +64,7 @@ impl Source {
         self.configs_of(&layout.asked, RESOURCE_TOPIC, topics).await
     }
 
-    /// Of one broker.
+    /// Reads the configs of the source broker with the lowest id.
     pub async fn broker_configs(&self, layout: &Layout) -> Result<Vec<SourceConfig>> {
         let Some((id, address)) = layout.brokers.first_key_value() else { return Ok(Vec::new()) };
         let found = self.configs_of(address, RESOURCE_BROKER, &[&id.to_string()]).await?;
@@ -102,7 +103,7 @@ impl Source {
         Ok(found)
     }
 
-    /// A source without an authorizer, or without this request, has none.
+    /// Lists the source's ACLs. The list is empty if the source has no authorizer or does not support DescribeAcls.
     pub async fn acls(&self, layout: &Layout) -> Result<SourceAcls> {
         let request = |_| DescribeAclsRequest {
             resource_type_filter: ANY,
@@ -141,7 +142,7 @@ impl Source {
         Ok(acls)
     }
 
-    /// Adds or removes an ACL that denies all users to write, for each topic.
+    /// Adds or removes a fence on each of `topics` at the source. A fence is an ACL that denies Write to all users.
     pub async fn set_fence(&self, topics: &[String], is_fenced: bool) -> Result<()> {
         let layout = self.layout(Some(&[])).await?;
         let address = &layout.asked;
@@ -179,7 +180,8 @@ impl Source {
         results.iter().try_for_each(|it| fence_result(it.error_code, "remove"))
     }
 
-    /// A user that may not list ACLs has set no fence.
+    /// Returns the source topics with an ACL that denies Write to all users. Returns an empty set if the link's user
+    /// may not list ACLs, because that user cannot have created such an ACL.
     pub async fn fenced_topics(&self, layout: &Layout) -> Result<BTreeSet<String>> {
         let acls = match self.acls(layout).await {
             Err(refusal) if refusal.code == ErrorCode::ClusterAuthorizationFailed => Vec::new(),
@@ -192,7 +194,8 @@ impl Source {
             .collect())
     }
 
-    /// For each topic that the source has. Fails if one has an `own` fence that the link's user cannot lift.
+    /// Returns the write permission and batch size limit of each of `topics` that exists at the source. Fails if a
+    /// topic in `own` has a write-denying ACL that the link's user may not remove.
     pub async fn write_limits(
         &self,
         topics: &[String],
@@ -221,7 +224,8 @@ impl Source {
         Ok(limits)
     }
 
-    /// Fails as a change of a fence would, and changes nothing: it deletes the ACLs of a name that no topic can have.
+    /// Checks that the link's user may change ACLs at the source, without changing any: it sends a DeleteAcls request
+    /// for a name that no topic can have.
     pub async fn check_fence(&self, verb: &str) -> Result<()> {
         let filter = DescribeAclsRequest {
             resource_type_filter: ResourceType::Topic.code(),
@@ -237,7 +241,7 @@ impl Source {
         results.iter().try_for_each(|it| fence_result(it.error_code, verb))
     }
 
-    /// The bytes of each topic's leaders.
+    /// Returns the size in bytes of each source topic, counting only the leader replicas.
     pub async fn sizes(&self, layout: &Layout) -> Result<BTreeMap<String, u64>> {
         let describe = |address| self.ask(address, |_| DescribeLogDirsRequest::default());
         let responses = join_all(layout.brokers.values().map(describe)).await;
@@ -265,14 +269,15 @@ impl Source {
     }
 }
 
-/// Whether the source is a Kontiki whose schema registry can guard the topic.
+/// Returns true if a rollback needs the Alter permission on `topic` at the source. That is the case if the source is
+/// a Kontiki cluster and the topic is the schemas topic or has schema validation enabled.
 pub fn rollback_needs_alter<'a>(topic: &str, config: impl Fn(&str) -> Option<&'a str>) -> bool {
     let is_guarded = |key| config(key).is_some_and(|it| it == "true" || topic == SCHEMAS_TOPIC);
     config("log.durability").is_some()
         && [KEY_VALIDATION, VALUE_VALIDATION].into_iter().any(is_guarded)
 }
 
-/// The ACL that `--fence-source` adds.
+/// Returns the ACL that `--fence-source` adds for `topic`, which denies Write to all users.
 pub fn fence_of(topic: &str) -> AclBinding {
     AclBinding {
         resource_type: ResourceType::Topic,
