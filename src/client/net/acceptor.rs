@@ -16,10 +16,10 @@ use super::{Stream, end_when_silent};
 use crate::types::Backoff;
 use crate::types::log::warn;
 
-/// Pauses after a failed `accept`, which mostly means that descriptors ran out.
+/// The initial backoff after a failed `accept`, which usually means that file descriptors ran out.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
-/// The type of the first TLS record.
+/// The TLS record type of a handshake, which is the first byte of every TLS connection.
 const TLS_HANDSHAKE: u8 = 22;
 
 /// A listening socket with its name and security protocol.
@@ -45,7 +45,8 @@ pub struct Incoming {
 pub struct Caller {
     pub listener: Arc<str>,
     pub address: SocketAddr,
-    /// The name from the client certificate, after `ssl.principal.mapping.rules`. `None` is anonymous.
+    /// The user name from the client certificate, after `ssl.principal.mapping.rules`. `None` if
+    /// the caller is anonymous.
     pub user: Option<Arc<str>>,
 }
 
@@ -58,7 +59,7 @@ impl Acceptor {
         Self { tls, ..self }
     }
 
-    /// Lets each caller choose between TLS and plaintext with its first byte.
+    /// If `is_tls_optional`, the listener accepts both TLS and plaintext, and tells them apart by the first byte.
     pub fn with_optional_tls(self, is_tls_optional: bool) -> Self {
         Self { is_tls_optional, ..self }
     }
@@ -105,7 +106,7 @@ impl Incoming {
         self.caller.address
     }
 
-    /// Waits until the client has sent a byte or has left. Cancel safe.
+    /// Waits until the client has sent a byte or has disconnected. Cancel safe.
     pub async fn first_byte(&self) {
         let _ = self.socket.peek(&mut [0]).await;
     }
@@ -117,8 +118,8 @@ impl Incoming {
         }
     }
 
-    /// Runs the listener's handshake, if any. Its deadline starts with the client's first byte, because some clients
-    /// connect long before they write. The caller limits the wait for that byte.
+    /// Runs the TLS handshake if the listener uses TLS. The handshake deadline starts at the client's first byte,
+    /// because some clients connect long before they write. The caller must limit the wait for that byte.
     pub async fn establish(mut self) -> io::Result<(Stream, Caller)> {
         let Some(tls) = self.tls.take() else { return Ok((self.socket.into(), self.caller)) };
         let mut first = [0];
@@ -131,7 +132,8 @@ impl Incoming {
         Ok((Stream::Tls(session), Caller { user, ..self.caller }))
     }
 
-    /// As [`Incoming::establish`], for tasks that may share a thread with Raft.
+    /// Like [`Incoming::establish`], but runs the TLS handshake on another thread, for tasks that
+    /// may share a thread with Raft.
     pub(crate) async fn establish_off_thread(self) -> io::Result<(Stream, Caller)> {
         match self.tls {
             Some(_) => tls::off_thread(self.establish()).await,

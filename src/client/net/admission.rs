@@ -1,6 +1,7 @@
 //! Kafka's limits on client connections: per broker, per listener and per address, and the creation rate.
 //!
-//! A connection over a count is refused; one over a rate is delayed. Lowering a limit closes no connection.
+//! A connection that exceeds a count limit is refused, and one that exceeds a rate limit is delayed.
+//! Lowering a limit does not close existing connections.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
@@ -16,19 +17,22 @@ const PER_IP: &str = "max.connections.per.ip";
 const OVERRIDES: &str = "max.connections.per.ip.overrides";
 const RATE: &str = "max.connection.creation.rate";
 
-/// One window's worth of connections may arrive at once.
+/// The window of the connection creation rate. A burst of up to one window's quota is admitted
+/// without delay.
 const RATE_WINDOW: Duration = Duration::from_secs(1);
 
-/// `None` is no limit.
+/// The limits on the number and creation rate of client connections. A field that is `None` means
+/// unlimited.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConnectionLimits {
     broker: Quota,
     listeners: BTreeMap<Arc<str>, Quota>,
     per_ip: Option<usize>,
     overrides: Vec<(String, usize)>,
-    /// What the open-file limit leaves for all client listeners.
+    /// The number of connections that the open-file limit allows across all client listeners.
     pub descriptors: Option<usize>,
-    /// Exempt from the broker-wide count and rate: the inter-broker listener, if it is one of several.
+    /// The listener that is exempt from the broker-wide count and rate limits: the inter-broker listener,
+    /// if there are several listeners.
     pub protected: Option<Arc<str>>,
 }
 
@@ -115,11 +119,11 @@ struct State {
 #[derive(Debug, Default)]
 struct Usage {
     connections: usize,
-    /// When the rate will have caught up with the connections so far.
+    /// The time at which the connections so far will have been paid off at the permitted creation rate.
     settled_at: Option<Instant>,
 }
 
-/// Counts one connection until it is dropped.
+/// A guard that counts one connection against the limits until the guard is dropped.
 #[derive(Debug)]
 pub struct Admitted {
     admission: Arc<Admission>,
@@ -128,14 +132,16 @@ pub struct Admitted {
 }
 
 impl Admission {
-    /// Blocks while host names in the overrides are resolved.
+    /// Replaces the connection limits. Blocks while the host names in
+    /// `max.connections.per.ip.overrides` are resolved.
     pub fn set_limits(&self, limits: ConnectionLimits) {
         let overrides = limits.resolve_overrides();
         let mut state = self.0.lock();
         (state.limits, state.overrides) = (limits, overrides);
     }
 
-    /// The error names the limit that was reached.
+    /// Admits a new connection if it is within all count limits. The error names the limit that was
+    /// reached.
     pub fn admit(
         self: &Arc<Self>,
         listener: &Arc<str>,
@@ -175,7 +181,7 @@ impl Admitted {
         broker.charge(broker_quota, now).max(own.charge(own_quota, now))
     }
 
-    /// Whether more than half of the broker's or the listener's connections are in use.
+    /// Returns true if more than half of the broker's or the listener's connection limit is in use.
     pub fn is_crowded(&self) -> bool {
         let State { limits, broker, listeners, .. } = &*self.admission.0.lock();
         let own = listeners.get(&self.listener).map_or(0, |usage| usage.connections);

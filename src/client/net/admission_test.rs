@@ -1,4 +1,4 @@
-//! Connection counts and rates, without sockets.
+//! Tests of the connection count and rate limits, without sockets.
 
 use super::*;
 use crate::types::time;

@@ -12,7 +12,7 @@ use std::pin::pin;
 use bytes::{BufMut, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// Larger buffers are freed instead of kept.
+/// The largest buffer that is kept for reuse. Larger buffers are freed.
 const SPARE_SIZE_MAX: usize = 256 << 10;
 
 thread_local! {
@@ -20,7 +20,8 @@ thread_local! {
     static SPARE_OUTPUT: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Appends at most `size_max` bytes to `buffer`, which has no allocation while it is empty and waits. Cancel safe.
+/// Reads at most `size_max` bytes and appends them to `buffer`. While waiting for data, an empty `buffer` gives its
+/// memory back to the thread. Cancel safe.
 pub async fn read_pooled(
     source: &mut (impl AsyncRead + Unpin),
     buffer: &mut BytesMut,
@@ -43,7 +44,7 @@ pub async fn read_pooled(
     .await
 }
 
-/// Bytes to send. Its memory stays initialised when it is cleared, so file reads need not zero it again.
+/// A buffer of bytes to send. Its memory stays initialised when it is cleared, so file reads need not zero it again.
 #[derive(Debug, Default)]
 pub struct SendBuffer {
     memory: Vec<u8>,
@@ -51,7 +52,8 @@ pub struct SendBuffer {
 }
 
 impl SendBuffer {
-    /// Appends `size` bytes with stale content. The caller overwrites all of them, or truncates.
+    /// Extends the buffer by `size` bytes of stale content and returns them. The caller must overwrite all of them, or
+    /// truncate the buffer.
     pub fn grow(&mut self, size: usize) -> &mut [u8] {
         let start = self.len;
         self.len += size;
@@ -69,19 +71,19 @@ impl SendBuffer {
         self.len = self.len.min(len);
     }
 
-    /// The largest length that it has had.
+    /// Returns the largest length that the buffer has reached.
     pub fn peak(&self) -> usize {
         self.memory.len()
     }
 
-    /// Takes this thread's spare memory, unless it has some.
+    /// Takes this thread's spare memory if the buffer has no memory yet.
     pub fn acquire(&mut self) {
         if self.memory.is_empty() {
             self.memory = SPARE_OUTPUT.take();
         }
     }
 
-    /// Makes its memory this thread's spare.
+    /// Gives the buffer's memory back to this thread for reuse, unless it exceeds `SPARE_SIZE_MAX`.
     pub fn release(self) {
         if (1..=SPARE_SIZE_MAX).contains(&self.peak()) {
             SPARE_OUTPUT.set(self.memory);

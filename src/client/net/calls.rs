@@ -1,7 +1,7 @@
 //! Serves the calls on one connection from another node, each in its own task.
 //!
-//! Brokers send transaction calls on a connection that carries neither Raft nor heartbeats. At the first such call it
-//! moves to the data runtime, which saves two thread wake-ups per call.
+//! Brokers send transaction calls on a connection that carries neither Raft traffic nor heartbeats. At the first such
+//! call, the connection moves to the data runtime, which saves two thread wake-ups per call.
 
 use std::future::pending;
 use std::io;
@@ -22,7 +22,7 @@ pub(super) struct Calls {
     service: Arc<dyn PeerService>,
     from: Option<NodeHello>,
     in_flight: Arc<Semaphore>,
-    /// `None` pauses the writer between two frames.
+    /// The queue of reply frames to write. Sending `None` pauses the writer between two frames.
     replies: mpsc::Sender<Option<Frame>>,
     to_write: mpsc::Receiver<Option<Frame>>,
 }
@@ -44,7 +44,8 @@ impl Calls {
         Self { identity, service, from, in_flight, replies, to_write }
     }
 
-    /// Runs until the connection ends. Dropping the future closes the connection, also after its move to `data`.
+    /// Serves calls until the connection ends. Dropping the future closes the connection, even after the connection
+    /// has moved to the `data` runtime.
     pub(super) async fn serve(
         mut self,
         mut reader: FrameReader,
@@ -63,7 +64,8 @@ impl Calls {
         moved.join_next().await.expect("one task was spawned").map_err(io::Error::other)?
     }
 
-    /// A call of a kind in `pause_at` stays unread. Replies to earlier calls are written or stay queued.
+    /// Serves calls until the connection closes or a call of a kind in `pause_at` arrives. That call is left unread,
+    /// and replies to earlier calls are either written or left in the queue.
     async fn serve_until(
         &mut self,
         pause_at: &[Kind],

@@ -19,17 +19,18 @@ use super::tls::{self, Presented, Tls};
 use crate::protocol::native::Purpose;
 use crate::types::HostPort;
 
-/// An advertised name may resolve only outside this host.
+/// The time limit for resolving this node's own advertised name, which may resolve only from other hosts.
 const OWN_LOOKUP_MAX: Duration = Duration::from_millis(500);
 
-/// Cheap to clone. Plaintext unless it is given TLS or routes.
+/// Opens outgoing connections, in plaintext unless it is given TLS settings or routes. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Connector {
     source: Option<IpAddr>,
     resolver: Arc<Resolver>,
     timeouts: Arc<Mutex<Timeouts>>,
     routes: Arc<dyn Routes>,
-    /// A node's callers may share a thread with Raft.
+    /// True for a node's connector, which runs TLS handshakes on another thread because its callers
+    /// may share a thread with Raft.
     is_node: bool,
     preamble: Option<Arc<[u8]>>,
     /// The advertised and the bound address of each listener of this process.
@@ -40,7 +41,7 @@ pub struct Connector {
 pub trait Routes: Debug + Send + Sync {
     fn route(&self, to: &HostPort, purpose: Purpose) -> io::Result<Route>;
 
-    /// Judges the server's certificate after the TLS handshake, before anything is sent.
+    /// Checks the server's certificate after the TLS handshake, before any data is sent.
     fn check_server(&self, _route: &Route, _presented: &Presented) -> io::Result<()> {
         Ok(())
     }
@@ -52,14 +53,14 @@ pub struct Route {
     pub dial: Dial,
 }
 
-/// The stores and credentials for a security protocol. The default is plaintext.
+/// The TLS context and SASL credentials with which to connect. The default is plaintext.
 #[derive(Debug, Clone, Default)]
 pub struct Dial {
     pub tls: Option<Arc<Tls>>,
     pub login: Option<Arc<dyn Credentials>>,
 }
 
-/// The same protocol for every address.
+/// Uses the same security protocol for every address.
 impl Routes for Dial {
     fn route(&self, to: &HostPort, _: Purpose) -> io::Result<Route> {
         Ok(Route { address: to.clone(), dial: self.clone() })
@@ -79,7 +80,7 @@ impl Connector {
         }
     }
 
-    /// `source` is the local address to connect from.
+    /// Creates a connector for connections between nodes. `source` is the local address to connect from.
     pub fn of_node(source: Option<IpAddr>) -> Self {
         let timeouts = Arc::new(Mutex::new(Timeouts::of_node(Duration::ZERO)));
         Self { source, timeouts, is_node: true, ..Self::of_client() }
@@ -94,13 +95,15 @@ impl Connector {
         Self { routes, ..self }
     }
 
-    /// Dials the second address of a pair in place of the first, which may lead here only from outside, as with a mapped
-    /// port. Certificates are still checked against the first.
+    /// Sets the (advertised, bound) address pairs of this process's own listeners. The bound address is dialled instead
+    /// of the advertised one, which may be reachable only from outside, as with a mapped port. Certificates are still
+    /// checked against the advertised address.
     pub fn with_own_listeners(self, own_listeners: Arc<[(HostPort, HostPort)]>) -> Self {
         Self { own_listeners, ..self }
     }
 
-    /// Names `caller` at the start of each connection that authenticates.
+    /// Makes each TLS or SASL connection start with a preamble that names `caller` as the user on
+    /// whose behalf the node acts.
     pub fn on_behalf_of(self, caller: Option<&OnBehalf>) -> Self {
         Self { preamble: caller.map(|it| it.encode().into()), ..self }
     }
@@ -122,7 +125,8 @@ impl Connector {
         Ok(self.open(to, purpose).await?.0)
     }
 
-    /// Also returns the route, whose login the caller must run in its own protocol.
+    /// Connects and returns the stream with its route. The caller must perform the route's SASL
+    /// login, if any, in its own protocol.
     pub async fn open(&self, to: &HostPort, purpose: Purpose) -> io::Result<(Stream, Route)> {
         let (mut stream, route) = self.establish(to, purpose).await?;
         let authenticates = route.dial.tls.is_some() || route.dial.login.is_some();
@@ -132,7 +136,8 @@ impl Connector {
         Ok((stream, route))
     }
 
-    /// If there is no route to the address, opens only a socket and returns its error, or else that of the route.
+    /// Succeeds at once if there is a route to `to`. Otherwise tries a plain TCP connection and returns its error, or
+    /// the routing error if the connection succeeds.
     pub(super) async fn check_listening(&self, to: &HostPort) -> io::Result<()> {
         let Err(no_route) = self.routes.route(to, Purpose::Probe) else { return Ok(()) };
         self.open_socket(to).await.and(Err(no_route))
@@ -157,7 +162,8 @@ impl Connector {
         Ok((Stream::Tls(session), route))
     }
 
-    /// A listener on every interface is dialled at its advertised IP if this host has it, because ACLs may name that.
+    /// Returns the address at which to dial one of this process's own listeners. A wildcard listener is dialled at its
+    /// advertised IP if that IP is local, because ACLs may name it, and otherwise on loopback.
     async fn local_address(&self, advertised: &HostPort, bound: &HostPort) -> HostPort {
         let port = if bound.port == 0 { advertised.port } else { bound.port };
         let loopback = match bound.host.as_str() {
@@ -173,7 +179,8 @@ impl Connector {
         HostPort { host: local.map_or_else(|| loopback.to_owned(), |ip| ip.to_string()), port }
     }
 
-    /// Tries the host's addresses in order; with a source address, only those of its family.
+    /// Opens a TCP connection, trying the host's addresses in order. If a source address is set, only addresses of the
+    /// same IP family are tried.
     async fn open_socket(&self, to: &HostPort) -> io::Result<TcpStream> {
         let timeouts = self.timeouts();
         let resolved = self.resolver.resolve(to).await?;

@@ -19,14 +19,15 @@ pub struct Fetch {
     pub address: HostPort,
     pub tls: Option<Arc<Tls>>,
     pub proxy: Option<Proxy>,
-    /// Includes name resolution and the TLS handshake.
+    /// The time limit for connecting, including name resolution and the TLS handshake.
     pub connect_timeout: Duration,
-    /// For the whole response.
+    /// The time limit for receiving the whole response.
     pub read_timeout: Duration,
 }
 
 impl Fetch {
-    /// Must not be called on a runtime's thread.
+    /// Sends the request and blocks until the response is complete. Must not be called on an async
+    /// runtime's thread.
     pub fn send(&self, mut request: Request<Bytes>) -> Result<(StatusCode, Bytes), String> {
         address_to(&mut request, &self.address, self.tls.is_some()).map_err(|it| it.to_string())?;
         let dialer = Dialer {

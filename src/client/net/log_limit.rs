@@ -12,7 +12,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub struct LogLimit(Mutex<Option<Instant>>);
 
 impl LogLimit {
-    /// True at most once a second.
+    /// Returns true, at most once per second, if the line should be logged.
     pub fn is_due(&self) -> bool {
         let (now, mut last) = (time::now(), self.0.lock());
         let is_due = last.is_none_or(|at| now >= at + INTERVAL);

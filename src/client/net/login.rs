@@ -1,6 +1,7 @@
 //! Both sides of a SASL login over native frames. The mechanisms are behind traits, and are implemented in `security`.
 //!
-//! Invariant: before its login, a connection gets small frames, a few rounds and one deadline.
+//! Invariant: until a connection has logged in, it is limited to small frames, a few SASL rounds
+//! and one overall deadline.
 
 use std::fmt::Debug;
 use std::io;
@@ -12,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use super::{BoxFuture, FrameReader, FrameWriter};
 use crate::protocol::native::{Frame, Kind, SaslReply, SaslRequest, WireError};
 
-/// Has room for a Kerberos ticket with many group memberships.
+/// The maximum frame size before login, large enough for a Kerberos ticket with many group memberships.
 pub(crate) const LOGIN_FRAME_SIZE_MAX: usize = 96 << 10;
 pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 const ROUNDS_MAX: usize = 16;
@@ -33,12 +34,13 @@ pub trait LoginServer: Send {
     /// The enabled mechanisms, for error messages.
     fn mechanisms(&self) -> String;
 
-    /// The largest frame in bytes, and the time for the whole login.
+    /// Returns the maximum frame size in bytes during the login, and the time limit for the whole login.
     fn limits(&self) -> (usize, Duration) {
         (LOGIN_FRAME_SIZE_MAX, LOGIN_TIMEOUT)
     }
 
-    /// Answers one token. `mechanism` is the same in every call. The error is sent to the client.
+    /// Processes one SASL token from the client and returns the reply. `mechanism` is the same in every call. An error
+    /// is sent to the client.
     fn step<'a>(
         &'a mut self,
         mechanism: &'a str,
@@ -46,11 +48,11 @@ pub trait LoginServer: Send {
     ) -> BoxFuture<'a, Result<(SaslReply, Bytes), WireError>>;
 }
 
-/// What a client or node logs in with.
+/// The SASL credentials with which a client or node logs in.
 pub trait Credentials: Debug + Send + Sync {
     fn mechanism(&self) -> &str;
 
-    /// Runs the mechanism over `channel`. Fails unless both sides are satisfied.
+    /// Runs the SASL exchange over `channel`. Fails unless both the client and the server side accept it.
     fn log_in<'a>(
         &'a self,
         host: &'a str,
@@ -58,9 +60,9 @@ pub trait Credentials: Debug + Send + Sync {
     ) -> BoxFuture<'a, io::Result<()>>;
 }
 
-/// Carries a client's tokens, in the native protocol or Kafka's.
+/// The transport for a client's SASL tokens, in the native protocol or Kafka's.
 pub trait LoginChannel: Send {
-    /// Sends one token and returns the server's.
+    /// Sends one SASL token and returns the server's reply token.
     fn exchange(&mut self, token: Bytes) -> BoxFuture<'_, io::Result<Bytes>>;
 }
 
@@ -68,7 +70,8 @@ pub trait LoginChannel: Send {
 #[error("{0}")]
 struct LoginRefused(String);
 
-/// The error for a login that a retry would not fix. `reason` may come from the other side.
+/// Builds the error for a non-retriable login failure. Control characters are replaced, because
+/// `reason` may come from the peer.
 pub(crate) fn login_refused(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, LoginRefused(reason.replace(char::is_control, " ")))
 }
@@ -77,7 +80,8 @@ pub(crate) fn is_login_refused(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<LoginRefused>())
 }
 
-/// When a client stops using a session that begins now. The second half is left to requests that are still queued.
+/// Returns when a client should stop using a SASL session that starts at this moment: after half of `lifetime`, which
+/// leaves the other half for queued requests.
 pub(crate) fn renewal_time(lifetime: Option<Duration>) -> Option<Instant> {
     Instant::now().checked_add(lifetime? / 2)
 }
@@ -133,7 +137,7 @@ fn into_io(error: WireError) -> io::Error {
     }
 }
 
-/// Reads the answer to a login token or a hello.
+/// Reads the reply to a SASL token or a hello, and converts an error frame into an error.
 pub(super) async fn read_answer(reader: &mut FrameReader) -> io::Result<Frame> {
     let frame = reader.read_frame().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
     match frame.kind {

@@ -2,7 +2,8 @@
 
 use std::io;
 
-/// Names the protocol that answered, if the first bytes of the answer are not those of a frame.
+/// Returns an error that names the peer's protocol if the first bytes of its reply look like HTTP, TLS or
+/// plain text instead of a frame.
 pub(crate) fn foreign_answer(first: &[u8]) -> Option<io::Error> {
     let message = match first {
         [b'H', b'T', b'T', b'P', ..] => {

@@ -1,10 +1,11 @@
-//! Connections that a broker opens for a dedicated controller's calls.
+//! Reverse connections, which a broker opens so that a dedicated controller can call the broker.
 //!
-//! The metadata log is pushed, but Kafka's controllers have no stores or credentials for the brokers' listener. So a
-//! broker connects to the controller listener, as in Kafka, and offers that connection. From then on the controller calls
-//! and the broker answers.
+//! Controllers push the metadata log, but a Kafka controller's configuration has no TLS stores or credentials for the
+//! brokers' listener. So the broker connects to the controller listener, as in Kafka, and offers that connection. From
+//! then on the controller sends the calls on it and the broker answers.
 //!
-//! Invariant: an offer passes the same gate and hello as any other connection of a node, and takes no address from a live process.
+//! Invariant: an offered connection passes the same authentication and hello as any other connection between nodes, and
+//! cannot take over the address of a live process.
 
 use std::collections::HashMap;
 use std::io;
@@ -21,13 +22,15 @@ use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
 use crate::protocol::native::{Frame, Kind, WireError};
 use crate::types::{HostPort, IncarnationId};
 
-/// A process that answers within this keeps its address. Otherwise its host may be gone, without a notice.
+/// How long the process that already holds an offered address has to answer in order to keep it. A silent process may
+/// have lost its host without closing the connection.
 const HOLDER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The first frame after the hello. It precedes all metadata, so the level is not checked: an older node refuses it.
+/// Offers this connection to a controller for its calls; the first frame after the hello. It is sent before any
+/// metadata is known, so the format level is not checked, and an older node refuses it.
 #[derive(Debug, Serialize, Deserialize)]
 struct Offer {
-    /// The peer address that the connection stands for.
+    /// The broker's peer address. Calls to this address are sent over the offered connection.
     address: HostPort,
 }
 
@@ -35,11 +38,12 @@ impl Message for Offer {
     const SCHEMA: Schema = Schema { name: "Offer", number: 1, version: 1, level: 6 };
 }
 
-/// The connections that this node has accepted, oldest first. A broker that knows it by two names offers two.
+/// The offered connections that this node has accepted, by broker address and oldest first. A broker that knows this
+/// node under two names offers two connections.
 #[derive(Debug, Default)]
 pub(crate) struct Offers(Mutex<HashMap<HostPort, Vec<Arc<Connection>>>>);
 
-/// Takes its connection off the list when the server's task ends.
+/// A guard that removes an offered connection from `Offers` when the task that serves it ends.
 struct Listed<'a>(&'a Offers, HostPort, Arc<Connection>);
 
 impl Drop for Listed<'_> {
@@ -55,12 +59,14 @@ impl Drop for Listed<'_> {
 }
 
 impl Offers {
-    /// An older connection may have been cut without a notice.
+    /// Returns the newest open connection offered for `address`. Older connections may have been
+    /// cut without being closed.
     pub(super) fn newest(&self, address: &HostPort) -> Option<Arc<Connection>> {
         self.0.lock().get(address)?.iter().rfind(|it| it.is_open()).cloned()
     }
 
-    /// Reads an offer, and returns when its connection has ended.
+    /// Reads an offer and registers its connection, unless a live process holds the address. Returns when the
+    /// connection has ended.
     pub(super) async fn accept(
         &self,
         mut reader: FrameReader,
@@ -89,7 +95,7 @@ impl Offers {
     }
 }
 
-/// Offers a connection on which hellos were exchanged. False if the other node declines it.
+/// Offers a connection to the other node after the hello exchange. Returns false if that node declines the offer.
 pub(super) async fn make(
     reader: &mut FrameReader,
     writer: &mut FrameWriter,

@@ -1,8 +1,8 @@
-//! The preamble with which a node names the HTTP caller that it opens a client connection for.
+//! The preamble with which a node identifies the HTTP caller on whose behalf it opens a client connection.
 //!
-//! It follows the TLS handshake and precedes either protocol: [`OnBehalf::MAGIC`], a 32-bit length, and the text
-//! `ADDRESS User:NAME`. It is only a claim until the connection has authenticated as a node. Sent from format level 3.
-//! From level 6, `ADDRESS Backup` stands for the scheduled backup of the node itself.
+//! The preamble follows the TLS handshake and precedes the Kafka or native protocol: [`OnBehalf::MAGIC`], a 32-bit
+//! length, and the text `ADDRESS User:NAME`. It is not trusted until the connection has authenticated as a node. It is
+//! sent from format level 3. From level 6, `ADDRESS Backup` identifies the node's own scheduled backup.
 
 use std::io;
 use std::net::IpAddr;
@@ -13,13 +13,14 @@ const SIZE_MAX: u32 = 16 << 10;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OnBehalf {
-    /// Without `User:`. `None` for a scheduled backup.
+    /// The caller's user name, without the `User:` prefix. `None` for a scheduled backup.
     pub user: Option<String>,
     pub address: IpAddr,
 }
 
 impl OnBehalf {
-    /// Negative as the length of a Kafka request.
+    /// The first bytes of the preamble. Read as a Kafka request length they are negative, so no
+    /// valid request starts with them.
     pub const MAGIC: [u8; 4] = *b"\xffFWD";
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -31,7 +32,7 @@ impl OnBehalf {
         [&Self::MAGIC, &size.to_be_bytes(), text.as_bytes()].concat()
     }
 
-    /// Reads what follows the magic bytes.
+    /// Reads the rest of the preamble after the magic bytes.
     pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
         let invalid = || io::Error::new(io::ErrorKind::InvalidData, "invalid caller preamble");
         let size = Some(stream.read_u32().await?).filter(|size| *size <= SIZE_MAX);
@@ -48,7 +49,7 @@ impl OnBehalf {
     }
 }
 
-/// An accepted text is the same after it is written and read again.
+/// Fuzz target: checks that any preamble text that parses is unchanged by encoding and parsing it again.
 #[cfg(any(test, feature = "testing", fuzzing))]
 pub fn fuzz(data: &[u8]) {
     if let Some(caller) = OnBehalf::parse(data) {

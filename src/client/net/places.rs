@@ -1,4 +1,5 @@
-//! A bounded number of connections, in which the one that has been idle longest makes room for a new one.
+//! Limits the number of connections. At the limit, the connection that has been idle longest is
+//! evicted to admit a new one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,17 +8,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-/// The connections of one listener.
+/// The fixed number of connection slots of one listener.
 #[derive(Debug)]
 pub struct Places {
     count: usize,
     free: Arc<Semaphore>,
-    /// In the order in which they became idle.
+    /// The eviction signals of the idle connections, in the order in which the connections became idle.
     idle: Mutex<BTreeMap<u64, Arc<Notify>>>,
     next_rank: AtomicU64,
 }
 
-/// Held by one connection, which must end when [`Place::evicted`] completes.
+/// The slot held by one connection. The connection must close when [`Place::evicted`] completes.
 #[derive(Debug)]
 pub struct Place {
     places: Arc<Places>,
@@ -32,7 +33,8 @@ impl Places {
         Arc::new(Self { count, free, idle: Mutex::default(), next_rank: AtomicU64::new(1) })
     }
 
-    /// A place for a new connection, which begins idle. `None` if all connections are busy.
+    /// Returns a slot for a new connection, which starts as idle, evicting an idle connection if
+    /// necessary. `None` if all connections are busy.
     pub async fn admit(self: &Arc<Self>) -> Option<Place> {
         if self.is_full() {
             // Connections that were just accepted get to read their request first.
@@ -62,7 +64,7 @@ impl Places {
 }
 
 impl Place {
-    /// The connection waits for its client from now on.
+    /// Marks the connection as waiting for its client, which makes it eligible for eviction.
     pub fn set_idle(&self) {
         let rank = self.places.next_rank.fetch_add(1, Ordering::Relaxed);
         let mut idle = self.places.idle.lock();
@@ -70,7 +72,7 @@ impl Place {
         idle.insert(rank, self.eviction.clone());
     }
 
-    /// Idle, but evicted only after all connections that are not favoured.
+    /// Moves this idle connection behind all connections that are not favoured in the eviction order.
     pub(super) fn favour(&self) {
         const FAVOURED: u64 = 1 << 63;
         let mut idle = self.places.idle.lock();

@@ -11,9 +11,9 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-/// Bytes of one permit.
+/// The number of bytes that one semaphore permit represents.
 const UNIT: usize = 1 << 10;
-/// A client has this long to read a reply, and one more second for each MiB.
+/// The minimum time that a client gets to read a reply. One second is added for each MiB.
 const READ_TIME_MIN: Duration = Duration::from_secs(4);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -22,7 +22,7 @@ pub struct Pool {
     free: Semaphore,
     units: u32,
     held: AtomicUsize,
-    /// Units that are held beyond the size of the pool.
+    /// The number of permits (KiB) held in excess of the pool's size.
     debt: AtomicUsize,
     waiting: AtomicUsize,
     misses: AtomicU64,
@@ -35,7 +35,7 @@ pub struct Grant {
     units: usize,
 }
 
-/// Counts a request while it is in the queue.
+/// A guard that decrements the count of waiting requests when it is dropped.
 struct Queued<'a>(&'a AtomicUsize);
 
 impl Drop for Queued<'_> {
@@ -52,7 +52,8 @@ impl Pool {
         Arc::new(Self { free: Semaphore::new(units as usize), units, held, debt, waiting, misses })
     }
 
-    /// Waits in order of arrival. A size above the pool's gets the whole pool. Dropping the future leaves the queue.
+    /// Reserves `size` bytes, waiting in order of arrival. A size larger than the pool reserves the whole pool.
+    /// Dropping the future cancels the wait.
     pub async fn take(self: &Arc<Self>, size: usize) -> Grant {
         if let Some(grant) = self.try_take(size) {
             return grant;
@@ -77,7 +78,7 @@ impl Pool {
         self.held.load(Relaxed) * UNIT
     }
 
-    /// How often a request found too little free.
+    /// Returns how many reservations found too little free memory.
     pub fn misses(&self) -> u64 {
         self.misses.load(Relaxed)
     }
@@ -97,7 +98,7 @@ impl Pool {
 }
 
 impl Grant {
-    /// Never waits.
+    /// Changes the reservation to `size` bytes without waiting. Growth beyond the free memory overdraws the pool.
     pub fn resize(&mut self, size: usize) {
         let (pool, units) = (&self.pool, size.div_ceil(UNIT));
         let before = std::mem::replace(&mut self.units, units);

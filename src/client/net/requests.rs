@@ -1,4 +1,4 @@
-//! The Kafka requests that both the client and a cluster link send.
+//! Builders for the Kafka requests that both the client and a cluster link send.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::protocol::kafka::{
 };
 use crate::types::Offset;
 
-/// A partition, its offset and the metadata of the commit.
+/// One offset commit: the partition, the offset and the optional commit metadata.
 pub(crate) type Commit<'a> = (i32, Offset, Option<&'a str>);
 
 pub(crate) fn commit_request(
@@ -36,7 +36,8 @@ pub(crate) fn commit_request(
     }
 }
 
-/// For all offsets. Before version 8, it asks only for the first group.
+/// Builds an OffsetFetch request for all offsets of `groups`. Versions below 8 cover only the first
+/// group.
 pub(crate) fn offset_fetch_request(groups: &[&str], require_stable: bool) -> OffsetFetchRequest {
     let group = |name: &&str| OffsetFetchGroup {
         group_id: (*name).to_owned().into(),
@@ -47,7 +48,7 @@ pub(crate) fn offset_fetch_request(groups: &[&str], require_stable: bool) -> Off
     OffsetFetchRequest { group_id, topics: None, groups, require_stable }
 }
 
-/// One batch for each partition, with `acks=all`.
+/// Builds a Produce request with `acks=all` and one batch for each partition.
 pub(crate) fn produce_request<'a>(
     transactional_id: Option<&str>,
     topic: &str,

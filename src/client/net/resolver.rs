@@ -15,11 +15,12 @@ use tokio::time::timeout_at;
 use crate::types::log::{info, warn};
 use crate::types::{HostPort, time};
 
-/// How long an answer or a failure is reused. Short, so that a node that moved is found soon.
+/// How long the result of a DNS look-up, successful or not, is cached. Short, so that a node's new
+/// address is found soon.
 const ANSWER_TTL: Duration = Duration::from_millis(500);
-/// How long a look-up may delay a connection that has a last good address. Less than a probe's deadline.
+/// How long a connection waits for a DNS look-up if an earlier address is known. Shorter than the deadline of a probe.
 const REFRESH_WAIT_MAX: Duration = Duration::from_millis(50);
-/// A look-up that takes longer is reported as an outage.
+/// A DNS look-up that takes longer than this is reported as a resolver outage.
 const LOOKUP_SLOW: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
@@ -30,15 +31,15 @@ pub(super) struct Resolver {
 #[derive(Debug, Default)]
 struct Name {
     last_good: Vec<SocketAddr>,
-    /// Start of the look-up in flight.
+    /// When the look-up in flight started. `None` if there is none.
     asked_at: Option<Instant>,
     answered_at: Option<Instant>,
-    /// The cause of the current outage.
+    /// The error of the latest look-up, or `None` if the name resolves.
     failure: Option<String>,
 }
 
 impl Resolver {
-    /// Cancel safe.
+    /// Resolves `to`, falling back on the last good addresses if the look-up fails or is slow. Cancel safe.
     pub(super) async fn resolve(&self, to: &HostPort) -> io::Result<Vec<SocketAddr>> {
         if let Ok(ip) = to.host.parse::<IpAddr>() {
             return Ok(vec![SocketAddr::new(ip, to.port)]);
@@ -74,7 +75,7 @@ impl Resolver {
         }
     }
 
-    /// Starts a look-up if one is due, and reports one that hangs.
+    /// Starts a DNS look-up for `host` if the cached result has expired, and reports a look-up that hangs.
     fn refresh(&self, host: &str) -> watch::Sender<Name> {
         let shared = self.names.lock().entry(host.to_owned()).or_default().clone();
         let now = time::now();

@@ -12,12 +12,12 @@ use super::{BoxFuture, Error, FrameReader, FrameWriter, Identity, Limits, Reply,
 use crate::protocol::native::{Frame, HelloReply};
 use crate::types::{HostPort, tasks};
 
-/// One end of a replica stream, and the hello of the other.
+/// An opened replica stream: this end's reader and writer, and the other end's hello reply.
 pub type Opened = (FrameReader, FrameWriter, HelloReply);
 
-/// Carries what brokers send each other.
+/// The simulated network that carries calls and replica streams between brokers.
 pub trait Network: Send + Sync {
-    /// May never complete: the caller has a deadline.
+    /// Delivers a call and returns its reply. The future may never complete, so the caller applies a deadline.
     fn call(
         &self,
         from: Arc<Identity>,
@@ -33,7 +33,7 @@ thread_local! {
     static NETWORK: RefCell<Option<Arc<dyn Network>>> = const { RefCell::new(None) };
 }
 
-/// Sets the network of all nodes on this thread.
+/// Sets the simulated network of all nodes on this thread.
 pub fn install(network: Option<Arc<dyn Network>>) {
     NETWORK.set(network);
 }
@@ -42,7 +42,7 @@ pub(super) fn installed() -> Option<Arc<dyn Network>> {
     NETWORK.with_borrow(Clone::clone)
 }
 
-/// One end of a connection, from a pipe for each direction.
+/// Builds one end of a simulated connection from two in-memory pipes, one for each direction.
 pub fn frames(read: DuplexStream, write: DuplexStream) -> (FrameReader, FrameWriter) {
     let reader = FrameReader::new(Stream::Memory(read), Limits::DEFAULT.frame_size_max);
     (reader, FrameWriter { socket: Stream::Memory(write) })

@@ -26,7 +26,7 @@ pub enum Stream<S = TcpStream> {
 pub(crate) type ReadHalf = Stream<OwnedReadHalf>;
 pub(crate) type WriteHalf = Stream<OwnedWriteHalf>;
 
-/// A destination that may allow `sendfile`.
+/// A writer that may expose its TCP socket for `sendfile`.
 pub trait Sink: AsyncWrite + Unpin + Send {
     /// The socket, if bytes may be written to it directly.
     fn plain_socket(&self) -> Option<&TcpStream>;
@@ -66,7 +66,7 @@ impl Stream {
         }
     }
 
-    /// Whether the other side has closed its sending side. Bytes before that may be unread.
+    /// Returns true if the peer has closed its sending side. Data sent before the close may still be unread.
     pub fn is_read_closed(&self) -> bool {
         let is_closed = |socket: &TcpStream| {
             let ready = socket.ready(Interest::READABLE).now_or_never();

@@ -1,4 +1,4 @@
-//! Requests to a bucket for callers that block.
+//! A blocking interface to bucket requests, for synchronous callers.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use super::{BucketSettings, Error, Objects, Result};
 use crate::net::BoxFuture;
 use crate::types::tasks::boxed;
 
-/// Between two looks at an [`Interrupt`].
+/// How often a blocked caller checks its [`Interrupt`].
 const INTERRUPT_POLL: Duration = Duration::from_millis(50);
 
-/// Once it is raised, requests are no longer sent or waited for.
+/// A shared cancellation flag. Once it is raised, bucket requests are no longer sent or waited for.
 #[derive(Debug, Clone, Default)]
 pub struct Interrupt(Arc<AtomicBool>);
 
@@ -33,7 +33,7 @@ impl Interrupt {
     }
 }
 
-/// Runs requests on a thread of its own.
+/// Runs asynchronous bucket requests on a dedicated thread.
 #[derive(Debug)]
 pub struct Runner {
     interrupt: Interrupt,
@@ -41,14 +41,14 @@ pub struct Runner {
     runtime: Option<Runtime>,
 }
 
-/// The objects under one prefix, with a [`Runner`].
+/// A blocking client for the objects under one bucket prefix. Its requests run on a [`Runner`].
 pub struct Bucket {
     objects: Objects,
     runner: Runner,
 }
 
 impl Bucket {
-    /// Reads key files and trust stores, and sends nothing.
+    /// Creates the bucket client. Reads key files and trust stores, but sends no request.
     pub fn open(
         settings: &BucketSettings,
         interrupt: Interrupt,
@@ -64,7 +64,7 @@ impl Bucket {
         self.runner.start(Box::pin(requests(self.objects.clone())))
     }
 
-    /// Runs requests to their end, even after an interrupt. Blocks.
+    /// Runs `requests` to completion even if the interrupt is raised. Blocks.
     pub fn clean_up<F>(&self, requests: impl FnOnce(Objects) -> F) -> Result<()>
     where
         F: Future<Output = Result<()>> + Send + 'static,
@@ -117,7 +117,7 @@ impl fmt::Debug for Bucket {
     }
 }
 
-/// Requests in flight. Dropping it abandons them.
+/// A handle to bucket requests in flight. Dropping the handle aborts the requests.
 #[derive(Debug)]
 pub struct Pending<T> {
     result: mpsc::Receiver<Result<T>>,
@@ -126,7 +126,7 @@ pub struct Pending<T> {
 }
 
 impl<T> Pending<T> {
-    /// Blocks.
+    /// Blocks until the requests finish or the interrupt is raised.
     pub fn wait(self) -> Result<T> {
         loop {
             match self.result.recv_timeout(INTERRUPT_POLL) {

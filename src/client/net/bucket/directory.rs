@@ -1,6 +1,7 @@
-//! A directory as a bucket. An unfinished write is listed, as `NAME#RANDOM`.
+//! An object store backed by a local directory. An unfinished write appears in listings as `NAME#RANDOM`.
 //!
-//! Invariant: the directory itself is never created, and without it no object counts as missing. It may be a mount.
+//! Invariant: the root directory may be a mount point, so it is never created. If it is absent, requests fail
+//! instead of reporting objects as missing.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
@@ -18,11 +19,13 @@ use super::{Entry, Error};
 use crate::types::random;
 use crate::types::settings::keys::TIER_URL;
 
-/// An object is synced in pieces, so that a log on the same disk never waits behind all of it.
+/// Objects are written and synced in pieces of this size, so that a log on the same disk never
+/// waits for a whole object to sync.
 const SYNC_SIZE: usize = 1 << 20;
-/// Reserved for a range before the size of its file is known.
+/// The maximum buffer size allocated for a range read before the size of the file is known.
 const BUFFER_MAX: u64 = 8 << 20;
-/// Of a write. Each deletion, on any broker, may remove a folder that the write has just created.
+/// The maximum number of attempts for one write. A concurrent deletion on any broker may remove a folder that the
+/// write has just created.
 const ATTEMPTS_MAX: usize = 1000;
 
 pub(super) struct Directory(Arc<PathBuf>);
@@ -72,7 +75,9 @@ fn unmarked(mark: &str, error: &io::Error) -> io::Error {
     io::Error::other(format!("cannot open the mark {mark}, so it may not be mounted: {error}"))
 }
 
-/// All paths start from one descriptor, so an unmount cannot separate the object from the mark.
+/// Writes an object atomically and durably, provided that the marker file `mark`, if given, exists.
+/// All paths are resolved from one directory descriptor, so an unmount cannot put the object on a
+/// different file system than the marker.
 fn put(root: &Path, mark: Option<&str>, name: &str, bytes: &[u8]) -> io::Result<()> {
     let root = File::open(root)?;
     let open = |path: &Path, flags| {
@@ -112,7 +117,7 @@ fn get(path: &Path, range: Option<Range<u64>>, mut bytes: Vec<u8>) -> io::Result
     Ok(bytes.into())
 }
 
-/// Files and folders may go meanwhile.
+/// Recursively adds the files under `folder` to `found`. Tolerates files and folders that are deleted concurrently.
 fn list(folder: &Path, prefix: &str, found: &mut Vec<Entry>) -> io::Result<()> {
     let entries = match fs::read_dir(folder) {
         Err(error) if is_missing(&error) => return Ok(()),
@@ -165,7 +170,8 @@ impl Store for Directory {
         }))
     }
 
-    /// The open mark keeps the mount busy, and the second look finds a lazy unmount.
+    /// Lists `folder` while holding the marker file `mark` open, which keeps the mount busy. Reopening the marker
+    /// afterwards detects a lazy unmount.
     fn list_beside<'a>(&'a self, mark: &'a str, folder: &'a str) -> Answer<'a, Vec<Entry>> {
         let (mark, folder) = (mark.to_owned(), folder.to_owned());
         self.run(Box::new(move |root| {

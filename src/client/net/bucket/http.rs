@@ -1,4 +1,4 @@
-//! Puts our HTTP client under `object_store`, with failures that name their cause and a setting.
+//! Adapts Kontiki's HTTP client for `object_store`, with errors that name the cause and the setting to check.
 
 use std::fmt;
 use std::sync::Arc;
@@ -38,11 +38,13 @@ fn failure(is_retried: bool, text: String) -> HttpError {
 #[derive(Clone)]
 pub(super) struct Http {
     client: Client,
-    /// Without the proxy, which would see the machine's credentials, or answer with its own.
+    /// The client for the cloud's instance metadata service. It bypasses the proxy, which would see this
+    /// machine's credentials or return the proxy host's.
     metadata_client: Client,
     is_for_metadata: bool,
     credentials: String,
-    /// Until then, a failure to connect is more likely a wrong setting than an outage, and is reported at once.
+    /// True once a connection to the store has succeeded. Until then, a connection failure is more likely a
+    /// wrong setting than an outage, so it is not retried.
     has_connected: Arc<AtomicBool>,
 }
 

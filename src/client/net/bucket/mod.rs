@@ -1,4 +1,4 @@
-//! Objects under one prefix of a bucket in S3, a compatible store, GCS or Azure (`docs/buckets.md`).
+//! A client for the objects under one prefix of a bucket in S3, a compatible store, GCS or Azure (`docs/buckets.md`).
 //!
 //! ```text
 //! settings --> renewal (changed files) --> providers (object_store: signatures, retries) --> http --> refusal
@@ -45,7 +45,7 @@ use crate::types::TimestampMs;
 pub enum Error {
     #[error("the object does not exist")]
     Missing,
-    /// Says nothing about the objects.
+    /// Any other failure. It does not tell whether the objects exist or were changed.
     #[error("{0}")]
     Failed(String),
 }
@@ -74,14 +74,15 @@ impl From<object_store::Error> for Error {
 
 #[derive(Debug)]
 pub struct Entry {
-    /// Relative to the listed folder.
+    /// The object's name, relative to the listed folder.
     pub name: String,
     pub size: u64,
-    /// By the store's clock.
+    /// The time of the last modification, by the store's clock.
     pub modified_ms: TimestampMs,
 }
 
-/// The requests. Names are relative to the prefix, with `/` between folders.
+/// An async client for the objects under one bucket prefix. Names are relative to the prefix, with
+/// `/` between folders.
 #[derive(Clone)]
 pub struct Objects {
     store: Arc<Renewing>,
@@ -89,7 +90,7 @@ pub struct Objects {
 }
 
 impl Objects {
-    /// Reads key files and trust stores, and sends nothing.
+    /// Creates the bucket client. Reads key files and trust stores, but sends no request.
     fn open(settings: &BucketSettings) -> std::result::Result<Self, String> {
         let store = Renewing::open(settings)?;
         Ok(Self { store, prefix: settings.url.prefix.clone() })
@@ -99,7 +100,7 @@ impl Objects {
         self.prefix.parts().chain(Path::from(name).parts()).collect()
     }
 
-    /// Replaces the whole object, or nothing.
+    /// Creates or replaces the object atomically.
     pub async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
         let (path, bytes) = (&self.path(name), &bytes);
         let put = self.store.run(|store| {
@@ -119,7 +120,7 @@ impl Objects {
         get.await
     }
 
-    /// All objects below `folder`.
+    /// Lists all objects under `folder`, recursively.
     pub async fn list(&self, folder: &str) -> Result<Vec<Entry>> {
         let folder = &self.path(folder);
         let list = self.store.run(|store| {
@@ -144,7 +145,7 @@ impl Objects {
         Ok(paths.filter_map(|it| relative(it, folder)).collect())
     }
 
-    /// An object that does not exist is no error.
+    /// Deletes the named objects, ignoring any that do not exist.
     pub async fn delete(&self, names: &[String]) -> Result<()> {
         self.store.run(|store| Box::pin(self.delete_in(store, names))).await
     }
@@ -162,7 +163,8 @@ impl Objects {
     }
 }
 
-/// `None` for the empty object with which consoles mark a folder.
+/// Returns `path` relative to `folder`. `None` for the empty placeholder object with which cloud
+/// consoles mark the folder itself.
 fn relative(path: &Path, folder: &Path) -> Option<String> {
     let rest: Path = path.prefix_match(folder)?.collect();
     Some(String::from(rest)).filter(|it| !it.is_empty())

@@ -1,4 +1,5 @@
-//! Finds the bucket of tiered storage in a node's settings, which may be those of Aiven's plug-in for Kafka.
+//! Reads the tiered storage location from a node's settings, which may use the keys of Aiven's tiered
+//! storage plug-in for Kafka.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,11 +15,13 @@ const BUCKET_NAMES: [(&str, &str); 3] = [
 ];
 const KEY_PREFIX: &str = "rsm.config.key.prefix";
 const ENCRYPTION: &str = "rsm.config.encryption.enabled";
-/// Each task repeats a step that failed, and a reader is to get its error soon.
+/// The default number of retries per request on a node. It is low because background tasks repeat failed
+/// steps anyway, and a reader should get its error quickly.
 const RETRIES_DEFAULT: &str = "2";
 
 impl Location {
-    /// `is_on` is the value of `remote.log.storage.system.enable`, if that is set.
+    /// Reads the tiered storage location from a node's settings. Returns `None` if none is configured.
+    /// `is_on` is the value of `remote.log.storage.system.enable`, if set.
     pub fn of_node(
         mut settings: BTreeMap<String, String>,
         is_on: Option<bool>,

@@ -1,7 +1,7 @@
 //! Configures `object_store` for each provider.
 //!
-//! Without credentials it would ask the cloud's metadata service, so each function makes sure that it has some unless the
-//! settings say `instance`. Only the listed variables are read.
+//! Without credentials, `object_store` would query the cloud's metadata service, so credentials are required unless the
+//! settings say `instance`. Only the environment variables listed in this module are read.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,15 +26,17 @@ const GOOGLE_KEY_FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
 const STS_ENDPOINT: &str = "AWS_ENDPOINT_URL_STS";
 
 type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
-/// By the name of their variable, which in lower case is `object_store`'s name too.
+/// `object_store` options as (environment variable name, value). The name in lower case is also the
+/// `object_store` config key.
 type Options = Vec<(&'static str, String)>;
 
 struct Variables {
-    /// The first complete set counts.
+    /// Alternative sets of environment variables that make up a login. The first set that is fully defined is used.
     logins: &'static [&'static [&'static str]],
-    /// With the setting that takes precedence, if there is one. Later variables take precedence too.
+    /// Optional environment variables, each with the setting that overrides it, or `""`. Later
+    /// variables override earlier ones.
     optional: &'static [(&'static str, &'static str)],
-    /// The variable that each setting stands for.
+    /// Pairs of a Kontiki setting and the environment variable under whose name `object_store` receives it.
     settings: &'static [(&'static str, &'static str)],
 }
 
@@ -143,7 +145,8 @@ pub(super) fn options(settings: &BucketSettings, lookup: Lookup<'_>) -> Result<O
     }
 }
 
-/// The library adds the bucket only to Amazon's own host names.
+/// Prepends the bucket name to the endpoint's host, for virtual-hosted addressing. `object_store` does this only for
+/// Amazon's own host names.
 fn with_bucket_in_host(endpoint: &str, bucket: &str) -> Result<String, String> {
     let hosted = endpoint.trim_end_matches('/').replacen("://", &format!("://{bucket}."), 1);
     // Neither kind of IP address is valid after a label.
@@ -153,7 +156,7 @@ fn with_bucket_in_host(endpoint: &str, bucket: &str) -> Result<String, String> {
     }
 }
 
-/// The setting or variable that names the file of a GCS key, and its path.
+/// Returns the name of the setting or environment variable that points to the GCS key file, and the file's path.
 fn gcs_key_file(settings: &BucketSettings, lookup: Lookup<'_>) -> Option<(&'static str, String)> {
     match (settings.url.provider, settings.credentials) {
         (Provider::Gcs, Credentials::Environment) => {
@@ -163,7 +166,8 @@ fn gcs_key_file(settings: &BucketSettings, lookup: Lookup<'_>) -> Option<(&'stat
     }
 }
 
-/// The files that [`connect`] reads. The library reads the token files of workload identities again by itself.
+/// Returns the files that [`connect`] reads. Workload identity token files are omitted, because
+/// `object_store` rereads them itself.
 pub(super) fn files(settings: &BucketSettings, lookup: Lookup<'_>) -> Vec<String> {
     let named = settings.tls.files().chain(settings.get(CREDENTIALS_FILE)).map(str::to_owned);
     named.chain(gcs_key_file(settings, lookup).map(|it| it.1)).collect()

@@ -1,6 +1,7 @@
 //! Explains an error response of a store or a token service: its cause, the remedy, and whether a retry can help.
 //!
-//! Invariant: of the body, only the code and the message are shown, without the credentials that the request carried.
+//! Invariant: only the error code and message of the response body are shown, with the request's
+//! credentials redacted.
 
 use bytes::Bytes;
 use hyper::{Method, Request, Response};
@@ -19,7 +20,7 @@ const SECRET_HEADERS: [&str; 5] = [
 const SECRET_FIELDS: [&str; 5] =
     ["sig", "WebIdentityToken", "client_secret", "client_assertion", "refresh_token"];
 
-/// Codes whose remedy names no setting, and which no retry cures.
+/// Error codes that are not retriable and that no setting fixes, each with the advice to show.
 const REMEDIES: [(&[&str], &str); 4] = [
     (&["NoSuchBucket", "ContainerNotFound"], "create the bucket, or correct the URL"),
     (&["RequestTimeTooSkewed"], "correct the clock of this machine"),
@@ -73,7 +74,8 @@ impl<'a> Refusal<'a> {
         Self { request, response, code, message }
     }
 
-    /// Another server's page must not make an object count as lost.
+    /// Returns true only for a 404 with the store's own error code, so that an unrelated server's 404 page cannot
+    /// make an object count as lost.
     pub(super) fn is_missing_object(&self) -> bool {
         self.response.status() == 404 && ["NoSuchKey", "BlobNotFound"].contains(&self.code.as_str())
     }
@@ -86,7 +88,8 @@ impl<'a> Refusal<'a> {
         (by_status || by_code) && self.known_remedy().is_none()
     }
 
-    /// Continues a sentence that begins with the server. `credentials` says where those come from.
+    /// Describes the error and its remedy, as the rest of a sentence whose subject is the server. `credentials` names
+    /// the source of the credentials.
     pub(super) fn describe(&self, credentials: &str, is_token_service: bool) -> String {
         let remedy = match self.known_remedy() {
             Some(remedy) => remedy.to_owned(),
@@ -149,7 +152,7 @@ impl<'a> Refusal<'a> {
     }
 }
 
-/// A server's text, on one bounded line.
+/// Sanitises text from a server for display: truncates it and replaces unprintable characters, including line breaks.
 pub(super) fn printable(text: &str) -> String {
     let is_plain = |it: char| it.is_ascii_graphic() || it.is_alphanumeric();
     text.chars().take(SHOWN_MAX).map(|it| if is_plain(it) { it } else { ' ' }).collect()
@@ -168,7 +171,7 @@ fn element(xml: &str, name: &str) -> Option<String> {
     Some(ENTITIES.iter().fold(text.to_owned(), |text, (entity, plain)| text.replace(entity, plain)))
 }
 
-/// The key ids, signatures and tokens in a request.
+/// Returns the key ids, signatures and tokens in `request`, which must be redacted from error messages.
 fn secrets(request: &Request<Bytes>) -> Vec<String> {
     let headers = SECRET_HEADERS.iter().filter_map(|it| request.headers().get(*it)?.to_str().ok());
     let mut secrets = Vec::new();

@@ -1,6 +1,7 @@
 //! Replaces a bucket's client when a file with its credentials or TLS stores changes.
 //!
-//! Invariant: while such a file is invalid, the previous client stays, and its failures name the file.
+//! Invariant: while a changed file is invalid, the previous client stays in use, and its errors
+//! name the file.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -19,14 +20,15 @@ use crate::types::time;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 type Client = Arc<dyn ObjectStore>;
-/// `None` for a file that cannot be read.
+/// The content hash of each watched file. `None` if the file cannot be read.
 type Hashes = Vec<Option<u64>>;
 
 pub(super) struct Renewing {
     settings: BucketSettings,
     has_connected: Arc<AtomicBool>,
     files: Vec<String>,
-    /// Locked during a load, so that an earlier one cannot replace a later one.
+    /// The content hashes of `files`. Locked throughout a reload, so that an earlier reload cannot
+    /// overwrite a later one.
     hashes: Mutex<Hashes>,
     current: Mutex<Current>,
 }
@@ -34,7 +36,7 @@ pub(super) struct Renewing {
 struct Current {
     client: Client,
     checked_at: Instant,
-    /// Of the last load.
+    /// The error of the last reload, if it failed.
     problem: Option<String>,
 }
 
@@ -47,7 +49,7 @@ fn hash(files: &[String]) -> Hashes {
 }
 
 impl Renewing {
-    /// Reads the files, and sends nothing.
+    /// Creates the client from the credential and TLS files. Sends no request.
     pub(super) fn open(settings: &BucketSettings) -> std::result::Result<Arc<Self>, String> {
         let mut files = providers::files(settings, &variable);
         // A pipe can be read only once.
@@ -58,7 +60,8 @@ impl Renewing {
         Ok(Arc::new(Self { settings: settings.clone(), has_connected, files, hashes, current }))
     }
 
-    /// Repeats requests that failed with credentials which have been replaced since.
+    /// Runs `requests` with the current client. If they fail and the credentials have since been
+    /// replaced, runs them once more with the new client.
     pub(super) async fn run<'a, T>(
         self: &Arc<Self>,
         requests: impl Fn(Client) -> BoxFuture<'a, Result<T>>,

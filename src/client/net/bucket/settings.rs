@@ -1,4 +1,5 @@
-//! A bucket's URL and its `remote.storage.*` settings. Keys have the names that Aiven's plug-in for Kafka gives them.
+//! A bucket's URL and its `remote.storage.*` settings. Access keys use the setting names of Aiven's
+//! tiered storage plug-in for Kafka.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -39,7 +40,7 @@ const RETRIES_DEFAULT: usize = 10;
 const TIMEOUT_MS_DEFAULT: u64 = 30_000;
 const TIMEOUT_MS_MAX: u64 = 600_000;
 
-/// Each name, the setting that it stands for, and the only provider that has it.
+/// Each accepted property name, the setting that it maps to, and the provider that it is limited to, if any.
 const NAMES: [(&str, &str, Option<Provider>); 26] = [
     (CREDENTIALS, CREDENTIALS, None),
     (ENDPOINT, ENDPOINT, None),
@@ -87,7 +88,7 @@ impl Provider {
         }
     }
 
-    /// S3 needs both, the others exactly one.
+    /// Returns the provider's two static credential settings. S3 requires both; GCS and Azure require exactly one.
     fn keys(self) -> [&'static str; 2] {
         match self {
             Self::S3 => [AWS_KEY_ID, AWS_SECRET],
@@ -100,13 +101,14 @@ impl Provider {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BucketUrl {
     pub(super) provider: Provider,
-    /// Of the bucket, or of Azure's container.
+    /// The name of the bucket or Azure container.
     pub(super) name: String,
     pub(super) prefix: Path,
 }
 
 impl BucketUrl {
-    /// `None` for another scheme. The prefix is taken literally, without percent-decoding.
+    /// Parses an `s3://`, `gs://` or `az://` URL. Returns `None` for any other scheme. The prefix is taken literally,
+    /// without percent-decoding.
     pub fn parse(url: &str) -> Option<Result<Self, &'static str>> {
         let (scheme, rest) = url.split_once("://")?;
         let provider =
@@ -134,7 +136,8 @@ impl BucketUrl {
         Self { prefix: self.prefix.parts().chain([name.into()]).collect(), ..self.clone() }
     }
 
-    /// With the last part of the prefix. `None` without a prefix.
+    /// Splits off the last segment of the prefix, and returns the parent URL and that segment.
+    /// `None` if the prefix is empty.
     pub fn parent(&self) -> Option<(Self, String)> {
         let mut parts = Vec::from_iter(self.prefix.parts());
         let name = parts.pop()?.as_ref().to_owned();
@@ -152,10 +155,10 @@ impl fmt::Display for BucketUrl {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Credentials {
     Static,
-    /// Static keys in a file of their own, which may change.
+    /// Static keys in a separate credentials file, which is reloaded when it changes.
     File,
     Environment,
-    /// From the cloud's metadata service.
+    /// Credentials from the cloud's instance metadata service.
     Instance,
 }
 
@@ -164,7 +167,7 @@ pub struct BucketSettings {
     pub url: BucketUrl,
     pub(super) credentials: Credentials,
     pub(super) retries: usize,
-    /// Of a request that makes no progress.
+    /// How long a request may make no progress before it fails.
     pub(super) timeout: Duration,
     pub(super) proxy: Option<Proxy>,
     pub(super) tls: tls::Settings,
@@ -172,7 +175,8 @@ pub struct BucketSettings {
 }
 
 impl BucketSettings {
-    /// Refuses every property that would have no effect. Errors leave out values that may be secret.
+    /// Parses the bucket settings, rejecting any property that would have no effect. Errors omit
+    /// values that may be secret.
     pub fn read(url: BucketUrl, properties: &BTreeMap<String, String>) -> Result<Self, String> {
         let (mut values, mut of_tls) = (BTreeMap::new(), BTreeMap::new());
         for (key, value) in properties {
@@ -202,7 +206,7 @@ impl BucketSettings {
         Ok(Self { url, credentials, retries, timeout, proxy, tls, values })
     }
 
-    /// These settings, with the keys that the credentials file has now.
+    /// Returns a copy of these settings with the keys currently in the credentials file, if one is configured.
     pub(super) fn with_keys_of_file(&self) -> Result<Self, String> {
         let mut settings = self.clone();
         if let Some(path) = self.get(CREDENTIALS_FILE) {
@@ -268,7 +272,7 @@ fn setting_of(key: &str, provider: Provider) -> Result<&'static str, String> {
     }
 }
 
-/// Values end up in URLs and headers.
+/// Validates a setting's value, which may end up in a URL or an HTTP header.
 pub(super) fn check_value(key: &str, setting: &str, value: &str) -> Result<(), String> {
     let is_label = || value.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
     let expected = match setting {
@@ -341,7 +345,7 @@ fn credentials(provider: Provider, values: &BTreeMap<&str, String>) -> Result<Cr
     }
 }
 
-/// Gives the keys in the text their prefix back.
+/// Restores the `remote.storage.` prefix on the `ssl.*` keys in a TLS error message.
 pub(super) fn tls_problem(reason: String) -> String {
     format!(" {reason}").replace(" ssl.", &format!(" {PREFIX}ssl.")).split_off(1)
 }

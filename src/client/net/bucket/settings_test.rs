@@ -1,4 +1,5 @@
-//! URLs, settings and variables, up to a client that has sent nothing.
+//! Tests of bucket URLs, settings and environment variables. The tests create clients but send no
+//! requests.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ fn read(url: &str, line: &str) -> Result<BucketSettings, String> {
     BucketSettings::read(BucketUrl::parse(url).unwrap()?, &endpoint.chain(pairs(line)).collect())
 }
 
-/// The names of the options that the library gets.
+/// Creates a bucket client and returns the names of the options passed to `object_store`.
 fn opened(url: &str, line: &str, variables: &str) -> Result<String, String> {
     let lookup = |name: &str| pairs(variables).find(|it| it.0 == name).map(|it| it.1);
     let settings = read(url, line)?;
@@ -145,7 +146,7 @@ fn an_azure_instance_takes_only_the_id_of_its_identity_from_the_environment() {
     assert_eq!(Vec::from_iter(found.iter().map(|it| it.0)), expected);
 }
 
-/// With none, the library would ask the metadata service.
+/// Without any credentials, `object_store` would query the cloud's metadata service.
 #[test]
 fn credentials_come_only_from_where_the_settings_say() {
     let all = "AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b AWS_SESSION_TOKEN=c AWS_REGION=r \

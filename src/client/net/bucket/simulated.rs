@@ -1,4 +1,4 @@
-//! The simulator's bucket, in place of the one that `remote.storage.url` names.
+//! The simulator's object store, which replaces the bucket named by `remote.storage.url`.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ thread_local! {
     static STORE: RefCell<Option<Arc<dyn Store>>> = const { RefCell::new(None) };
 }
 
-/// Sets the bucket of all nodes on this thread.
+/// Sets the simulated object store of all nodes on this thread.
 pub fn install(store: Option<Arc<dyn Store>>) {
     STORE.set(store);
 }

@@ -1,4 +1,4 @@
-//! What tiered storage needs of a bucket or a directory.
+//! The object store interface of tiered storage, implemented by buckets and directories.
 
 use std::fmt;
 use std::ops::Range;
@@ -11,27 +11,29 @@ use super::directory::Directory;
 use super::{BucketSettings, Entry, Error, Objects};
 use crate::net::BoxFuture;
 
-/// The answer to a request. After a failure or a drop, the request may still take effect.
+/// The future result of a store request. The request may still take effect after it fails or the future is dropped.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, Error>>;
 
-/// Names have `/` between folders.
+/// An object store. Object names use `/` between folders.
 pub trait Store: Send + Sync {
-    /// Stores the whole object durably, or nothing.
+    /// Stores the object atomically and durably.
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()>;
-    /// As `put`. A store that can be replaced under its URL, as a mount can, writes only to the one that has `_mark`.
+    /// Like `put`, but a store that can be swapped at the same URL, such as a mounted directory, writes only if it
+    /// contains the marker object `_mark`.
     fn put_beside<'a>(&'a self, _mark: &'a str, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
         self.put(name, bytes)
     }
-    /// A range beyond the end of the object fails, or gives fewer bytes.
+    /// Reads an object, or a byte range of it. A range that extends past the end either fails or returns fewer bytes.
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Answer<'a, Bytes>;
-    /// All objects below the folder.
+    /// Lists all objects under `folder`, recursively.
     fn list<'a>(&'a self, folder: &'a str) -> Answer<'a, Vec<Entry>>;
-    /// As `list`, but it fails where `put_beside` would.
+    /// Like `list`, but a store that can be swapped at the same URL fails unless it contains the
+    /// marker object `_mark`.
     fn list_beside<'a>(&'a self, _mark: &'a str, folder: &'a str) -> Answer<'a, Vec<Entry>> {
         self.list(folder)
     }
 
-    /// An object that does not exist is no error.
+    /// Deletes the named objects, ignoring any that do not exist.
     fn delete<'a>(&'a self, names: &'a [String]) -> Answer<'a, ()>;
 }
 
@@ -42,7 +44,7 @@ pub enum Location {
 }
 
 impl Location {
-    /// Reads key files and trust stores, and sends nothing.
+    /// Opens the store. Reads key files and trust stores, but sends no request.
     pub fn open(&self) -> Result<Arc<dyn Store>, String> {
         #[cfg(feature = "simulation")]
         if let Some(store) = super::simulated::installed() {

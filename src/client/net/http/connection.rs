@@ -1,4 +1,4 @@
-//! A connection of the HTTP client, which notes when bytes last moved.
+//! A connection of the HTTP client that records when it last sent or received bytes.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -36,7 +36,7 @@ impl Activity {
 pub struct Connection {
     stream: Pin<Box<dyn Duplex>>,
     activity: Activity,
-    /// A proxy reads the requests, so they have absolute URLs.
+    /// True if requests go to a proxy without a tunnel, and so need absolute URLs.
     is_relayed: bool,
 }
 
@@ -85,7 +85,7 @@ impl AsyncWrite for Connection {
         self.activity.note(written)
     }
 
-    /// Otherwise hyper copies each body.
+    /// Always true, because hyper would otherwise copy each request body.
     fn is_write_vectored(&self) -> bool {
         true
     }

@@ -16,12 +16,12 @@ use super::{Proxy, is_https, parse_http};
 use crate::net::tls::Tls;
 use crate::net::{BoxFuture, Stream};
 
-/// For `https` URLs.
+/// The TLS configuration for `https` URLs.
 #[derive(Clone)]
 pub enum Encryption {
     Stores(Arc<Tls>),
     Connector(TlsConnector),
-    /// With the reason.
+    /// TLS could not be set up. Connections to `https` URLs fail with this reason.
     Unavailable(String),
 }
 
@@ -29,7 +29,7 @@ pub enum Encryption {
 pub struct Dialer {
     pub encryption: Option<Encryption>,
     pub proxy: Option<Proxy>,
-    /// Includes name resolution, the tunnel and the TLS handshake.
+    /// The time limit for connecting, including name resolution, the proxy tunnel and the TLS handshake.
     pub timeout: Duration,
 }
 

@@ -1,8 +1,9 @@
 //! The HTTP client, for buckets, identity providers, schema registries and the admin ports of development nodes.
 //!
-//! A response is read whole, so a cut-off body is a failure like any other.
+//! A response is read completely before it is returned, so a truncated body is an ordinary request failure.
 //!
-//! Invariant: a request goes only to its URL or to the configured proxy. Redirects are not followed, and no variable is read.
+//! Invariant: a request goes only to its URL or to the configured proxy. Redirects are not
+//! followed, and no environment variable is read.
 
 mod connection;
 mod dialer;
@@ -24,23 +25,25 @@ pub use self::dialer::{Dialer, Encryption};
 pub use self::proxy::Proxy;
 use crate::types::HostPort;
 
-/// S3 closes a connection after 20 idle seconds.
+/// How long an idle connection is kept for reuse. S3 closes a connection after 20 idle seconds.
 const IDLE_MAX: Duration = Duration::from_secs(15);
-/// So much of an upload may wait in buffers on its way, where its progress cannot be seen.
+/// The assumed maximum number of MiB of an upload that wait in network buffers, where their
+/// progress cannot be observed.
 const BUFFERED_MIB_MAX: u32 = 4;
 
 /// How long a request may take once it has a connection.
 #[derive(Debug, Clone, Copy)]
 pub enum Deadline {
     Total(Duration),
-    /// Without a byte sent or received. An upload gets it once more for each MiB that may be in buffers.
+    /// The maximum time without a byte sent or received. For an upload, this time is added again for each MiB that may
+    /// be waiting in network buffers.
     Silence(Duration),
 }
 
-/// No text has the URL, whose query may be secret.
+/// A failed HTTP request. Messages never include the URL, whose query may be secret.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The server has not seen the request.
+    /// The connection could not be established, so the server has not seen the request.
     #[error("cannot connect: {0}")]
     Connect(String),
     #[error("the response timed out")]
@@ -58,7 +61,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Its connections are reused until it is dropped.
+    /// Creates a client that pools and reuses its connections until the client is dropped.
     pub fn new(dialer: Dialer, deadline: Deadline, body_size_max: usize) -> Self {
         let proxy = dialer.proxy.clone();
         let pool = legacy::Client::builder(TokioExecutor::new())
@@ -68,8 +71,8 @@ impl Client {
         Self { pool, proxy, deadline, body_size_max }
     }
 
-    /// [`Client::send`] does it too. A caller needs it to know all secrets that a response may repeat.
-    /// Returns the proxy that gets the request itself.
+    /// Adds the `Proxy-Authorization` header if the request goes to a proxy without a tunnel, and returns that proxy.
+    /// [`Client::send`] also does this; call it first to learn every secret that a response might echo.
     pub(crate) fn add_proxy_login(&self, request: &mut Request<Bytes>) -> Option<&Proxy> {
         // In a tunnel, the server would get the proxy's login.
         let proxy = self.proxy.as_ref().filter(|_| !is_https(request.uri()));
@@ -79,7 +82,7 @@ impl Client {
         proxy
     }
 
-    /// The URL must be absolute.
+    /// Sends the request and reads the whole response. The request's URL must be absolute.
     pub async fn send(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, Error> {
         let proxy = self.add_proxy_login(&mut request);
         let expiry = self.expiry(capture_connection(&mut request), request.body().len());
@@ -117,7 +120,7 @@ impl Client {
         Ok(Response::from_parts(head, bytes.freeze()))
     }
 
-    /// Completes at the deadline of a request with a body of `size`.
+    /// Completes when a request with a body of `size` bytes has exceeded its deadline.
     async fn expiry(&self, mut connection: CaptureConnection, size: usize) {
         drop(connection.wait_for_connection_metadata().await);
         let buffered = u32::try_from(size >> 20).unwrap_or(u32::MAX).min(BUFFERED_MIB_MAX);
@@ -141,7 +144,8 @@ fn is_https(uri: &Uri) -> bool {
     uri.scheme_str() == Some("https")
 }
 
-/// An `http` or `https` URL without a user name or password, and the address that it names.
+/// Parses an `http` or `https` URL, and returns it with its host and port. `None` if the URL is
+/// invalid or has a user name or password.
 pub fn parse_http(url: &str) -> Option<(Uri, HostPort)> {
     let uri: Uri = url.parse().ok()?;
     let default_port = match uri.scheme_str()? {
@@ -158,7 +162,7 @@ pub fn parse_http(url: &str) -> Option<(Uri, HostPort)> {
     Some((uri, address))
 }
 
-/// Gives a request that has only a path the URL of a server.
+/// Turns the path-only URI of `request` into an absolute URL on `server`.
 pub fn address_to(
     request: &mut Request<Bytes>,
     server: &HostPort,

@@ -19,7 +19,7 @@ const HEAD_SIZE_MAX: usize = 16 << 10;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proxy {
     address: HostPort,
-    /// Marked as sensitive, so `Debug` omits it.
+    /// The `Proxy-Authorization` header value. It is marked as sensitive, so `Debug` omits it.
     pub(super) login: Option<HeaderValue>,
     prefix: &'static str,
 }
@@ -27,7 +27,8 @@ pub struct Proxy {
 impl Proxy {
     pub const KEYS: [&str; 3] = ["proxy.url", "proxy.username", "proxy.password"];
 
-    /// Reads [`Proxy::KEYS`] after `prefix`. Errors leave out the values.
+    /// Reads the proxy settings: [`Proxy::KEYS`], each with `prefix` prepended. Returns `None` if
+    /// none is set. Errors omit the values.
     pub fn read<'a>(
         prefix: &'static str,
         get: impl Fn(&str) -> Option<&'a str>,
@@ -60,7 +61,7 @@ impl Proxy {
         }
     }
 
-    /// A connection to the proxy itself, or through it to `target`.
+    /// Connects to the proxy and, if `target` is given, opens a CONNECT tunnel to it.
     pub(super) async fn connect(&self, target: Option<&HostPort>) -> io::Result<TcpStream> {
         let socket = TcpStream::connect((self.address.host.as_str(), self.address.port)).await;
         let mut socket = socket.map_err(|error| self.failure(error))?;
@@ -72,7 +73,8 @@ impl Proxy {
         }
     }
 
-    /// hyper-util's tunnel does not report the status of a refusal.
+    /// Sends a CONNECT request and returns the proxy's status code. hyper-util's tunnel is not used
+    /// because it does not report the status of a refusal.
     async fn open_tunnel(&self, socket: &mut TcpStream, to: &HostPort) -> io::Result<StatusCode> {
         let login = self.login.as_ref().and_then(|it| it.to_str().ok());
         let login = login.map(|it| format!("Proxy-Authorization: {it}\r\n")).unwrap_or_default();

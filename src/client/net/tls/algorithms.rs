@@ -1,4 +1,4 @@
-//! Protocol versions and cipher suites, by their Java names.
+//! Selects the TLS protocol versions and cipher suites, which settings specify by their Java names.
 
 use std::sync::{Arc, LazyLock};
 
@@ -12,10 +12,11 @@ use tokio_rustls::rustls::{
 use super::key_exchange::P521;
 use super::settings::{CIPHER_SUITES, ENABLED_PROTOCOLS, PROTOCOL, Settings};
 
-/// Parts of the names of suites that Java has and rustls does not.
+/// Substrings that identify cipher suites that Java supports and rustls does not.
 const LEGACY_SUITES: &[&str] = &["_CBC_", "_DHE_", "_ECDH_", "TLS_RSA_", "_CCM", "_RC4_", "_SCSV"];
 
-/// The suites of ring, with Ed448 among the signatures of those for ECDSA (RFC 8422).
+/// The cipher suites of `ring`, with Ed448 added to the signature schemes of the TLS 1.2 ECDSA
+/// suites (RFC 8422).
 static SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
     let extend = |suite: &SupportedCipherSuite| match *suite {
         SupportedCipherSuite::Tls12(old) if old.sign.contains(&SignatureScheme::ED25519) => {
@@ -33,7 +34,8 @@ pub(super) struct Algorithms {
     pub(super) provider: Arc<CryptoProvider>,
     pub(super) accepted: Vec<&'static SupportedProtocolVersion>,
     pub(super) dialled: Vec<&'static SupportedProtocolVersion>,
-    /// About list entries that were skipped. Offering less than a list allows is safe.
+    /// Warnings about configured protocols and cipher suites that are unsupported and were skipped.
+    /// Offering fewer than configured is safe.
     pub(super) notes: Vec<String>,
 }
 

@@ -1,4 +1,5 @@
-//! Walks ASN.1 values in BER, of which DER is a subset. Bouncy Castle and NSS write key stores in BER.
+//! A minimal ASN.1 reader for BER, of which DER is a subset. Bouncy Castle and NSS write key stores
+//! in BER.
 
 use x509_parser::asn1_rs::{Any, Class, FromBer, Tag};
 
@@ -7,12 +8,12 @@ const NESTING_MAX: usize = 4;
 
 pub(super) struct Value<'a> {
     any: Any<'a>,
-    /// With tag and length.
+    /// The value's complete encoding, including tag and length.
     pub(super) encoded: &'a [u8],
 }
 
 impl<'a> Value<'a> {
-    /// The first value in `bytes`.
+    /// Parses the first ASN.1 value in `bytes`.
     pub(super) fn parse(bytes: &'a [u8]) -> Option<Self> {
         let (rest, any) = Any::from_ber(bytes).ok()?;
         Some(Self { any, encoded: &bytes[..bytes.len() - rest.len()] })
@@ -40,12 +41,13 @@ impl<'a> Value<'a> {
         self.items()?.into_iter().find(is_it)?.item(0)
     }
 
-    /// In dotted form.
+    /// Returns this value as an object identifier in dotted form.
     pub(super) fn oid(&self) -> Option<String> {
         self.any.as_oid().ok().map(|oid| oid.to_id_string())
     }
 
-    /// A positive integer. Some writers put zeros in front.
+    /// Returns this value as an unsigned integer. Accepts leading zero bytes, which some encoders
+    /// write.
     pub(super) fn number(&self) -> Option<u32> {
         let mut bytes = (self.any.tag() == Tag::Integer).then_some(self.any.data)?.iter();
         bytes.try_fold(0u32, |number, byte| Some(number.checked_mul(256)? + u32::from(*byte)))

@@ -32,7 +32,7 @@ impl Authority {
         Self(CertifiedIssuer::self_signed(params, key).expect("a certificate"))
     }
 
-    /// A certificate for loopback that expires when `year` begins.
+    /// Issues a certificate for `localhost` and 127.0.0.1 that expires at the start of `year`.
     pub(crate) fn issue(&self, name: &str, year: i32) -> Issued {
         let mut params = request(name, &["localhost", "127.0.0.1"]);
         params.not_after = rcgen::date_time_ymd(year, 1, 1);
@@ -46,7 +46,7 @@ impl Authority {
 }
 
 impl Issued {
-    /// A PEM key store.
+    /// Returns the private key and the certificate as one PEM key store.
     pub(crate) fn pem(&self) -> String {
         self.key.serialize_pem() + &self.certificate.pem()
     }

@@ -20,7 +20,7 @@ pub(super) fn alternative_names<'a>(certificate: &'a X509Certificate<'a>) -> &'a
     }
 }
 
-/// The most specific one.
+/// Returns the last, most specific common name (CN) of the certificate's subject.
 pub(super) fn common_name(certificate: &X509Certificate<'_>) -> Option<String> {
     text(certificate.subject().iter_common_name().last()?)
 }
@@ -41,7 +41,8 @@ pub(super) fn describe_name(name: &GeneralName<'_>) -> String {
     }
 }
 
-/// A distinguished name without what comparisons ignore: string types, case and repeated spaces (RFC 5280, section 7.1).
+/// A distinguished name, normalised for comparison: string types, case and repeated spaces are
+/// ignored (RFC 5280, section 7.1).
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Name(Vec<Vec<[Vec<u8>; 2]>>);
 
@@ -62,7 +63,8 @@ impl Name {
     }
 }
 
-/// The subject in the form of RFC 2253, as Java's `X500Principal.getName` writes it. Kafka's principals are this text.
+/// Returns the subject in RFC 2253 form, as Java's `X500Principal.getName` writes it. Kafka derives
+/// principals from this text.
 pub(super) fn distinguished_name(certificate: &X509Certificate<'_>) -> String {
     name_text(certificate.subject())
 }

@@ -1,4 +1,4 @@
-//! Builds the rustls configurations from one reading of the stores, and checks that they can work.
+//! Builds the rustls configurations from one load of the key and trust stores, and checks that they are usable.
 //!
 //! Sessions are not resumed, so that every connection is checked against the current stores and date.
 
@@ -27,13 +27,13 @@ use super::verifier::Verifier;
 const INVALID: &str = "contains an invalid certificate, which is not X.509; export it again";
 
 pub(super) struct Context {
-    /// `None` without a key store.
+    /// The configuration for accepting connections. `None` if there is no key store.
     pub(super) server: Option<Arc<ServerConfig>>,
-    /// `None` for a listener that is not dialled and verifies no clients.
+    /// The configuration for outgoing connections. `None` for an accept-only listener without a trust store.
     pub(super) client: Option<Arc<ClientConfig>>,
     pub(super) key: Option<Arc<CertifiedKey>>,
     pub(super) verifier: Option<Arc<Verifier>>,
-    /// The earliest expiry in the chain, in Unix seconds.
+    /// The earliest expiry time in the key store's certificate chain, in Unix seconds.
     pub(super) expires_at: Option<i64>,
     pub(super) rules: MappingRules,
     pub(super) fingerprint: Fingerprint,
@@ -139,7 +139,8 @@ fn load_verifier(
     Ok(Some(Arc::new(verifier)))
 }
 
-/// Nodes with these stores must accept each other. Kafka makes the same check for its inter-broker listener.
+/// Checks that the trust store accepts this node's own certificate, so that nodes with the same stores accept
+/// each other. Kafka makes the same check for its inter-broker listener.
 fn check_own_trust(
     settings: &Settings,
     key: &CertifiedKey,

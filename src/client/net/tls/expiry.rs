@@ -6,7 +6,8 @@ use super::context::Context;
 use crate::types::log::{error, warn};
 use crate::types::time;
 
-/// All times are in seconds.
+/// The longest time before a certificate's expiry at which warnings start. All times in this module
+/// are in seconds.
 const NOTICE_MAX: i64 = 14 * 86_400;
 const REPEAT: i64 = 3600;
 
@@ -17,7 +18,8 @@ pub enum Expiry {
 }
 
 impl Expiry {
-    /// With the seconds that are left.
+    /// Returns the certificate's expiry state and the seconds left, or `None` if the expiry is not
+    /// near.
     fn of(context: &Context, now: i64) -> Option<(Self, i64)> {
         match context.expires_at? - now {
             left @ ..0 => Some((Self::Past, left)),
@@ -28,7 +30,8 @@ impl Expiry {
 }
 
 impl Tls {
-    /// With a sentence for the operator. `None` while the expiry is far away.
+    /// Returns the expiry state of the listener's certificate or its CA, with a message for the
+    /// operator. `None` if neither expires soon.
     pub fn expiry(&self) -> Option<(Expiry, String)> {
         let (context, now) = (self.context.load(), time::wall_ms() / 1000);
         let subject = format!("the TLS certificate of listener {}", self.settings.name);
@@ -57,7 +60,8 @@ fn describe(seconds_left: i64) -> String {
     }
 }
 
-/// `None` while its expiry is far away, or if the trust store lacks it.
+/// Returns the seconds until the CA of the listener's certificate expires. `None` if that is not soon,
+/// or if the CA is not in the trust store.
 fn seconds_left_of_ca(context: &Context, now: i64) -> Option<i64> {
     let (start, end) =
         context.verifier.as_ref()?.trusted.anchor_validity(&context.key.as_ref()?.cert)?;
@@ -66,12 +70,13 @@ fn seconds_left_of_ca(context: &Context, now: i64) -> Option<i64> {
 
 #[derive(Debug, Default)]
 pub(super) struct ExpiryWatch {
-    /// With the time of the log line.
+    /// The expiry state that was last logged, and when, in Unix seconds.
     logged: Option<(Expiry, i64)>,
 }
 
 impl ExpiryWatch {
-    /// Returns what it logged.
+    /// Logs a near or past certificate expiry, repeating the same message at most hourly. Returns the
+    /// state if it was logged.
     pub(super) fn poll(&mut self, listener: &str, context: &Context, now: i64) -> Option<Expiry> {
         let (expiry, seconds_left) = Expiry::of(context, now)?;
         if self.logged.is_some_and(|(last, at)| last == expiry && (now - at).abs() < REPEAT) {
@@ -92,7 +97,8 @@ impl ExpiryWatch {
     }
 }
 
-/// A fifth of the lifetime, so that short-lived certificates that are renewed on time cause no warning.
+/// Returns the warning period before expiry: a fifth of the certificate's lifetime, so that short-lived
+/// certificates that are renewed on time cause no warning.
 fn notice(context: &Context) -> Option<i64> {
     let leaf = parse(context.key.as_ref()?.cert.first()?).ok()?;
     let validity = leaf.validity();

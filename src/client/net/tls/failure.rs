@@ -12,7 +12,8 @@ use super::settings::{CIPHER_SUITES, ENABLED_PROTOCOLS, KEYSTORE_LOCATION};
 const OUR_KEY: &str = "the other side accepts no signature that our certificate's key can make; \
                        enable TLS 1.3 on both sides, or use an RSA or P-256 key";
 
-/// Errors of the socket pass unchanged.
+/// Replaces a rustls error with a message that names the remedy. Socket errors are returned
+/// unchanged.
 pub(super) fn explain(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(inner) => io::Error::new(error.kind(), format!("TLS: {}", describe(inner))),

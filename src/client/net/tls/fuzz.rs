@@ -11,10 +11,11 @@ use super::stores::{self, pem};
 use super::verifier::Verifier;
 use super::{Settings, Usage, certificate, chain, failure, host};
 
-/// The start of 2030, when the seeds are valid.
+/// The start of 2030 in Unix seconds, a time at which the certificates in the fuzz seeds are valid.
 const SEEDS_VALID_AT_S: u64 = 1_893_456_000;
 
-/// The first line has the rules, the rest is a subject.
+/// Fuzzes principal mapping rules. The first line of `data` holds the rules, and the rest is a
+/// certificate subject.
 pub fn mapping_rules(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let (rules, subject) = text.split_once('\n').unwrap_or((&text, "CN=a,O=b"));
@@ -26,7 +27,8 @@ pub fn mapping_rules(data: &[u8]) {
     }
 }
 
-/// Without a password, because a changed iteration count would only spend the time on key derivation.
+/// Fuzzes the PEM parser. No password is given, because a mutated iteration count would only waste
+/// time on key derivation.
 pub fn pem_text(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let certificates = pem::certificates(&text).map_or(0, |found| found.len());
@@ -34,7 +36,7 @@ pub fn pem_text(data: &[u8]) {
     assert!(certificates + keys <= text.matches(pem::BEGIN).count());
 }
 
-/// The passwords are those of the seeds.
+/// Fuzzes the binary key store parsers, using the passwords of the seed files.
 pub fn binary_store(data: &[u8]) {
     let password = |key: &str| match key {
         KEYSTORE_PASSWORD => Some("store-secret"),
@@ -45,12 +47,14 @@ pub fn binary_store(data: &[u8]) {
     stores::fuzz(data, &settings);
 }
 
-/// Certificates in DER, one after another: the leaf first, and the trusted one last.
+/// Fuzzes chain validation. `data` is concatenated DER certificates, with the leaf first and the
+/// trusted certificate last.
 pub fn certificate_chain(data: &[u8]) {
     is_valid_chain(data);
 }
 
-/// Under both kinds of trust store.
+/// Returns true if the DER chain in `data` is valid both with a configured trust store and with the
+/// system CA bundle's rules.
 pub(super) fn is_valid_chain(mut data: &[u8]) -> bool {
     let mut all = Vec::new();
     while let Ok((rest, _)) = x509_parser::parse_x509_certificate(data) {

@@ -28,7 +28,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const LINGER: Duration = Duration::from_secs(1);
 
 impl Tls {
-    /// Returns the session, and the user name if the client sent a certificate. Failures are logged and counted.
+    /// Runs the server side of the TLS handshake. Returns the session, and the user name if the client sent a
+    /// certificate. Failures are logged and counted.
     pub(in crate::net) async fn accept(
         &self,
         socket: TcpStream,
@@ -60,7 +61,8 @@ impl Tls {
         Ok((Session::new(stream.into()), Some(user.into())))
     }
 
-    /// With TLS 1.3, a refusal of the client's certificate arrives with the first read.
+    /// Runs the client side of the TLS handshake. With TLS 1.3, a rejection of the client's certificate surfaces
+    /// only on the first read.
     pub(in crate::net) async fn connect(
         &self,
         socket: TcpStream,
@@ -98,7 +100,8 @@ fn timed_out() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "TLS handshake timed out")
 }
 
-/// Closing a socket with unread bytes would reset the connection and discard the alert.
+/// Shuts down writing and discards input until the peer closes. Closing a socket with unread bytes would reset the
+/// connection and discard the TLS alert.
 async fn drain(mut socket: TcpStream) -> io::Result<()> {
     socket.shutdown().await?;
     while socket.read(&mut [0; 512]).await? > 0 {}

@@ -1,4 +1,5 @@
-//! Stores, verification and reloading, through real handshakes on loopback.
+//! Tests key and trust stores, certificate verification and reloading, with real handshakes on
+//! loopback.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +28,8 @@ impl Set {
         Self::default().with(TRUSTSTORE_CERTIFICATES, &ca.0.pem())
     }
 
-    /// Stores that OpenSSL and keytool made, with a version 1 certificate.
+    /// Builds settings that use fixture stores made by OpenSSL and keytool, with an X.509 version 1
+    /// certificate.
     fn from_tools(keys: &str, trust: &str) -> Self {
         Self::default()
             .with(KEYSTORE_LOCATION, &fixture(keys))
@@ -44,7 +46,8 @@ impl Set {
         set
     }
 
-    /// On one line, as continued lines of a properties file give it.
+    /// Adds `issued` as an inline PEM key store, joined into one line as line continuations in a
+    /// properties file would do.
     fn holding(&self, issued: &Issued) -> Self {
         self.with(KEYSTORE_KEY, &issued.key.serialize_pem().replace('\n', " "))
             .with(KEYSTORE_CHAIN, &issued.certificate.pem().replace('\n', ""))
@@ -63,7 +66,8 @@ fn fixture(name: &str) -> String {
     format!("{}/../../tests/data/stores/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The user that the server saw, or the errors of both sides.
+/// Connects `client` to `server`. Returns the user name that the server saw, or the errors of both
+/// sides.
 async fn meet(server: &Arc<Tls>, client: &Arc<Tls>) -> Result<String, String> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let to = HostPort { host: "localhost".to_owned(), port: listener.local_addr().unwrap().port() };

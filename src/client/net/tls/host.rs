@@ -1,4 +1,4 @@
-//! Whether a certificate names a host, by Java's rules.
+//! Host name verification: checks that a certificate is valid for a host, by Java's rules.
 
 use std::net::IpAddr;
 
@@ -11,7 +11,8 @@ use super::chain::allows_host;
 use super::refusal::{Refusal, printable};
 use super::settings::IDENTIFICATION;
 
-/// The common name counts if there is no DNS name, and if the name constraints of `issuers` allow it.
+/// Checks that `leaf` is valid for `host`. The common name is used only if the certificate has no DNS
+/// alternative name and the name constraints of `issuers` allow the host.
 pub(super) fn check(
     leaf: &X509Certificate<'_>,
     issuers: &[X509Certificate<'_>],
@@ -45,7 +46,8 @@ pub(super) fn check(
     Err(Refusal::of(leaf, reason).with_kind(CertificateError::NotValidForName))
 }
 
-/// Any label but the last may have wildcards.
+/// Returns true if `host` matches the DNS name `pattern`, in which any label except the last may
+/// contain wildcards.
 fn matches_host(pattern: &str, host: &str) -> bool {
     let (patterns, labels) = (pattern.split('.'), host.split('.'));
     patterns.clone().count() == labels.clone().count()
@@ -53,7 +55,8 @@ fn matches_host(pattern: &str, host: &str) -> bool {
         && patterns.zip(labels).all(|(pattern, label)| matches_label(pattern, label))
 }
 
-/// `*` stands for any characters.
+/// Returns true if one DNS label matches `pattern`, ignoring case. `*` matches any sequence of
+/// characters.
 pub(super) fn matches_label(pattern: &str, label: &str) -> bool {
     let (pattern, label) = (pattern.to_ascii_lowercase(), label.to_ascii_lowercase());
     let mut parts = pattern.split('*');

@@ -1,4 +1,5 @@
-//! Certificate chains and stores in every role, against the verdicts of Java in `tests/data/stores/matrix`.
+//! Tests certificate chains and stores in every TLS role against Java's results, recorded in
+//! `tests/data/stores/matrix`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,7 +18,8 @@ use super::{failure, stores};
 
 const ROLES: [&str; 4] = ["server-1.3", "server-1.2", "client-1.3", "client-1.2"];
 
-/// Where the verdict is not Java's: the form, the roles in which it works, and what a refusal says.
+/// The cases whose result differs from Java's: the case name, the roles in which it is accepted, and the
+/// expected error text.
 const EXCEPTIONS: &[(&str, &str, &str)] = &[
     // Not of sound strength.
     ("key-rsa1024", "none", "an RSA key of 1024 bits"),
@@ -46,7 +48,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("common-name-of-v3-not-permitted", "client-1.3 client-1.2", "host name verification"),
 ];
 
-/// What the refusal says, by the start of the form's name.
+/// The expected error text of rejected cases, by prefix of the case name.
 const REASONS: &[(&str, &str)] = &[
     ("altered-", "not signed by a CA in the trust store"),
     ("incomplete", "add the CA \"CN=CA 0,O=Example\""),
@@ -105,7 +107,7 @@ impl Parts {
         Self { base64, directory: TempDir::new().unwrap() }
     }
 
-    /// The path of a store with these parts.
+    /// Writes a store file made of the space-separated fixtures in `names`, and returns its path.
     fn store(&self, names: &str) -> String {
         let bytes = |name: &str| {
             let (text, label) = match name.rsplit('.').next() {
@@ -136,7 +138,8 @@ impl Parts {
         Settings::of_listener("TEST", usage, |key| values.get(key).copied())
     }
 
-    /// The subject that a peer with an ordinary certificate sees, or why it sees none.
+    /// Runs a handshake between the store under test and a peer with an ordinary certificate. Returns the
+    /// subject that the peer sees, or the error.
     fn meet(&self, keys: &str, trusted: &str, host: &str, role: &str) -> Result<String, String> {
         let (serves, version) = (role.starts_with("server"), format!("TLSv{}", &role[7..]));
         let more = [(ENABLED_PROTOCOLS, version.as_str()), (CLIENT_AUTH, "required")];
@@ -151,7 +154,7 @@ impl Parts {
     }
 }
 
-/// Returns the server's end, then the client's.
+/// Runs a handshake in memory and returns the two connections, server first.
 fn shake_hands(server: Context, client: Context, host: &str) -> Result<[Connection; 2], String> {
     let host = ServerName::try_from(host.to_owned()).unwrap();
     let mut ends: [Connection; 2] = [
@@ -173,7 +176,7 @@ fn shake_hands(server: Context, client: Context, host: &str) -> Result<[Connecti
     Ok(ends)
 }
 
-/// Checks the forms for which `is_chosen` holds.
+/// Runs the test cases in `forms.txt` whose line is accepted by `is_chosen`.
 fn check(is_chosen: fn(&str) -> bool) {
     let (parts, forms, mut wrong) = (Parts::read(), fixture("forms.txt"), Vec::new());
     let forms: Vec<_> = forms.lines().skip(1).filter(|line| is_chosen(line)).collect();
@@ -231,7 +234,7 @@ fn chains_get_the_verdicts_of_java() {
     check(|line| !is_about_algorithms(line) && !is_about_stores(line));
 }
 
-/// A node refuses to load these, so only another implementation would send them.
+/// A node refuses to load these certificates, so only another implementation would send them.
 #[test]
 fn a_peer_with_a_weak_key_or_outside_its_dates_is_told_apart_from_an_unknown_one() {
     let parts = Parts::read();

@@ -9,7 +9,7 @@ use super::Tls;
 
 type ByListener<M> = Family<[(&'static str, String); 1], M>;
 
-/// Cheap to clone: all clones count together.
+/// The TLS metrics of all listeners. Clones are cheap and share the same counters.
 #[derive(Debug, Clone, Default)]
 pub struct Metrics {
     pub(super) expiry: ByListener<Gauge>,
@@ -32,12 +32,13 @@ impl Metrics {
 }
 
 impl Tls {
-    /// This listener's member of a family.
+    /// Returns this listener's metric from the given metric family.
     pub(super) fn metric<M: Clone>(&self, family: impl Fn(&Metrics) -> &ByListener<M>) -> M {
         family(&self.metrics).get_or_create_owned(&[("listener", self.settings.name.clone())])
     }
 
-    /// Publishes the state after a successful load. Counters appear with 0.
+    /// Updates the metrics after the stores were loaded, and creates the counters so that they are
+    /// exported as 0.
     pub(super) fn report_loaded(&self) {
         if let Some(expires_at) = self.context.load().expires_at {
             self.metric(|all| &all.expiry).set(expires_at);

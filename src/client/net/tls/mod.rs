@@ -1,4 +1,4 @@
-//! TLS under Kafka's `ssl.*` settings, for listeners and clients.
+//! TLS for listeners and clients, configured by Kafka's `ssl.*` settings.
 //!
 //! ```text
 //! settings -> stores (PEM, PKCS#12, JKS) -> context (rustls, signer, verifier) -> handshake -> session
@@ -62,28 +62,30 @@ use super::LogLimit;
 
 /// The TLS state of one listener or client. New connections use the stores that were loaded last.
 pub struct Tls {
-    /// The static settings.
+    /// The static TLS settings, without dynamic overrides.
     settings: Settings,
-    /// Locked while stores are loaded, so that an earlier load cannot replace a later one.
+    /// The settings that should be in effect. Locked while stores are loaded, so that an earlier
+    /// load cannot overwrite a later one.
     wanted: Mutex<Wanted>,
     context: ArcSwap<Context>,
     metrics: Metrics,
     warnings: LogLimit,
 }
 
-/// The settings with the dynamic stores applied.
+/// The TLS settings with dynamic store overrides applied, and whether those stores have been loaded.
 struct Wanted {
     settings: Settings,
     is_loaded: bool,
 }
 
 impl Tls {
-    /// Reads and checks the stores. Blocks.
+    /// Reads and validates the key and trust stores. Blocks.
     pub fn load(settings: Settings, metrics: Metrics) -> Result<Arc<Self>, String> {
         Self::load_rotated(settings, &BTreeMap::new(), metrics)
     }
 
-    /// As [`Tls::load`], with the stores that the broker's dynamic settings name. The replaced ones are not read.
+    /// Like [`Tls::load`], but stores named in the broker's `dynamic` settings replace the static
+    /// ones, which are then not read.
     pub fn load_rotated(
         settings: Settings,
         dynamic: &BTreeMap<String, String>,
@@ -97,7 +99,7 @@ impl Tls {
         Ok(Arc::new(tls))
     }
 
-    /// Lines for the operator about listed protocols and cipher suites that are not offered.
+    /// Returns warnings about configured protocols and cipher suites that are unsupported and therefore not offered.
     pub fn notes(&self) -> Vec<String> {
         self.context.load().notes.clone()
     }

@@ -1,4 +1,4 @@
-//! The verified certificate of the other side, for decisions about which connections come from nodes.
+//! The peer's verified certificate, used to decide whether a connection comes from a cluster node.
 
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 
@@ -27,12 +27,13 @@ impl Tls {
         self.settings.verifies_host_names().unwrap_or(true)
     }
 
-    /// The chain in the key store.
+    /// Returns the certificate chain in this listener's key store.
     pub fn own_certificate(&self) -> Option<Presented> {
         self.context.load().key.as_ref().map(|key| Presented(key.cert.clone()))
     }
 
-    /// Whether the key store's certificate is known not to name `host`. Needs no trust store.
+    /// Returns true if the key store's certificate is known to be invalid for `host`. Needs no
+    /// trust store.
     pub fn omits_host(&self, host: &str) -> bool {
         let context = self.context.load();
         let (Some(_), Some(key), Ok(name)) =
@@ -44,13 +45,13 @@ impl Tls {
             .is_ok_and(|it| it.verify_name(&key.cert[0], &key.cert[1..], &name).is_err())
     }
 
-    /// The subject after `ssl.principal.mapping.rules`.
+    /// Returns the user name of a certificate: its subject after `ssl.principal.mapping.rules`.
     pub fn user_of(&self, presented: &Presented) -> Option<String> {
         let subject = distinguished_name(&parse(presented.0.first()?).ok()?);
         self.context.load().rules.apply(&subject).ok()
     }
 
-    /// Whether the certificate is valid for `host`. Any is, if host name verification is off.
+    /// Returns true if the certificate is valid for `host`, or if host name verification is off.
     pub fn is_valid_for(&self, presented: &Presented, host: &str) -> bool {
         if !self.verifies_host_names() {
             return true;

@@ -12,7 +12,7 @@ enum Rule {
 }
 
 impl MappingRules {
-    /// A comma-separated list of `RULE:pattern/replacement/[LU]` and `DEFAULT`.
+    /// Parses a comma-separated list of `RULE:pattern/replacement/[LU]` and `DEFAULT`.
     pub(super) fn parse(mut text: &str) -> Result<Self, String> {
         let mut rules = Vec::new();
         while !text.trim().is_empty() {
@@ -23,7 +23,8 @@ impl MappingRules {
         Ok(Self(rules))
     }
 
-    /// The result of the first rule that matches, or why there is none.
+    /// Maps a certificate subject to a user name with the first matching rule. Fails if no rule
+    /// matches.
     pub(super) fn apply(&self, subject: &str) -> Result<String, String> {
         match self.0.iter().find_map(|rule| rule.apply(subject).transpose()) {
             Some(user) => user.map_err(|error| format!("for {subject:?}, {error}")),
@@ -43,7 +44,7 @@ impl Rule {
         })
     }
 
-    /// The first rule, and the text after its comma.
+    /// Parses the first rule in `text`, and returns it with the text after its comma.
     fn parse(text: &str) -> Result<(Self, &str), String> {
         let invalid = || format!("expected RULE:pattern/replacement/[LU] or DEFAULT at {text:?}");
         let Some(rest) = text.strip_prefix("RULE:") else {

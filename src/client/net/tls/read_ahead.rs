@@ -14,7 +14,7 @@ const READ_SIZE: usize = 96 << 10;
 pub(in crate::net) struct ReadAhead<S = TcpStream> {
     pub(super) socket: S,
     unread: BytesMut,
-    /// The last read filled the caller's buffer, so more is likely to be waiting.
+    /// True if the last read filled its buffer, so more data is probably waiting.
     is_streaming: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Why a certificate is refused: one sentence with the certificate, the property and the remedy.
+//! Certificate rejection errors: one sentence that names the certificate, its defect and the remedy.
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -9,11 +9,12 @@ use x509_parser::prelude::{X509Certificate, X509Name};
 
 use super::certificate::name_text;
 
-/// Anyone who can connect chooses the names that are logged.
+/// The maximum length of a certificate name in a message. The names are logged, and any client can choose them.
 const SHOWN_MAX: usize = 300;
 
 tokio::task_local! {
-    /// A rustls error holds either our sentence or a kind that selects the alert. In a handshake, the sentence goes here.
+    /// The message of the certificate rejection in the current handshake. It is kept here because a rustls error can
+    /// hold either a custom message or the error kind that selects the TLS alert, but not both.
     static SENTENCE: Cell<Option<String>>;
 }
 
@@ -21,12 +22,12 @@ tokio::task_local! {
 #[error("{sentence}")]
 pub(super) struct Refusal {
     sentence: String,
-    /// Selects the alert for the other side. Without one, it is `certificate_unknown`.
+    /// Selects the TLS alert sent to the peer. If `None`, the alert is `certificate_unknown`.
     kind: Option<CertificateError>,
 }
 
 impl Refusal {
-    /// `reason` continues the sentence: "has this property; do that".
+    /// Builds the message "the certificate SUBJECT `reason`". `reason` states the defect and then the remedy.
     pub(super) fn of(certificate: &X509Certificate<'_>, reason: impl Display) -> Self {
         let sentence = format!("the certificate {} {reason}", quoted(certificate.subject()));
         Self { sentence, kind: None }
@@ -47,7 +48,7 @@ impl From<Refusal> for Error {
     }
 }
 
-/// Runs a handshake. Also returns the sentence of a refusal that its error does not hold.
+/// Runs a handshake, and also returns the certificate rejection message if the rustls error could not carry it.
 pub(super) async fn with_sentence<T>(handshake: impl Future<Output = T>) -> (T, Option<String>) {
     SENTENCE.scope(Cell::new(None), async { (handshake.await, SENTENCE.with(Cell::take)) }).await
 }

@@ -19,7 +19,8 @@ use crate::types::time;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Watches the files on a thread, which ends when all of `listeners` are dropped.
+/// Starts a thread that reloads the store files of `listeners` when they change. The thread ends when all of
+/// `listeners` are dropped.
 pub fn watch_stores<'a>(listeners: impl Iterator<Item = &'a Arc<Tls>>) -> io::Result<()> {
     let mut listeners: Vec<_> = listeners.collect();
     listeners.sort_by_key(|tls| tls.settings.usage != Usage::Both);
@@ -40,15 +41,16 @@ pub fn watch_stores<'a>(listeners: impl Iterator<Item = &'a Arc<Tls>>) -> io::Re
     std::thread::Builder::new().name("tls-reload".to_owned()).spawn(run).map(drop)
 }
 
-/// The hashes of the changed key stores that a listener between nodes has not loaded. Those listeners are polled first,
-/// and only they can check a certificate against a trust store, so the others follow them.
+/// The hashes of changed key store files that an inter-node listener has not accepted. Only
+/// inter-node listeners can check their certificate against a trust store, so they are polled
+/// first, and other listeners do not load a file in this list.
 pub(super) type HeldKeyStores = Vec<u64>;
 
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     expiry: ExpiryWatch,
     seen: Option<Fingerprint>,
-    /// The failure that was logged last.
+    /// The reload error that was last logged. `None` after a successful reload.
     pub(super) failure: Option<String>,
 }
 
@@ -65,7 +67,8 @@ impl Watch {
         self.expiry.poll(&tls.settings.name, &current, time::wall_ms() / 1000);
     }
 
-    /// A failed load is repeated at every poll, because a certificate may become valid.
+    /// Reloads the stores once their changed files are the same in two consecutive polls. A failed load is retried at
+    /// every poll, because a certificate may become valid.
     fn reload(&mut self, tls: &Tls, held: &HeldKeyStores) {
         let Wanted { settings, is_loaded } = &mut *tls.wanted.lock();
         let current = tls.context.load_full();
@@ -105,7 +108,7 @@ impl Watch {
 }
 
 impl Tls {
-    /// A sentence for the operator, while the stores on disk are invalid.
+    /// Returns a message for the operator while changed store files cannot be loaded.
     pub fn reload_failure(&self) -> Option<String> {
         (self.metric(|all| &all.reload_failing).get() > 0).then(|| {
             let name = &self.settings.name;
@@ -123,7 +126,8 @@ impl Tls {
     }
 }
 
-/// As in Kafka, a new certificate keeps the subject and all alternative names unless a setting allows otherwise.
+/// Checks that a new certificate keeps the subject and all alternative names of the old one, unless a setting allows
+/// the change. Kafka has the same rule.
 pub(super) fn check_names(settings: &Settings, old: &Context, new: &Context) -> Result<(), String> {
     let leaves = [old, new].map(|context| parse(context.key.as_ref()?.cert.first()?).ok());
     let [Some(old), Some(new)] = &leaves else { return Ok(()) };

@@ -1,6 +1,7 @@
-//! Switches a listener to the stores that its dynamic settings name.
+//! Switches a listener to the key and trust stores named in its dynamic settings.
 //!
-//! Everywhere, `dynamic` holds all dynamic settings of the broker. Stores that it does not name are the static ones.
+//! In every function, `dynamic` holds all dynamic settings of the broker. A store that `dynamic`
+//! does not name keeps its static setting.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -22,7 +23,8 @@ impl Tls {
         key.starts_with(&listener_prefix(&self.settings.name))
     }
 
-    /// Whether `key` is a password of this listener and has this value. Only for callers that may alter configs.
+    /// Returns true if `key` is a store password setting of this listener and its value is `value`. Call this only
+    /// for users who may alter configs.
     pub fn has_password(&self, key: &str, value: &str) -> bool {
         let settings = &self.settings;
         let current = match key.strip_prefix(&listener_prefix(&settings.name)) {
@@ -37,7 +39,7 @@ impl Tls {
         pairs.fold(lengths, |difference, (a, b)| black_box(difference | usize::from(a ^ b))) == 0
     }
 
-    /// Checks that the stores can replace those in use. Blocks.
+    /// Checks that the stores named in `dynamic` can replace the stores in use, without switching to them. Blocks.
     pub fn check_rotation(&self, dynamic: &BTreeMap<String, String>) -> Result<(), String> {
         let settings = self.settings.with_stores(dynamic);
         for key in [KEYSTORE_LOCATION, TRUSTSTORE_LOCATION] {
@@ -55,7 +57,8 @@ impl Tls {
         check_peers(&settings, &old, &new)
     }
 
-    /// Uses the stores for new connections. If they cannot be loaded, the file watcher keeps trying. Blocks.
+    /// Switches new connections to the stores named in `dynamic`. If they cannot be loaded, the
+    /// file watcher keeps retrying. Blocks.
     pub fn rotate(&self, dynamic: &BTreeMap<String, String>) {
         let settings = self.settings.with_stores(dynamic);
         let mut wanted = self.wanted.lock();
@@ -74,7 +77,8 @@ impl Tls {
     }
 }
 
-/// Other nodes still have stores like the old ones. A node that is cut off from them could not undo the change.
+/// Checks that the new stores are compatible with the old ones, which other nodes presumably still use. A node that
+/// is cut off from the other nodes could not undo the change.
 fn check_peers(settings: &Settings, old: &Context, new: &Context) -> Result<(), String> {
     if settings.usage == Usage::Accept {
         return Ok(());

@@ -16,10 +16,11 @@ use tokio_rustls::TlsStream;
 use super::failure::explain;
 use super::read_ahead::ReadAhead;
 
-/// Ciphertext that may wait for the socket. A message up to this size takes one system call.
+/// The maximum amount of ciphertext buffered for the socket. A message up to this size takes one system call.
 const WRITE_SIZE_MAX: usize = 256 << 10;
 
-/// The lock is held for one poll at a time.
+/// An established TLS connection, shared by its read and write halves. The lock is held for only
+/// one poll at a time.
 #[derive(Clone)]
 pub struct Session(Arc<Mutex<TlsStream<ReadAhead>>>);
 
@@ -74,7 +75,8 @@ impl Session {
     }
 }
 
-/// Many clients close without `close_notify`. Messages carry their length, so truncation is detected without it.
+/// Treats an end of stream without `close_notify` as a normal close, because many clients omit it. Messages
+/// carry their length, so truncation is still detected.
 fn read_outcome(read: io::Result<()>) -> io::Result<()> {
     match read {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),

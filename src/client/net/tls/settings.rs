@@ -55,7 +55,8 @@ const STORES: &[&str] = &[
     TRUSTSTORE_CERTIFICATES,
 ];
 
-/// Whether this setting shows that its author expects TLS.
+/// Returns true if this setting implies that TLS is intended: it configures a store or client
+/// authentication.
 pub fn asks_for_tls(key: &str, value: &str) -> bool {
     let authenticates = key == CLIENT_AUTH && !value.eq_ignore_ascii_case("none");
     !value.is_empty() && (authenticates || STORES.contains(&key))
@@ -66,21 +67,24 @@ pub fn asks_for_tls(key: &str, value: &str) -> bool {
 pub enum Usage {
     Accept,
     Dial,
-    /// A listener that this node serves, and dials on other nodes.
+    /// Both sides: a listener that this node serves and also connects to on other nodes.
     Both,
 }
 
-/// Holds secrets, so it has no `Debug`.
+/// The `ssl.*` settings of one listener or client. The type does not implement `Debug`, because it
+/// holds secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Settings {
     pub(super) name: String,
     pub(super) usage: Usage,
-    /// By key without prefix: the key as the operator wrote it, and its value.
+    /// Maps each key without its listener prefix to the key as the operator wrote it, and the
+    /// value.
     values: BTreeMap<&'static str, (String, String)>,
 }
 
 impl Settings {
-    /// `setting` returns the value of a key that is set.
+    /// Collects the settings of listener `name`, preferring keys with the listener's prefix.
+    /// `setting` returns the value of a key, if set.
     pub fn of_listener<'a>(
         name: &str,
         usage: Usage,
@@ -94,9 +98,10 @@ impl Settings {
         Self { name: name.to_owned(), usage, values: values.collect() }
     }
 
-    /// Refuses `ssl.*` keys that would not take effect.
+    /// Collects the `ssl.*` settings of a client, rejecting keys that would have no effect.
     pub fn of_client(properties: &BTreeMap<String, String>) -> Result<Self, String> {
-        /// These choose between equivalent implementations inside a JVM.
+        /// Keys that are accepted and ignored, because they only choose between equivalent
+        /// implementations inside a JVM.
         const JVM_ONLY: &[&str] = &[
             "ssl.keymanager.algorithm",
             "ssl.trustmanager.algorithm",
@@ -143,7 +148,7 @@ impl Settings {
         self.get(CLIENT_AUTH).is_some_and(|mode| mode.eq_ignore_ascii_case("required"))
     }
 
-    /// An empty value counts as unset.
+    /// Returns the value of `key`. An empty value counts as unset.
     pub(super) fn get(&self, key: &str) -> Option<&str> {
         self.values.get(key).map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
     }
@@ -153,12 +158,13 @@ impl Settings {
         items.filter(|item| !item.is_empty()).collect()
     }
 
-    /// The key as the operator wrote it.
+    /// Returns `key` as the operator wrote it, including any listener prefix.
     pub(super) fn key<'a>(&'a self, key: &'a str) -> &'a str {
         self.values.get(key).map_or(key, |(written, _)| written.as_str())
     }
 
-    /// An error about a key. Only paths are shown with it, because other values may be secret.
+    /// Formats an error message about `key`. The value is included only if it is a path, because
+    /// other values may be secret.
     pub(super) fn problem(&self, key: &str, reason: impl Display) -> String {
         match self.get(key).filter(|value| key.ends_with(".location") && !value.contains("-----")) {
             Some(path) => format!("{}={path}: {reason}", self.key(key)),
@@ -166,7 +172,8 @@ impl Settings {
         }
     }
 
-    /// The value as one of `choices`, ignoring case.
+    /// Returns the entry of `choices` that equals the value of `key`, ignoring case. Fails if the
+    /// key has any other value.
     pub(super) fn choice(
         &self,
         key: &str,
@@ -183,7 +190,7 @@ impl Settings {
         self.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// On unless the key is set to the empty string.
+    /// Returns true unless `ssl.endpoint.identification.algorithm` is set to the empty string.
     pub(super) fn verifies_host_names(&self) -> Result<bool, String> {
         let algorithm = self.choice(IDENTIFICATION, &["https"]);
         let algorithm =

@@ -1,6 +1,7 @@
 //! Public keys and signature algorithms, in certificates and handshakes.
 //!
-//! ring verifies what it can, because it is the fastest. RustCrypto verifies the rest.
+//! Signatures are verified with `ring` where it supports the algorithm, because it is fastest, and
+//! with RustCrypto otherwise.
 
 use p256::ecdsa::signature::hazmat::PrehashVerifier;
 use ring::signature::{self as fast, UnparsedPublicKey, VerificationAlgorithm};
@@ -15,7 +16,7 @@ use super::refusal::Refusal;
 
 pub(super) const KEY_TYPES: &str = "RSA (2048 to 8192 bits), P-256, P-384, P-521, Ed25519 or Ed448";
 const RSA_BITS_MIN: usize = 2048;
-/// Of a peer or a CA. Java has the same limit.
+/// The largest RSA key accepted from a peer or a CA. Java has the same limit.
 const RSA_BITS_MAX: usize = 16_384;
 const RING_RSA_BITS_MAX: usize = 8192;
 
@@ -70,7 +71,7 @@ impl Hash {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Algorithm {
     Pkcs1(Hash),
-    /// With the length of the salt.
+    /// RSA-PSS, with the hash and the salt length in bytes.
     Pss(Hash, usize),
     Ecdsa(Hash),
     Ed25519,
@@ -89,7 +90,8 @@ pub(super) enum Kind {
     Ed448,
 }
 
-/// The signatures of handshakes, best first, with the key that each needs in TLS 1.3.
+/// The handshake signature schemes in order of preference, each with its algorithm and the key type
+/// that it requires in TLS 1.3.
 pub(super) const SCHEMES: &[(SignatureScheme, Algorithm, Kind)] = &[
     (SignatureScheme::ECDSA_NISTP384_SHA384, Algorithm::Ecdsa(Hash::Sha384), Kind::P384),
     (SignatureScheme::ECDSA_NISTP256_SHA256, Algorithm::Ecdsa(Hash::Sha256), Kind::P256),
@@ -157,13 +159,13 @@ fn pss_parameters<'a>(identifier: &AlgorithmIdentifier<'a>) -> Option<RsaSsaPssP
 
 pub(super) struct PublicKey<'a> {
     pub(super) kind: Kind,
-    /// The only hash that an RSA-PSS key may sign with.
+    /// The hash that an RSA-PSS key is restricted to, if any.
     pub(super) hash: Option<Hash>,
     bytes: &'a [u8],
 }
 
 impl<'a> PublicKey<'a> {
-    /// Refuses weak and unknown keys.
+    /// Extracts the certificate's public key, rejecting weak keys and unsupported key types.
     pub(super) fn of(certificate: &'a X509Certificate<'_>) -> Result<Self, Refusal> {
         let info = certificate.public_key();
         let refuse = |what: String| {
@@ -197,7 +199,8 @@ impl<'a> PublicKey<'a> {
         }
     }
 
-    /// In whole bytes, because some generators fall one bit short. Zero for a malformed RSA key.
+    /// Returns the RSA modulus size in bits, rounded up to whole bytes because some generators fall
+    /// one bit short. Zero for a malformed RSA key, and `None` for other key types.
     fn rsa_bits(&self) -> Option<usize> {
         let size = || self.rsa_number(0).map_or(0, |modulus| 8 * modulus.len());
         matches!(self.kind, Kind::Rsa | Kind::RsaPss).then(size)
@@ -208,7 +211,8 @@ impl<'a> PublicKey<'a> {
         Some(bytes.into_iter().skip_while(|byte| *byte == 0).collect())
     }
 
-    /// False also if the algorithm is for another kind of key.
+    /// Returns true if `signature` is valid for `message`. Returns false if `algorithm` is for
+    /// another type of key.
     pub(super) fn verifies(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
         match self.in_ring(algorithm) {
             Some(it) => UnparsedPublicKey::new(it, self.bytes).verify(message, signature).is_ok(),

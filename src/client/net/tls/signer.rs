@@ -1,7 +1,7 @@
 //! Signs handshakes with the private key of a key store.
 //!
-//! ring signs where it can load the key. It has no P-521 and no Ed448, takes only some sizes and exponents of RSA, and
-//! needs an EC key's public point, which Java leaves out. RustCrypto signs with those keys.
+//! `ring` signs if it can load the key. It lacks P-521 and Ed448, accepts only some RSA sizes and exponents, and needs
+//! an EC key's public point, which Java omits. RustCrypto signs with the keys that `ring` cannot load.
 
 use std::fmt;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ enum Secret {
 }
 
 impl Key {
-    /// `None` unless `der` is the private half of `public`.
+    /// Loads the private key `der`. Returns `None` unless it matches the public key `public`.
     pub(super) fn load(der: &PrivateKeyDer<'_>, public: &PublicKey<'_>) -> Option<Self> {
         const PROBE: &[u8] = b"Do these keys belong together?";
         let secret = Arc::new(Secret::load(der, public.kind)?);
@@ -43,7 +43,7 @@ impl Key {
         public.verifies(algorithm, PROBE, &key.secret.sign(algorithm, PROBE)?).then_some(key)
     }
 
-    /// rustls leaves the signatures of RSA-PSS keys out of TLS 1.2.
+    /// Returns true for an RSA-PSS key, whose signature schemes rustls does not offer in TLS 1.2.
     pub(super) fn needs_tls13(&self) -> bool {
         self.kind == Kind::RsaPss
     }

@@ -1,6 +1,8 @@
-//! Verifies servers under the system's CA bundle with webpki, because public CAs rely on limits that Java ignores.
+//! Verifies server certificates against the system's CA bundle. It uses webpki, because public CAs rely on
+//! constraints that Java's rules ignore.
 //!
-//! webpki knows a root only by its name, key and name constraints, so its other limits are checked here.
+//! webpki considers only the name, key and name constraints of a root, so this module checks the
+//! root's other constraints.
 
 use tokio_rustls::rustls::Error;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
@@ -15,12 +17,12 @@ use super::stores::Certificates;
 #[derive(Debug)]
 pub(super) struct SystemRoots {
     anchors: Vec<TrustAnchor<'static>>,
-    /// In the order of `anchors`.
+    /// The root certificates, in the same order as `anchors`.
     pub(super) certificates: Certificates,
 }
 
 impl SystemRoots {
-    /// Skips certificates that cannot be read.
+    /// Builds the trust anchors from a CA bundle, skipping certificates that cannot be parsed.
     pub(super) fn new(bundle: Certificates) -> Self {
         let anchored = |der: CertificateDer<'static>| {
             parse(&der).ok()?;
@@ -87,7 +89,7 @@ pub(super) fn verify_name(
     EndEntityCert::try_from(leaf)?.verify_is_valid_for_subject_name(name)
 }
 
-/// For a certificate that only webpki refuses.
+/// Builds the error for a certificate that passes Java's rules but is rejected by webpki.
 pub(super) fn refusal(leaf: &CertificateDer<'_>, error: &webpki::Error) -> Error {
     let cause = match error {
         webpki::Error::InvalidCertValidity => "its root CA has expired or is not valid yet",

@@ -1,4 +1,5 @@
-//! Limits in certificates that the system's CA bundle enforces, and those that every trust store does.
+//! Tests which certificate constraints are enforced only with the system's CA bundle, and which
+//! with every trust store.
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, ExtendedKeyUsagePurpose,
@@ -12,10 +13,12 @@ use super::authority_test::{Authority, request};
 use super::verifier::Verifier;
 use super::{failure, fuzz};
 
-/// Of the root, the intermediate CA and the server.
+/// Modifies the certificate parameters of the root CA, the intermediate CA and the server, in that
+/// order.
 type Change = fn(&mut [CertificateParams; 3]);
 
-/// Whether a configured trust store accepts the chain, and the verdict under the system's bundle.
+/// Builds a chain with `change` applied. Returns whether a configured trust store accepts it, and the
+/// result with the system CA bundle's rules.
 fn verdicts(change: Change) -> (bool, Result<(), String>) {
     let mut all = [request("root", &[]), request("ca", &[]), request("a.test", &["a.test"])];
     for ca in &mut all[..2] {

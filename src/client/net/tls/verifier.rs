@@ -15,13 +15,15 @@ use super::signature::{Algorithm, PublicKey, SCHEMES};
 use super::stores::Certificates;
 use super::system::{self, SystemRoots};
 
-/// Java clients refuse handshake messages over 32 KiB, so a longer list of issuers is not sent.
+/// The maximum total size of the CA names sent in a certificate request. A longer list is omitted,
+/// because Java clients reject handshake messages over 32 KiB.
 const ISSUER_HINTS_SIZE_MAX: usize = 16 << 10;
 
 #[derive(Debug)]
 pub(super) struct Verifier {
     pub(super) trusted: TrustStore,
-    /// If set, it judges the chains of servers, and `trusted` only explains a refusal.
+    /// The roots of the system's CA bundle. If set, they verify server chains, and `trusted` is
+    /// used only to explain a rejection.
     system: Option<SystemRoots>,
     issuer_hints: Vec<DistinguishedName>,
     pub(super) verifies_host_names: bool,
@@ -50,7 +52,7 @@ impl Verifier {
         Ok(Self { system: Some(roots), ..verifier })
     }
 
-    /// Everything about a server's certificate except its name.
+    /// Verifies a server's certificate chain. Does not check the host name.
     pub(super) fn verify_server_chain(
         &self,
         leaf: &CertificateDer<'_>,
@@ -78,7 +80,8 @@ impl Verifier {
     }
 }
 
-/// Whether the peer holds the key of its certificate.
+/// Verifies the handshake signature, which proves that the peer holds the private key of its
+/// certificate.
 fn verify_handshake(
     message: &[u8],
     der: &CertificateDer<'_>,

@@ -11,7 +11,8 @@ use crate::net::tls::certificate::{Name, alternative_names, common_name, describ
 use crate::net::tls::host::matches_label;
 use crate::net::tls::refusal::{Refusal, printable, quoted};
 
-/// `path` starts with the trusted certificate. Unlike in Java, the constraints of that one count too.
+/// Checks each certificate in `path` against the name constraints of the CAs above it. `path` starts with the
+/// trusted certificate, whose constraints also apply, unlike in Java.
 pub(super) fn check(path: &[&Link<'_>]) -> Result<(), Refusal> {
     for (depth, link) in path.iter().enumerate().skip(1) {
         let (certificate, is_leaf) = (&link.certificate, depth == path.len() - 1);
@@ -78,7 +79,8 @@ fn applies(base: &GeneralName<'_>, name: &GeneralName<'_>) -> bool {
     }
 }
 
-/// A wildcard is within an exclusion if any host that it stands for is.
+/// Returns whether `name` lies in the constraint subtree `base`, or `None` if they cannot be compared. A wildcard
+/// name lies in an excluded subtree if any host that it matches does.
 fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>, is_exclusion: bool) -> Option<bool> {
     Some(match (name, base) {
         (GeneralName::DNSName(name), GeneralName::DNSName(base)) => {
@@ -113,7 +115,7 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>, is_exclusion: bool)
     })
 }
 
-/// `base` is one host, or with a leading dot all hosts below a domain.
+/// Returns true if `host` matches `base`, which is one exact host or, with a leading dot, all hosts under a domain.
 fn is_on_host(host: &str, base: &str) -> bool {
     let (host, base) = (host.to_ascii_lowercase(), base.to_ascii_lowercase());
     if base.is_empty() || base.starts_with('.') { host.ends_with(&base) } else { host == base }

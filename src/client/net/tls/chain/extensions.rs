@@ -1,4 +1,4 @@
-//! What a certificate's extensions allow it to be: an issuer, a server or a client.
+//! Checks whether a certificate's extensions allow its use as an issuer, a server or a client.
 
 use tokio_rustls::rustls::CertificateError;
 use x509_parser::prelude::{ParsedExtension, X509Certificate, X509Version};
@@ -6,12 +6,12 @@ use x509_parser::prelude::{ParsedExtension, X509Certificate, X509Version};
 use super::Link;
 use crate::net::tls::refusal::Refusal;
 
-/// Key usage, alternative names, basic and name constraints, policies with their mappings and constraints, extended key
-/// usage, and the inhibition of `anyPolicy`.
+/// The enforced extensions, as OID suffixes after `2.5.29.`: key usage, alternative names, basic and name constraints,
+/// policies with their mappings and constraints, extended key usage, and inhibit `anyPolicy`.
 const ENFORCED: &[&str] = &["15", "17", "19", "30", "32", "33", "36", "37", "54"];
-/// Revocation is not checked.
+/// The OID of the CRL distribution points extension. It is accepted even if critical, but revocation is not checked.
 const CRL_DISTRIBUTION_POINTS: &str = "2.5.29.31";
-/// Microsoft's and Netscape's "server gated cryptography", which Java takes for `serverAuth`.
+/// The OIDs of Microsoft's and Netscape's "server gated cryptography" key usages, which Java treats as `serverAuth`.
 const GATED_SERVER: &[&str] = &["1.3.6.1.4.1.311.10.3.3", "2.16.840.1.113730.4.1"];
 const NETSCAPE_TYPE: &str = "2.16.840.1.113730.1.1";
 
@@ -21,7 +21,8 @@ pub(in crate::net::tls) enum Role {
     Client,
 }
 
-/// After this check, an enforced extension that cannot be read is one that is absent.
+/// Rejects a certificate with a malformed or repeated enforced extension, or with an unsupported critical extension.
+/// Later checks may therefore treat an unreadable enforced extension as absent.
 pub(super) fn check_understood(certificate: &X509Certificate<'_>) -> Result<(), Refusal> {
     for extension in certificate.extensions() {
         let oid = extension.oid.to_id_string();
@@ -44,7 +45,8 @@ pub(super) fn check_understood(certificate: &X509Certificate<'_>) -> Result<(), 
     Ok(())
 }
 
-/// `path` starts with the trusted certificate. As in Java, that may have version 1, and its path length does not count.
+/// Checks that every issuer in `path` is a CA within its path length limit. `path` starts with the trusted certificate,
+/// which, as in Java, may be X.509 version 1 and whose path length limit is ignored.
 pub(super) fn check_issuers(path: &[&Link<'_>]) -> Result<(), Refusal> {
     let issuers = &path[..path.len() - 1];
     for (depth, Link { certificate, .. }) in issuers.iter().enumerate() {
@@ -75,7 +77,8 @@ pub(in crate::net::tls) fn check_issuer(
     Err(Refusal::of(certificate, reason))
 }
 
-/// As in Java, the extended key usage of issuers does not count.
+/// Checks that the leaf certificate may be used in `role`. As in Java, the extended key usage of
+/// its issuers is ignored.
 pub(super) fn check_role(leaf: &X509Certificate<'_>, role: Role) -> Result<(), Refusal> {
     if leaf.is_ca() && matches!(leaf.key_usage(), Ok(Some(it)) if !it.value.digital_signature()) {
         let reason = "is a CA's, and its key usage lacks digitalSignature; use one that it issues";

@@ -1,7 +1,8 @@
-//! Finds a path from a certificate to the trust store, and validates it (RFC 5280, section 6) with Java's verdicts.
+//! Builds a certification path from a certificate to the trust store and validates it (RFC 5280, section 6), accepting
+//! and rejecting the same chains as Java.
 //!
-//! The peer's other certificates are candidates in any order. A path is first found by names alone, and its signatures are
-//! checked from the trust store downwards, so that no key is used before a trusted key has vouched for it.
+//! The peer may send its intermediate certificates in any order. A path is first found by names alone. Its signatures
+//! are then checked from the trust store downwards, so that no key is used before a trusted key has vouched for it.
 
 mod constraints;
 mod extensions;
@@ -18,16 +19,17 @@ use super::refusal::{Refusal, quoted};
 use super::signature::{Algorithm, PublicKey};
 use super::stores::Certificates;
 
-/// Certificates in a path, without the trusted one.
+/// The maximum number of certificates in a path, excluding the trusted certificate.
 const LENGTH_MAX: usize = 10;
-/// These bound the work for one chain, in which many certificates may have the same name.
+/// The maximum number of search steps for one chain. With `SIGNATURES_MAX`, it bounds the work when
+/// many certificates have the same name.
 const STEPS_MAX: usize = 1000;
 const SIGNATURES_MAX: usize = 100;
 
 #[derive(Debug)]
 pub(super) struct TrustStore(Vec<(Name, CertificateDer<'static>)>);
 
-/// A certificate, with its names in the form in which they are compared.
+/// A parsed certificate with its subject and issuer names normalised for comparison.
 struct Link<'a> {
     certificate: X509Certificate<'a>,
     subject: Name,
@@ -57,7 +59,7 @@ impl TrustStore {
         parsed.map(|it| it.subject().as_raw().to_vec().into()).collect()
     }
 
-    /// Everything about a certificate except its host name.
+    /// Verifies a certificate and its chain against the trust store. Does not check the host name.
     pub(super) fn verify(
         &self,
         der: &CertificateDer<'_>,
@@ -87,7 +89,7 @@ impl TrustStore {
         Err(search.failure.unwrap_or_else(|| untrusted(&leaf, search.top)).into())
     }
 
-    /// All certificates that may be on a path above `der`.
+    /// Returns the presented and trusted certificates that could be issuers on a path from the certificate `der`.
     pub(super) fn above<'a>(
         &'a self,
         der: &[u8],
@@ -97,7 +99,8 @@ impl TrustStore {
         Ok(presented.into_iter().chain(anchors).map(|it| it.certificate).collect())
     }
 
-    /// Start and end, in Unix seconds, of the trusted issuer of this chain that lasts longest.
+    /// Returns the validity period, in Unix seconds, of the chain's trusted issuer. If several
+    /// match, uses the one that expires last.
     pub(super) fn anchor_validity(&self, chain: &[CertificateDer<'_>]) -> Option<(i64, i64)> {
         let (leaf, issuers) = chain.split_first()?;
         let (_, anchors) = self.candidates(&Link::parse(leaf).ok()?, issuers);
@@ -107,7 +110,8 @@ impl TrustStore {
             .max_by_key(|it| it.1)
     }
 
-    /// The peer's issuers, and the trusted certificates that are named as an issuer.
+    /// Returns the candidates for a path: the intermediate certificates that the peer sent, and the trusted
+    /// certificates that the leaf or an intermediate names as its issuer.
     fn candidates<'a>(
         &'a self,
         leaf: &Link<'_>,
@@ -128,14 +132,15 @@ struct Search<'a> {
     now: UnixTime,
     steps: usize,
     signatures: usize,
-    /// Of the first path that failed for another reason than a wrong signature.
+    /// The error of the first candidate path that failed for a reason other than a wrong signature.
     failure: Option<Refusal>,
-    /// The certificate that was last found to lack a trusted issuer.
+    /// The certificate most recently found to lack a trusted issuer, whose issuer is named in the error message.
     top: &'a Link<'a>,
 }
 
 impl<'a> Search<'a> {
-    /// Whether `path`, which starts with the leaf, can be completed to a valid one.
+    /// Returns true if `path`, which starts with the leaf, can be extended to a valid path that
+    /// ends at a trusted certificate.
     fn extend(&mut self, path: &mut Vec<&'a Link<'a>>) -> bool {
         let last = path[path.len() - 1];
         self.top = last;
@@ -169,7 +174,8 @@ impl<'a> Search<'a> {
         false
     }
 
-    /// `path` starts with the trusted certificate. False if a signature is wrong.
+    /// Validates a complete `path`, which starts with the trusted certificate. Returns `Ok(false)` if a signature is
+    /// wrong, and an error for any other defect.
     fn is_valid(&mut self, path: &[&'a Link<'a>]) -> Result<bool, Refusal> {
         for pair in path.windows(2) {
             self.signatures += 1;
@@ -182,7 +188,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Everything but the signatures. `path` starts with the trusted certificate.
+/// Runs all path validation checks except the signature checks. `path` starts with the trusted certificate.
 fn check_path(path: &[&Link<'_>], now: UnixTime) -> Result<(), Refusal> {
     for link in &path[1..] {
         check_dates(&link.certificate, now)?;
@@ -193,7 +199,8 @@ fn check_path(path: &[&Link<'_>], now: UnixTime) -> Result<(), Refusal> {
     policies::check(&path[1..])
 }
 
-/// Runs the checks that come after the signatures, which a fuzzer cannot make. `chain` starts with the leaf.
+/// Fuzz target for the checks that follow signature verification, which fuzzed input could never
+/// pass. `chain` starts with the leaf.
 #[cfg(any(test, feature = "testing", fuzzing))]
 pub(super) fn fuzz(chain: &[CertificateDer<'_>], now: UnixTime) {
     let links = chain.iter().take(LENGTH_MAX + 1).rev().filter_map(|der| Link::parse(der).ok());

@@ -1,6 +1,7 @@
 //! Certificate policies (RFC 5280, section 6.1). Any policy is acceptable, so they matter only where a CA requires one.
 //!
-//! The RFC's tree is reduced to its deepest level: the policies that the next certificate may continue.
+//! The RFC's valid policy tree is reduced to its deepest level: the set of policies that are valid
+//! for the next certificate.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ const ANY_POLICY: &[u8] = &[0x55, 29, 32, 0];
 
 type Policies<'a> = BTreeSet<&'a [u8]>;
 
-/// `path` starts below the trusted certificate.
+/// Checks the certificate policies along `path`, which starts with the certificate directly below the trusted one.
 pub(super) fn check(path: &[&Link<'_>]) -> Result<(), Refusal> {
     let mut valid = Policies::from([ANY_POLICY]);
     // How many more certificates may lack a policy, map policies, and use `anyPolicy`.
@@ -45,7 +46,7 @@ pub(super) fn check(path: &[&Link<'_>]) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Those of the policies in `valid` that `certificate` has too.
+/// Returns the policies in `valid` that `certificate` also asserts.
 fn continued<'a>(
     certificate: &'a X509Certificate<'_>,
     valid: &Policies<'a>,
@@ -72,7 +73,7 @@ fn continued<'a>(
     Ok(next)
 }
 
-/// `valid` under the names that certificates below `certificate` use.
+/// Applies the policy mappings of `certificate` to `valid`, giving the policy ids that the certificates below it use.
 fn mapped<'a>(
     certificate: &'a X509Certificate<'_>,
     valid: &Policies<'a>,

@@ -12,28 +12,29 @@ use sha1::Sha1;
 
 use crate::net::tls::asn1::Value;
 
-/// As in Java.
+/// The maximum iteration count of a key derivation, the same as in Java.
 const ITERATIONS_MAX: u32 = 5_000_000;
-/// The product of scrypt's parameters that takes 1 GiB.
+/// The maximum product of scrypt's cost and block size parameters, which corresponds to 1 GiB of memory.
 const SCRYPT_COST_MAX: u64 = 1 << 23;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Failure {
     Malformed,
     WrongPassword,
-    /// With the algorithm's name.
+    /// The algorithm or parameter described by the text is not supported.
     Unsupported(String),
 }
 
 #[derive(Clone)]
 pub(super) struct Password<'a> {
     text: &'a str,
-    /// As the key derivation of PKCS#12 takes it.
+    /// The password in UTF-16BE, as the PKCS#12 key derivation requires.
     pub(super) wide: Vec<u8>,
 }
 
 impl<'a> Password<'a> {
-    /// Writers differ in whether an empty password has a terminator.
+    /// Returns the encodings of the password to try. An empty password has two, because tools differ in whether
+    /// they add a null terminator.
     pub(super) fn forms(text: &'a str) -> Vec<Self> {
         let mut forms = vec![Self { text, wide: [utf16(text), vec![0, 0]].concat() }];
         forms.extend(text.is_empty().then(|| Self { text, wide: Vec::new() }));
@@ -45,14 +46,15 @@ pub(super) fn utf16(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-/// From `EncryptedPrivateKeyInfo` (RFC 5958) to PKCS#8.
+/// Decrypts an `EncryptedPrivateKeyInfo` (RFC 5958) into a PKCS#8 key.
 pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<Vec<u8>, Failure> {
     let parts = Value::parse(encrypted).and_then(|it| Some((it.item(0)?, it.item(1)?.octets()?)));
     let (algorithm, data) = parts.ok_or(Failure::Malformed)?;
     decrypt(&algorithm, &data, password)
 }
 
-/// The plain text must be one ASN.1 sequence, which shows a wrong password also where there is no padding.
+/// Decrypts `data` with the password `text`. The plaintext must be one ASN.1 sequence, which detects a wrong
+/// password even for ciphers without padding.
 pub(super) fn decrypt(algorithm: &Value<'_>, data: &[u8], text: &str) -> Result<Vec<u8>, Failure> {
     let oid = algorithm.item(0).and_then(|it| it.oid());
     let (oid, parameters) = oid.zip(algorithm.item(1)).ok_or(Failure::Malformed)?;

@@ -1,4 +1,5 @@
-//! Turns a client's store files into inline PEM, for settings that travel to another machine.
+//! Converts a client's key and trust store files into inline PEM, for settings that are sent to
+//! another machine.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,8 @@ use crate::net::tls::settings::{
     KEY_PASSWORD, KEYSTORE_CHAIN, KEYSTORE_KEY, Settings, TRUSTSTORE_CERTIFICATES,
 };
 
-/// Replaces the store settings of `properties`. The key is no longer encrypted afterwards.
+/// Replaces the key and trust store settings in `properties` with inline PEM. The resulting private
+/// key is unencrypted.
 pub fn inline_stores(properties: &mut BTreeMap<String, String>) -> Result<(), String> {
     let settings = Settings::of_client(properties)?;
     let (entry, trusted) = (key_entry(&settings)?, trusted(&settings)?);

@@ -16,7 +16,7 @@ const JCEKS_MAGIC: u32 = 0xcece_cece;
 const SECRET_KEY_TAG: u32 = 3;
 const JKS_CIPHER: &str = "1.3.6.1.4.1.42.2.17.1.1";
 
-/// The name of the format, if it is one of the two.
+/// Returns "JKS" or "JCEKS" according to the file's magic number, or `None` for any other format.
 pub(super) fn format(mut bytes: &[u8]) -> Option<&'static str> {
     match bytes.try_get_u32().ok()? {
         MAGIC => Some("JKS"),
@@ -50,7 +50,8 @@ pub(super) fn key_entry(bytes: &[u8], settings: &Settings) -> Result<KeyEntry, S
     Ok(KeyEntry { key: PrivateKeyDer::Pkcs8(key.into()), chain })
 }
 
-/// Without a password the digest is not checked, as in Java.
+/// Decodes the store's entries and verifies its integrity digest. As in Java, the digest is not
+/// checked if no password is set.
 fn entries(bytes: &[u8], settings: &Settings, password_key: &str) -> Result<Vec<Entry>, String> {
     let mut rest = bytes;
     let entries = decode(&mut rest).ok_or("the store is truncated or damaged")?;
@@ -63,7 +64,8 @@ fn entries(bytes: &[u8], settings: &Settings, password_key: &str) -> Result<Vec<
     Ok(entries)
 }
 
-/// Not the decoder of `jks`: that needs an ASCII password, and allocates by lengths that it has not checked.
+/// Decodes the entries of a JKS or JCEKS store. The `jks` crate's decoder is not used, because it needs an
+/// ASCII password and allocates memory from unchecked lengths.
 fn decode(rest: &mut &[u8]) -> Option<Vec<Entry>> {
     let skip_text = |rest: &mut &[u8]| {
         let size = usize::from(rest.try_get_u16().ok()?);
@@ -98,7 +100,8 @@ fn decode(rest: &mut &[u8]) -> Option<Vec<Entry>> {
     Some(entries)
 }
 
-/// A secret key is a serialized Java object without a length. It ends with the name of its cipher, twice.
+/// Skips a secret key entry. The entry is a serialized Java object without a length, so its end is found by
+/// the cipher name, which it ends with twice.
 fn skip_secret_key(rest: &mut &[u8]) -> Option<()> {
     const NAME: &[u8] = b"t\x00\x16PBEWithMD5AndTripleDES";
     const REFERENCE_SIZE: usize = 5;

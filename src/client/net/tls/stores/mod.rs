@@ -37,7 +37,8 @@ enum Store {
     Java(Vec<u8>),
 }
 
-/// `None` if no key store is configured.
+/// Loads the private key and certificate chain from the key store. `None` if no key store is
+/// configured.
 pub(super) fn key_entry(settings: &Settings) -> Result<Option<KeyEntry>, String> {
     let from_pem = |(key, key_source): (&str, &str), (chain, chain_source): (&str, &str)| {
         let key = pem::private_key(key, settings.get(KEY_PASSWORD), settings.key(KEY_PASSWORD));
@@ -69,7 +70,7 @@ pub(super) fn key_entry(settings: &Settings) -> Result<Option<KeyEntry>, String>
     entry.map(Some).map_err(|reason| settings.problem(KEYSTORE_LOCATION, reason))
 }
 
-/// `None` if no trust store is configured.
+/// Loads the certificates of the trust store. `None` if no trust store is configured.
 pub(super) fn trusted(settings: &Settings) -> Result<Option<Certificates>, String> {
     let found =
         match open(settings, TRUSTSTORE_LOCATION, TRUSTSTORE_TYPE, &[TRUSTSTORE_CERTIFICATES])? {
@@ -101,7 +102,8 @@ pub(super) fn trust_source(settings: &Settings) -> &'static str {
     settings.get(TRUSTSTORE_CERTIFICATES).map_or(TRUSTSTORE_LOCATION, |_| TRUSTSTORE_CERTIFICATES)
 }
 
-/// Hashes of the store files; `None` for one that is not set or not readable.
+/// The hashes of the key store file and the trust store file. `None` for a file that is not
+/// configured or not readable.
 pub(super) type Fingerprint = [Option<u64>; 2];
 
 pub(super) fn fingerprint(settings: &Settings) -> Fingerprint {
@@ -115,7 +117,8 @@ fn read(path: &str) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Reads the file that `location` names. As in Java, a binary type also reads the other binary formats.
+/// Reads the store file named by the setting `location` and detects its format. As in Java, any
+/// declared binary type accepts all binary formats.
 fn open(
     settings: &Settings,
     location: &str,
@@ -163,7 +166,7 @@ fn wrong_key_password(settings: &Settings) -> String {
     format!("cannot decrypt the key; check {}", settings.key(KEY_PASSWORD))
 }
 
-/// Reads `bytes` as each binary format.
+/// Fuzz target: parses `bytes` as each binary store format.
 #[cfg(any(test, feature = "testing", fuzzing))]
 pub(super) fn fuzz(bytes: &[u8], settings: &Settings) {
     let _ = pkcs12::trusted(bytes, settings);

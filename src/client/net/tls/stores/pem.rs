@@ -27,7 +27,8 @@ pub(in crate::net::tls) fn certificates(
     Ok(found)
 }
 
-/// `password_key` names the setting that `password` is from.
+/// Extracts the single private key in `text`, decrypting it if necessary. `password_key` is the name of
+/// the password setting, for error messages.
 pub(in crate::net::tls) fn private_key(
     text: &str,
     password: Option<&str>,
@@ -56,7 +57,7 @@ pub(in crate::net::tls) fn private_key(
     }
 }
 
-/// The label and body of each block.
+/// Splits PEM text into the label and body of each block.
 fn blocks(text: &str) -> Result<Vec<(&str, &str)>, String> {
     let blocks = text.split(BEGIN).skip(1).map(|block| {
         let (label, rest) = block.split_once("-----")?;

@@ -30,7 +30,7 @@ struct Bag {
     is_trusted: bool,
 }
 
-/// The key whose name sorts first, with the certificates of its chain.
+/// Loads the private key whose alias sorts first, with its certificate chain.
 pub(super) fn key_entry(bytes: &[u8], settings: &Settings) -> Result<KeyEntry, String> {
     let explain = |failure| explain(failure, settings, KEYSTORE_PASSWORD);
     let password = settings.get(KEYSTORE_PASSWORD).unwrap_or_default();
@@ -59,8 +59,8 @@ pub(super) fn key_entry(bytes: &[u8], settings: &Settings) -> Result<KeyEntry, S
     Ok(KeyEntry { key: PrivateKeyDer::Pkcs8(key.into()), chain })
 }
 
-/// As in Java, a key entry contributes its own certificate but not its issuers, and without a password the MAC is not
-/// checked.
+/// Loads the trusted certificates of a PKCS#12 store. As in Java, a key entry contributes its own certificate but not
+/// its issuers, and the MAC is not checked if no password is set.
 pub(super) fn trusted(bytes: &[u8], settings: &Settings) -> Result<Certificates, String> {
     let password = settings.get(TRUSTSTORE_PASSWORD);
     let bags = read(bytes, password.unwrap_or_default(), password.is_some())
@@ -103,7 +103,8 @@ fn certificate_of<'a>(key: &Bag, bags: &'a [Bag]) -> Option<&'a Bag> {
     by_id.or_else(|| certificates(bags).find(|it| key.name.is_some() && it.name == key.name))
 }
 
-/// Of several CAs with an issuer's name, the one that signed comes first. A trusted root is no part of the chain.
+/// Builds the certificate chain of `leaf` from `bags`. If several CAs have the issuer's name, the one whose signature
+/// verifies is preferred. A trusted root is left out of the chain.
 fn chain_of(leaf: &Bag, bags: &[Bag]) -> Certificates {
     let mut chain = vec![to_der(leaf)];
     while let Some(issuer) = issuer_of(&chain[chain.len() - 1], bags).map(to_der)
@@ -175,7 +176,7 @@ fn check_mac(mac: &Value<'_>, content: &[u8], password: &str) -> Result<(), Fail
     Err(Failure::WrongPassword)
 }
 
-/// The encoded list of bags in one safe.
+/// Returns the encoded list of bags in one PKCS#12 safe (a content container), decrypting it if necessary.
 fn open(safe: &Value<'_>, password: &str) -> Result<Vec<u8>, Failure> {
     let kind = safe.item(0).and_then(|it| it.oid());
     let (kind, content) = kind.zip(safe.explicit(0)).ok_or(Failure::Malformed)?;
