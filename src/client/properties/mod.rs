@@ -61,7 +61,8 @@ pub fn read_file(path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Entry>, 
     Ok(entries.collect())
 }
 
-/// The first release did not read escapes, so a node may have its data under such a name.
+/// Returns true if `line` sets a data directory to an existing path with a literal backslash. The first
+/// release did not interpret escapes, so a node may have its data under such a path.
 fn names_directory_with_backslash(line: &str) -> bool {
     let exists = |path: &str| path.contains('\\') && Path::new(path).is_dir();
     line.split_once('=').is_some_and(|(key, value)| match key.trim() {
@@ -71,7 +72,8 @@ fn names_directory_with_backslash(line: &str) -> bool {
     })
 }
 
-/// Any properties file, such as a client's, with trimmed values and config providers resolved.
+/// Reads a properties file, such as a client's, trimming the values and resolving config provider
+/// placeholders.
 pub fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, String> {
     let entries = read_file(path, &mut Vec::new())?;
     let providers = Providers::declared_in(&entries);

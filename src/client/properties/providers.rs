@@ -1,6 +1,6 @@
 //! Kafka's built-in config providers (KIP-421): `${NAME:[PATH:]KEY}` from a variable, a file or a directory.
 //!
-//! Kafka keeps a placeholder that a provider cannot resolve as the value. Here that is an error.
+//! A placeholder that its provider cannot resolve is an error, whereas Kafka keeps the placeholder as the value.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -94,7 +94,8 @@ impl<'a> Providers<'a> {
     }
 }
 
-/// Whether `value` refers to the provider with a missing `$` or brace. That text would become the value, or the password.
+/// Returns true if `value` has a placeholder for `provider` with a missing `$` or brace. Such text would otherwise be
+/// used literally, possibly as a password.
 fn is_mistyped(value: &str, provider: &str) -> bool {
     value.match_indices(&format!("{provider}:")).any(|(at, _)| {
         let (before, after) = value.split_at(at);

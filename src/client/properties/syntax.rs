@@ -1,4 +1,4 @@
-//! Java properties files, and the places where the `java-properties` crate differs from Java.
+//! Parses Java properties files, correcting the cases in which the `java-properties` crate differs from Java.
 
 use encoding_rs::UTF_8;
 use java_properties::{LineContent, PropertiesIter};
@@ -8,17 +8,18 @@ use regex::{Captures, Regex};
 pub struct Property {
     pub key: String,
     pub value: String,
-    /// The line where it starts, from 1.
+    /// The 1-based number of the line on which the property starts.
     pub(super) line: usize,
 }
 
-/// The lines of a text, without indentation. Concatenated files have byte order marks at the start of a line.
+/// Splits `text` into lines, removing indentation and the byte order marks that concatenated files leave at
+/// the start of a line.
 pub(super) fn lines(text: &str) -> impl Iterator<Item = &str> {
     let lines = text.lines().flat_map(|line| line.split('\r'));
     lines.map(|line| line.trim_start_matches(|c: char| c.is_whitespace() || c == '\u{feff}'))
 }
 
-/// The properties in order, repeated keys included.
+/// Parses `text` and returns its properties in order, including repeated keys.
 pub fn parse(text: &str) -> Result<Vec<Property>, String> {
     let lines: Vec<&str> = lines(text).collect();
     // Without a final line ending, the crate drops a last line that ends in a backslash.
@@ -46,7 +47,8 @@ pub fn parse(text: &str) -> Result<Vec<Property>, String> {
     Ok(properties)
 }
 
-/// Java writes a character beyond U+FFFF as two escapes, which the crate refuses.
+/// Replaces each surrogate pair of `\u` escapes with its character. Java writes characters beyond U+FFFF this
+/// way, and the `java-properties` crate rejects them.
 fn join_surrogates(text: String) -> String {
     if !text.contains("\\u") {
         return text;
@@ -69,7 +71,8 @@ mod tests {
 
     use super::*;
 
-    /// Each line holds a text and what `java.util.Properties.load` read from it; null is an exception.
+    /// Each fixture line holds a text and what `java.util.Properties.load` read from it; null means
+    /// that Java threw an exception.
     #[test]
     fn texts_are_read_as_java_reads_them() {
         let path =
