@@ -1,4 +1,4 @@
-//! Whether the initial users of a node's settings have reached the metadata.
+//! Tracks whether the initial users from a node's settings have been stored in the cluster metadata.
 
 use std::sync::Arc;
 
@@ -15,7 +15,8 @@ impl InitialUsers {
         self.0.iter().filter(|user| !user.is_applied(image)).cloned().collect()
     }
 
-    /// A cluster that cannot store users yet is ready without them, or its rolling upgrade could not finish.
+    /// Fails while the initial users are not yet stored. A cluster whose format level cannot store users is
+    /// ready without them; otherwise its rolling upgrade could not finish.
     pub fn readiness(&self, image: &MetadataImage) -> Result<(), String> {
         if self.pending(image).is_empty() {
             Ok(())

@@ -1,4 +1,5 @@
-//! The principals that the operator has named as nodes. ACLs play no part, so no ACL can stop the quorum.
+//! The principals that the operator has declared to be cluster nodes. ACLs are not consulted, so no ACL
+//! can block the quorum.
 
 use std::collections::BTreeSet;
 
@@ -6,13 +7,15 @@ const USER: &str = "User:";
 
 #[derive(Debug, Clone, Default)]
 pub struct NodePrincipals {
-    /// The names in `peer.principals`. If there are any, super users do not count.
+    /// The name patterns in `peer.principals`. If the list is not empty, super users are not
+    /// treated as nodes.
     patterns: Vec<String>,
     super_users: BTreeSet<String>,
 }
 
 impl NodePrincipals {
-    /// Both lists are separated by semicolons. The error is about `listed`.
+    /// Parses the semicolon-separated lists `peer.principals` (`listed`) and `super.users`. Only
+    /// `listed` can cause an error.
     pub fn parse(listed: &str, super_users: &str) -> Result<Self, String> {
         let patterns = items(listed).map(|item| match item.strip_prefix(USER) {
             Some(name) if name.contains(USER) => {
@@ -49,7 +52,8 @@ fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(';').map(str::trim).filter(|item| !item.is_empty())
 }
 
-/// A `*` stands for the characters of a host name, so it cannot span the attributes of a subject.
+/// Returns true if `user` matches `pattern`. A `*` matches only host name characters, so it cannot span
+/// several attributes of a certificate subject.
 fn matches(pattern: &str, user: &str) -> bool {
     let user = user.as_bytes();
     // By length, the prefixes of `user` that match the pattern so far.

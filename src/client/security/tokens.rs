@@ -1,4 +1,4 @@
-//! The `delegation.token.*` settings, and the HMACs that follow from the secret key.
+//! The `delegation.token.*` settings, and the token HMACs derived from the secret key.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::metadata::security::SecretBytes;
 
 #[derive(Debug, Clone)]
 pub struct TokenSettings {
-    /// `None` disables tokens.
+    /// The secret key for token HMACs. If `None`, delegation tokens are disabled.
     pub secret_key: Option<SecretBytes>,
     pub max_lifetime_ms: i64,
     /// How long a token is valid after its creation or a renewal.

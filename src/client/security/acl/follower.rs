@@ -1,7 +1,8 @@
 //! Keeps an [`AclIndex`] in step with the metadata.
 //!
-//! Invariant: a reader sees all ACLs of exactly one image, and never of an older one than the node has applied. The first
-//! reader after a change updates the index, so no task can lag behind an answered request.
+//! Invariant: a reader sees all ACLs of exactly one metadata image, never older than the image that the node has
+//! applied. The first reader after a change updates the index, so no task sees ACLs older than a change that was
+//! already acknowledged.
 
 use std::sync::Arc;
 
@@ -21,14 +22,15 @@ pub struct AclFollower {
 
 #[derive(Debug, Clone)]
 struct Snapshot {
-    /// Has seen the image that `table` is from.
+    /// The metadata image channel, with the image that `table` came from marked as seen.
     images: watch::Receiver<Arc<MetadataImage>>,
     table: Table<AclBinding, ()>,
     index: AclIndex,
 }
 
 impl Snapshot {
-    /// A closed channel does not say whether its last image was seen.
+    /// Returns true if no newer metadata image exists. Returns false for a closed channel, which cannot tell whether
+    /// its last image was seen.
     fn is_current(&self) -> bool {
         matches!(self.images.has_changed(), Ok(false))
     }
@@ -41,7 +43,7 @@ impl AclFollower {
         Self { current: ArcSwap::from_pointee(empty), updating: Mutex::new(()) }
     }
 
-    /// Takes no lock unless the metadata has changed.
+    /// Calls `read` with the up-to-date ACL index. Takes no lock unless the metadata has changed.
     pub fn read<R>(&self, read: impl FnOnce(&AclIndex) -> R) -> R {
         let snapshot = self.current.load();
         if snapshot.is_current() { read(&snapshot.index) } else { read(&self.update().index) }

@@ -1,7 +1,8 @@
 //! Keeps a node without an authorizer from serving a cluster that has ACLs.
 //!
-//! The verdict needs current metadata. Until then, the node answers only from the metadata that it started with, and only
-//! if that shows no use of ACLs. An unsecured cluster can thus be inspected while it has no quorum.
+//! This check needs up-to-date metadata. Until the node has caught up, it answers only from the
+//! metadata that it started with, and only if that metadata shows no use of ACLs. An unsecured
+//! cluster can thus be inspected while it has no quorum.
 
 use std::sync::Arc;
 
@@ -16,10 +17,11 @@ use crate::types::roles::Roles;
 #[derive(Debug)]
 pub struct AclGuard {
     images: watch::Receiver<Arc<MetadataImage>>,
-    /// The index of the metadata at the start, if it has neither ACLs nor a broker with an authorizer.
+    /// The metadata log index at startup, if that metadata has neither ACLs nor a broker with an
+    /// authorizer. Otherwise `None`.
     open_index: Option<u64>,
     roles: Roles,
-    /// Whether the cluster had ACLs when this node caught up.
+    /// Whether the cluster had ACLs when this node caught up with the metadata. `None` until then.
     had_acls: watch::Sender<Option<bool>>,
 }
 
@@ -43,7 +45,7 @@ impl AclGuard {
         )
     }
 
-    /// Call this once, when the images are known to be current.
+    /// Records whether the cluster has ACLs. Call this once, when the node's metadata has caught up.
     pub fn decide(&self) {
         self.had_acls.send_replace(Some(self.has_acls()));
     }
@@ -52,7 +54,8 @@ impl AclGuard {
         self.had_acls.borrow().is_some()
     }
 
-    /// Waits for the verdict. A dedicated controller keeps running.
+    /// Waits until the metadata has caught up, and returns true if the node must stop because the cluster has ACLs.
+    /// Always false for a dedicated controller.
     pub async fn stops_node(&self) -> bool {
         let _ = self.had_acls.subscribe().wait_for(Option::is_some).await;
         self.readiness().is_err()
@@ -66,7 +69,7 @@ impl AclGuard {
         }
     }
 
-    /// Whether a new connection or HTTP request may be served.
+    /// Checks whether this node, which has no authorizer, may serve a new connection or HTTP request.
     pub fn admit(&self) -> Result<(), Refusal> {
         if !self.is_decided() && self.open_index == Some(self.images.borrow().index) {
             return Ok(());
@@ -74,7 +77,7 @@ impl AclGuard {
         self.admit_change()
     }
 
-    /// Whether a client's request may go to the active controller.
+    /// Checks whether this node, which has no authorizer, may forward a client's request to the active controller.
     pub fn admit_change(&self) -> Result<(), Refusal> {
         let had_acls = (*self.had_acls.borrow()).ok_or_else(catching_up)?;
         let is_closed = if self.roles == Roles::Controller { self.has_acls() } else { had_acls };

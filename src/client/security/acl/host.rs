@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-/// The bits before the IPv4 address in `::ffff:a.b.c.d`.
+/// The number of bits before the IPv4 address in an IPv4-mapped IPv6 address, `::ffff:a.b.c.d`.
 const MAPPED_PREFIX: u8 = 96;
 
 /// A set of client addresses.
@@ -23,7 +23,8 @@ pub(super) enum Mask {
 }
 
 impl Host {
-    /// `None` for text that matches no client, such as a DNS name.
+    /// Parses `*`, an IP address or a CIDR range. Returns `None` for text that can match no client,
+    /// such as a DNS name.
     pub fn parse(text: &str) -> Option<Self> {
         if text == "*" {
             return Some(Self { mask: Mask::Any, network: 0 });
@@ -42,7 +43,8 @@ impl Host {
 }
 
 impl Mask {
-    /// The network of this size that holds the address. Only `*` holds an unknown address.
+    /// Returns the network part of `address` under this mask, or `None` if the address family differs. An
+    /// unknown address matches only the `*` mask.
     pub(super) fn network_of(self, address: Option<IpAddr>) -> Option<u128> {
         let (value, ignored) = match (self, address.map(|it| it.to_canonical())) {
             (Self::Any, _) => return Some(0),

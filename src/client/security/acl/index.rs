@@ -14,11 +14,12 @@ use crate::metadata::security::{
 
 pub const ANY_PRINCIPAL: &str = "User:*";
 
-/// What a client asks for, apart from the name of the resource.
+/// The principal, address, operation and resource type of an authorization check; the resource name
+/// is passed separately.
 #[derive(Debug, Clone, Copy)]
 pub struct Access<'a> {
     pub principal: &'a str,
-    /// With `None`, only ACLs for every host apply.
+    /// The client's IP address. If `None`, only ACLs with the host `*` apply.
     pub address: Option<IpAddr>,
     pub operation: AclOperation,
     pub resource_type: ResourceType,
@@ -40,7 +41,7 @@ impl Decision<'_> {
     }
 }
 
-/// A set of ACLs. A copy shares everything that later changes do not touch.
+/// An indexed set of ACLs. Clones are copy-on-write, and share the parts that later changes do not touch.
 #[derive(Debug, Clone, Default)]
 pub struct AclIndex(BTreeMap<ResourceType, Arc<OfType>>);
 
@@ -56,7 +57,8 @@ struct OfType {
 struct Rules(Arc<Vec<(Host, Arc<AclBinding>)>>);
 
 impl AclIndex {
-    /// Adds an ACL that is absent, or removes one that is present.
+    /// Adds `acl` if `is_present`, and otherwise removes it. An added ACL must not be in the index
+    /// yet, and a removed one must be.
     pub fn set(&mut self, acl: AclBinding, is_present: bool) {
         let of_type = Arc::make_mut(self.0.entry(acl.resource_type).or_default());
         of_type.counts.update(&acl, |count| {
@@ -120,7 +122,7 @@ impl AclIndex {
         acls.any(|acl| acl.permission == AclPermission::Allow && !is_overruled(acl))
     }
 
-    /// Whether any ACL names the resource, for any principal.
+    /// Returns true if any ACL's pattern matches the resource, for any principal.
     pub fn protects(&self, resource_type: ResourceType, name: &str) -> bool {
         self.0.get(&resource_type).is_some_and(|it| it.counts.covering(name).next().is_some())
     }
@@ -151,7 +153,8 @@ impl FromIterator<AclBinding> for AclIndex {
 }
 
 impl Rules {
-    /// One binary search for each mask in use.
+    /// Returns the ACLs that match the client's address and operation, with one binary search for
+    /// each host mask in use.
     fn matching<'a>(&'a self, access: Access<'_>) -> impl Iterator<Item = &'a AclBinding> {
         let mut rest = self.0.as_slice();
         iter::from_fn(move || {

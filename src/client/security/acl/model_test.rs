@@ -1,4 +1,4 @@
-//! The index against a brute-force model, and under concurrent changes.
+//! Tests the ACL index against a brute-force model, and under concurrent changes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

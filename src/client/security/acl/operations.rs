@@ -24,7 +24,8 @@ pub fn operations_of(resource: ResourceType) -> &'static [AclOperation] {
     }
 }
 
-/// Whether the ACL applies to the operation. Only an Allow implies other operations.
+/// Returns true if `acl` applies to `operation`. Only an Allow ACL implies other operations, as
+/// Read implies Describe.
 pub fn covers(acl: &AclBinding, operation: AclOperation) -> bool {
     match (acl.operation, operation) {
         (All, _) => true,

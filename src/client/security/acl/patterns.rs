@@ -8,7 +8,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::metadata::security::{AclBinding, PatternType};
 
-/// Only administrators choose the keys, so the hash need not resist collisions.
+/// A hash map keyed by resource name or principal. Only administrators choose the keys, so the hash
+/// need not resist collision attacks.
 pub(super) type ByName<V> = HashMap<Arc<str>, V, BuildHasherDefault<NameHasher>>;
 
 #[derive(Default)]
@@ -32,12 +33,13 @@ impl Hasher for NameHasher {
 pub(super) struct Patterns<V> {
     literal: ByName<V>,
     prefixed: ByName<V>,
-    /// Each length that occurs in `prefixed` with its count, shortest first.
+    /// The distinct key lengths in `prefixed`, each with its number of keys, shortest first.
     lengths: Vec<(usize, usize)>,
 }
 
 impl<V: Default> Patterns<V> {
-    /// Changes the value of the ACL's pattern. `change` returns whether to keep it.
+    /// Applies `change` to the value stored for the ACL's resource pattern. If `change` returns
+    /// false, the entry is removed.
     pub(super) fn update(&mut self, acl: &AclBinding, change: impl FnOnce(&mut V) -> bool) {
         let (name, prefixes) = (acl.resource_name.as_str(), self.prefixed.len());
         let map = match acl.pattern_type {
@@ -62,7 +64,8 @@ impl<V: Default> Patterns<V> {
         self.literal.is_empty() && self.prefixed.is_empty()
     }
 
-    /// The values of the name itself, of `*`, and of each prefix of the name.
+    /// Returns the values of all patterns that match `name`: the literal name, `*`, and each stored
+    /// prefix of the name.
     pub(super) fn covering<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a V> {
         let literal =
             self.literal.get(name).into_iter().chain(self.literal.get(AclBinding::WILDCARD));

@@ -10,16 +10,17 @@ const CLASS: &str = "authorizer.class.name";
 const SUPER_USERS: &str = "super.users";
 const ALLOW_IF_NO_ACL: &str = "allow.everyone.if.no.acl.found";
 
-/// Kafka's authorizers of ZooKeeper clusters, which have the same rules as the standard one.
+/// The authorizer classes of ZooKeeper-based Kafka clusters, which have the same rules as
+/// `StandardAuthorizer`.
 const OLDER_CLASSES: [&str; 2] =
     ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
 
 /// The settings of a node that has an authorizer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AclSettings {
-    /// Principals, as `User:name`.
+    /// The principals in `super.users`, each as `User:name`.
     pub super_users: BTreeSet<String>,
-    /// `allow.everyone.if.no.acl.found`
+    /// The value of `allow.everyone.if.no.acl.found`.
     pub allow_if_no_acl: bool,
 }
 
@@ -28,7 +29,8 @@ impl AclSettings {
     pub(crate) const FINGERPRINT_PREFIX: &str = "authorizer:";
     pub const STANDARD_CLASS: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-    /// `get` returns the value of a key that is set. `None` means that there is no authorizer.
+    /// Parses the authorizer settings. `get` returns the value of a key, if set. Returns `None` if
+    /// no authorizer is configured.
     pub fn parse<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Option<Self>, String> {
         let [class, users, allow] = Self::KEYS.map(|key| get(key).unwrap_or_default().trim());
         let standard = Self::STANDARD_CLASS;
@@ -58,19 +60,21 @@ impl AclSettings {
         self.super_users.contains(principal)
     }
 
-    /// Equal on nodes that decide alike. Brokers list it among the features of their registration.
+    /// Returns a fingerprint that is equal on nodes with the same authorizer settings. Brokers list
+    /// it among the features of their registration.
     pub fn fingerprint(&self) -> String {
         let users = Vec::from_iter(self.super_users.iter().cloned()).join(";");
         let (prefix, users) = (Self::FINGERPRINT_PREFIX, xxh3_64(users.as_bytes()));
         format!("{prefix}{},{users:x}", self.allow_if_no_acl)
     }
 
-    /// `None` if the broker has no authorizer.
+    /// Returns the authorizer fingerprint in a broker's registration, or `None` if the broker has
+    /// no authorizer.
     pub fn fingerprint_of(broker: &RegisterBrokerRecord) -> Option<&String> {
         broker.features.keys().find(|key| key.starts_with(Self::FINGERPRINT_PREFIX))
     }
 
-    /// Valid settings that are probably mistakes.
+    /// Returns warnings about settings that are valid but probably mistakes.
     pub fn warnings(&self) -> Vec<String> {
         let doubt = |user: &String| {
             let reason = if user.contains(',') && !user.contains('=') {
@@ -96,7 +100,8 @@ impl AclSettings {
     }
 }
 
-/// Semicolons separate principals, because certificate names contain commas.
+/// Parses `super.users`. Semicolons separate the principals, because certificate names contain
+/// commas.
 fn super_users(text: &str) -> Result<BTreeSet<String>, String> {
     let check = |user: &str| {
         let (kind, name) = user.split_once(':').unwrap_or_default();
@@ -113,7 +118,8 @@ fn super_users(text: &str) -> Result<BTreeSet<String>, String> {
     text.split(';').map(str::trim).filter(|user| !user.is_empty()).map(check).collect()
 }
 
-/// Accepted super users read back unchanged, and an address is in the host that it spells.
+/// Fuzz target: checks that parsed `super.users` survive a round trip, and that a parsed CIDR range
+/// matches its own network address.
 #[cfg(any(test, feature = "testing", fuzzing))]
 pub fn fuzz(data: &[u8]) {
     let text = String::from_utf8_lossy(data);

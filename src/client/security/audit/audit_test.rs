@@ -1,4 +1,4 @@
-//! The format, the limits and the file of the audit trail.
+//! Tests the audit trail's format, queue limits and file handling.
 
 use std::fs;
 use std::net::Ipv4Addr;

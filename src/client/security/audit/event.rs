@@ -1,4 +1,5 @@
-//! Audit events and their JSON form. Field names and values are public interface: add, never rename.
+//! Audit events and their JSON form. Field names and values are a public interface: they may be
+//! added, but never renamed.
 
 use std::fmt::Write;
 use std::net::IpAddr;
@@ -11,7 +12,7 @@ use crate::types::{NodeId, TimestampMs};
 const TEXT_SIZE_MAX: usize = 512;
 const DETAILS_SIZE_MAX: usize = 16 << 10;
 
-/// The origin of an event.
+/// The client that caused an audit event.
 #[derive(Debug, Clone, Copy)]
 pub struct Actor<'a> {
     pub principal: &'a str,
@@ -26,17 +27,17 @@ pub enum Outcome {
     Success,
     Failure,
     Denied,
-    /// The change may have been applied.
+    /// The outcome is unknown: the change may or may not have been applied.
     Unknown,
 }
 
-/// One item of an admin request.
+/// One item of an admin request, as recorded in the audit trail.
 #[derive(Debug, Clone)]
 pub struct Change {
     pub(super) operation: &'static str,
     pub(super) resource_type: &'static str,
     pub(super) resource: String,
-    /// A JSON object. As text, its memory is known.
+    /// The change's details as a JSON object, kept as text so that its memory size is known.
     pub(super) details: Option<String>,
     pub(super) is_routine: bool,
 }
@@ -46,7 +47,7 @@ impl Change {
         Self { operation, resource_type, resource: bounded(name), details: None, is_routine: false }
     }
 
-    /// `details` is an object without secrets.
+    /// Attaches `details`, a JSON object that must contain no secrets. Oversized details are truncated.
     pub fn with(self, mut details: Value) -> Self {
         // Long values go first, so that one of them cannot hide the others.
         shorten_texts(&mut details);
@@ -58,7 +59,8 @@ impl Change {
         Self { details: Some(text), ..self }
     }
 
-    /// For a change that applications make all the time. Its repeats are counted.
+    /// Marks the change as one that applications make constantly, so that repeats are counted
+    /// instead of logged one by one.
     pub fn routine(self) -> Self {
         Self { is_routine: true, ..self }
     }
@@ -121,7 +123,7 @@ impl Event {
         }
     }
 
-    /// Without the fields that a client can vary at will.
+    /// Removes the fields that a client can vary at will, so that a flood of events collapses into one summary.
     pub(super) fn summary(mut self) -> Self {
         if self.event == Kind::Login && self.outcome != Outcome::Success {
             (self.principal, self.mechanism, self.error) = (None, None, None);
@@ -129,7 +131,7 @@ impl Event {
         Self { client_id: None, resource: None, details: None, ..self }
     }
 
-    /// Approximate memory, in bytes.
+    /// Returns the approximate memory use of the queued event, in bytes.
     pub(super) fn size(&self) -> usize {
         let texts = [&self.principal, &self.client_id, &self.resource, &self.error, &self.details];
         2 * size_of::<Self>() + texts.into_iter().flatten().map(String::len).sum::<usize>()
@@ -163,7 +165,8 @@ impl Entry {
     }
 }
 
-/// JSON allows Unicode line separators, terminal controls and direction marks in strings. This escapes them too.
+/// Escapes the characters that JSON allows in strings but that are unsafe in a log: Unicode line separators,
+/// terminal controls and direction marks.
 fn printable(json: &str) -> String {
     let mut line = String::with_capacity(json.len());
     for c in json.chars() {

@@ -8,16 +8,16 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileSettings {
     pub path: PathBuf,
-    /// `None` leaves rotation to another program.
+    /// The size in bytes at which the file is rotated. If `None`, rotation is left to another program.
     pub size_max: Option<u64>,
-    /// Rotated files to keep, at least 1.
+    /// The number of rotated files to keep, at least 1.
     pub rotated_max: u32,
 }
 
 #[derive(Debug)]
 pub(super) struct AuditFile {
     settings: FileSettings,
-    /// `None` after a failure.
+    /// The open file. `None` after a failed write, so that the next write reopens it.
     file: Option<File>,
 }
 
@@ -60,7 +60,8 @@ impl AuditFile {
 }
 
 impl FileSettings {
-    /// Shifts only up to the first free number, so a rotation that keeps failing deletes no further files.
+    /// Renames the audit file to `PATH.1`, shifting older files up. Only files below the first unused
+    /// number are shifted, so a rotation that keeps failing deletes no further files.
     fn rotate(&self) -> io::Result<()> {
         let numbered = |number: u32| {
             let mut name = self.path.clone().into_os_string();

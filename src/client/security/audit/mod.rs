@@ -39,7 +39,7 @@ pub enum Destination {
 pub struct Audit(Option<Arc<Writer>>);
 
 impl Audit {
-    /// Starts the writer's thread, which ends with the last clone.
+    /// Starts the writer thread, which ends when the last clone of the returned `Audit` is dropped.
     pub fn start(node: NodeId, destination: Destination) -> io::Result<Self> {
         let file = match destination {
             Destination::Off => return Ok(Self(None)),
@@ -53,7 +53,8 @@ impl Audit {
         self.0.is_some()
     }
 
-    /// After a failure, the principal is the one that was claimed, or empty. The reason must hold no secret.
+    /// Records a login attempt. For a failed login, `actor.principal` is the claimed principal or empty, and the error
+    /// text must contain no secret.
     pub fn login(&self, actor: Actor<'_>, mechanism: &str, result: Result<(), &str>) {
         let Some(writer) = &self.0 else { return };
         let (lane, outcome) = match result {
@@ -74,7 +75,8 @@ impl Audit {
         writer.add(Lane::Denials, event.on(operation, resource_type, name));
     }
 
-    /// The details of a refused change are left out: they are unchecked input, such as a password under a misspelt key.
+    /// Records an admin change. The details of a refused change are omitted, because they are unvalidated input, such
+    /// as a password under a misspelt key.
     pub fn change(&self, actor: Actor<'_>, change: Change, outcome: Outcome, error: Option<&str>) {
         let Some(writer) = &self.0 else { return };
         let lane = match outcome {
@@ -90,7 +92,8 @@ impl Audit {
         writer.add(lane, event.on(change.operation, change.resource_type, &change.resource));
     }
 
-    /// Writes what is queued, and the counts of repeated events. Blocks, but not for long if the destination is stuck.
+    /// Writes the queued events and the counts of repeated events. Blocks, with a timeout in case
+    /// the destination is stuck.
     pub fn flush(&self) {
         if let Some(writer) = &self.0 {
             writer.flush();

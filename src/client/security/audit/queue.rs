@@ -1,7 +1,8 @@
-//! Events that wait for the writer. Each lane has its own limits, so a flood in one costs the others nothing.
+//! The queue of audit events for the writer thread. Each category of events (`Lane`) has its own limits, so a flood
+//! in one category does not displace the others.
 //!
-//! Admin changes are kept one by one. In the other lanes, the first event of its kind in a window is queued, and its
-//! repeats are counted and queued as one entry when the window ends.
+//! Admin changes are queued individually. In the other categories, the first occurrence of an event in a time window
+//! is queued, and its repeats are counted and queued as one entry when the window ends.
 
 use std::collections::HashMap;
 use std::mem;
@@ -11,7 +12,8 @@ use super::event::{Entry, Event};
 use crate::types::TimestampMs;
 
 const CHANGES_SIZE_MAX: usize = 32 << 20;
-/// Distinct events of one lane in a window. Further ones are summarized, and there may be as many summaries again.
+/// The maximum number of distinct events per category in one time window. Further events are reduced to summaries,
+/// of which the same number is allowed again.
 pub(super) const DISTINCT_MAX: usize = 2000;
 pub(super) const DISTINCT_PER_ADDRESS_MAX: usize = 200;
 
@@ -25,7 +27,7 @@ pub(super) enum Lane {
     FailedLogins,
 }
 
-/// In the order of [`Lane`].
+/// The names of the event categories, in the order of [`Lane`].
 const LANE_NAMES: [&str; 6] =
     ["change", "routine_change", "refused_change", "denial", "login", "failed_login"];
 
@@ -45,7 +47,7 @@ pub(super) struct Queue {
 
 #[derive(Debug, Default)]
 struct Window {
-    /// The number of repeats, and the time of the last.
+    /// For each event seen in this window: the number of repeats and the time of the last one.
     repeats: HashMap<Event, (u64, TimestampMs)>,
     distinct: HashMap<IpAddr, usize>,
     dropped: u64,
@@ -54,7 +56,7 @@ struct Window {
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) entries: Vec<Entry>,
-    /// Counts by lane name.
+    /// The number of dropped events, by category name.
     pub(super) dropped: Vec<(&'static str, u64)>,
     pub(super) has_changes: bool,
 }
@@ -85,7 +87,8 @@ impl Queue {
         self.entries.is_empty()
     }
 
-    /// Only the writer ends a window, so the queue stays bounded while the writer is stuck.
+    /// Takes the queued events and, if `ends_window`, the repeat and drop counts of the current window. Only the
+    /// writer ends a window, so the queue stays bounded while the writer is stuck.
     pub(super) fn take(&mut self, ends_window: bool) -> Batch {
         let (mut entries, mut dropped) = (mem::take(&mut self.entries), Vec::new());
         if ends_window {

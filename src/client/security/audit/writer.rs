@@ -1,4 +1,5 @@
-//! The thread that empties the audit queue. Events that the file does not take go to the log.
+//! The thread that drains the audit queue. Events that cannot be written to the audit file go to
+//! the node's log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +18,12 @@ use super::queue::{Added, Batch, Lane, Queue};
 use crate::types::log::{error, info};
 use crate::types::{NodeId, time};
 
-/// Repeats of an event are counted for this long.
+/// The time window within which repeats of an audit event are counted instead of written individually.
 const WINDOW: Duration = Duration::from_secs(60);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Dropping it ends the thread, after the remaining events.
+/// A handle to the audit writer thread. Dropping the handle stops the thread after it has written
+/// the remaining events.
 #[derive(Debug)]
 pub(super) struct Writer(Arc<Shared>);
 

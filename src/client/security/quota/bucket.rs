@@ -1,4 +1,4 @@
-//! A token bucket that may go into debt, so that a request larger than the burst still gets its turn.
+//! A token bucket that may go into debt, so that a request larger than the burst size is still admitted.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -10,16 +10,16 @@ use parking_lot::{Mutex, MutexGuard};
 use super::clock::Clock;
 use super::rules::Rule;
 
-/// Keeps the arithmetic finite under absurdly small quotas.
+/// The cap on the cost of one charge, which keeps the arithmetic finite for extremely small quotas.
 const DEBT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Credit is counted in seconds of the quota.
+/// A token bucket for one quota. Its balance is measured in seconds of use at the quota's rate.
 #[derive(Debug)]
 pub(super) struct Bucket {
     pub(super) rule: Arc<Rule>,
     burst: f64,
     balance: Mutex<Balance>,
-    /// Held by the first waiting request. The lock is fair.
+    /// A fair (FIFO) lock that orders waiting requests. The request at the head of the queue holds it.
     turn: tokio::sync::Mutex<()>,
     queued_bytes: AtomicUsize,
 }
@@ -41,23 +41,23 @@ impl Bucket {
         self.balance(now).seconds >= self.burst
     }
 
-    /// The time until the balance is zero again.
+    /// Returns the time until a negative balance has recovered to zero.
     pub(super) fn debt(&self, now: Instant) -> Duration {
         debt_of(self.balance(now).seconds)
     }
 
-    /// As [`Bucket::debt`], including the waiting requests.
+    /// Like [`Bucket::debt`], but also counts the cost of the requests that are waiting.
     pub(super) fn backlog(&self, now: Instant) -> Duration {
         debt_of(self.balance(now).seconds - self.cost(self.queued_bytes.load(Relaxed) as f64))
     }
 
-    /// Charges past use. Debt beyond `debt_max` is forgiven.
+    /// Charges `amount` for work that was already done. The resulting debt is capped at `debt_max`.
     pub(super) fn charge(&self, amount: f64, debt_max: Duration, now: Instant) {
         let mut balance = self.balance(now);
         balance.seconds = (balance.seconds - self.cost(amount)).max(-debt_max.as_secs_f64());
     }
 
-    /// Charges unless the bucket is in debt.
+    /// Charges `amount` and returns true, unless the bucket is already in debt.
     pub(super) fn try_charge(&self, amount: f64, now: Instant) -> bool {
         let mut balance = self.balance(now);
         let has_credit = debt_of(balance.seconds).is_zero();
@@ -67,7 +67,8 @@ impl Bucket {
         has_credit
     }
 
-    /// Charges one unit and returns the resulting debt, unless that would exceed `debt_max`.
+    /// Charges one unit and returns the resulting debt. If the debt would exceed `debt_max`,
+    /// charges nothing and returns `None`.
     pub(super) fn reserve_one(&self, debt_max: Duration, now: Instant) -> Option<Duration> {
         let mut balance = self.balance(now);
         let left = balance.seconds - self.cost(1.0);
@@ -76,7 +77,8 @@ impl Bucket {
         Some(debt)
     }
 
-    /// Waits in order of arrival until there is no debt, then charges. A dropped future has charged nothing.
+    /// Waits, in order of arrival, until the bucket is out of debt, then charges `bytes`. If the future is
+    /// dropped, nothing is charged.
     pub(super) async fn acquire(&self, bytes: usize, clock: &dyn Clock) {
         let _queued = Queued::new(&self.queued_bytes, bytes);
         let _turn = self.turn.lock().await;
@@ -108,7 +110,7 @@ fn debt_of(balance: f64) -> Duration {
     Duration::try_from_secs_f64(-balance).unwrap_or_default()
 }
 
-/// Counts the bytes of a request while it waits.
+/// A guard that adds a request's size to the bucket's queued bytes while the request waits.
 struct Queued<'a>(&'a AtomicUsize, usize);
 
 impl<'a> Queued<'a> {

@@ -1,7 +1,7 @@
-//! Decides which clients share a bucket, and bounds the number of buckets.
+//! Decides which clients share a token bucket, and bounds the number of buckets.
 //!
-//! Clients share one if they agree in the components that the quota's entity has. Keys are keyed hashes, so their size
-//! does not depend on client ids.
+//! Clients share a bucket if they have the same values for the components (user, client id) that the quota's entity
+//! specifies. Buckets are looked up by a keyed hash, so memory use does not depend on the length of client ids.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::BuildHasher;
@@ -11,17 +11,18 @@ use std::time::{Duration, Instant};
 use super::bucket::Bucket;
 use super::rules::{Rule, Subject};
 
-/// Beyond this, new clients get one of the spare buckets of their quota.
+/// The maximum number of token buckets. Beyond it, new clients share one of their quota's overflow buckets.
 pub(super) const BUCKETS_MAX: usize = 20_000;
 
-/// Chosen by user or address, so that a user who invents client ids disturbs few others.
+/// The number of overflow buckets per quota. The bucket is chosen by user or address, so a user who invents client ids
+/// affects few other users.
 const SPARES_PER_RULE: u64 = 64;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Buckets {
-    /// By rule id and group of clients.
+    /// The token buckets, keyed by rule id and by the hash that identifies the clients sharing the bucket.
     pub(super) all: HashMap<(u64, u64), Arc<Bucket>>,
     swept_at: Option<Instant>,
 }
@@ -50,7 +51,7 @@ impl Buckets {
         }
     }
 
-    /// The subject's own group and its spare one.
+    /// Returns the key of the subject's regular bucket and the key of its overflow bucket.
     fn groups(&self, rule: &Rule, subject: Subject<'_>) -> (u64, u64) {
         let (hasher, entity) = (self.all.hasher(), &rule.entity);
         let (owner, client_id) = match subject {
@@ -63,7 +64,8 @@ impl Buckets {
         (hasher.hash_one((owner, client_id)), owner % SPARES_PER_RULE)
     }
 
-    /// A full bucket that is not in use equals a new one.
+    /// Removes buckets that are full and unused, since they are equivalent to new ones. Runs at
+    /// most once per `SWEEP_INTERVAL`.
     fn sweep(&mut self, now: Instant) {
         if self.swept_at.is_none_or(|at| now >= at + SWEEP_INTERVAL) {
             self.swept_at = Some(now);

@@ -1,4 +1,4 @@
-//! The clock of quotas, which tests replace.
+//! The clock used by quota enforcement, which tests can replace.
 
 use std::fmt::Debug;
 use std::time::Instant;

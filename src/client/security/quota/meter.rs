@@ -1,7 +1,7 @@
-//! Charges the requests of one connection, and keeps the time for which it is muted (KIP-219).
+//! Charges one connection's requests to its quotas, and tracks how long the connection is muted (KIP-219).
 //!
-//! Throttle times are capped, because clients pause for the whole time even if the quota is lifted. The buckets enforce
-//! the remainder.
+//! Throttle times are capped, because clients pause for the whole time even if the quota is lifted. The token buckets
+//! enforce the rest of the delay.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -17,19 +17,21 @@ use crate::metadata::security::QuotaKey::{
 };
 use crate::protocol::native::ChargeMutationsRequest;
 
-/// Under any `request_percentage`, heartbeats and the request that lifts the quota still get through.
+/// The maximum throttle time for `request_percentage`, so that heartbeats and the request that
+/// lifts the quota still get through.
 const REQUEST_THROTTLE_MAX: Duration = Duration::from_secs(1);
 
-/// Kafka's Java client logs a warning for each throttled response. The bucket keeps the credit of a longer pause.
+/// The minimum throttle time for byte-rate quotas, because Kafka's Java client logs a warning for each throttled
+/// response. The bucket keeps the credit earned during a longer pause.
 const BYTE_THROTTLE_MIN: Duration = Duration::from_millis(200);
 
-/// Half of the default deadline of Kafka's admin client.
+/// The maximum throttle time for `controller_mutation_rate`: half the default deadline of Kafka's admin client.
 const MUTATION_THROTTLE_MAX: Duration = Duration::from_secs(30);
 
-/// A fetch that does not get its turn within this time is answered without records.
+/// How long a fetch waits for its byte-rate quota before it is answered without records.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Hands out the [`Meter`] of a connection. Each request may name another client id.
+/// Provides the quota [`Meter`] for each request on a connection. Each request may have a different client id.
 #[derive(Debug)]
 pub struct ConnectionMeter {
     quotas: Arc<ClientQuotas>,
@@ -47,7 +49,7 @@ impl ConnectionMeter {
         self.quotas.is_active()
     }
 
-    /// `None` if no quota applies.
+    /// Returns the meter for `client_id` on this connection, or `None` if no quota applies.
     pub fn of_client(&self, client_id: &str) -> Option<Arc<Meter>> {
         let subject = Subject::Client { user: &self.user, client_id };
         if !self.is_active() || !self.quotas.state.lock().rules.limits(subject) {
@@ -68,7 +70,7 @@ pub struct Meter {
     quotas: Arc<ClientQuotas>,
     user: Arc<str>,
     client_id: Box<str>,
-    /// By key: the result of the last charge.
+    /// The mute resulting from the last charge, if any, indexed by `QuotaKey`.
     mutes: Mutex<[Option<Mute>; QuotaKey::VARIANTS.len()]>,
 }
 
@@ -95,7 +97,8 @@ impl Meter {
         }
     }
 
-    /// Waits until the next request may be read. `produced` is its size if it carries records.
+    /// Waits until the quotas allow the next request to be read. `produced` is the request's size
+    /// in bytes if it carries records.
     pub async fn admit(&self, produced: Option<usize>) {
         if self.mutes.lock()[RequestPercentage as usize].is_none() {
             // Other connections may have used up the time.
@@ -107,14 +110,16 @@ impl Meter {
         }
     }
 
-    /// The size limit of a fetch response: one window of the quota.
+    /// Returns the size limit of a fetch response: the bytes that the consumer quota allows in one
+    /// window. `None` without that quota.
     #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
     pub fn fetch_size_max(&self) -> Option<usize> {
         let window = self.quotas.settings.clients.size.as_secs_f64();
         Some((self.bucket(ConsumerByteRate)?.rule.value * window) as usize)
     }
 
-    /// Whether a fetch response may carry these bytes. If not, they are not charged.
+    /// Waits for the consumer quota and charges `bytes`. Returns false, without charging, if the wait times out; the
+    /// response must then carry no records.
     pub async fn admit_fetched(&self, bytes: usize) -> bool {
         let clock = &self.quotas.clock;
         tokio::select! {
@@ -139,7 +144,7 @@ impl Meter {
         }
     }
 
-    /// `controller_mutation_rate`
+    /// Returns the client's `controller_mutation_rate` quota, if it has one.
     pub fn mutation_rate(&self) -> Option<f64> {
         Some(self.bucket(ControllerMutationRate)?.rule.value)
     }
@@ -206,7 +211,7 @@ impl Meter {
         }
     }
 
-    /// Completes when this rule no longer applies to the client.
+    /// Completes when the quota rule `rule_id` no longer applies to this client.
     async fn superseded(&self, key: QuotaKey, rule_id: u64) {
         let mut changes = self.quotas.changed.subscribe();
         while self.rule_id(key) == Some(rule_id) && changes.changed().await.is_ok() {}
@@ -236,7 +241,7 @@ pub fn timed<T>(meter: Option<&Meter>, work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// As [`timed`]. Time spent waiting is free.
+/// Like [`timed`], for a future. Only the time spent polling is charged, not the time spent waiting.
 pub async fn timed_polls<F: Future>(meter: Option<&Meter>, mut work: Pin<&mut F>) -> F::Output {
     poll_fn(|context| timed(meter, || work.as_mut().poll(context))).await
 }

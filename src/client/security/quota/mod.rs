@@ -36,10 +36,11 @@ pub use self::rules::{Rules, Subject};
 use crate::metadata::security::{QuotaEntity, QuotaKey, QuotaValues};
 use crate::protocol::native::{ChargeMutationsReply, ChargeMutationsRequest};
 
-/// Stands in for the client id of native and HTTP requests, which carry none.
+/// The client id used for the quotas of native and HTTP requests, which carry no client id.
 pub const OWN_CLIENT_ID: &str = "kontiki";
 
-/// A new connection that would have to wait longer is closed after this time (KIP-612).
+/// The maximum delay of a new connection under the connection rate quota. A connection that would have to wait longer
+/// is closed after this time (KIP-612).
 const CONNECTION_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// A pair of `*.window.num` and `*.window.size.seconds` settings.
@@ -63,18 +64,18 @@ impl Default for Windows {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct QuotaSettings {
-    /// `quota.window.*`
+    /// The `quota.window.*` settings, for client quotas.
     pub clients: Windows,
-    /// `controller.quota.window.*`
+    /// The `controller.quota.window.*` settings, for the controller mutation quota.
     pub mutations: Windows,
 }
 
-/// The quotas in force on a node, and their use.
+/// The client quotas in force on a node, with the token buckets that track their usage.
 #[derive(Debug)]
 pub struct ClientQuotas {
     settings: QuotaSettings,
     clock: Arc<dyn Clock>,
-    /// Whether any quota exists. Without one, requests read nothing else.
+    /// True if any quota exists. If false, requests skip all other quota state.
     is_active: AtomicBool,
     state: Mutex<State>,
     changed: watch::Sender<()>,
@@ -103,7 +104,7 @@ impl ClientQuotas {
         self.is_active.load(Relaxed)
     }
 
-    /// Replaces the quotas of these entities. Empty values remove an entity.
+    /// Replaces the quotas of each entity in `changes`. An entity with no values is removed.
     pub fn update(&self, changes: Vec<(QuotaEntity, QuotaValues)>) {
         let State { rules, buckets } = &mut *self.state.lock();
         let replaced = changes.iter().flat_map(|(entity, values)| rules.set(entity, values));
@@ -126,7 +127,8 @@ impl ClientQuotas {
         reserved.map(drop).ok_or_else(|| format!("{}={}", key.name(), bucket.rule.value))
     }
 
-    /// Charges topics in order until the bucket is in debt (KIP-599).
+    /// Charges the partition count of each topic, in order, until the mutation quota is exhausted (KIP-599). Returns
+    /// how many topics were admitted, and the throttle time.
     pub fn charge_mutations(&self, request: &ChargeMutationsRequest) -> ChargeMutationsReply {
         let subject = Subject::Client { user: &request.user, client_id: &request.client_id };
         let Some(bucket) = self.bucket(QuotaKey::ControllerMutationRate, subject) else {
@@ -155,7 +157,7 @@ impl ClientQuotas {
     }
 }
 
-/// Rounded up, so that a client that waits this long is not early.
+/// Converts to milliseconds, rounding up so that a client that waits this long does not return early.
 fn whole_ms(duration: Duration) -> i32 {
     i32::try_from(duration.as_micros().div_ceil(1000)).unwrap_or(i32::MAX)
 }

@@ -1,4 +1,4 @@
-//! Precedence, sharing and rates of quotas, in simulated time.
+//! Tests the precedence, sharing and rates of quotas, in simulated time.
 
 use std::cell::Cell;
 use std::pin::{Pin, pin};
@@ -11,7 +11,7 @@ use super::testing::ManualClock;
 use super::*;
 use crate::metadata::security::QuotaKey::*;
 
-/// Kafka's precedence for alice and app.
+/// The quota entities that match user `alice` with client id `app`, in Kafka's order of precedence.
 const ENTITIES: [&str; 8] = [
     "user=alice client-id=app",
     "user=alice client-id",
@@ -45,7 +45,7 @@ fn produces_now(meter: &Meter, bytes: usize) -> bool {
     meter.admit(Some(bytes)).now_or_never().is_some()
 }
 
-/// Runs endless clients in steps of 10 ms.
+/// Polls the never-ending `clients` for `seconds` of simulated time, in steps of 10 ms.
 fn run<F: Future>(clock: &ManualClock, seconds: u64, clients: impl Iterator<Item = F>) {
     let mut clients: Vec<_> = clients.map(Box::pin).collect();
     let end = clock.now() + Duration::from_secs(seconds);

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use crate::metadata::security::{QuotaEntity, QuotaKey, QuotaName, QuotaValues};
 
-/// The origin of a request or connection.
+/// The client or IP address whose quota is looked up.
 #[derive(Debug, Clone, Copy)]
 pub enum Subject<'a> {
-    /// `user` is without `User:`.
+    /// A client, identified by its user name (without `User:`) and client id.
     Client {
         user: &'a str,
         client_id: &'a str,
@@ -20,7 +20,7 @@ pub enum Subject<'a> {
 /// One quota of one entity.
 #[derive(Debug)]
 pub struct Rule {
-    /// Changes with the value.
+    /// A unique id. A quota gets a new id whenever its value changes.
     pub(super) id: u64,
     pub entity: QuotaEntity,
     pub key: QuotaKey,
@@ -32,9 +32,9 @@ type Slot = Vec<Arc<Rule>>;
 /// An index of quotas. Look-ups do not allocate.
 #[derive(Debug, Default)]
 pub struct Rules {
-    /// By user, then by client id.
+    /// The user and client-id quotas, indexed by user and then by client id.
     clients: ByName<ByName<Slot>>,
-    /// `None` is the default address.
+    /// The quotas by IP address. The key `None` holds the default IP quota.
     addresses: HashMap<Option<IpAddr>, Slot>,
     last_id: u64,
 }
@@ -44,7 +44,8 @@ impl Rules {
         self.addresses.is_empty() && self.clients.is_empty(|it| it.is_empty(Slot::is_empty))
     }
 
-    /// Each key has its own precedence: a more specific entity hides only the keys that it sets.
+    /// Returns the quota for `key` that applies to `subject`. Precedence is per key: a more
+    /// specific entity overrides only the keys that it sets.
     pub fn find(&self, key: QuotaKey, subject: Subject<'_>) -> Option<&Arc<Rule>> {
         self.first(subject, |rule| rule.key == key)
     }
@@ -70,7 +71,8 @@ impl Rules {
         }
     }
 
-    /// Replaces the quotas of an entity. Returns the ids of the rules that are gone.
+    /// Replaces the quotas of an entity. Returns the ids of the rules that were removed or
+    /// replaced.
     pub fn set(&mut self, entity: &QuotaEntity, values: &QuotaValues) -> Vec<u64> {
         let mut removed = Vec::new();
         let mut replace = |slot: &mut Slot| {
@@ -106,17 +108,18 @@ impl Rules {
     }
 }
 
-/// Values by one component of an entity.
+/// A map keyed by one component of a quota entity (user or client id): a name, the default, or
+/// absent.
 #[derive(Debug, Default)]
 struct ByName<T> {
     named: HashMap<String, T>,
     default: T,
-    /// For entities without this component.
+    /// The value for entities that do not specify this component.
     absent: T,
 }
 
 impl<T: Default> ByName<T> {
-    /// Most specific first.
+    /// Returns the values that apply to `name`, most specific first.
     fn matching(&self, name: &str) -> [Option<&T>; 3] {
         [self.named.get(name), Some(&self.default), Some(&self.absent)]
     }
@@ -125,7 +128,8 @@ impl<T: Default> ByName<T> {
         self.named.is_empty() && is_empty(&self.default) && is_empty(&self.absent)
     }
 
-    /// `edit` returns whether it left the value empty.
+    /// Applies `edit` to the value for `name`. `edit` returns true if it left the value empty, in
+    /// which case a named entry is removed.
     fn edit(&mut self, name: &Option<QuotaName>, edit: impl FnOnce(&mut T) -> bool) {
         let is_empty = edit(match name {
             Some(QuotaName::Named(name)) => self.named.entry(name.clone()).or_default(),

@@ -1,4 +1,4 @@
-//! Quotas on a clock that tests move.
+//! Test support: quotas with a manually advanced clock.
 
 #![allow(clippy::unwrap_used, reason = "it serves tests only")]
 
@@ -20,7 +20,7 @@ impl ManualClock {
         self.0.send_modify(|now| *now += Duration::from_millis(ms));
     }
 
-    /// The number of waits in progress.
+    /// Returns the number of tasks that are sleeping on this clock.
     pub fn sleepers(&self) -> usize {
         self.0.receiver_count()
     }
@@ -43,7 +43,8 @@ impl ClientQuotas {
         (Arc::new(Self { clock: clock.clone(), ..Self::new(settings) }), clock)
     }
 
-    /// `entity` is like `user=alice client-id`; a type without a name is the default.
+    /// Sets the quotas of `entity`, written like `user=alice client-id`. An entity type without a
+    /// name means the default.
     pub fn set(&self, entity: &str, values: &[(QuotaKey, f64)]) {
         let parts = entity.split(' ').map(|part| match part.split_once('=') {
             Some((kind, name)) => (kind, Some(name)),

@@ -1,4 +1,4 @@
-//! The mechanisms and limits of one listener, and the record of its logins.
+//! The SASL mechanisms and login limits of one listener, and the logging, metrics and auditing of its logins.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,7 +21,7 @@ use crate::security::audit::{Actor, Audit};
 use crate::types::log::{debug, warn};
 use crate::types::time;
 
-/// What the listeners of a node share. Cheap to clone.
+/// The SASL state shared by all listeners of a node: metrics, audit trail and stored credentials. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Shared {
     pub metrics: Metrics,
@@ -30,7 +30,7 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// One sentence for each listener whose last fetch of its JWKS went wrong.
+    /// Returns one message for each listener whose last JWKS fetch had a problem.
     pub fn key_problems(&self) -> Vec<String> {
         self.metrics.keys.problems()
     }
@@ -43,7 +43,7 @@ impl Shared {
         self.credentials.send_replace(Some(credentials));
     }
 
-    /// For an authenticator that accepts no stored users and no delegation tokens.
+    /// Returns a copy for an authenticator that accepts no stored SCRAM users and no delegation tokens.
     pub fn without_credentials(&self) -> Self {
         let shared = Self { credentials: watch::Sender::default(), ..self.clone() };
         shared.set_credentials(Arc::new(NoCredentials));
@@ -54,7 +54,8 @@ impl Shared {
         self.credentials.borrow().clone()
     }
 
-    /// A node opens its listeners shortly before it knows that its metadata is current.
+    /// Waits briefly for the stored credentials, because a node opens its listeners shortly before its metadata has
+    /// caught up. Times out with a temporary failure.
     pub(super) async fn wait_for_credentials(&self) -> Result<Arc<dyn Credentials>, Failure> {
         const WAIT_MAX: Duration = Duration::from_secs(2);
         let _ = timeout(WAIT_MAX, self.credentials.subscribe().wait_for(Option::is_some)).await;
@@ -69,7 +70,7 @@ impl fmt::Debug for Shared {
     }
 }
 
-/// Bounds of a connection that has not logged in.
+/// The limits that apply to a connection until it has logged in.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     pub message_size_max: usize,
@@ -83,7 +84,8 @@ pub struct Authenticator {
     limits: Limits,
     shared: Shared,
     workers: Workers,
-    /// Separate, because each HTTP request with a wrong password costs a full hash.
+    /// Separate workers for HTTP authentication, because each HTTP request with a wrong password
+    /// costs a full password hash.
     http_workers: Workers,
     warnings: LogLimit,
 }
@@ -91,11 +93,11 @@ pub struct Authenticator {
 struct Enabled {
     mechanism: Mechanism,
     server: Server,
-    /// `connections.max.reauth.ms`
+    /// The maximum session lifetime, from `connections.max.reauth.ms`. `None` if unlimited.
     session_max: Option<Duration>,
 }
 
-/// The circumstances of a login, for logs and metrics.
+/// The source address, mechanism and kind of a login attempt, for logs and metrics.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Attempt {
     pub(super) from: SocketAddr,
@@ -114,7 +116,8 @@ impl Attempt {
 }
 
 impl Authenticator {
-    /// Reads files, but starts no thread and uses no network.
+    /// Builds the authenticator of `listener` from the settings in `set`. Reads files, but starts
+    /// no thread and uses no network.
     pub fn load(
         set: &BTreeMap<String, String>,
         listener: &str,
@@ -172,7 +175,7 @@ impl Authenticator {
         Ok(Arc::new(Self { listener, enabled, limits, shared, workers, http_workers, warnings }))
     }
 
-    /// The listener's `sasl.enabled.mechanisms`. Never empty.
+    /// Returns the listener's `sasl.enabled.mechanisms`, which is never empty. The default is GSSAPI.
     pub fn enabled_in(
         set: &BTreeMap<String, String>,
         listener: &str,
@@ -196,7 +199,8 @@ impl Authenticator {
         }
     }
 
-    /// Starts the background work of its mechanisms, which a check of the settings must not do.
+    /// Starts the background work of the enabled mechanisms. This is separate from loading, so that
+    /// validating settings starts nothing.
     pub fn activate(&self) {
         self.enabled.iter().for_each(|it| it.server.as_dyn().activate(&self.shared.metrics.keys));
     }
@@ -217,7 +221,8 @@ impl Authenticator {
         self.enabled.iter().find(|it| it.mechanism == mechanism)
     }
 
-    /// Makes the node's own SCRAM user valid without metadata. Fails if the listener would refuse the node's login.
+    /// Registers this node's own SCRAM user, so that it can log in without metadata. Fails if the
+    /// listener would reject the node's `login`.
     pub fn accept_own(&self, login: &ClientLogin) -> Result<(), String> {
         match (self.find(login.mechanism()).map(|it| &it.server), &login.password) {
             (None, _) => Err(format!("{} is not in {ENABLED_MECHANISMS}", login.mechanism())),
@@ -238,7 +243,7 @@ impl Authenticator {
         }
     }
 
-    /// Fails, and records that, if the mechanism is not enabled.
+    /// Starts a login with `mechanism`. If the mechanism is not enabled, records a failed login and returns an error.
     pub fn begin(self: &Arc<Self>, mechanism: &str, from: SocketAddr) -> Result<Login, Failure> {
         let Some(enabled) = self.enabled.iter().find(|it| it.mechanism.name() == mechanism) else {
             let asked: String = mechanism.chars().take(32).collect();
@@ -253,9 +258,10 @@ impl Authenticator {
         Ok(Login::new(self.clone(), exchange, enabled.mechanism, from))
     }
 
-    /// How long the connection may be used from now (KIP-368). At least 1 ms, because clients read 0 as unlimited.
+    /// Returns the remaining session lifetime (KIP-368), or `None` if unlimited. It is at least 1 ms, because clients
+    /// read 0 as unlimited.
     pub fn session_lifetime(&self, login: &Authenticated) -> Option<Duration> {
-        /// Java clients overflow when they convert much longer lifetimes to nanoseconds.
+        /// The cap on a session lifetime. Java clients overflow when they convert much longer lifetimes to nanoseconds.
         const LONGEST: Duration = Duration::from_secs(10 * 365 * 86_400);
         let left_ms = login.expires_ms.map(|at| at.saturating_sub(time::wall_ms()).max(1));
         let left = left_ms.map(|ms| Duration::from_millis(ms.unsigned_abs()));

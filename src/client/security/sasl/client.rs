@@ -11,12 +11,13 @@ use super::{
 };
 
 const MECHANISM: &str = "sasl.mechanism";
-/// librdkafka's settings.
+/// librdkafka's name for the mechanism setting. The two constants below are also librdkafka
+/// settings.
 const MECHANISMS: &str = "sasl.mechanisms";
 const USERNAME: &str = "sasl.username";
 const PASSWORD: &str = "sasl.password";
 
-/// Cheap to clone. Clones share cached keys and tokens.
+/// A client's SASL mechanism and credentials. Cheap to clone; clones share cached keys and tokens.
 #[derive(Clone)]
 pub struct ClientLogin {
     mechanism: Mechanism,
@@ -25,12 +26,13 @@ pub struct ClientLogin {
     workers: Workers,
 }
 
-/// Holds a secret, so it has no `Debug`.
+/// A user name and password for PLAIN or SCRAM. The type does not implement `Debug`, because it
+/// holds a secret.
 #[derive(Clone)]
 pub(super) struct Password {
     pub(super) user: Arc<str>,
     pub(super) secret: Arc<str>,
-    /// The user is the id of a delegation token, and the secret its HMAC.
+    /// True if `user` is the id of a delegation token and `secret` is the token's HMAC.
     pub(super) is_token: bool,
 }
 
@@ -78,7 +80,7 @@ impl ClientLogin {
         self.mechanism
     }
 
-    /// The user name of PLAIN or SCRAM.
+    /// Returns the user name for PLAIN or SCRAM, and `None` for other mechanisms.
     pub fn user(&self) -> Option<&str> {
         self.password.as_ref().map(|password| &*password.user)
     }

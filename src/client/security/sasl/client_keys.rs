@@ -1,4 +1,5 @@
-//! Refuses OAuth and Kerberos properties of a client that would not take effect. `config` does the same for a node.
+//! Rejects OAuth and Kerberos client properties that would have no effect. The `config` module does
+//! the same for a node's settings.
 
 use super::{Mechanism, Settings};
 use crate::types::nearest;

@@ -14,25 +14,28 @@ use crate::types::{ClusterId, TimestampMs};
 pub trait Credentials: Send + Sync {
     fn scram(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential>;
 
-    /// The token may have expired.
+    /// Looks up a delegation token by id. The returned token may have expired.
     fn token(&self, id: &str) -> Option<TokenCredential>;
 
     fn decoy(&self, mechanism: ScramMechanism) -> Option<Decoy>;
 }
 
-/// Holds a secret, so it has no `Debug`.
+/// The SCRAM login data of a delegation token. The type does not implement `Debug`, because it
+/// holds a secret.
 pub struct TokenCredential {
-    /// Without `User:`.
+    /// The user name of the token's owner, without `User:`.
     pub owner: String,
     /// The token's HMAC in Base64.
     pub password: String,
     pub(crate) expires_ms: TimestampMs,
 }
 
-/// Makes the challenge for an unknown user look like that for a real one.
+/// Parameters for a fake SCRAM challenge, which makes an unknown user indistinguishable from a real
+/// one.
 #[derive(Clone)]
 pub struct Decoy {
-    /// The same on all nodes, so that comparing their challenges reveals nothing.
+    /// The seed for fake salts. It is the same on all nodes, so comparing their challenges does not
+    /// reveal whether a user exists.
     pub seed: [u8; 16],
     pub iterations: u32,
 }

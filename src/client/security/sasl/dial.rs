@@ -35,7 +35,8 @@ impl Credentials for ClientLogin {
     }
 }
 
-/// Nodes log errors of the kind `InvalidData`, so an unreachable KDC or identity provider has that kind too.
+/// Converts a login failure into an I/O error. A temporary failure, such as an unreachable KDC or identity
+/// provider, also gets the kind `InvalidData`, because nodes log errors of that kind.
 fn into_io(failure: Failure) -> io::Error {
     match failure.is_temporary {
         true => io::Error::new(io::ErrorKind::InvalidData, failure.reason),

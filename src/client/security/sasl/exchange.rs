@@ -66,14 +66,14 @@ impl FromStr for Mechanism {
 /// The result of a successful login.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Authenticated {
-    /// The principal's name, without `User:`. For a delegation token, its owner.
+    /// The principal's name, without `User:`. For a delegation token, this is the token's owner.
     pub user: Arc<str>,
     pub mechanism: Mechanism,
     /// The id of the delegation token, if one was used.
     pub token_id: Option<Arc<str>>,
     /// When the credential expires, by the wall clock.
     pub(crate) expires_ms: Option<TimestampMs>,
-    /// The password matched only a SCRAM credential in the metadata, which clients can change.
+    /// True if the password matched only a SCRAM credential stored in the metadata, which clients can change.
     pub is_stored_user: bool,
 }
 
@@ -93,14 +93,15 @@ impl Authenticated {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct Failure {
-    /// For this side's log. It may reveal whether a user exists, so a server never sends it.
+    /// The cause, for the local log. A server never sends it to the client, because it may reveal
+    /// whether a user exists.
     pub reason: String,
-    /// What the client is told instead of the general message about invalid credentials.
+    /// The message sent to the client. If `None`, the client gets the generic message about invalid credentials.
     pub message: Option<String>,
     /// The name that the client claimed.
     pub user: Option<String>,
-    /// The credentials could not be checked. Kafka clients give up after an authentication error, so the server closes
-    /// the connection without one, and they retry.
+    /// True if the credentials could not be checked at present. The server then closes the connection without an
+    /// authentication error, because Kafka clients give up after such an error but retry after a disconnect.
     pub is_temporary: bool,
 }
 
@@ -109,7 +110,7 @@ impl Failure {
         Self { reason: reason.into(), message: None, user: None, is_temporary: false }
     }
 
-    /// A failure whose reason the client may see.
+    /// Creates a failure whose reason is also sent to the client.
     pub(crate) fn disclosed(reason: &str) -> Self {
         Self::denied(reason).with_message(format!("Authentication failed: {reason}"))
     }
@@ -132,11 +133,11 @@ impl Failure {
 #[derive(Debug)]
 pub enum Step {
     Challenge(Vec<u8>),
-    /// The last message, which may be empty.
+    /// The login succeeded. Holds the server's final message, which may be empty, and the authenticated identity.
     Done(Vec<u8>, Authenticated),
 }
 
-/// One mechanism on one listener.
+/// The server side of one SASL mechanism on one listener.
 pub(crate) trait ServerMechanism: Send + Sync {
     fn start(self: Arc<Self>, workers: Workers) -> Box<dyn ServerExchange>;
 
@@ -153,12 +154,14 @@ pub(crate) trait ServerMechanism: Send + Sync {
     }
 }
 
-/// Steps are polled on the control and data threads. Expensive or blocking work belongs in [`Workers::run`].
+/// The server side of one SASL exchange. Steps are polled on the control and data threads, so expensive or blocking
+/// work must go through [`Workers::run`].
 pub(crate) trait ServerExchange: Send {
-    /// Not called again after an error or [`Step::Done`].
+    /// Processes the client's next message. It is not called again after an error or [`Step::Done`].
     fn step<'a>(&'a mut self, message: &'a [u8]) -> BoxFuture<'a, Result<Step, Failure>>;
 
-    /// Takes a refusal that was sent as a challenge and that the client has not answered.
+    /// Takes the failure, if any, that was sent to the client as a challenge and that the client
+    /// has not yet acknowledged.
     fn pending_failure(&mut self) -> Option<Failure> {
         None
     }
@@ -166,13 +169,14 @@ pub(crate) trait ServerExchange: Send {
 
 /// A client's credentials for one mechanism, shared by its connections.
 pub(crate) trait ClientMechanism: Send + Sync {
-    /// `host` is the server's name as it was dialled.
+    /// Starts a SASL exchange. `host` is the server name that the client connected to.
     fn start(self: Arc<Self>, host: &str, workers: Workers) -> Box<dyn ClientExchange>;
 }
 
 pub trait ClientExchange: Send {
-    /// Takes the server's last message, which is empty at first. Returns the next message, or `None` once the login is
-    /// complete. The server answers every message, and each answer must be passed here: the last may prove its identity.
+    /// Takes the server's last message, which is empty in the first call, and returns the next
+    /// message to send, or `None` once the login is complete. Every server reply must be passed in,
+    /// because the last one may prove the server's identity.
     fn step<'a>(
         &'a mut self,
         challenge: &'a [u8],

@@ -14,7 +14,7 @@ const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 pub struct JaasEntry {
     module: String,
     pub(super) options: BTreeMap<String, String>,
-    /// The setting or file section, for error messages.
+    /// The setting or file section that this entry came from, for error messages.
     pub(super) origin: String,
 }
 
@@ -39,7 +39,8 @@ impl JaasEntry {
         format!("{}: {reason}", self.origin)
     }
 
-    /// Whether this is the standard module of the mechanism. Its package may be shaded or left out.
+    /// Returns true if this entry uses the standard login module of `mechanism`. The module's Java package
+    /// may be shaded or omitted.
     pub(super) fn serves(&self, mechanism: Mechanism) -> bool {
         let standard = match mechanism {
             Mechanism::Plain => "kafka.common.security.plain.",
@@ -51,7 +52,8 @@ impl JaasEntry {
         package.is_some_and(|package| package.is_empty() || package.ends_with(standard))
     }
 
-    /// A word that is followed by a control flag, so it is safe to show.
+    /// Returns the login module's class name. It is safe to show, because a word followed by a control flag
+    /// is not a stray password.
     pub(super) fn module(&self) -> &str {
         &self.module
     }
@@ -63,7 +65,7 @@ impl fmt::Debug for JaasEntry {
     }
 }
 
-/// An entry in the syntax of `sasl.jaas.config`.
+/// Formats a login module and its options as a `sasl.jaas.config` value.
 pub fn format_entry<'a>(
     module: &str,
     options: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -110,7 +112,7 @@ pub(super) fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<JaasEntry>>,
 
 type Parsed<T> = Result<T, &'static str>;
 
-/// Between calls, `rest` starts with a token or is empty.
+/// A parser for JAAS text. Between calls, `rest` starts with a token or is empty.
 struct Parser<'a> {
     rest: &'a str,
 }
@@ -177,7 +179,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// A word, or a string with the escapes of Java's `StreamTokenizer`.
+    /// Parses a bare word, or a quoted string with the escapes of Java's `StreamTokenizer`.
     fn text(&mut self, expected: &'static str) -> Parsed<String> {
         const OPEN: &str = "the string has no closing quote on its line";
         let mut chars = self.rest.char_indices().peekable();
@@ -215,7 +217,7 @@ fn is_space(c: char) -> bool {
     c <= ' ' || c.is_whitespace() || c == '\u{feff}'
 }
 
-/// Every entry that parses survives a round trip.
+/// Fuzz target: checks that every entry that parses is unchanged by formatting and parsing it again.
 #[cfg(any(test, feature = "testing", fuzzing))]
 pub fn fuzz(data: &[u8]) {
     let text = String::from_utf8_lossy(data);

@@ -1,14 +1,17 @@
 //! Java system properties in the variables that Kafka's start scripts pass to the JVM.
 
-/// Strongest first.
+/// The environment variables that are searched for Java system properties, highest precedence
+/// first.
 const VARIABLES: [&str; 4] = ["KAFKA_OPTS", "EXTRA_ARGS", "JDK_JAVA_OPTIONS", "JAVA_TOOL_OPTIONS"];
 
-/// The value of `-Dname=` in the environment of this process.
+/// Returns the Java system property `name`, set as `-Dname=value` in this process's JVM option
+/// variables, such as `KAFKA_OPTS`.
 pub(crate) fn java_property(name: &str) -> Option<String> {
     find_java_property(name, |variable| std::env::var(variable).ok()).map(|(_, value)| value)
 }
 
-/// The variable that sets `-Dname=`, and the value.
+/// Finds the Java system property `name`. Returns the environment variable that sets it, and its
+/// value.
 pub fn find_java_property(
     name: &str,
     variable: impl Fn(&str) -> Option<String>,

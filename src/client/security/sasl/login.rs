@@ -10,7 +10,7 @@ use super::authenticator::Attempt;
 use super::{Authenticated, Authenticator, Failure, Mechanism, ServerExchange, Step};
 use crate::types::time;
 
-/// No mechanism needs more than four.
+/// The maximum number of client messages in one login. No mechanism needs more than four.
 const STEPS_MAX: usize = 8;
 
 pub struct Login {
@@ -47,7 +47,8 @@ impl Login {
         self
     }
 
-    /// Records the outcome. A failure is returned after the listener's delay, and always has a message for the client.
+    /// Processes one client message, and records the outcome when the login ends. A failure is returned after the
+    /// listener's failure delay, and always has a message for the client.
     pub async fn step(&mut self, message: &[u8]) -> Result<Step, Failure> {
         let (mechanism, is_renewal) = (self.mechanism, self.previous.is_some());
         let attempt = Attempt { from: self.from, mechanism: Some(mechanism), is_renewal };
@@ -96,7 +97,8 @@ impl Login {
 }
 
 impl Drop for Login {
-    /// Some OAUTHBEARER clients disconnect instead of acknowledging a refusal.
+    /// Records a failure that the client never acknowledged. Some OAUTHBEARER clients disconnect instead of
+    /// acknowledging a rejection.
     fn drop(&mut self) {
         if let Some(failure) = self.exchange.pending_failure() {
             let (mechanism, is_renewal) = (Some(self.mechanism), self.previous.is_some());

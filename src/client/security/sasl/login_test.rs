@@ -1,4 +1,4 @@
-//! Password logins in memory: both sides together, and the server against unusual messages.
+//! Tests password logins in memory: client against server, and the server against unusual messages.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -9,7 +9,8 @@ use super::{
     ClientLogin, Mechanism, ServerMechanism, Settings, Shared, client_keys, gssapi, oauth,
 };
 
-/// The password mechanisms keep their types, because they also check the passwords of HTTP requests.
+/// The server side of a mechanism. PLAIN and SCRAM keep their concrete types, because they also
+/// check the passwords of HTTP requests.
 pub(super) enum Server {
     Plain(Arc<PlainServer>),
     Scram(Arc<ScramServer>),

@@ -8,7 +8,7 @@ use super::oauth::KeyMetrics;
 
 type Counters<const LABELS: usize> = Family<[(&'static str, String); LABELS], Counter>;
 
-/// Cheap to clone: all clones count together.
+/// The SASL login metrics of a node. Clones are cheap and share the same counters.
 #[derive(Debug, Clone, Default)]
 pub struct Metrics {
     logins: Counters<3>,
@@ -31,7 +31,8 @@ impl Metrics {
         );
     }
 
-    /// The labels are the listener, the mechanism and the result.
+    /// Returns the login or re-authentication counter. `labels` holds the listener, the mechanism
+    /// and the result.
     pub(super) fn logins(&self, is_renewal: bool, labels: [&str; 3]) -> Counter {
         let [listener, mechanism, result] = labels.map(str::to_owned);
         let family = if is_renewal { &self.reauthentications } else { &self.logins };

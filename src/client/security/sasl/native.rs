@@ -1,4 +1,4 @@
-//! A login over the native protocol, of a client or a node.
+//! The server side of a SASL login over the native protocol, for clients and nodes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use crate::net::login::LoginServer;
 use crate::protocol::native::{SaslReply, WireError};
 use crate::types::time;
 
-/// No memory budget covers native login frames, so they get only the size that the mechanisms need.
+/// The frame size limit of a native PLAIN or SCRAM login. No memory budget covers login frames, so
+/// they are limited to what the mechanisms need.
 const PASSWORD_FRAME_MAX: usize = 16 << 10;
 const TICKET_FRAME_MAX: usize = 96 << 10;
 
@@ -33,7 +34,8 @@ impl NativeLogin {
         self.identity.as_ref()
     }
 
-    /// Whether the session has expired. It is counted if so, and the caller must close the connection.
+    /// Returns true if the SASL session has expired, and counts the expiry in the metrics. The caller
+    /// must then close the connection.
     pub fn note_expiry(&self) -> bool {
         let is_expired = self.expires_at.is_some_and(|at| time::now() >= at);
         if is_expired {

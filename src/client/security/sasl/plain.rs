@@ -14,7 +14,8 @@ use super::{
 use crate::net::BoxFuture;
 use crate::types::settings::check_resolved;
 
-/// Passwords are compared by digest, so that timing does not reveal their length.
+/// The server side of PLAIN: password digests by user. Comparing digests keeps timing from
+/// revealing a password's length.
 pub(super) struct PlainServer(BTreeMap<String, Digest>);
 
 impl PlainServer {
@@ -67,7 +68,7 @@ impl ServerExchange for Arc<PlainServer> {
     }
 }
 
-/// The user name and the password.
+/// Parses a PLAIN message into the user name and the password.
 fn parse(message: &[u8]) -> Result<(&str, &str), &'static str> {
     let text = str::from_utf8(message).map_err(|_| "the PLAIN message is not UTF-8")?;
     match text.splitn(4, '\0').collect::<Vec<_>>()[..] {
@@ -95,7 +96,8 @@ impl ClientExchange for OneMessage {
     }
 }
 
-/// A message that parses has no other content than its user and password.
+/// Fuzz target: checks that a PLAIN message that parses contains nothing but its user name and
+/// password.
 #[cfg(any(test, feature = "testing", fuzzing))]
 pub fn fuzz(data: &[u8]) {
     if let Ok((user, password)) = parse(data) {

@@ -1,6 +1,7 @@
 //! Caches a value from an external service and renews it: signing keys, an access token or Kerberos tickets.
 //!
-//! Invariant: at most one attempt runs at a time, on a thread of its own. A failed attempt keeps the current value.
+//! Invariant: at most one renewal attempt runs at a time, on a dedicated thread. A failed attempt
+//! keeps the current value.
 
 use std::sync::{Arc, Once};
 use std::thread;
@@ -16,17 +17,17 @@ use crate::types::{Backoff, random, time};
 /// How long a renewal may delay logins that could use the current value.
 const RENEWAL_WAIT_MAX: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Longer periods are cut to this, so that adding them to an instant cannot overflow.
+/// The cap on all time periods (100 years), so that adding one to an `Instant` cannot overflow.
 pub(super) const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// Both periods count from the start of the attempt.
+/// A fetched value with its renewal delay and lifetime, both measured from the start of the fetch.
 pub(super) struct Lease<T> {
     pub(super) value: T,
     pub(super) renew_after: Duration,
     pub(super) lifetime: Duration,
 }
 
-/// The pauses after failed attempts, from the settings under `prefix`.
+/// Builds the retry backoff from the settings `PREFIX.retry.backoff.ms` and `PREFIX.retry.backoff.max.ms`.
 pub(super) fn retry_backoff(settings: &Settings, prefix: &str) -> Result<Backoff, String> {
     let first = millis(settings, &format!("{prefix}.retry.backoff.ms"), 100)?;
     let max = millis(settings, &format!("{prefix}.retry.backoff.max.ms"), 10_000)?;
@@ -37,13 +38,13 @@ pub(super) fn millis(settings: &Settings, key: &str, default: u64) -> Result<Dur
     Ok(Duration::from_millis(settings.parsed(key, default)?).min(FOREVER))
 }
 
-/// When in its lifetime a credential is renewed.
+/// The settings that decide at which point in its lifetime a credential is renewed.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Schedule {
     pub(super) factor: f64,
     pub(super) jitter: f64,
     pub(super) period_min: Duration,
-    /// The lifetime that should remain.
+    /// The minimum lifetime that should remain when the credential is renewed.
     pub(super) buffer: Duration,
 }
 
@@ -68,7 +69,7 @@ pub(super) fn fraction(settings: &Settings, key: &str, default: f64) -> Result<f
 type Obtain<T> = dyn Fn() -> Result<Lease<T>, Failure> + Send + Sync;
 
 pub(super) struct Renewal<T> {
-    /// The value's name in the log.
+    /// The name of the cached value in log messages.
     name: &'static str,
     obtain: Box<Obtain<T>>,
     state: watch::Sender<State<T>>,
@@ -76,13 +77,13 @@ pub(super) struct Renewal<T> {
 }
 
 struct State<T> {
-    /// With its expiry.
+    /// The cached value and its expiry time.
     current: Option<(Arc<T>, Instant)>,
     due_at: Instant,
-    /// The start of the latest attempt.
+    /// When the latest renewal attempt started.
     began_at: Instant,
     is_running: bool,
-    /// Of the latest finished attempt.
+    /// The error of the latest finished attempt, if it failed.
     failure: Option<Failure>,
     backoff: Backoff,
 }
@@ -95,7 +96,8 @@ impl<T> State<T> {
 }
 
 impl<T: Send + Sync + 'static> Renewal<T> {
-    /// `obtain` may block. Nothing runs before the first use.
+    /// Creates an empty cache that fetches its value with `obtain`, which may block. Nothing is
+    /// fetched before the first use.
     pub(super) fn new(
         name: &'static str,
         backoff: Backoff,
@@ -112,7 +114,7 @@ impl<T: Send + Sync + 'static> Renewal<T> {
         Arc::new(Self { name, obtain: Box::new(obtain), state, timer: Once::new() })
     }
 
-    /// From now on the value is also renewed between logins, until `self` is dropped.
+    /// Starts a timer thread that also renews the value between logins, until `self` is dropped.
     pub(super) fn activate(self: &Arc<Self>) {
         self.timer.call_once(|| {
             let renewal = Arc::downgrade(self);
@@ -127,7 +129,7 @@ impl<T: Send + Sync + 'static> Renewal<T> {
         });
     }
 
-    /// A value that has not expired. Cancel safe.
+    /// Returns an unexpired value, fetching one first if necessary. Cancel safe.
     pub(super) async fn get(self: &Arc<Self>) -> Result<Arc<T>, Failure> {
         self.activate();
         self.begin_if_due();
@@ -147,8 +149,8 @@ impl<T: Send + Sync + 'static> Renewal<T> {
         state.valid().ok_or_else(|| state.failure.clone().unwrap_or_else(expired))
     }
 
-    /// The value of an attempt that began at `since` or later. Such attempts are at least `spacing` apart, and callers
-    /// share them. Cancel safe.
+    /// Returns the value of a fetch that began at or after `since`, triggering one if necessary. Triggered fetches are
+    /// at least `spacing` apart and are shared by concurrent callers. Cancel safe.
     pub(super) async fn newer_than(
         self: &Arc<Self>,
         since: Instant,
@@ -172,7 +174,8 @@ impl<T: Send + Sync + 'static> Renewal<T> {
         }
     }
 
-    /// Makes the current value due once it is `age` old, because it did not work.
+    /// Schedules a renewal for when the current value is `age` old. Called when the value was
+    /// rejected or is out of date.
     pub(super) fn renew_early(&self, age: Duration) {
         self.state.send_if_modified(|state| {
             if state.failure.is_none() {
@@ -182,7 +185,7 @@ impl<T: Send + Sync + 'static> Renewal<T> {
         });
     }
 
-    /// Waits for the end of the attempt that is running now.
+    /// Waits until the renewal attempt in progress, if any, has finished.
     async fn idle(&self) {
         let mut state = self.state.subscribe();
         let began_at = state.borrow().began_at;

@@ -13,11 +13,12 @@ pub const ENABLED_MECHANISMS: &str = "sasl.enabled.mechanisms";
 pub const JAAS_CONFIG: &str = "sasl.jaas.config";
 pub const JAAS_FILE: &str = "java.security.auth.login.config";
 
-/// Holds secrets, so it has no `Debug`.
+/// The SASL settings of one mechanism on a listener or client. The type does not implement `Debug`,
+/// because it holds secrets.
 #[derive(Clone)]
 pub struct Settings {
     values: BTreeMap<String, String>,
-    /// Strongest first.
+    /// The key prefixes to try when looking up a setting, highest precedence first.
     prefixes: Vec<String>,
     listener: Option<String>,
     mechanism: Mechanism,
@@ -40,7 +41,7 @@ impl Settings {
         }
     }
 
-    /// `None` for a client.
+    /// Returns the listener's name, or `None` for a client's settings.
     pub fn listener(&self) -> Option<&str> {
         self.listener.as_deref()
     }
@@ -49,7 +50,7 @@ impl Settings {
         self.mechanism
     }
 
-    /// All keys, as they were written.
+    /// Returns all setting keys as the operator wrote them, including prefixes.
     pub fn keys(&self) -> impl Iterator<Item = &str> {
         self.values.keys().map(String::as_str)
     }
@@ -58,7 +59,7 @@ impl Settings {
         self.prefixes.iter().find_map(|prefix| self.values.get_key_value(&format!("{prefix}{key}")))
     }
 
-    /// An empty value counts as unset.
+    /// Returns the value of `key` under its most specific prefix. An empty value counts as unset.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.find(key).map(|(_, value)| value.trim()).filter(|value| !value.is_empty())
     }
@@ -72,7 +73,7 @@ impl Settings {
         self.get(key).map_or(Ok(default), str::parse).map_err(|error| self.problem(key, error))
     }
 
-    /// The key as the operator wrote it.
+    /// Returns `key` as the operator wrote it, including any listener and mechanism prefix.
     pub fn key(&self, key: &str) -> String {
         self.find(key).map_or(key, |(written, _)| written).to_owned()
     }
@@ -86,7 +87,7 @@ impl Settings {
         format!("{}: {reason}", self.key(key))
     }
 
-    /// Refuses a Java class unless its behaviour is built in.
+    /// Fails if the setting `key` names a Java class that is not in `built_in`.
     pub(crate) fn check_class(&self, key: &str, built_in: &[&str]) -> Result<(), String> {
         let Some(class) = self.get(key).filter(|it| !built_in.contains(it)) else { return Ok(()) };
         let reason = format!(
@@ -96,8 +97,8 @@ impl Settings {
         Err(self.problem(key, reason))
     }
 
-    /// The entry of the mechanism's login module. A Kafka broker ignores `sasl.jaas.config` without both prefixes, so
-    /// such a value ranks below the file.
+    /// Returns the JAAS entry for the mechanism's login module. On a listener, a `sasl.jaas.config` without both the
+    /// listener and mechanism prefixes ranks below the JAAS file, because a Kafka broker ignores such a value.
     pub fn jaas(&self) -> Result<Option<JaasEntry>, String> {
         if let Some(entry) = self.inline_entry(&self.prefixes[0])? {
             return if self.fits(&entry) {
@@ -130,7 +131,8 @@ impl Settings {
         })
     }
 
-    /// On a client, the PLAIN and SCRAM modules both just hold a user name and a password.
+    /// Returns true if `entry` can be used for this mechanism. On a client, the PLAIN and SCRAM modules are
+    /// interchangeable, since both just hold a user name and a password.
     fn fits(&self, entry: &JaasEntry) -> bool {
         let with_password = [Mechanism::Plain, Mechanism::ScramSha256, Mechanism::ScramSha512];
         let takes_any = self.listener.is_none() && with_password.contains(&self.mechanism);
@@ -158,7 +160,7 @@ impl Settings {
         self.check_module(&entry).map(|()| Some(entry))
     }
 
-    /// Strongest first.
+    /// Returns the JAAS file sections to search, highest precedence first.
     fn sections(&self) -> Vec<String> {
         match self.listener() {
             Some(name) => {
@@ -202,7 +204,7 @@ impl Settings {
     }
 }
 
-/// Replaces `${name}` by the system property, as Java does in JAAS files.
+/// Replaces each `${name}` in the entry's options with that system property, as Java does in JAAS files.
 fn expand_properties(mut entry: JaasEntry) -> Result<JaasEntry, String> {
     let property = |name: &str| {
         java_property(name).or_else(|| match name {

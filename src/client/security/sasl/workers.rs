@@ -1,7 +1,7 @@
 //! Threads for password hashing, signature checks and Kerberos.
 //!
 //! Each listener and each client has its own pool, so a flood on one does not delay the others. Within a pool, source
-//! addresses take turns. Threads start with the first job and end when idle.
+//! addresses are served round-robin. Threads start with the first job and end when idle.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -35,7 +35,7 @@ struct Pool {
 
 #[derive(Default)]
 struct State {
-    /// In the order of their turns. No queue is empty.
+    /// The job queue of each source address, in round-robin order. No queue in the list is empty.
     queues: VecDeque<(Option<IpAddr>, VecDeque<Job>)>,
     queued: usize,
     threads: usize,
@@ -50,7 +50,8 @@ impl Workers {
         Self { pool: self.pool.clone(), source: Some(source) }
     }
 
-    /// Fails temporarily when the pool is overloaded. If the future is dropped, a job that has not started is skipped.
+    /// Runs `job` on the pool. Returns a temporary failure if the pool is overloaded. If the future is dropped, a job
+    /// that has not started is skipped.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
@@ -103,7 +104,7 @@ impl Pool {
 }
 
 impl State {
-    /// When the pool is full, the source with the most jobs loses its newest.
+    /// Queues a job. If the pool is full, drops the newest job of the source address with the most jobs.
     fn push(&mut self, source: Option<IpAddr>, job: Job) {
         match self.queues.iter_mut().find(|(other, _)| *other == source) {
             Some((_, jobs)) => jobs.push_back(job),

@@ -56,7 +56,8 @@ pub(crate) fn client(settings: &Settings) -> Result<Arc<dyn ClientMechanism>, St
     Ok(Arc::new(Initiator { service, tickets, recent_targets, relogin_min: schedule.period_min }))
 }
 
-/// A renewal starts with an empty cache. Filling it now lets a failover open connections while the KDC is down.
+/// Prefetches service tickets for `targets` into the empty cache that a renewal creates, so that a failover can
+/// open connections while the KDC is down.
 fn fetch_service_tickets(tickets: &Tickets, targets: &VecDeque<String>) {
     for target in targets {
         let fetched = tickets.open().and_then(|it| Context::new(it).initiate(target, &[]));
@@ -73,7 +74,7 @@ fn fetch_service_tickets(tickets: &Tickets, targets: &VecDeque<String>) {
 struct Initiator {
     service: String,
     tickets: Arc<Renewal<Tickets>>,
-    /// The services that have accepted a ticket, latest last.
+    /// The services that recently accepted a ticket, most recent last.
     recent_targets: Arc<Mutex<VecDeque<String>>>,
     relogin_min: Duration,
 }
@@ -166,7 +167,8 @@ impl ClientExchange for Exchange {
 }
 
 impl Drop for Exchange {
-    /// After a change of the server's key, a cached ticket would be refused until it expires.
+    /// Renews the tickets early if the exchange failed. After the server's key changes, a cached ticket would
+    /// otherwise be rejected until it expires.
     fn drop(&mut self) {
         if matches!(self.state, State::TicketSent(_) | State::Failed) {
             self.initiator.tickets.renew_early(self.initiator.relogin_min);

@@ -2,7 +2,7 @@
 
 const NO_LAYER: u8 = 1;
 
-/// Both the server's offer and the client's choice: no layer, and therefore no buffer size.
+/// The message for "no security layer, buffer size 0", used as both the server's offer and the client's choice.
 pub(super) const WITHOUT_LAYER: [u8; 4] = [NO_LAYER, 0, 0, 0];
 
 pub(super) fn check_offer(offer: &[u8]) -> Result<(), &'static str> {
@@ -12,7 +12,8 @@ pub(super) fn check_offer(offer: &[u8]) -> Result<(), &'static str> {
     }
 }
 
-/// The authorization id in a client's choice. The buffer size is ignored, because Java sends one without a layer.
+/// Parses the client's security layer choice and returns its authorization id. The buffer size is ignored,
+/// because Java sends one even without a layer.
 pub(super) fn parse_choice(choice: &[u8]) -> Result<&str, &'static str> {
     let [NO_LAYER, _, _, _, id @ ..] = choice else {
         return Err("the client chose a security layer that was not offered");
@@ -20,7 +21,8 @@ pub(super) fn parse_choice(choice: &[u8]) -> Result<&str, &'static str> {
     str::from_utf8(id).map_err(|_| "the authorization id is not UTF-8")
 }
 
-/// Whether an authorization id asks for no other identity. It never becomes the user name.
+/// Returns true if the authorization id `id` does not ask to act as another identity. The id is
+/// never used as the user name.
 pub(super) fn is_own_id(id: &str, principal: &str, user: &str, service: &str) -> bool {
     let has_name = |text: &str, name| text.split_once('@').is_some_and(|it| it.0 == name);
     // aiokafka sends the server's name, as service@host.

@@ -30,12 +30,13 @@ const MUTUAL: u32 = 2;
 const SEQUENCE: u32 = 8;
 const INTEGRITY: u32 = 32;
 const INDEFINITE: u32 = u32::MAX;
-/// Service unavailable, replay (which fast clients cause by accident), KDC unreachable, KDC name not resolved.
+/// The Kerberos error codes treated as temporary: service unavailable, replay (which fast clients cause by accident),
+/// KDC unreachable, and KDC name not resolved.
 const TEMPORARY: [i32; 4] = [-1_765_328_355, -1_765_328_350, -1_765_328_228, -1_765_328_164];
 
 type Raw = *mut c_void;
 type Release = unsafe extern "C" fn(&mut u32, &mut Raw) -> u32;
-/// An optional parameter that is always left out.
+/// The type of an optional C parameter for which null is always passed.
 type Unused = Option<&'static c_void>;
 
 #[repr(C)]
@@ -51,7 +52,7 @@ impl Oid {
 #[repr(C)]
 struct OidSet<'a>(usize, &'a Oid);
 
-/// A count, and that many pairs of key and value.
+/// A GSSAPI credential store (`gss_key_value_set_desc`): a count and a pointer to that many key-value pairs.
 #[repr(C)]
 struct Store(u32, *const [*const c_char; 2]);
 
@@ -86,7 +87,7 @@ impl Drop for Output {
     }
 }
 
-/// A name or a credential, with the function that releases it.
+/// An owned GSSAPI name or credential handle, with the function that releases it.
 struct Handle(Raw, Release);
 
 impl Drop for Handle {
@@ -170,7 +171,8 @@ impl Library {
         LIBRARY.as_ref().map_err(String::clone)
     }
 
-    /// The keys of `store` are `keytab`, `client_keytab` and `ccache`. With a client keytab, this asks the KDC.
+    /// Acquires a credential from `store`, whose keys may be `keytab`, `client_keytab` and `ccache`. With a client
+    /// keytab, this contacts the KDC.
     pub(super) fn acquire(
         &'static self,
         usage: Usage,
@@ -199,7 +201,7 @@ impl Library {
         Ok(Credential { library: self, handle, lifetime: Duration::from_secs(seconds.into()) })
     }
 
-    /// Fails if krb5.conf is invalid.
+    /// Returns the default realm from krb5.conf, if set. Fails if krb5.conf is invalid.
     pub(super) fn default_realm(&self) -> Result<Option<String>, String> {
         // SAFETY: on success `realm` is a C string, which is copied before it is freed.
         self.with_krb5(|context| unsafe {
@@ -243,7 +245,8 @@ impl Library {
         Ok(name)
     }
 
-    /// Returns whether the operation is complete. Error details are thread-local, so they are read at once.
+    /// Runs a GSSAPI function and returns true if the operation is complete, or false if it needs another step. Error
+    /// details are thread-local, so they are read immediately.
     fn call(&self, function: impl FnOnce(&mut u32) -> u32) -> Result<bool, Failure> {
         let mut minor = 0;
         let major = function(&mut minor);
@@ -264,7 +267,8 @@ impl Library {
     }
 }
 
-/// One side's security context. The library refuses calls that do not fit its state.
+/// The GSSAPI security context of a client or server. The library rejects calls that are invalid in
+/// the context's state.
 pub(super) struct Context {
     raw: Raw,
     credential: Credential,
@@ -278,7 +282,8 @@ impl Context {
         Self { raw: null_mut(), credential }
     }
 
-    /// Checks a client's first token. Returns its principal and the reply, which is empty without mutual authentication.
+    /// Verifies a client's first token. Returns the client's principal and the reply token, which is empty without
+    /// mutual authentication.
     pub(super) fn accept(&mut self, token: &[u8]) -> Result<(String, Vec<u8>), Failure> {
         let Credential { library, handle, .. } = &self.credential;
         let mut client = Handle(null_mut(), library.gss_release_name);
@@ -310,7 +315,8 @@ impl Context {
         Ok((name.map_err(|_| Failure::denied("the principal is not UTF-8"))?, reply.to_vec()))
     }
 
-    /// One step towards `service@host`, with mutual authentication. Returns whether it was the last, and the next token.
+    /// Performs one client step of mutual authentication with `service`, given as `service@host`. Returns whether the
+    /// context is complete, and the next token to send.
     pub(super) fn initiate(
         &mut self,
         service: &str,

@@ -11,7 +11,8 @@ pub(super) const SERVICE_NAME: &str = "sasl.kerberos.service.name";
 
 const HONOURED: [&str; 6] =
     ["useKeyTab", "keyTab", "principal", "useTicketCache", "ticketCache", "serviceName"];
-/// These concern a JVM's own state and prompts, or ask for the renewal that always happens.
+/// `Krb5LoginModule` options that are accepted and ignored. They concern a JVM's own state and prompts, or
+/// request ticket renewal, which always happens.
 const WITHOUT_EFFECT: [&str; 12] = [
     "storeKey",
     "doNotPrompt",
@@ -35,12 +36,12 @@ pub(super) struct Keytab {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TicketCache {
-    /// `None` is the user's default cache.
+    /// The name of the ticket cache. `None` selects the user's default cache.
     pub(super) name: Option<CString>,
     pub(super) principal: Option<String>,
 }
 
-/// Has a keytab, a ticket cache or both.
+/// The parsed Kerberos login options. At least one of `keytab` and `cache` is set.
 #[derive(Debug)]
 pub(super) struct Options {
     pub(super) keytab: Option<Keytab>,
@@ -101,14 +102,15 @@ impl Options {
     }
 }
 
-/// Java also takes a URL.
+/// Converts a path to a C string, removing the `file:` URL prefix that Java also accepts.
 fn file_name(text: &str) -> Result<CString, &'static str> {
     CString::new(text.strip_prefix("file:").unwrap_or(text))
         .map_err(|_| "a path contains a NUL byte")
 }
 
 impl Keytab {
-    /// Reads the file, so a replaced keytab takes effect at the next login.
+    /// Acquires the server's credential from the keytab. The file is read on each call, so a replaced keytab
+    /// takes effect at the next login.
     pub(super) fn open(&self, library: &'static Library) -> Result<Credential, Failure> {
         let Self { path, principal } = self;
         library.acquire(Usage::Accept, Some(principal), &[(c"keytab", path)]).map_err(|cause| {

@@ -9,7 +9,7 @@ pub(super) struct Rules(Vec<Rule>);
 
 #[derive(Debug)]
 enum Rule {
-    /// The first component of any principal in the default realm.
+    /// The `DEFAULT` rule: maps any principal in the default realm to its first component.
     Default,
     Format(Box<Format>),
 }
@@ -17,7 +17,8 @@ enum Rule {
 #[derive(Debug)]
 struct Format {
     components: usize,
-    /// `$0` is the realm, and `$1` and `$2` are the components.
+    /// The rule's format string, in which `$0` is the realm and `$1` and `$2` are the principal's
+    /// components.
     template: String,
     filter: Option<JavaRegex>,
     /// The pattern, its replacement, and how many matches are replaced.
@@ -40,7 +41,7 @@ impl Rules {
         self.0.iter().all(|rule| matches!(rule, Rule::Default))
     }
 
-    /// The first rule that matches decides.
+    /// Maps a Kerberos principal to a user name with the first matching rule.
     pub(super) fn apply(
         &self,
         principal: &str,
@@ -127,7 +128,7 @@ fn expand(template: &str, parts: &[&str]) -> Option<String> {
     Some(text)
 }
 
-/// The input is a list of rules, a line break and a principal.
+/// Fuzz target. `data` holds a list of rules, a line break and a principal.
 #[cfg(any(test, feature = "testing", fuzzing))]
 pub fn fuzz(data: &[u8]) {
     let text = String::from_utf8_lossy(data);

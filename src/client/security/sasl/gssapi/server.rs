@@ -12,7 +12,8 @@ use crate::security::sasl::{
 };
 
 const RULES: &str = "sasl.kerberos.principal.to.local.rules";
-/// Twice the largest token of Active Directory. It bounds what the C library parses.
+/// The maximum token size passed to the C library: twice the largest token that Active Directory
+/// issues.
 const TOKEN_SIZE_MAX: usize = 128 << 10;
 
 pub(crate) fn server(settings: &Settings) -> Result<Arc<dyn ServerMechanism>, String> {
@@ -40,7 +41,7 @@ struct Acceptor {
     default_realm: Option<String>,
 }
 
-/// An exchange whose ticket was accepted.
+/// The server's state of a GSSAPI exchange after the client's ticket was accepted.
 struct Session {
     context: Context,
     principal: String,

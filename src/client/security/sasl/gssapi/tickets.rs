@@ -69,7 +69,8 @@ impl TicketSource {
         Ok((tickets, lifetime))
     }
 
-    /// Each login fills a new cache, so that a failure leaves the current tickets usable.
+    /// Obtains tickets from the keytab into a new in-memory cache, so that a failure leaves the
+    /// current tickets usable.
     fn log_in(&self, Keytab { path, principal }: &Keytab) -> Result<(Tickets, Duration), Failure> {
         static CACHES: AtomicU64 = AtomicU64::new(0);
         let name = format!("MEMORY:kontiki-{}", CACHES.fetch_add(1, Ordering::Relaxed));
@@ -87,7 +88,8 @@ impl TicketSource {
     }
 }
 
-/// The program is fixed, so that a properties file cannot run commands.
+/// Renews a ticket cache with `kinit -R`. The command is not configurable, so that a properties file
+/// cannot run arbitrary commands.
 fn renew(cache: &TicketCache) -> Result<(), String> {
     let name = cache.name.as_ref().map(|name| ("KRB5CCNAME", OsStr::from_bytes(name.as_bytes())));
     let output =

@@ -18,13 +18,14 @@ enum Verifier {
 }
 
 pub(super) enum PublicKey {
-    /// Big-endian numbers without leading zeros.
+    /// An RSA key: the modulus and exponent, big-endian and without leading zeros.
     Rsa(RsaPublicKeyComponents<Vec<u8>>),
-    /// `curve` is the value of `crv` in the key.
+    /// An elliptic curve point. `curve` is the JWK's `crv` value.
     Point { curve: &'static str, bytes: Vec<u8> },
 }
 
-/// HMAC and `none` are left out on purpose: a published key must never act as a shared secret.
+/// The accepted JWT signature algorithms. HMAC and `none` are deliberately omitted: a published key
+/// must never act as a shared secret.
 static ACCEPTED: [Algorithm; 9] = {
     const fn rsa(name: &'static str, parameters: &'static RsaParameters) -> Algorithm {
         Algorithm { name, verifier: Verifier::Rsa(parameters) }
@@ -54,7 +55,7 @@ impl Algorithm {
         ACCEPTED.iter().find(|algorithm| algorithm.name == name)
     }
 
-    /// Whether this algorithm works with keys of that type.
+    /// Returns true if this algorithm can be used with the type of `key`.
     pub(super) fn fits(&self, key: &PublicKey) -> bool {
         match (&self.verifier, key) {
             (Verifier::Rsa(_), PublicKey::Rsa(_)) => true,

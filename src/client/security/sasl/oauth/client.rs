@@ -9,7 +9,7 @@ use super::{check_class, check_options};
 use crate::net::BoxFuture;
 use crate::security::sasl::{ClientExchange, ClientMechanism, Failure, Settings, Workers};
 
-/// librdkafka's list of `name=value`.
+/// librdkafka's setting for SASL extensions, a list of `name=value` pairs.
 const EXTENSIONS: &str = "sasl.oauthbearer.extensions";
 
 pub(crate) fn client(settings: &Settings) -> Result<Arc<dyn ClientMechanism>, String> {

@@ -43,7 +43,8 @@ impl Endpoint {
         Self::among(settings, key, java_property(ALLOWED_URLS).as_deref())
     }
 
-    /// Errors leave out the URL, which may contain a secret.
+    /// Reads the endpoint URL from the setting `key`, and checks it against the comma-separated `allowed` list.
+    /// Errors omit the URL, which may contain a secret.
     pub(super) fn among(
         settings: &Settings,
         key: &str,
@@ -95,7 +96,8 @@ impl Http {
         )
     }
 
-    /// Blocks. Reads the stores again, so that replacing them needs no restart.
+    /// Sends a request to the endpoint and blocks for the response. Reloads the TLS stores each time, so that
+    /// replacing them needs no restart.
     pub(super) fn send(
         &self,
         request: Builder,
@@ -130,7 +132,8 @@ fn file_path(text: &str) -> Option<PathBuf> {
     path.starts_with('/').then(|| path.into_owned().into())
 }
 
-/// A proxy receives the requests, so the allow list binds it too.
+/// Reads the HTTP proxy from the JAAS options. The proxy receives the requests, so its URL must also be in the
+/// `allowed` list, if there is one.
 fn proxy(settings: &Settings, allowed: Option<&str>) -> Result<Option<Proxy>, String> {
     let Some(entry) = settings.jaas()? else { return Ok(None) };
     if let (Some(url), Some(list)) = (entry.get("proxy.url"), allowed)
@@ -141,7 +144,8 @@ fn proxy(settings: &Settings, allowed: Option<&str>) -> Result<Option<Proxy>, St
     Proxy::read("", |key| entry.get(key)).map_err(|reason| entry.problem(reason))
 }
 
-/// As in Kafka, the stores are JAAS options or else the JVM's, and never the listener's.
+/// Reads the TLS settings for an HTTPS endpoint. As in Kafka, they come from the JAAS options or else the JVM's trust
+/// store properties, never from the listener.
 fn tls_settings(settings: &Settings) -> Result<tls::Settings, String> {
     let entry = settings.jaas()?;
     let options = entry.iter().flat_map(|entry| entry.options());
@@ -158,7 +162,7 @@ fn tls_settings(settings: &Settings) -> Result<tls::Settings, String> {
     Ok(tls)
 }
 
-/// Blocks. A pipe is refused, because opening it could block for ever.
+/// Reads a small text file, blocking. Accepts only regular files, because opening a pipe could block forever.
 pub(super) fn read_file(path: &Path) -> Result<String, String> {
     if path.metadata().is_ok_and(|file| !file.is_file() || file.len() > BODY_SIZE_MAX as u64) {
         return Err(format!("{} is not a regular file of at most 1 MiB", path.display()));

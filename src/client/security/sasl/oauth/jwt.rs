@@ -1,4 +1,4 @@
-//! Splits a JSON Web Token and checks its claims. `keys` checks its signature.
+//! Parses a JSON Web Token and checks its claims. The `keys` module checks its signature.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ const SUBJECT_SIZE_MAX: usize = 4096;
 
 type Claims = Map<String, Value>;
 
-/// A token that is not verified yet.
+/// A parsed JWT whose signature and claims have not been verified.
 pub(super) struct Jwt<'a> {
     pub(super) algorithm: &'static Algorithm,
     pub(super) key_id: Option<String>,
@@ -62,16 +62,17 @@ fn time_ms(claims: &Claims, name: &str) -> Result<TimestampMs, String> {
     time.ok_or_else(|| format!("the token's {name} claim is missing or not a time"))
 }
 
-/// For a client, to schedule the renewal of its own token.
+/// Returns a token's `exp` claim without verifying the token. A client uses it to schedule the
+/// renewal of its own token.
 pub(super) fn unverified_expiry_ms(token: &str) -> Option<TimestampMs> {
     time_ms(&decode(token.split('.').nth(1)?)?, "exp").ok()
 }
 
-/// What a listener requires of the claims.
+/// A listener's requirements for the claims of a JWT.
 #[derive(Default)]
 pub(super) struct Expected {
     issuer: Option<String>,
-    /// Empty accepts any.
+    /// The accepted audiences. If empty, any audience is accepted.
     audiences: Vec<String>,
     skew_ms: i64,
     subject_claim: String,
@@ -98,7 +99,8 @@ impl Expected {
         })
     }
 
-    /// Call this only after the signature was verified.
+    /// Checks the token's claims and returns the authenticated user. Call this only after the
+    /// signature has been verified.
     pub(super) fn check(
         &self,
         jwt: &Jwt<'_>,
@@ -160,7 +162,7 @@ fn strings<'a>(claims: &'a Claims, name: &str) -> Result<Vec<&'a str>, String> {
     strings.ok_or_else(|| format!("the token's {name} claim is not a string or a list of strings"))
 }
 
-/// Reads the input as a token, and as the JSON of a payload.
+/// Fuzz target: checks `data` both as a whole token and as a token's JSON payload.
 #[cfg(any(test, feature = "testing", fuzzing))]
 pub fn fuzz(data: &[u8]) {
     let header = URL_SAFE_NO_PAD.encode(r#"{"alg":"RS256"}"#);

@@ -23,7 +23,7 @@ pub(super) const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const REFRESH: &str = "sasl.oauthbearer.jwks.endpoint.refresh.ms";
 const NO_KEYS: &str =
     "the JWKS has no signing key of type RSA (2048 bits or more), P-256, P-384 or Ed25519";
-/// The least time between fetches that unknown key ids cause.
+/// The minimum interval between JWKS fetches that are triggered by unknown key ids.
 const ON_DEMAND_SPACING: Duration = Duration::from_secs(2);
 
 pub(super) struct KeyStore {
@@ -32,7 +32,8 @@ pub(super) struct KeyStore {
 }
 
 impl KeyStore {
-    /// Checks a file now. A server is not asked, because its outage must not keep a node from starting.
+    /// Creates the key store. A JWKS file is validated immediately; a JWKS server is not contacted, because its
+    /// outage must not keep a node from starting.
     pub(super) fn of(settings: &Settings) -> Result<Self, String> {
         let endpoint = Endpoint::of(settings, JWKS_URL)?;
         if matches!(endpoint, Endpoint::File(_))
@@ -72,7 +73,8 @@ impl KeyStore {
         self.keys.get().await
     }
 
-    /// Waits for its turn to fetch instead of failing, because Kafka clients do not retry a refused login.
+    /// Returns a key set whose fetch started at or after `since`. Waits for the fetch rate limit instead of failing,
+    /// because Kafka clients do not retry a rejected login.
     pub(super) async fn newer_than(&self, since: Instant) -> Result<Arc<Keys>, Failure> {
         self.keys.newer_than(since, ON_DEMAND_SPACING).await
     }
@@ -92,7 +94,7 @@ fn fetch(endpoint: &Endpoint) -> Result<Keys, String> {
 
 type ByListener<M> = Family<[(&'static str, String); 1], M>;
 
-/// Cheap to clone: all clones count together.
+/// The JWKS fetch metrics of all listeners. Clones are cheap and share the same counters.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct KeyMetrics {
     keys: ByListener<Gauge>,

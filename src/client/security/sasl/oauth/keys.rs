@@ -8,7 +8,8 @@ use serde_json::Value;
 use super::algorithm::{Algorithm, PublicKey};
 use super::jwt::Jwt;
 
-/// Bounds the work for a token that has no key id.
+/// The maximum number of keys tried for one token, which bounds the work for a token without a key
+/// id.
 const CANDIDATES_MAX: usize = 8;
 
 pub(super) struct Keys(Vec<Key>);
@@ -24,12 +25,13 @@ struct Key {
 pub(super) enum Signature {
     Valid,
     Invalid,
-    /// A newer key set may have the key.
+    /// No key in the set matches the token. A newer key set may have the key.
     UnknownKey,
 }
 
 impl Keys {
-    /// Skips keys that are symmetric, weak, malformed, of an unknown type or meant for encryption.
+    /// Parses a JWKS, skipping keys that are symmetric, weak, malformed, of an unknown type or
+    /// meant for encryption.
     pub(super) fn parse(json: &[u8]) -> Result<Self, String> {
         let set: Value =
             serde_json::from_slice(json).map_err(|error| format!("invalid JSON: {error}"))?;

@@ -1,9 +1,10 @@
-//! The client's first message (RFC 7628, section 3.1).
+//! The client's first OAUTHBEARER message (RFC 7628, section 3.1).
 
-/// Ends each key-value pair. On its own, it acknowledges the server's error.
+/// The byte that ends each key-value pair. Sent alone, it acknowledges the server's error.
 pub(super) const SEPARATOR: &str = "\x01";
 
-/// Holds a token, so it has no `Debug`.
+/// The client's first OAUTHBEARER message. The type does not implement `Debug`, because it holds a
+/// token.
 #[derive(PartialEq, Eq)]
 pub(super) struct FirstMessage<'a> {
     pub(super) authorization_id: Option<String>,
@@ -46,7 +47,7 @@ fn bearer(value: &str) -> Option<&str> {
     (scheme.eq_ignore_ascii_case("bearer") && is_token(token)).then_some(token)
 }
 
-/// The syntax of RFC 6750, section 2.1.
+/// Returns true if `token` has the bearer token syntax of RFC 6750, section 2.1.
 pub(super) fn is_token(token: &str) -> bool {
     let token = token.trim_end_matches('=');
     !token.is_empty()

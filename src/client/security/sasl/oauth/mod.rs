@@ -30,7 +30,8 @@ use super::Settings;
 
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
 
-/// Refuses a class other than these of Kafka's OAuth package, whose behaviour is built in.
+/// Fails if the setting `key` names a Java class other than `names`, the classes of Kafka's OAuth package whose
+/// behaviour is built in.
 fn check_class(settings: &Settings, key: &str, names: &[&str]) -> Result<(), String> {
     let Some(class) = settings.get(key) else { return Ok(()) };
     // Kafka 3 had the handlers in a subpackage.
@@ -47,7 +48,8 @@ fn check_class(settings: &Settings, key: &str, names: &[&str]) -> Result<(), Str
         .problem(key, format!("{reason}; remove the setting or use {PACKAGE}.{}", names[0])))
 }
 
-/// Refuses JAAS options that would not take effect. A node uses one entry as server and as client.
+/// Rejects JAAS options that would have no effect. Both server and client options are accepted,
+/// because a node uses one entry for both.
 fn check_options(settings: &Settings) -> Result<(), String> {
     let Some(entry) = settings.jaas()? else { return Ok(()) };
     for (name, _) in entry.options() {

@@ -1,4 +1,4 @@
-//! An identity provider on loopback, for tests.
+//! A mock OAuth identity provider on loopback, for tests.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::security::sasl::{Mechanism, Settings};
 use crate::types::time;
 
-/// Later pairs replace earlier ones.
+/// Builds OAUTHBEARER settings with long timeouts from `pairs`. Later pairs override earlier ones.
 pub(super) fn settings(pairs: &[(&str, &str)]) -> Settings {
     let patient =
         [("sasl.login.connect.timeout.ms", "60000"), ("sasl.login.read.timeout.ms", "60000")];
@@ -75,7 +75,7 @@ pub(super) async fn eventually(condition: impl AsyncFn() -> bool) {
 
 pub(super) struct Provider {
     pub(super) url: String,
-    /// `None` never answers.
+    /// The HTTP status and body to respond with. If `None`, requests are never answered.
     response: Mutex<Option<(u16, String)>>,
     pub(super) requests: Mutex<Vec<Request<Bytes>>>,
 }

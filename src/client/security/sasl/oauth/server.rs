@@ -90,7 +90,8 @@ impl ServerMechanism for Validator {
 struct Exchange {
     validator: Arc<Validator>,
     workers: Workers,
-    /// A refusal is sent as a challenge, and the exchange fails once the client has answered it.
+    /// The rejection that was sent to the client as a challenge. The exchange fails with it once
+    /// the client has replied.
     refusal: Option<Failure>,
 }
 

@@ -236,7 +236,7 @@ async fn without_keys_logins_fail_as_temporary_until_the_provider_answers() {
     assert!(user(&server, token(1)).await.unwrap_err().reason.contains("timed out"));
 }
 
-/// With its certificate in PEM.
+/// Starts a mock identity provider with HTTPS, and returns it with its certificate in PEM.
 async fn https_provider() -> (Arc<Provider>, String) {
     let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
@@ -249,7 +249,7 @@ async fn https_provider() -> (Arc<Provider>, String) {
     (provider, own.cert.pem())
 }
 
-/// The URL of a proxy that opens tunnels to `target` for the login `a:b`.
+/// Starts a proxy that tunnels to `target` for the login `a:b`, and returns its URL.
 async fn start_proxy(target: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());

@@ -20,13 +20,13 @@ use crate::types::time;
 
 pub(super) const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 const RETRIEVER: &str = "sasl.oauthbearer.jwt.retriever.class";
-/// For a token whose lifetime is stated nowhere.
+/// The lifetime assumed for a token if neither the token nor the response states one.
 const LIFETIME_ASSUMED: Duration = Duration::from_secs(60);
-/// The least time between requests that refused tokens cause.
+/// The minimum interval between token requests that are triggered by rejected tokens.
 const REPLACEMENT_SPACING: Duration = Duration::from_secs(2);
 
 pub(super) enum TokenSource {
-    /// Read at every login, because another program renews it.
+    /// A token file. It is read at every login, because another program renews it.
     File(PathBuf),
     Grant(Arc<Renewal<String>>),
 }
@@ -79,7 +79,8 @@ impl TokenSource {
         }
     }
 
-    /// The token's key may have been withdrawn long before its expiry.
+    /// Schedules an early renewal after a server rejected the token, whose signing key may have been
+    /// withdrawn long before the token expires.
     pub(super) fn on_refused(&self) {
         if let Self::Grant(renewal) = self {
             renewal.renew_early(REPLACEMENT_SPACING);
@@ -92,7 +93,8 @@ fn read_token(path: &Path) -> Result<String, String> {
     token.ok_or_else(|| format!("{} must contain one JWT and nothing else", path.display()))
 }
 
-/// Holds the client secret, so it has no `Debug`.
+/// A prepared `client_credentials` token request. The type does not implement `Debug`, because it
+/// holds the client secret.
 struct Grant {
     http: Box<Http>,
     authorization: String,
@@ -127,7 +129,7 @@ impl Grant {
         Ok(Self { http, authorization: format!("Basic {}", STANDARD.encode(basic)), form })
     }
 
-    /// Returns the token and its lifetime. Blocks.
+    /// Requests an access token from the token endpoint, and returns it with its lifetime. Blocks.
     fn request(&self) -> Result<(String, Duration), Failure> {
         let failed =
             |reason: &str| format!("cannot get a token from {}: {reason}", self.http.name());

@@ -15,7 +15,8 @@ use crate::security::sasl::client::Password;
 use crate::security::sasl::{ClientExchange, ClientMechanism, Failure, Mechanism, Workers};
 
 const ITERATIONS_MIN: u32 = *ScramCredential::ITERATIONS.start();
-/// Limits the work that a server can demand. Kafka stores at most 16384.
+/// The highest iteration count that the client accepts, which limits the work a server can demand.
+/// Kafka stores at most 16384.
 const ITERATIONS_MAX: u32 = 1 << 20;
 
 pub(crate) struct ScramClient {

@@ -45,14 +45,15 @@ pub(super) fn nonce() -> String {
     derive_salt(ScramMechanism::Sha256, &random::uuid().0, "")
 }
 
-/// Looks like the salts of Kafka's tools, which are 130-bit numbers in base 36: two in five have a 26th digit.
+/// Derives a deterministic salt from `seed` and `name`. It resembles the salts of Kafka's tools, which are
+/// 130-bit numbers in base 36, so two in five have a 26th digit.
 pub(super) fn derive_salt(mechanism: ScramMechanism, seed: &[u8], name: &str) -> String {
     let bytes = sign(mechanism, seed, name);
     let digits = bytes[1..=25].iter().filter_map(|byte| char::from_digit(u32::from(byte % 36), 36));
     (bytes[0] % 5 < 2).then_some('1').into_iter().chain(digits).collect()
 }
 
-/// Salted passwords of one mechanism, so that a reconnection costs no hashing.
+/// A cache of one mechanism's salted passwords, so that reconnecting does not repeat the password hashing.
 #[derive(Clone, Default)]
 pub(super) struct KeyCache(Arc<Mutex<BTreeMap<Vec<u8>, Vec<u8>>>>);
 

@@ -1,9 +1,10 @@
-//! Parses the four messages of SCRAM. `None` means malformed.
+//! Parses the four SCRAM messages. Each parser returns `None` for a malformed message.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-/// An exchange keeps its messages until it ends.
+/// The maximum size of a SCRAM message, which bounds the memory that an exchange holds until it
+/// ends.
 const SIZE_MAX: usize = 8 << 10;
 
 /// The header `n,,` in Base64: no channel binding and no authorization id.
@@ -11,7 +12,7 @@ pub(super) const NO_BINDING: &str = "biws";
 
 pub(super) struct ClientFirst<'a> {
     pub(super) header: &'a str,
-    /// The message without its header.
+    /// The client-first message without its GS2 header (`client-first-message-bare` in RFC 5802).
     pub(super) bare: &'a str,
     pub(super) authorization_id: Option<String>,
     pub(super) user: String,
@@ -79,7 +80,7 @@ impl<'a> ClientFinal<'a> {
     }
 }
 
-/// The server's signature.
+/// Parses the server's final message and returns the server signature.
 pub(super) fn parse_server_final(message: &[u8]) -> Option<Vec<u8>> {
     STANDARD.decode(field(&mut text(message)?.split(','), "v=")?).ok()
 }
@@ -100,7 +101,7 @@ fn field<'a>(fields: &mut impl Iterator<Item = &'a str>, prefix: &str) -> Option
     fields.next()?.strip_prefix(prefix).filter(|value| !value.is_empty())
 }
 
-/// The parts of a message that parses make up its text again.
+/// Fuzz target: checks that the fields of any message that parses reproduce the start of its text.
 #[cfg(any(test, feature = "testing", fuzzing))]
 pub fn fuzz(data: &[u8]) {
     let starts_with = |text: String| assert!(data.starts_with(text.as_bytes()));

@@ -23,14 +23,16 @@ use crate::types::{random, time};
 pub(crate) struct ScramServer {
     mechanism: Mechanism,
     shared: Shared,
-    /// Passwords by user. Valid without metadata, which nodes cannot have before they have logged in to each other.
+    /// The passwords of the node's own users, by user name. They work without metadata, which nodes cannot get
+    /// until they have logged in to each other.
     pub(in crate::security::sasl) own: Mutex<BTreeMap<Arc<str>, Arc<str>>>,
-    /// Used until there is metadata.
+    /// The fake challenge parameters for unknown users, used until metadata is available.
     decoy: Decoy,
     keys: KeyCache,
 }
 
-/// What a proof for one name is checked against. An unknown name has neither a stored credential nor a password.
+/// The credentials that a client's SCRAM proof is checked against. For an unknown user, both `stored` and
+/// `password` are `None`.
 struct Account {
     name: String,
     identity: Authenticated,
@@ -47,7 +49,8 @@ impl ScramServer {
         Self { mechanism, shared, own: Mutex::default(), decoy, keys: KeyCache::default() }
     }
 
-    /// Checks a password that was sent in the clear. An unknown user costs as much as a known one.
+    /// Checks a cleartext password against the user's SCRAM credential. An unknown user takes as
+    /// much hashing work as a known one.
     pub(crate) async fn verify(
         &self,
         user: &str,
@@ -92,7 +95,7 @@ impl ScramServer {
         Ok(Account { name: name.to_owned(), identity, salt, iterations, stored, password })
     }
 
-    /// Returns the server's signature and the caller's identity.
+    /// Verifies the client's proof, and returns the server signature and the client's identity.
     async fn check_proof(
         &self,
         account: &Account,
