@@ -32,7 +32,7 @@ impl<'de> Visitor<'de> for ByteString {
         Ok(bytes.to_vec())
     }
 
-    /// For formats without byte strings, such as JSON.
+    /// Accepts a list of numbers, for formats without byte strings, such as JSON.
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Vec<u8>, A::Error> {
         std::iter::from_fn(|| elements.next_element().transpose()).collect()
     }
@@ -47,7 +47,8 @@ mod tests {
     #[derive(Debug, PartialEq, Deserialize)]
     struct Block(#[serde(with = "super")] Vec<u8>);
 
-    /// Not derived: a derive marks a stored or sent type, which needs golden bytes.
+    /// Written by hand, because a `Serialize` derive marks a type as stored or sent, and such types
+    /// need golden bytes.
     impl Serialize for Block {
         fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
             super::serialize(&self.0, to)

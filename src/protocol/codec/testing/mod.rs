@@ -17,7 +17,7 @@ pub use self::sampler::samples;
 /// The directories under `tests/golden`, oldest first.
 pub(crate) const LEVELS: [&str; 8] =
     ["level-1", "level-2", "level-3", "level-4", "level-5", "level-6", "level-7", "level-8"];
-/// These take no new samples.
+/// The number of leading `LEVELS` that are released. Their golden files accept no new samples.
 const RELEASED_LEVELS: usize = 7;
 
 pub(crate) fn golden_root() -> PathBuf {
@@ -28,7 +28,7 @@ pub(crate) fn golden_root() -> PathBuf {
 #[must_use = "nothing is compared until `check` is called"]
 pub struct Golden {
     group: &'static str,
-    /// Label to the rest of the line.
+    /// Maps each sample's label to the rest of its line in the golden file.
     lines: BTreeMap<String, String>,
 }
 
@@ -87,7 +87,7 @@ impl Golden {
     }
 }
 
-/// The lines that one level added to a group, by label.
+/// Returns the golden lines that format `level` added to `group`, by label.
 pub fn recorded(level: &str, group: &str) -> BTreeMap<String, String> {
     let text = fs::read_to_string(file(level, group)).unwrap_or_default();
     let lines = text.lines().map(|line| line.split_once('\t').expect("a label and a tab"));

@@ -11,7 +11,8 @@ use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
 type Name = &'static str;
 type Names = &'static [Name];
 
-/// Enums that are enumerated only as roots, because their combinations would make thousands of samples.
+/// Enums whose variants are all sampled only if the enum is the top-level type. Nested, their combinations would
+/// produce thousands of samples.
 const ENUMERATED_ALONE: Names = &[
     "ResourceType",
     "PatternType",
@@ -24,9 +25,9 @@ const ENUMERATED_ALONE: Names = &[
 ];
 
 pub struct Sample<T> {
-    /// The root's name, followed by the variants that were chosen instead of an enum's first.
+    /// The top-level type's name, followed by each enum variant that was chosen instead of the enum's first variant.
     pub label: String,
-    /// The value, with the names of its types and fields.
+    /// The value as text, with the names of its types and fields.
     pub text: String,
     pub value: T,
 }
@@ -55,9 +56,10 @@ pub fn samples<T: DeserializeOwned>(name: &str) -> Vec<Sample<T>> {
 
 #[derive(Default)]
 struct Sampler {
-    /// Which variant to take at the n-th enum; the first variant elsewhere.
+    /// Pairs of `(n, variant)`: the variant to choose for the n-th enum encountered. All other
+    /// enums get their first variant.
     choices: Vec<(usize, Name)>,
-    /// The enums met so far: Rust type and variants.
+    /// The enums encountered so far, each as its Rust type name and variant names.
     enums: Vec<(Name, Names)>,
     counter: u8,
     text: String,
@@ -145,7 +147,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         self.group(['[', ']'], 1, &[], |elements| visitor.visit_seq(elements))
     }
 
-    /// The same layout as a list of bytes.
+    /// Samples a byte buffer as a list of bytes, which has the same encoding.
     fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         self.deserialize_seq(visitor)
     }
