@@ -1,7 +1,8 @@
 //! How an [`ErrorCode`] is stored and sent in Kontiki's own formats, independent of its place in the enum.
 //!
-//! The codes of format level 1 keep the numbers in [`LEVEL_1`]. Any later code is [`LATER_BASE`] plus its Kafka number,
-//! and a reader that does not know it sees `UnknownServerError`. Text formats use the variant's name.
+//! The codes that existed at format level 1 are encoded as their index in [`LEVEL_1`]. Any later code is encoded as
+//! [`LATER_BASE`] plus its Kafka number, and a reader that does not know the code sees `UnknownServerError`. Text
+//! formats use the variant's name.
 
 use std::fmt;
 
@@ -10,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::ErrorCode;
 
-/// Kafka's numbers, indexed by the number that is encoded. Frozen.
+/// The Kafka error codes of format level 1, indexed by their encoded number. This table must never change.
 const LEVEL_1: [i16; 93] = [
     -1, 0, 1, 2, 3, 5, 6, 7, 10, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27,
     28, 32, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56,

@@ -1,4 +1,4 @@
-//! The answer to a request that was understood and not carried out.
+//! The error returned for a request that was understood but rejected.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use super::ErrorCode;
 use super::envelope::Error;
 use crate::types::quota::Exceeded;
 
-/// A refusal: the exact Kafka error code and a sentence for a human.
+/// A rejected request: the exact Kafka error code and a human-readable message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{code:?}: {message}")]
 pub struct Refusal {

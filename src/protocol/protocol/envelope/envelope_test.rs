@@ -1,4 +1,4 @@
-//! The layout of an envelope, and the rules of a registry.
+//! Tests the envelope's byte layout and the rules of a registry.
 
 use super::testing::schema;
 use super::*;

@@ -1,8 +1,7 @@
-//! The private envelope: a numbered, versioned message that travels inside a released type.
+//! The private envelope: a numbered, versioned message that is carried inside a type that is already released.
 //!
-//! Public enums take no new variant, so new metadata, controller requests, calls and pushes are [`Message`]s. Each
-//! place that receives them has a [`Registry`] of the kinds that it knows. See
-//! `docs/decisions/0027-private-envelope.md`.
+//! Public enums cannot gain variants, so new metadata records, controller requests, calls and pushes are [`Message`]s.
+//! Each receiver has a [`Registry`] of the message kinds that it knows. See `docs/decisions/0027-private-envelope.md`.
 //!
 //! Invariant: an unknown kind or version is an error. It is never skipped or read with another layout.
 
@@ -20,30 +19,34 @@ use crate::codec;
 const MAGIC: [u8; 4] = *b"KTev";
 const WHAT: &str = "envelope";
 
-/// A hello has no other meaning after the handshake. Older releases answer such a call with `WireError::Unexpected`.
+/// The frame kind that carries envelopes. `Hello` is reused because it has no meaning after the handshake; older
+/// releases answer such a call with `WireError::Unexpected`.
 pub const FRAME_KIND: Kind = Kind::Hello;
 
-/// Releases up to level 5 read no envelope. The kinds of unit tests use level 5, so that it can be finalised.
+/// The lowest format level that a message kind may require, since releases up to level 5 cannot read envelopes. Test
+/// builds allow level 5, so that tests can finalise the level of their own kinds.
 const LEVEL_MIN: i16 = if cfg!(any(test, feature = "testing")) { 5 } else { 6 };
 
-/// One version of one kind of message.
+/// Identifies one version of one kind of envelope message.
 #[derive(Debug, Clone, Copy)]
 pub struct Schema {
-    /// For errors and audit events.
+    /// The message's name, for errors and audit events.
     pub name: &'static str,
-    /// Unique within its registry, and never reused.
+    /// The number that identifies the message kind. Unique within its registry, and never reused.
     pub number: u16,
-    /// Counts from 1.
+    /// The version of the message's layout, starting at 1.
     pub version: u16,
-    /// The format level that the cluster must have finalised.
+    /// The format level that the cluster must have finalised before this message may be used.
     pub level: i16,
 }
 
-/// A frozen layout. A changed layout is a new type with the same number and the next version.
+/// A message that can be carried in an envelope. Its layout is frozen: a changed layout is a new type with the same
+/// number and the next version.
 pub trait Message: Serialize + DeserializeOwned + Send + 'static {
     const SCHEMA: Schema;
 
-    /// Converts an earlier version of this kind. A stored kind needs this from its second version on.
+    /// Converts an earlier version of this message. A message kind that is stored must implement
+    /// this from its second version on.
     fn from_older(older: &Sealed) -> Result<Self, Error> {
         Err(older.unknown_version(Self::SCHEMA))
     }
@@ -75,13 +78,14 @@ impl Sealed {
         Self::under(M::SCHEMA, message)
     }
 
-    /// Seals a value that has no schema of its own, such as a reply under that of its request.
+    /// Wraps a value that has no schema of its own in an envelope with `schema`, such as a reply
+    /// with its request's schema.
     pub fn under(schema: Schema, value: &impl Serialize) -> Self {
         let Schema { number, version, .. } = schema;
         Self { magic: MAGIC, number, version, body: codec::encode(value) }
     }
 
-    /// Reads the version of `M`, or converts an earlier one.
+    /// Decodes the envelope as `M`, converting from an earlier version if necessary.
     pub fn open<M: Message>(&self) -> Result<M, Error> {
         if self.number == M::SCHEMA.number && self.version < M::SCHEMA.version {
             return M::from_older(self);
@@ -89,7 +93,7 @@ impl Sealed {
         self.open_under(M::SCHEMA)
     }
 
-    /// Reads what [`Sealed::under`] sealed.
+    /// Decodes a value that [`Sealed::under`] wrapped with `schema`.
     pub fn open_under<T: DeserializeOwned>(&self, schema: Schema) -> Result<T, Error> {
         if self.number != schema.number {
             return Err(Error::UnknownKind(self.number));
@@ -104,7 +108,7 @@ impl Sealed {
         self.number
     }
 
-    /// For carriers that hold only text.
+    /// Encodes the envelope in Base64, for fields that can hold only text.
     pub fn to_text(&self) -> String {
         BASE64.encode(codec::encode(self))
     }
@@ -113,7 +117,8 @@ impl Sealed {
         Self::from_bytes(&BASE64.decode(text).map_err(|error| malformed(&error.to_string()))?)
     }
 
-    /// Whether the frame claims to hold an envelope. The body of a real hello begins with 0 or 1.
+    /// Returns true if `frame` appears to hold an envelope. The body of a real hello frame begins with 0 or 1, never
+    /// with the envelope's magic bytes.
     pub fn is_in(frame: &Frame) -> bool {
         frame.kind == FRAME_KIND && frame.body.starts_with(&MAGIC)
     }
@@ -141,13 +146,15 @@ pub fn malformed(reason: &str) -> Error {
     Error::Malformed(codec::Error::Malformed { what: WHAT, reason: reason.to_owned() })
 }
 
-/// The kinds that one receiver knows, with a handler for each version.
+/// The message kinds that one receiver knows, with a handler for each version.
 pub struct Registry<H: 'static>(&'static [(Schema, H)]);
 
 impl<H> Registry<H> {
+    /// Creates a registry of message kinds.
+    ///
     /// # Panics
-    /// If a kind needs a level that older releases support, its versions are not listed in order from 1, or its number
-    /// is taken. In a constant this is a compile error.
+    /// If a kind needs a format level that older releases support, if its versions are not listed in
+    /// order from 1, or if its number is already used. In a constant this is a compile error.
     pub const fn new(entries: &'static [(Schema, H)]) -> Self {
         let mut at = 0;
         while at < entries.len() {
@@ -180,7 +187,7 @@ impl<H> Registry<H> {
 
 #[cfg(any(test, feature = "testing"))]
 pub mod testing {
-    //! Envelopes that no release knows.
+    //! Test helpers that build envelopes which no release knows.
 
     use super::{Schema, Sealed};
 
@@ -188,7 +195,8 @@ pub mod testing {
         Schema { name, number, version: 1, level: 5 }
     }
 
-    /// An unknown kind, an unknown version of `known` and a truncated body, each with words of its error.
+    /// Returns three unreadable envelopes, each with a fragment of its expected error: an unknown kind, an unknown
+    /// version of `known`, and a truncated body.
     pub fn unreadable(known: Schema) -> [(Sealed, String); 3] {
         let name = known.name;
         [

@@ -1,10 +1,10 @@
-//! An array that is encoded element by element, so that only one element exists at a time.
+//! Encodes an array element by element, so that only one unencoded element is in memory at a time.
 
 use super::reader::Error;
 use super::wire::Wire;
 use super::writer::{Encoded, Writer};
 
-/// The elements of an array that is the last field of its message.
+/// The already encoded elements of an array that is the last field of its message.
 #[derive(Debug)]
 pub struct Rows {
     writer: Writer,
@@ -21,12 +21,13 @@ impl Rows {
         self.count += 1;
     }
 
-    /// Encoded bytes so far.
+    /// Returns the number of bytes encoded so far.
     pub fn size(&self) -> usize {
         self.writer.size()
     }
 
-    /// Completes `message`, which ends with an empty array and has no tagged fields.
+    /// Returns `message` with these elements in its final array. `message` must end with that
+    /// array, encoded as empty, and have no tagged fields.
     pub fn append_to(mut self, message: &Encoded) -> Result<Encoded, Error> {
         let mut head = Writer::new(self.writer.version, self.writer.flexible);
         // The length of the empty array, and in flexible versions the count of tagged fields.

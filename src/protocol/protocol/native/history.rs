@@ -9,11 +9,12 @@ pub const METADATA_LOG_LIMIT_MAX: u32 = 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetadataLogRequest {
-    /// The `next` of the previous page; `None` begins with the newest batch.
+    /// Where the page starts: the `next` value of the previous page, or `None` for the newest
+    /// batch.
     pub from: Option<MetadataIndex>,
-    /// The page ends with the batch that reaches this many entries.
+    /// The page size in entries. The page ends with the whole batch in which this count is reached.
     pub limit: u32,
-    /// Empty for all entries.
+    /// Only entries that contain this text are returned. If empty, all entries are returned.
     pub contains: String,
 }
 

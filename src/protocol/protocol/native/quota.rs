@@ -6,16 +6,17 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChargeMutationsRequest {
-    /// Without `User:`.
+    /// The client's user name, without `User:`.
     pub user: String,
     pub client_id: String,
-    /// For each item, the number of partitions that it creates or deletes.
+    /// For each item of the client's request, the number of partitions that the item creates or
+    /// deletes.
     pub partitions: Vec<u32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChargeMutationsReply {
-    /// The items before this position may proceed.
+    /// The number of items, counted from the first, that the quota allows to proceed.
     pub admitted: u32,
     pub throttle_ms: u32,
 }

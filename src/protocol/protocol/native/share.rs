@@ -10,7 +10,8 @@ pub struct ShareStateRequest {
     pub group: String,
     pub partition: TopicIdPartition,
     pub leader_epoch: LeaderEpoch,
-    /// A random token, new for each load and never 0.
+    /// The leader's fencing token: a random non-zero number, chosen anew each time the leader loads
+    /// the state.
     pub writer: i64,
     pub action: ShareStateAction,
 }
@@ -19,32 +20,35 @@ pub struct ShareStateRequest {
 pub enum ShareStateAction {
     /// Returns the state, and fences all earlier writers.
     Load,
-    /// Fails if the writer has been fenced.
+    /// Checks that this writer still owns the state, and fails if it has been fenced.
     Check,
-    /// Replaces the state, unless a write with this sequence number or a higher one came first.
+    /// Replaces the state, unless a write with the same or a higher sequence number was already
+    /// applied.
     Write { sequence: i64, snapshot: ShareSnapshot },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareStateReply {
-    /// For a load: the state and the leader epoch under which it was written.
+    /// The result of the request. A load returns the stored state and the leader epoch under which
+    /// it was written.
     pub loaded: Result<Option<(ShareSnapshot, LeaderEpoch)>, ErrorCode>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareSnapshot {
-    /// Negative until `share.auto.offset.reset` has been applied.
+    /// The share-partition start offset. Negative until `share.auto.offset.reset` has been applied.
     pub start_offset: Offset,
-    /// Offsets that no run covers have not been delivered.
+    /// The offset ranges that have a delivery state. Offsets outside these ranges have not been
+    /// delivered.
     pub runs: Vec<ShareRun>,
 }
 
-/// Consecutive offsets in one state.
+/// A range of consecutive offsets with the same delivery state and delivery count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareRun {
     pub first: Offset,
     pub last: Offset,
-    /// As Kafka numbers delivery states.
+    /// The delivery state, in Kafka's numbering.
     pub state: i8,
     pub delivery_count: i16,
 }

@@ -1,12 +1,14 @@
-//! Frame versions. A reader accepts a range of them; a writer uses the oldest version that has the frame's kind.
+//! Versions of native frames. A reader accepts a range of versions; a writer uses the oldest
+//! version that has the frame's kind.
 //!
-//! Hellos and all other level-1 frames therefore look the same to every release. Nodes send newer kinds only once the
-//! cluster has finalised their format level, which they negotiate through their registrations.
+//! Hellos and all other level-1 frames therefore look the same to every release. Nodes send newer
+//! frame kinds only once the cluster has finalised the format level that added them. Nodes
+//! negotiate that level through their registrations.
 
 use super::{Kind, PROTOCOL_VERSION};
 use crate::codec::Error;
 
-/// The version of the kinds that later levels added, and the newest that this build reads.
+/// The frame version of the kinds added after format level 1, which is also the newest version that this build reads.
 const LEVEL_2_VERSION: u16 = 3;
 
 pub(super) fn version_of(kind: Kind) -> u16 {

@@ -1,4 +1,4 @@
-//! Keys 48 and 49: client quotas.
+//! Kafka API keys 48 and 49: describing and altering client quotas.
 
 use super::super::message::message;
 use super::super::text::Text;
@@ -6,13 +6,13 @@ use super::super::text::Text;
 message! {
     pub struct DescribeClientQuotasRequest {
         [0..] components: Vec<ClientQuotaFilter>,
-        /// Excludes entities that have other types than those of `components`.
+        /// If true, excludes entities that have entity types not listed in `components`.
         [0..] strict: bool,
     }
 
     pub struct ClientQuotaFilter {
         [0..] entity_type: Text,
-        /// 0 the given name, 1 the default entity, 2 any.
+        /// How to match the entity: 0 for the given name, 1 for the default entity, 2 for any name.
         [0..] match_type: i8,
         [0..] _match: Option<Text>,
     }
@@ -31,7 +31,7 @@ message! {
 
     pub struct ClientQuotaComponent {
         [0..] entity_type: Text,
-        /// Null for the default entity.
+        /// The entity's name, or null for the default entity.
         [0..] entity_name: Option<Text>,
     }
 

@@ -1,4 +1,4 @@
-//! Keys 17 and 36: choosing a SASL mechanism, and exchanging its messages.
+//! Kafka API keys 17 and 36: choosing a SASL mechanism, and exchanging its messages.
 
 use bytes::Bytes;
 
@@ -6,7 +6,8 @@ use super::super::message::message;
 use super::super::text::Text;
 
 message! {
-    /// After version 0, the mechanism's messages follow without headers. After version 1, they use SaslAuthenticate.
+    /// Selects the SASL mechanism. After a version 0 handshake, SASL tokens follow without Kafka headers; after
+    /// version 1, they are sent in SaslAuthenticate requests.
     pub struct SaslHandshakeRequest {
         [0..] mechanism: Text,
     }
@@ -16,7 +17,7 @@ message! {
         [0..] mechanisms: Vec<Text>,
     }
 
-    /// May contain a password, so it must not be logged.
+    /// Carries one SASL token from the client. It may contain a password, so it must not be logged.
     pub struct SaslAuthenticateRequest {
         [0..] auth_bytes: Bytes,
     }
@@ -25,7 +26,7 @@ message! {
         [0..] error_code: i16,
         [0..] error_message: Option<Text>,
         [0..] auth_bytes: Bytes,
-        /// 0 is unlimited.
+        /// The time until the client must re-authenticate, or 0 if the session does not expire.
         [1..] session_lifetime_ms: i64,
     }
 }

@@ -1,4 +1,4 @@
-//! Keys 50 and 51: SCRAM credentials.
+//! Kafka API keys 50 and 51: describing and altering SCRAM credentials.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use super::super::text::Text;
 
 message! {
     pub struct DescribeUserScramCredentialsRequest {
-        /// Null or empty for all users.
+        /// The users to describe. Null or empty means all users.
         [0..] users: Option<Vec<ScramUserName>>,
     }
 

@@ -1,4 +1,4 @@
-//! Keys 78 and 79: share consumers acquire and acknowledge records.
+//! Kafka API keys 78 and 79, with which share consumers acquire and acknowledge records.
 
 use super::super::message::message;
 use super::super::text::Text;
@@ -101,7 +101,7 @@ message! {
 
 /// The `share_session_epoch` that opens a share session.
 pub const SHARE_SESSION_OPEN: i32 = 0;
-/// The `share_session_epoch` that closes it.
+/// The `share_session_epoch` that closes a share session.
 pub const SHARE_SESSION_CLOSE: i32 = -1;
 
 /// Acknowledge type: the offset has no record.

@@ -1,4 +1,4 @@
-//! Keys 76 and 77: the members of share groups (KIP-932).
+//! Kafka API keys 76 and 77: share group heartbeats and descriptions (KIP-932).
 
 use super::super::message::message;
 use super::super::text::Text;

@@ -1,4 +1,5 @@
-//! Records of share groups in `__consumer_offsets`. Groups and members have Kafka's format.
+//! The records that share groups store in `__consumer_offsets`. Group and member records use
+//! Kafka's format.
 
 use super::super::message::message;
 use super::super::text::Text;
@@ -35,15 +36,17 @@ message! {
 
     /// The whole durable state of a share-partition.
     pub struct SharePartitionValue {
-        /// Raised when an operator sets the start offset.
+        /// The epoch of this state, incremented when an operator sets the start offset.
         [0..] state_epoch: i32,
         /// The leader epoch of the partition to which the offsets refer.
         [0..] leader_epoch: i32 = -1,
-        /// -1 until `share.auto.offset.reset` has been applied.
+        /// The share-partition start offset, or -1 until `share.auto.offset.reset` has been
+        /// applied.
         [0..] start_offset: i64 = -1,
-        /// The token of the leader that loaded the state last. No other may write; 0 for none.
+        /// The fencing token of the partition leader that last loaded this state, or 0 if there is
+        /// none. Only that leader may write the state.
         [0..] writer: i64,
-        /// The number of that leader's last write.
+        /// The sequence number of the last write by the leader in `writer`.
         [0..] sequence: i64,
         [0..] state_batches: Vec<ShareStateBatch>,
     }

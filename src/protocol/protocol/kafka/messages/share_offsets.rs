@@ -1,4 +1,4 @@
-//! Keys 90 to 92: the start offsets of share groups.
+//! Kafka API keys 90 to 92: describing, altering and deleting the start offsets of share groups.
 
 use super::super::message::message;
 use super::super::text::Text;

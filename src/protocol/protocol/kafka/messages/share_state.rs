@@ -1,4 +1,4 @@
-//! Keys 83 to 87: the durable state of share-partitions.
+//! Kafka API keys 83 to 87: the durable state of share-partitions.
 
 use super::super::message::message;
 use super::super::text::Text;

@@ -6,11 +6,12 @@ use super::super::wire::Nullable;
 use super::OPERATIONS_OMITTED;
 
 message! {
-    /// Except when a member joins, a null field means that it has not changed.
+    /// A streams group member's heartbeat. Except when the member joins, a null field means that
+    /// its value has not changed.
     pub struct StreamsGroupHeartbeatRequest {
         [0..] group_id: Text,
         [0..] member_id: Text,
-        /// 0 joins, -1 leaves, and -2 says that a static member will return.
+        /// The member's epoch, or 0 to join, -1 to leave, and -2 for a static member that leaves and will rejoin.
         [0..] member_epoch: i32,
         [0..] endpoint_information_epoch: i32,
         [0..] instance_id: Option<Text>,
@@ -28,7 +29,7 @@ message! {
         [0..] shutdown_application: bool,
     }
 
-    /// Also the value of key 23 in `__consumer_offsets`.
+    /// The topology of a streams application. Also stored in `__consumer_offsets`, as the value of record type 23.
     pub struct StreamsTopology {
         [0..] epoch: i32,
         [0..] subtopologies: Vec<StreamsSubtopology>,
@@ -44,14 +45,15 @@ message! {
         [0..] copartition_groups: Vec<StreamsCopartitionGroup>,
     }
 
-    /// Indexes into the subtopology's lists of the same names.
+    /// Topics that must be co-partitioned. Each field holds indexes into the subtopology's list of the same name.
     pub struct StreamsCopartitionGroup {
         [0..] source_topics: Vec<i16>,
         [0..] source_topic_regex: Vec<i16>,
         [0..] repartition_source_topics: Vec<i16>,
     }
 
-    /// An internal topic of an application. A number that is 0 is left to the coordinator.
+    /// An internal topic of a streams application. If the partition count or replication factor is 0, the
+    /// coordinator chooses it.
     pub struct StreamsTopicInfo {
         [0..] name: Text,
         [0..] partitions: i32,
@@ -80,7 +82,8 @@ message! {
     pub struct StreamsTaskIds {
         [0..] subtopology_id: Text,
         [0..] partitions: Vec<i32>,
-        /// The member epoch at which each active task was assigned. Only in values of key 22.
+        /// The member epoch at which each active task was assigned. Set only in
+        /// `__consumer_offsets` records of type 22.
         [0..] assignment_epochs: Option<Vec<i32>> => tag 0,
     }
 
@@ -142,7 +145,7 @@ message! {
         [0..] members: Vec<DescribedStreamsMember>,
         [0..] authorized_operations: i32 = OPERATIONS_OMITTED,
         [1..] topology_description: Nullable<StreamsTopologyDescription>,
-        /// 0: not requested, 1: not stored, 2: error, 3: available.
+        /// The status of `topology_description`: 0 not requested, 1 not stored, 2 error, 3 available.
         [1..] topology_description_status: i8,
         [1..] assignor_name: Option<Text>,
     }
@@ -178,7 +181,7 @@ message! {
         [0..] is_classic: bool,
     }
 
-    /// Also the value of key 21 in `__consumer_offsets`.
+    /// The tasks assigned to one member. Also stored in `__consumer_offsets`, as the value of record type 21.
     pub struct StreamsAssignment {
         [0..] active_tasks: Vec<StreamsTaskIds>,
         [0..] standby_tasks: Vec<StreamsTaskIds>,
@@ -232,10 +235,10 @@ impl StreamsStatus {
     pub const MISSING_INTERNAL_TOPICS: i8 = 3;
     pub const SHUTDOWN_APPLICATION: i8 = 4;
     pub const ASSIGNMENT_DELAYED: i8 = 5;
-    /// From version 1 on.
+    /// The member lacks required client tags. Sent only in response version 1 and later.
     pub const MISSING_CLIENT_TAGS: i8 = 6;
 
-    /// A detail that is too long for a string of the protocol loses its end.
+    /// Creates a status, truncating `detail` to the protocol's maximum string length.
     #[doc(hidden)]
     pub fn new(status_code: i8, mut detail: String) -> Self {
         detail.truncate(detail.floor_char_boundary(super::super::STRING_SIZE_MAX));

@@ -1,7 +1,9 @@
-//! Records of `__consumer_offsets` about streams groups. Values have version 0 and are flexible.
+//! The records that streams groups store in `__consumer_offsets`. Values have version 0 and use the
+//! flexible encoding.
 //!
-//! Keys have the fields of those of consumer groups. The values of keys 20, 21 and 23 are
-//! `ConsumerGroupTargetAssignmentMetadataValue`, `StreamsAssignment` and `StreamsTopology`.
+//! Record keys have the same fields as the corresponding keys of consumer groups. The values of
+//! record types 20, 21 and 23 are `ConsumerGroupTargetAssignmentMetadataValue`, `StreamsAssignment`
+//! and `StreamsTopology`.
 
 use super::super::message::message;
 use super::super::text::Text;
@@ -9,16 +11,17 @@ use super::super::wire::Nullable;
 use super::{StreamsEndpoint, StreamsKeyValue, StreamsTaskIds};
 
 message! {
-    /// Of key 17.
+    /// A streams group's metadata: the value of record type 17 in `__consumer_offsets`.
     pub struct StreamsGroupMetadataValue {
         [0..] epoch: i32,
         [0..] metadata_hash: i64,
-        /// -1 while topics are missing or incorrectly partitioned.
+        /// The epoch of the validated topology, or -1 while topics are missing or incorrectly
+        /// partitioned.
         [0..] validated_topology_epoch: i32 = -1 => tag 0,
         [0..] last_assignment_configs: Option<Vec<StreamsKeyValue>> => tag 1,
     }
 
-    /// Of key 19.
+    /// A streams group member's metadata: the value of record type 19 in `__consumer_offsets`.
     pub struct StreamsGroupMemberMetadataValue {
         [0..] instance_id: Option<Text>,
         [0..] rack_id: Option<Text>,
@@ -31,7 +34,8 @@ message! {
         [0..] client_tags: Vec<StreamsKeyValue>,
     }
 
-    /// Of key 22.
+    /// A streams group member's current assignment: the value of record type 22 in
+    /// `__consumer_offsets`.
     pub struct StreamsGroupCurrentMemberAssignmentValue {
         [0..] member_epoch: i32,
         [0..] previous_member_epoch: i32,

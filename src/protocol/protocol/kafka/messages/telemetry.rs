@@ -1,4 +1,4 @@
-//! Keys 71 and 72: metrics that clients push (KIP-714).
+//! Kafka API keys 71 and 72: metrics that clients push (KIP-714).
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use crate::types::Uuid;
 
 message! {
     pub struct GetTelemetrySubscriptionsRequest {
-        /// Zero asks for a new id.
+        /// The client's instance id, or zero to request a new id.
         [0..] client_instance_id: Uuid = Uuid::ZERO,
     }
 
@@ -21,7 +21,7 @@ message! {
         [0..] push_interval_ms: i32,
         [0..] telemetry_max_bytes: i32,
         [0..] delta_temporality: bool,
-        /// Prefixes of names; `*` alone is all.
+        /// The name prefixes of the metrics to push. A single `*` requests all metrics.
         [0..] requested_metrics: Vec<Text>,
     }
 
@@ -30,7 +30,7 @@ message! {
         [0..] subscription_id: i32,
         [0..] terminating: bool,
         [0..] compression_type: i8,
-        /// OpenTelemetry's `MetricsData`.
+        /// The metrics, encoded as an OpenTelemetry `MetricsData` message.
         [0..] metrics: Bytes,
     }
 

@@ -1,4 +1,4 @@
-//! Keys 38 to 41: delegation tokens.
+//! Kafka API keys 38 to 41: delegation tokens.
 
 use bytes::Bytes;
 
@@ -55,7 +55,7 @@ message! {
     }
 
     pub struct DescribeDelegationTokenRequest {
-        /// Null for all tokens.
+        /// The owners whose tokens to describe. Null means all tokens.
         [0..] owners: Option<Vec<TokenPrincipal>>,
     }
 
@@ -80,7 +80,7 @@ message! {
 }
 
 impl TokenPrincipal {
-    /// From the form `User:name`.
+    /// Parses a principal of the form `User:name`.
     #[doc(hidden)]
     pub fn split(principal: &str) -> Self {
         let (kind, name) = principal.split_once(':').unwrap_or(("", principal));

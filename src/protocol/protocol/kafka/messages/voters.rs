@@ -1,4 +1,4 @@
-//! Keys 80, 81 and 94: changes of the metadata quorum.
+//! Kafka API keys 80, 81 and 94: changing the members of the metadata quorum.
 
 use super::super::message::message;
 use super::super::text::Text;
