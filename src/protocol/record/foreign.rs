@@ -1,4 +1,4 @@
-//! Batches on their way from or to another cluster.
+//! Validates and converts record batches that are fetched from, or produced to, another cluster.
 
 use bytes::BytesMut;
 
@@ -10,20 +10,20 @@ use super::{
 };
 use crate::types::{LeaderEpoch, Offset, ProducerId};
 
-/// Leaves a log room to grow, whatever another cluster sends.
+/// The highest offset accepted from another cluster, which leaves a log room to grow without overflow.
 pub const FOREIGN_OFFSET_MAX: Offset = 1 << 62;
 
-/// Whole batches of format 2, in order and with correct checksums.
+/// Batches fetched from another cluster: complete, in format v2, in offset order and with valid checksums.
 #[derive(Debug, Default)]
 pub struct ForeignBatches {
     pub bytes: BytesMut,
-    /// How many were messages of formats 0 or 1.
+    /// The number of batches that were converted from message format 0 or 1.
     pub converted: u64,
 }
 
 impl ForeignBatches {
-    /// Reads the record set of a fetch response, which may end within a batch. A bad batch is an error only if it is the
-    /// first; otherwise the next fetch begins with it.
+    /// Reads the record set of a fetch response, which may end in a partial batch. An invalid batch is an error only if
+    /// it is the first; otherwise reading stops there, so that the next fetch begins with it.
     pub fn read(mut records: BytesMut) -> Result<Self, Refusal> {
         let (mut position, mut next_offset, mut converted) = (0, 0, 0);
         // Stays empty unless a batch is converted.
@@ -55,7 +55,7 @@ impl ForeignBatches {
     }
 }
 
-/// `None` unless all of it is there.
+/// Returns the first batch or legacy message in `bytes`, or `None` if it is incomplete.
 fn first_entry(bytes: &[u8]) -> Option<Result<&[u8], Refusal>> {
     let length = i32::from_be_bytes(*bytes.get(8..)?.first_chunk()?);
     match usize::try_from(length) {
@@ -64,7 +64,7 @@ fn first_entry(bytes: &[u8]) -> Option<Result<&[u8], Refusal>> {
     }
 }
 
-/// Returns the offset after the batch.
+/// Validates one batch, whose base offset must be at least `lowest`, and returns the offset after the batch.
 fn check(bytes: &[u8], lowest: Offset) -> Result<Offset, Refusal> {
     let batch = Batch::split_first(bytes)?.0;
     let header = &batch.header;
@@ -79,7 +79,8 @@ fn check(bytes: &[u8], lowest: Offset) -> Result<Offset, Refusal> {
     Ok(header.next_offset())
 }
 
-/// The first offset at which both batches have a record, and the records differ. Compaction never causes that.
+/// Returns the first offset at which both batches have a record and the records differ. Compaction
+/// never causes such a conflict.
 pub fn first_conflict(one: &Batch<'_>, other: &Batch<'_>) -> Result<Option<Offset>, Refusal> {
     let identity = |it: &BatchHeader| (it.base_offset, it.crc, it.size);
     if identity(&one.header) == identity(&other.header) {
@@ -100,7 +101,8 @@ pub fn first_conflict(one: &Batch<'_>, other: &Batch<'_>) -> Result<Option<Offse
     Ok(None)
 }
 
-/// The records of a stored batch, as an idempotent producer sends them: without gaps, and outside any transaction.
+/// Converts a stored batch into the form in which an idempotent producer would send it: without offset gaps, and
+/// outside any transaction.
 pub fn as_produced(
     batch: &Batch<'_>,
     (producer_id, producer_epoch): (ProducerId, i16),

@@ -1,4 +1,5 @@
-//! Record sets of other clusters: cut, damaged, and in formats 0 and 1.
+//! Tests record sets from other clusters that are truncated, damaged, or in message formats 0 and
+//! 1.
 
 use super::*;
 use crate::record::{BatchBuilder, assign_offset, batches, select};

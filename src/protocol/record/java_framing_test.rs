@@ -1,4 +1,5 @@
-//! Compressed bodies that only Java's decoders read are accepted, and stored in a form that every client reads.
+//! Tests that compressed batches which only Java's decoders can read are accepted, and are stored in a form
+//! that every client can read.
 
 use std::io::Write;
 
@@ -31,7 +32,8 @@ fn compress(compression: Compression, body: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// The body that a leader stores when `plain` arrives with this compressed `body`.
+/// Returns the batch body that a leader stores when it receives the header of `plain` with the
+/// compressed `body`.
 fn stored(plain: &[u8], compression: Compression, body: &[u8]) -> Result<Vec<u8>, Refusal> {
     let mut bytes = [&plain[..HEADER_SIZE], body].concat();
     let mut header = BatchHeader::parse(plain).unwrap();

@@ -1,4 +1,5 @@
-//! Converts messages of formats 0 and 1, which Kafka before 4.0 returns as it stored them, to batches of format 2.
+//! Converts legacy messages (formats 0 and 1) to format v2 batches. Kafka before 4.0 returns such
+//! messages as it stored them.
 //!
 //! Each message or compressed wrapper becomes one batch with the same offsets, timestamps and codec.
 
@@ -19,7 +20,7 @@ struct Message<'a> {
     offset: Offset,
     magic: u8,
     attributes: u8,
-    /// -1 in format 0.
+    /// The message's timestamp, or -1 in format 0, which has none.
     timestamp_ms: TimestampMs,
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
@@ -57,7 +58,7 @@ impl<'a> Message<'a> {
     }
 }
 
-/// `entry` is one message with its offset and length.
+/// Converts one legacy message, including its offset and length prefix, to a format v2 batch.
 pub(super) fn convert(mut entry: &[u8]) -> Result<Vec<u8>, Refusal> {
     let outer = Message::take(&mut entry)?;
     let codec = outer.attributes & CODEC_MASK;
@@ -83,7 +84,8 @@ pub(super) fn convert(mut entry: &[u8]) -> Result<Vec<u8>, Refusal> {
     build(&inner, compression, append_time)
 }
 
-/// Format 0 includes the magic number in the checksum of the frame descriptor (KAFKA-3160).
+/// Recomputes the LZ4 frame descriptor checksum, which message format 0 wrongly computes over the
+/// magic number too (KAFKA-3160).
 fn repair_lz4_header(frame: &mut [u8]) {
     const HAS_CONTENT_SIZE: u8 = 0b1000;
     let has_size = frame.get(4).is_some_and(|flags| flags & HAS_CONTENT_SIZE != 0);

@@ -1,12 +1,12 @@
-//! The schema ids of a record, in Confluent's wire format: byte 0 and a number at the start of the key or value, or in a
-//! header, which may instead have byte 1 and a GUID.
+//! Extracts the schema ids of a record, in Confluent's wire format: a 0 byte and a numeric id at the start of the key
+//! or value, or in a record header. A header may instead hold a 1 byte and a GUID.
 
 use std::io::BufRead;
 
 use super::records::{Contents, skip};
 use super::varint;
 
-/// Of the longest header name and the longest id.
+/// The number of leading bytes read from each field: enough for the longest header name and the longest schema id.
 const START_SIZE: usize = 17;
 const HEADERS: [&[u8]; 2] = [b"__key_schema_id", b"__value_schema_id"];
 
@@ -19,10 +19,10 @@ pub enum SchemaId {
     Guid([u8; 16]),
 }
 
-/// Of the key and the value.
+/// The schema ids of a record's key and value, in that order.
 pub type SchemaIds = [SchemaId; 2];
 
-/// Says why a record is refused.
+/// A callback that checks a record's schema ids, and returns the reason if the record must be rejected.
 pub type IdCheck<'a> = &'a mut dyn FnMut(&SchemaIds) -> Option<String>;
 
 impl Contents for SchemaIds {
@@ -49,7 +49,8 @@ impl Contents for SchemaIds {
     }
 }
 
-/// Steps over a field, and shows `look` its start and size unless it is null.
+/// Consumes a length-prefixed field and calls `look` with its first bytes and its size. Returns `Some(None)` for a null
+/// field, and `None` for malformed input.
 #[inline]
 fn field<T>(record: &mut impl BufRead, look: impl FnOnce(&[u8], usize) -> T) -> Option<Option<T>> {
     let size = match varint::read_int(record)? {

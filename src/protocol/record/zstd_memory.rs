@@ -1,24 +1,27 @@
-//! Bounds the memory of zstd, whose frames may ask for a window of 128 MiB however small they are.
+//! Bounds the memory used for zstd decompression. Even a tiny frame can request a 128 MiB window.
 
 use std::cell::Cell;
 
 use parking_lot::Mutex;
 use zstd::zstd_safe::{DCtx, find_frame_compressed_size, get_frame_content_size};
 
-/// The window of compression levels up to 19.
+/// The largest window that zstd compression levels up to 19 use.
 const ORDINARY_WINDOW_MAX: u64 = 8 << 20;
-/// A thread keeps a context up to this size, which covers the default level of every client.
+/// The largest decompression context that a thread keeps for reuse. It is enough for every client's
+/// default compression level.
 const KEPT_SIZE_MAX: usize = 5 << 20;
 
-/// Held while a larger window is in use, so that the peak does not grow with the number of threads.
+/// A lock held while a frame with a window above `ORDINARY_WINDOW_MAX` is decompressed, so that
+/// peak memory does not grow with the number of threads.
 static LARGE_WINDOW: Mutex<()> = Mutex::new(());
 
 thread_local! {
-    /// Creating a context costs as much as decompressing a small batch.
+    /// This thread's cached decompression context. Creating a context costs as much as
+    /// decompressing a small batch.
     static KEPT: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
 }
 
-/// Lends a context for decompressing `frames`. Not reentrant.
+/// Calls `run` with a zstd context for decompressing `frames`. Not reentrant.
 pub(super) fn with_context<T>(frames: &[u8], run: impl FnOnce(&mut DCtx<'static>) -> T) -> T {
     let _exclusive = has_large_window(frames).then(|| LARGE_WINDOW.lock());
     let mut context = KEPT.take().unwrap_or_else(DCtx::create);
