@@ -1,8 +1,10 @@
-//! A queue of deadlines with at most one for each key. It reads no clock: the time is an argument.
+//! A queue of deadlines, with at most one deadline per key. It reads no clock: callers pass the
+//! current time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Keys in the order of their deadlines of type `T`; keys with equal deadlines in their own order.
+/// A queue of keys ordered by their deadlines of type `T`. Keys with equal deadlines are ordered by
+/// key.
 #[derive(Debug)]
 pub struct Agenda<K, T> {
     due: BTreeMap<K, T>,
@@ -16,7 +18,7 @@ impl<K, T> Default for Agenda<K, T> {
 }
 
 impl<K: Ord + Clone, T: Ord + Copy> Agenda<K, T> {
-    /// Sets the deadline of `key`, whether or not it has one.
+    /// Sets the deadline of `key`, replacing any existing one.
     pub fn set(&mut self, key: &K, due: T) {
         self.remove(key);
         self.due.insert(key.clone(), due);
@@ -41,13 +43,14 @@ impl<K: Ord + Clone, T: Ord + Copy> Agenda<K, T> {
         self.order.first().map(|(due, _)| *due)
     }
 
-    /// Removes the first key if its deadline is not after `now`.
+    /// Removes and returns the key with the earliest deadline, if that deadline is at or before
+    /// `now`.
     pub fn take_due(&mut self, now: T) -> Option<K> {
         self.next().filter(|due| *due <= now)?;
         self.take_first()
     }
 
-    /// Removes the first key, whether or not it is due.
+    /// Removes and returns the key with the earliest deadline, whether or not it is due.
     pub fn take_first(&mut self) -> Option<K> {
         let (_, key) = self.order.pop_first()?;
         self.due.remove(&key);

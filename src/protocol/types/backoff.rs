@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
-/// Pauses that double from `first` up to `max`. It reads no clock and adds no jitter.
+/// A sequence of retry pauses that double from `first` up to `max`. It reads no clock and adds no
+/// jitter.
 #[derive(Debug, Clone)]
 pub struct Backoff {
     first: Duration,
     max: Duration,
-    /// Since the last reset.
+    /// The number of failures since the last reset.
     failures: u32,
 }
 
 impl Backoff {
-    /// No pause exceeds `max`, even if `first` does.
+    /// Creates a backoff that starts at `first`. No pause exceeds `max`, even if `first` does.
     pub const fn new(first: Duration, max: Duration) -> Self {
         Self { first, max, failures: 0 }
     }
@@ -24,7 +25,7 @@ impl Backoff {
         pause
     }
 
-    /// Starts again at the first pause.
+    /// Resets the backoff, so that the next pause is `first` again.
     pub fn reset(&mut self) {
         self.failures = 0;
     }

@@ -1,7 +1,8 @@
 //! The time that the nodes agree on, and this node's permission to expire data (`docs/decisions/0040-one-decision-deletes.md`).
 //!
-//! The active controller renews both with each answer to a work report. Between answers, the agreed time advances with the
-//! monotonic clock, so a step of this node's wall clock does not change it.
+//! The active controller renews both the time and the permission in each response to a node's work
+//! report. Between responses, the agreed time advances with the monotonic clock, so a jump of this
+//! node's wall clock does not change it.
 //!
 //! Invariant (INV-35): code that deletes by age or by a config takes its time from [`ClusterClock::expiry_ms`], and reads the
 //! config afterwards.
@@ -16,31 +17,32 @@ use super::time::{steady_ms, wall_ms};
 
 /// Two wall clocks agree if they differ by no more than this.
 pub const SKEW_MAX_MS: u64 = 60_000;
-/// A larger change of the agreed time is a step, which makes the scheduled expiries wrong.
+/// The smallest change of the agreed cluster time that counts as a clock jump, which invalidates scheduled expiries.
 const STEP_MIN_MS: u64 = 5_000;
 const NO_OFFSET: i64 = i64::MIN;
 
 #[derive(Debug)]
 pub struct ClusterClock {
-    /// The agreed time minus [`steady_ms`].
+    /// The agreed cluster time minus the monotonic clock, [`steady_ms`].
     offset_ms: AtomicI64,
     step_count: AtomicU64,
     has_agreed_time: AtomicBool,
     is_wall_clock_wrong: AtomicBool,
-    /// By [`steady_ms`]: until when the metadata counts as current, and until when the wall clock also counts as right.
+    /// Until when, by [`steady_ms`], the metadata counts as current. `permitted_until_ms` is the time until which the
+    /// wall clock also counts as correct.
     current_until_ms: AtomicI64,
     permitted_until_ms: AtomicI64,
 }
 
 impl Default for ClusterClock {
-    /// Permits nothing until [`ClusterClock::permit`] is called.
+    /// Creates a clock that permits no expiry until [`ClusterClock::permit`] is called.
     fn default() -> Self {
         Self::permitting_until(steady_ms())
     }
 }
 
 impl ClusterClock {
-    /// For a program without a quorum: it follows the wall clock, and always permits expiry.
+    /// Creates a clock that follows the wall clock and always permits expiry, for programs without a quorum.
     pub const fn unchecked() -> Self {
         Self::permitting_until(i64::MAX)
     }
@@ -56,14 +58,15 @@ impl ClusterClock {
         }
     }
 
-    /// The wall clock, unless it is far from the agreed time.
+    /// Returns the wall clock time, or the agreed cluster time if the two differ by more than [`SKEW_MAX_MS`].
     pub fn now_ms(&self) -> TimestampMs {
         let (wall_ms, agreed_ms) = self.readings();
         if wall_ms.abs_diff(agreed_ms) <= SKEW_MAX_MS { wall_ms } else { agreed_ms }
     }
 
-    /// The time for stamping and validating records. After a step forward that the controller has not judged yet, it is the
-    /// wall clock: all clocks may have stepped, as when a laptop wakes up, and producers do not retry a refused timestamp.
+    /// Returns the time for stamping and validating records. After a forward jump of the wall clock that the controller
+    /// has not yet judged wrong, this is the wall clock: all clocks may have jumped, as when a laptop wakes up, and
+    /// producers do not retry a rejected timestamp.
     #[inline]
     pub fn record_time_ms(&self) -> TimestampMs {
         let (wall_ms, agreed_ms) = self.readings();
@@ -72,7 +75,7 @@ impl ClusterClock {
         if is_plausible { wall_ms } else { agreed_ms }
     }
 
-    /// The time by which data expires, or `None` while this node must delete nothing.
+    /// Returns the current time to use for expiring data, or `None` while this node must not delete anything.
     pub fn expiry_ms(&self) -> Option<TimestampMs> {
         let (wall_ms, agreed_ms) = self.readings();
         if regressed!(TrustOwnClock) {
@@ -82,7 +85,8 @@ impl ClusterClock {
         (is_permitted || regressed!(ExpireByOldConfigs)).then(|| wall_ms.min(agreed_ms))
     }
 
-    /// Whether the configs are known to be current. That is enough for expiry by the monotonic clock.
+    /// Returns true if this node's metadata, and thus its configs, are known to be current. That suffices for expiry
+    /// measured by the monotonic clock.
     pub fn has_current_metadata(&self) -> bool {
         steady_ms() < self.current_until_ms.load(Acquire)
     }
@@ -93,13 +97,13 @@ impl ClusterClock {
         Duration::from_millis(u64::try_from(length_ms).unwrap_or(0))
     }
 
-    /// Grows with each step of the agreed time.
+    /// Returns how many times the agreed cluster time has jumped.
     pub fn step_count(&self) -> u64 {
         self.step_count.load(Acquire)
     }
 
-    /// While no majority agrees. A node that has never known an agreed time goes by the latest clock, because what is stamped
-    /// too late is only kept longer.
+    /// Handles the case in which no majority of clocks agrees. A node that has never had an agreed time adopts
+    /// `latest_ms`, the time of the clock furthest ahead, because data with too late a timestamp is merely kept longer.
     pub fn set_disputed_time(&self, latest_ms: TimestampMs) {
         if !self.has_agreed_time.load(Relaxed) {
             self.set_time(latest_ms, false);
@@ -120,7 +124,8 @@ impl ClusterClock {
         }
     }
 
-    /// The metadata counts as current until `until_ms`, by [`steady_ms`].
+    /// Marks the metadata as current until `until_ms`, by [`steady_ms`]. If `does_clock_agree`,
+    /// also permits expiry until then.
     pub fn permit(&self, until_ms: TimestampMs, does_clock_agree: bool) {
         self.current_until_ms.fetch_max(until_ms, Release);
         if does_clock_agree {

@@ -3,7 +3,7 @@
 //! `collect` into a `BTreeMap` or `BTreeSet` sorts first, and so compiles a stable sort for every call.
 
 pub trait Gather: Iterator + Sized {
-    /// As `collect`, by inserting one item after the other.
+    /// Like `collect`, but inserts the items one by one.
     fn gather<C: Default + Extend<Self::Item> + FromIterator<Self::Item>>(self) -> C {
         let mut all = C::default();
         all.extend(self);

@@ -1,6 +1,6 @@
 //! Doubles as Java reads and prints them. Kafka's tools send values such as `1.0E-4` and compare what comes back.
 
-/// Reads a decimal or hexadecimal literal. `NaN` is refused.
+/// Parses a decimal or hexadecimal Java double literal. Rejects `NaN`.
 pub(crate) fn parse(text: &str) -> Option<f64> {
     let text = text.trim().to_ascii_lowercase();
     let text = text.strip_suffix(['d', 'f']).unwrap_or(&text);
@@ -14,18 +14,19 @@ pub(crate) fn parse(text: &str) -> Option<f64> {
     Some(mantissa as f64 * 2_f64.powi(exponent.parse::<i32>().ok()?.checked_sub(shift)?))
 }
 
-/// A number from 0 to 1 without sign or exponent, the only spelling that format level 1 reads.
+/// Rewrites a ratio from 0 to 1 without sign or exponent, the only spelling that format level 1 can read. `None`
+/// for any other value.
 pub fn plain_ratio(text: &str) -> Option<String> {
     parse(text).filter(|ratio| (0.0..=1.0).contains(ratio)).map(|ratio| ratio.abs().to_string())
 }
 
-/// The whole part, limited to the range of the result.
+/// Parses a Java double and returns its integer part, clamped to the range of `u64`.
 #[expect(clippy::cast_possible_truncation, reason = "the cast saturates, as intended")]
 pub fn whole(text: &str) -> Option<u64> {
     parse(text).map(|number| number as u64)
 }
 
-/// The spelling of `Double.toString`.
+/// Parses a finite Java double and formats it as Java's `Double.toString` does.
 pub fn print(text: &str) -> Option<String> {
     let number = parse(text).filter(|number| number.is_finite())?;
     if number == 0.0 || (1e-3..1e7).contains(&number.abs()) {

@@ -14,11 +14,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::time;
 
-/// Syncs of partition logs and journals, in this process.
+/// The latency of disk syncs of partition logs and journals in this process.
 pub static LOG_SYNCS: Latency = Latency::new();
-/// Syncs of the metadata log, in this process.
+/// The latency of disk syncs of the metadata log in this process.
 pub static METADATA_SYNCS: Latency = Latency::new();
-/// From the proposal of a metadata batch until it is applied, in this process.
+/// The time from proposing a metadata batch until it is applied, in this process.
 pub static CONTROLLER_COMMITS: Latency = Latency::new();
 
 /// Upper bounds of the buckets, in microseconds.
@@ -27,19 +27,19 @@ const BOUNDS_US: [u32; 16] = [
     1_000_000, 2_500_000, 10_000_000, 30_000_000,
 ];
 
-/// Bytes of a client's text that a label or a log line keeps.
+/// The maximum number of bytes of client-supplied text kept in a metric label or log line.
 const TEXT_MAX: usize = 255;
 
 /// A histogram of durations. An observation is two atomic additions.
 #[derive(Debug, Default)]
 pub struct Latency {
-    /// The last bucket has no upper bound.
+    /// The observation count of each bucket. The last bucket has no upper bound.
     buckets: [AtomicU64; BOUNDS_US.len() + 1],
     sum_ns: AtomicU64,
 }
 
 impl Latency {
-    /// Stands for the bound of the last bucket.
+    /// The placeholder upper bound reported for the last bucket, which is unbounded.
     pub const UNBOUNDED: u32 = u32::MAX;
 
     const fn new() -> Self {
@@ -84,7 +84,7 @@ impl Latency {
     }
 }
 
-/// Observes its own lifetime.
+/// A guard that records the time from its creation until its drop in a latency histogram.
 #[derive(Debug)]
 pub struct Stopwatch {
     latency: Arc<Latency>,
@@ -113,7 +113,7 @@ pub fn gauges<L: EncodeLabelSet, V: EncodeGaugeValue>(
     Ok(())
 }
 
-/// A gauge without labels. `None` declares it without a value.
+/// Encodes a gauge without labels. If `value` is `None`, the gauge is declared without a value.
 pub fn gauge(
     encoder: &mut DescriptorEncoder<'_>,
     name: &str,
@@ -124,7 +124,7 @@ pub fn gauge(
     value.map_or(Ok(()), |value| metric.encode_gauge(&value))
 }
 
-/// `name` is without `_total`.
+/// Encodes a counter with one series per label set. `name` must omit the `_total` suffix.
 pub fn counters<L: EncodeLabelSet>(
     encoder: &mut DescriptorEncoder<'_>,
     name: &str,
@@ -161,13 +161,13 @@ pub fn histograms<'a, const N: usize>(
     Ok(())
 }
 
-/// The beginning of a text that a client chose.
+/// Truncates client-supplied text to at most `TEXT_MAX` bytes.
 pub fn shortened(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_MAX)]
 }
 
-/// A client's text as a label value. One that is long or has unprintable characters is cut and escaped, and gets a hash
-/// so that different texts stay different series.
+/// Converts client-supplied text to a label value. Long or unprintable text is truncated and escaped, and gets a hash
+/// suffix so that different texts remain different series.
 pub fn label_value(text: &str) -> Cow<'_, str> {
     let is_plain = |c: char| matches!(c, '"' | '\'' | '\\') || c.escape_debug().len() == 1;
     if text.len() <= TEXT_MAX && text.chars().all(is_plain) {

@@ -2,7 +2,8 @@
 
 use regex::{Regex, RegexBuilder};
 
-/// A regular expression in RE2's syntax, made to match whole texts. `size_max` bounds its compiled form, in bytes.
+/// Compiles a regular expression in RE2 syntax so that it matches only whole texts. `size_max`
+/// bounds its compiled form, in bytes.
 pub fn whole_match(pattern: &str, size_max: usize) -> Result<Regex, regex::Error> {
     let build = |pattern: &str| RegexBuilder::new(pattern).size_limit(size_max).build();
     let plain = unquoted(pattern);
@@ -10,7 +11,7 @@ pub fn whole_match(pattern: &str, size_max: usize) -> Result<Regex, regex::Error
     build(&plain).and_then(|_| build(&format!(r"\A(?:{plain})\z")))
 }
 
-/// RE2 takes what is between `\Q` and `\E` literally.
+/// Escapes the text between `\Q` and `\E`, which RE2 treats literally.
 fn unquoted(pattern: &str) -> String {
     let mut parts = pattern.split(r"\Q");
     let mut plain = parts.next().unwrap_or_default().to_owned();

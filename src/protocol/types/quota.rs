@@ -1,6 +1,6 @@
 //! Counters with an upper bound, for broker state that clients create: groups, offsets, producer ids.
 //!
-//! A quota refuses growth only. State that is loaded from a log is always counted, even above the bound.
+//! A quota rejects only growth. State that is loaded from a log is always counted, even above the bound.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -8,22 +8,22 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::settings::keys;
 
-/// One limit of a broker and its current use.
+/// One broker-wide limit on client-created state, such as the number of groups, and its current usage.
 #[derive(Debug)]
 pub struct Quota {
     pub setting: &'static str,
     pub max: u64,
     used: AtomicU64,
     refusals: AtomicU64,
-    /// Claims whose stored state is not counted completely yet.
+    /// The number of claims whose stored state is still being loaded, and so is not fully counted yet.
     loading: AtomicU64,
 }
 
-/// Who asks for more of a quota that has headroom.
+/// The kind of requester that asks for more of a quota, which decides whether it may exceed the bound.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Asker {
     Newcomer,
-    /// A member or a transaction that was admitted before. It may exceed the bound by a quarter.
+    /// A member or transaction that was already admitted. It may exceed the bound by a quarter.
     Admitted,
 }
 
@@ -38,7 +38,7 @@ pub struct Exceeded {
     max: u64,
 }
 
-/// What helps without a restart.
+/// Returns advice on how to free capacity under `setting` without a restart.
 fn way_to_make_room(setting: &str) -> &'static str {
     match setting {
         keys::MAX_PRODUCER_IDS => {
@@ -65,7 +65,7 @@ impl Quota {
         self.refusals.load(Relaxed)
     }
 
-    /// Counts `amount` more, if it fits.
+    /// Adds `amount` to the usage, or fails if that would exceed the bound.
     pub fn try_add(&self, amount: u64) -> Result<(), Exceeded> {
         let grown = |used: u64| used.checked_add(amount).filter(|sum| *sum <= self.max);
         if amount == 0 || self.used.try_update(Relaxed, Relaxed, grown).is_ok() {
@@ -75,9 +75,10 @@ impl Quota {
         Err(self.exceeded())
     }
 
-    /// Whether the count may grow by `amount`. Counts nothing.
+    /// Checks whether the usage may grow by `amount`, without changing the usage.
     ///
-    /// While stored state is being loaded, it may still need the whole bound, so newcomers get only the headroom.
+    /// Stored state that is still being loaded may need the whole bound, so during a load new requesters are limited to
+    /// a quarter of the bound.
     pub fn admit(&self, amount: u64, asker: Asker) -> Result<(), Exceeded> {
         let headroom = self.max / 4;
         let max = match asker {
@@ -96,7 +97,7 @@ impl Quota {
         Exceeded { setting: self.setting, max: self.max }
     }
 
-    /// Replaces a part of the count, regardless of the bound.
+    /// Adjusts the usage by replacing the amount `counted` with `actual`, regardless of the bound.
     pub fn correct(&self, counted: u64, actual: u64) {
         self.used.fetch_add(actual.wrapping_sub(counted), Relaxed);
     }
@@ -115,7 +116,8 @@ impl Claim {
         Self { quota: quota.clone(), held: 0, is_loading: false }
     }
 
-    /// For stored state that is about to be read. See [`Quota::admit`].
+    /// Creates a claim for stored state that is about to be loaded. Until the load ends, the quota
+    /// admits less; see [`Quota::admit`].
     pub fn loading(quota: &Arc<Quota>) -> Self {
         quota.loading.fetch_add(1, Relaxed);
         Self { quota: quota.clone(), held: 0, is_loading: true }
@@ -146,7 +148,7 @@ impl Claim {
         Ok(())
     }
 
-    /// Whether `amount` more would fit.
+    /// Checks that `amount` more would fit in the quota, without claiming it.
     pub fn check(&self, amount: u64) -> Result<(), Exceeded> {
         self.quota.try_add(amount).map(|()| self.quota.correct(amount, 0))
     }
@@ -163,8 +165,8 @@ impl Drop for Claim {
     }
 }
 
-/// How many entries one entry counts as, given the client-chosen text that it stores. Long ids and offset metadata would
-/// otherwise exhaust memory far below the limit.
+/// Returns how many quota units an entry uses, given the client-supplied `text` that it stores. Long ids and offset
+/// metadata would otherwise exhaust memory far below the limit.
 pub fn weight(text: &str) -> u64 {
     const BYTES_PER_ENTRY: u64 = 512;
     1 + text.len() as u64 / BYTES_PER_ENTRY

@@ -1,4 +1,5 @@
-//! The value of a client quota, in a form that the layers without floating point can store and check.
+//! The value of a client quota, in a form that modules which must not use floating point can store
+//! and check.
 
 use std::fmt;
 
@@ -22,7 +23,8 @@ impl QuotaValue {
         self.get().is_finite() && self.get() > 0.0
     }
 
-    /// With the tolerance that Kafka has for rounding errors.
+    /// Returns true if the value is a whole number from 1 to `max`, within Kafka's tolerance for
+    /// rounding errors.
     #[doc(hidden)]
     pub fn is_whole_up_to(self, max: i64) -> bool {
         (1.0..=max as f64).contains(&self.get()) && self.get().fract() <= 1e-6

@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 pub enum Roles {
     #[default]
     Combined,
-    /// Holds partitions and follows the metadata log, but never votes.
+    /// A broker-only node: it hosts partitions and follows the metadata log, but never votes in the
+    /// quorum.
     Broker,
-    /// Takes part in the metadata quorum and holds no partitions.
+    /// A dedicated controller: it takes part in the metadata quorum and hosts no partitions.
     Controller,
 }
 

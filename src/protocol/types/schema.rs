@@ -6,7 +6,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 use super::{LeaderEpoch, NodeId, PartitionEpoch};
 
-/// These are plain numbers in JSON.
+/// Implements `JsonSchema` for types that are plain 32-bit integers in JSON.
 macro_rules! numbers {
     ($($type:ty),*) => {$(
         impl JsonSchema for $type {

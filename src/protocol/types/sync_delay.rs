@@ -11,7 +11,7 @@ pub fn set(delay_ms: u64) {
     DELAY_MS.store(delay_ms, Ordering::Relaxed);
 }
 
-/// Runs `sync` after the delay.
+/// Sleeps for the injected delay, if any, and then runs `sync`.
 pub fn before<T>(sync: impl FnOnce() -> T) -> T {
     let delay_ms = DELAY_MS.load(Ordering::Relaxed);
     if delay_ms > 0 {

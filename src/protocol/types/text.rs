@@ -2,7 +2,7 @@
 
 use super::NodeId;
 
-/// `1,2,3`, or a dash for none.
+/// Formats node ids as `1,2,3`, or as a dash if there are none.
 pub fn nodes(ids: &[NodeId]) -> String {
     if ids.is_empty() {
         return "-".to_owned();
@@ -11,7 +11,7 @@ pub fn nodes(ids: &[NodeId]) -> String {
     ids.join(",")
 }
 
-/// The text as one word of a POSIX shell command.
+/// Quotes `text`, if necessary, so that a POSIX shell reads it as one word.
 pub fn shell_quote(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-:/@,=+".contains(c);
     match !text.is_empty() && text.chars().all(is_plain) {
@@ -20,7 +20,7 @@ pub fn shell_quote(text: &str) -> String {
     }
 }
 
-/// A count with its noun.
+/// Formats a count with its noun, adding a plural "s" unless the count is 1.
 pub fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

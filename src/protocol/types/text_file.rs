@@ -8,7 +8,7 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
 const FILE_SIZE_MAX: u64 = 16 << 20;
 
-/// The text of a file, with its own line endings.
+/// Reads and decodes a text file, leaving its line endings unchanged.
 pub fn read_text(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     let read =

@@ -7,7 +7,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-/// Largest first.
+/// The size units and their values in bytes, largest first.
 const SIZES: &[(&str, u64)] = &[
     ("TiB", 1 << 40),
     ("TB", 1_000_000_000_000),
@@ -19,7 +19,8 @@ const SIZES: &[(&str, u64)] = &[
     ("kB", 1000),
     ("B", 1),
 ];
-/// Largest first, then those that are accepted but never shown.
+/// The duration units and their values in milliseconds, largest first, followed by units that are
+/// accepted but never shown.
 const DURATIONS: &[(&str, u64)] = &[
     ("d", 86_400_000),
     ("h", 3_600_000),
@@ -30,7 +31,7 @@ const DURATIONS: &[(&str, u64)] = &[
     ("w", 604_800_000),
 ];
 
-/// What a plain number counts.
+/// The base unit of a number that is written without a unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
     Milliseconds,
@@ -39,7 +40,7 @@ pub enum Unit {
 }
 
 impl Unit {
-    /// Of a config or quota, by Kafka's naming conventions.
+    /// Returns the unit of the config or quota named `key`, according to Kafka's naming conventions.
     pub fn of(key: &str) -> Option<Self> {
         let ends = |suffixes: &[&str]| suffixes.iter().any(|it| key.ends_with(it));
         if ends(&[".ms"]) {
@@ -60,7 +61,8 @@ impl Unit {
         if self == Self::BytesPerSecond { "/s" } else { "" }
     }
 
-    /// A decimal number with an optional unit. It must come to a whole number.
+    /// Parses a decimal number with an optional unit suffix into this base unit. The result must be
+    /// a whole number.
     pub fn parse(self, text: &str) -> Result<u64, &'static str> {
         self.amount(text.strip_suffix(self.suffix()).unwrap_or(text)).ok_or(match self {
             Self::Milliseconds => {
@@ -95,7 +97,8 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
     Unit::Bytes.amount(text)
 }
 
-/// The value of a config or quota in Kafka's syntax. One that has no unit is left for the controller to judge.
+/// Converts a config or quota value with a unit into the plain number that Kafka expects. A value without a
+/// unit is returned unchanged, for the controller to validate.
 pub fn without_unit(key: &str, value: &str) -> Result<String, String> {
     let text = value.trim();
     let has_unit =
@@ -106,7 +109,8 @@ pub fn without_unit(key: &str, value: &str) -> Result<String, String> {
     Ok(amount.to_string())
 }
 
-/// The value of a config or quota in the largest unit that is exact. [`without_unit`] reverses it.
+/// Formats a config or quota value in the largest unit that represents it exactly. The inverse of
+/// [`without_unit`].
 pub fn with_unit(key: &str, value: &str) -> Option<String> {
     let (unit, amount) = (Unit::of(key)?, value.parse::<NonZeroU64>().ok()?.get());
     let (name, factor) = unit.multiples().iter().find(|it| amount.is_multiple_of(it.1))?;
@@ -122,7 +126,7 @@ pub fn throttle<'de, D: Deserializer<'de>>(from: D) -> Result<Option<NonZeroU64>
     serde_json::from_value(value).map_err(D::Error::custom)
 }
 
-/// Measured bytes, shown with three significant digits as in the console.
+/// A measured size in bytes, displayed with three significant digits as in the console.
 #[derive(Debug, Clone, Copy)]
 pub struct Size(pub u64);
 

@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::task::Waker;
 
 thread_local! {
-    /// `Some` inside [`batched`]. Holds at most one waker per waiting task.
+    /// The wake-ups deferred on this thread, at most one per waiting task. `Some` only inside [`batched`].
     static DELAYED: RefCell<Option<Vec<Waker>>> = const { RefCell::new(None) };
 }
 
@@ -16,7 +16,7 @@ pub fn batched<R>(notify: impl FnOnce() -> R) -> R {
     notify()
 }
 
-/// Wakes a task now, or at the end of this thread's batch.
+/// Wakes a task immediately or, inside [`batched`], when the batch ends.
 pub fn wake(waker: Waker) {
     let due = DELAYED.with_borrow_mut(|delayed| match delayed {
         Some(delayed) => {

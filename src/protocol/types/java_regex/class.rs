@@ -4,7 +4,8 @@ use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 
 use super::reader::{DEPTH_MAX, Reader, push_escaped};
 
-/// By name: the class in ASCII, and with the flag `U`. Both are in the syntax of `regex_syntax`.
+/// Java's POSIX character classes: the name, the ASCII definition, and the definition under the `U`
+/// flag, both in `regex_syntax` syntax.
 const POSIX: &[(&str, &str, &str)] = &[
     ("Lower", "a-z", r"\p{Lowercase}"),
     ("Upper", "A-Z", r"\p{Uppercase}"),
@@ -23,7 +24,7 @@ const POSIX: &[(&str, &str, &str)] = &[
 
 const IGNORABLE: &str = r"\x00-\x08\x0e-\x1b\x7f-\x9f\p{Cf}";
 
-/// Other names that Unicode does not define.
+/// Java's other character class names that Unicode does not define, with their definitions.
 const OF_JAVA: &[(&str, &[&str])] = &[
     ("javaLowerCase", &[r"\p{Lowercase}"]),
     ("javaUpperCase", &[r"\p{Uppercase}"]),
@@ -48,7 +49,7 @@ const OF_JAVA: &[(&str, &[&str])] = &[
     ("all", &[r"\p{Any}"]),
 ];
 
-/// The class whose `[` was just read.
+/// Parses a bracketed character class whose `[` was just read.
 pub(super) fn bracketed(reader: &mut Reader, depth: usize) -> Result<ClassUnicode, String> {
     if depth > DEPTH_MAX {
         return Err("it is nested too deeply".to_owned());
@@ -81,7 +82,8 @@ pub(super) fn bracketed(reader: &mut Reader, depth: usize) -> Result<ClassUnicod
     Ok(negated_if(is_negated, class))
 }
 
-/// A hyphen before a bracket is literal.
+/// Parses a single character or a range that starts with `first`. A hyphen before a bracket is
+/// literal.
 fn range(reader: &mut Reader, first: char) -> Result<ClassUnicode, String> {
     let before = reader.at;
     let last = match reader.eat('-').then(|| reader.next()).flatten() {
@@ -98,7 +100,8 @@ fn range(reader: &mut Reader, first: char) -> Result<ClassUnicode, String> {
     Ok(between(reader, first, last))
 }
 
-/// With the other cases that the flags call for. `i` alone knows only ASCII.
+/// Returns the class of the characters from `first` to `last`, plus their case variants under the
+/// `i` flag. Without the `u` flag, only ASCII letters have case variants.
 pub(super) fn between(reader: &Reader, first: char, last: char) -> ClassUnicode {
     let mut class = ClassUnicode::new([ClassUnicodeRange::new(first, last)]);
     if reader.has('i') && reader.has('u') {
@@ -112,7 +115,8 @@ pub(super) fn between(reader: &Reader, first: char, last: char) -> ClassUnicode 
     class
 }
 
-/// The class that a backslash and `letter` begin, if they begin one.
+/// Parses a predefined class such as `\d` or `\p{...}`, given the `letter` after the backslash.
+/// `None` if the letter starts no class.
 pub(super) fn predefined(
     reader: &mut Reader,
     letter: char,
@@ -163,7 +167,7 @@ fn property(name: &str, is_unicode: bool) -> Option<String> {
     })
 }
 
-/// With the flag `i`, a property of one case stands for all cases.
+/// Widens a lower-case, upper-case or title-case class to all cases, as the `i` flag requires.
 fn any_case(items: &str) -> &str {
     match items {
         "a-z" | "A-Z" => "a-zA-Z",

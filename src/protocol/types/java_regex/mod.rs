@@ -1,7 +1,7 @@
-//! Patterns and replacements in the dialect of Java 17's `java.util.regex`, for the rules that name users.
+//! Regular expressions and replacements in the dialect of Java 17's `java.util.regex`, for principal mapping rules.
 //!
-//! A pattern is rewritten for `fancy_regex` with every class, flag and anchor spelled out, so that none of that library's
-//! own readings apply. What cannot be rewritten is an error.
+//! A pattern is translated for `fancy_regex` with every class, flag and anchor written out explicitly, so that
+//! library's own semantics never apply. A pattern that cannot be translated is an error.
 
 mod class;
 mod reader;
@@ -15,9 +15,10 @@ use self::translate::{Translation, translate};
 pub struct JavaRegex {
     anywhere: Regex,
     whole: Regex,
-    /// With `\G`: for a search that starts past the end of the previous match.
+    /// For a pattern with `\G`: a variant in which `\G` never matches, for searches that start past
+    /// the end of the previous match.
     detached: Option<Regex>,
-    /// Of the groups, from the first.
+    /// The name of each capturing group, if it has one, starting with group 1.
     names: Vec<Option<String>>,
 }
 
@@ -49,12 +50,13 @@ impl JavaRegex {
         })
     }
 
-    /// Java's `matches`: the whole text.
+    /// Returns true if the pattern matches the whole text, like Java's `matches`.
     pub fn matches(&self, text: &str) -> Result<bool, TooCostly> {
         self.whole.is_match(text).map_err(|_| TooCostly)
     }
 
-    /// `None` where Java would throw an exception. With `is_lenient`, a `$` that starts no reference to a group is literal.
+    /// Parses a Java replacement string. Returns `None` where Java would throw an exception. If `is_lenient`, a `$`
+    /// that does not start a group reference is literal.
     pub fn replacement(&self, java: &str, is_lenient: bool) -> Option<Replacement> {
         let (mut parts, mut rest) = (Vec::new(), java.chars());
         while let Some(character) = rest.next() {
@@ -74,7 +76,8 @@ impl JavaRegex {
         Some(Replacement(parts))
     }
 
-    /// Splits off `{name}`, `{number}`, or the longest number that is a group.
+    /// Parses the group reference after a `$`: `{name}`, `{number}`, or the longest number that names a group. Returns
+    /// the group number and the remaining text.
     fn split_group<'a>(&self, text: &'a str) -> Option<(usize, &'a str)> {
         let number = |digits: &str| digits.parse().ok().filter(|it| *it <= self.names.len());
         if let Some((name, rest)) = text.strip_prefix('{').and_then(|it| it.split_once('}')) {
@@ -118,7 +121,7 @@ impl Replacement {
     }
 }
 
-/// The lines of one kind in the verdicts that were recorded from Java and Kafka, split into their fields.
+/// Returns the test cases of `kind` from the results recorded from Java and Kafka, each split into its fields.
 #[cfg(any(test, feature = "testing"))]
 pub fn recorded(kind: &str) -> Vec<Vec<String>> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/stores/matrix/rules.txt");

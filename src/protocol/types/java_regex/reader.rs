@@ -1,19 +1,20 @@
-//! Reads the characters of a pattern under the flags in force, with quoting, comments and escaped characters.
+//! Reads the characters of a Java regular expression under the active flags, handling quoting,
+//! comments and escapes.
 
 use std::fmt::Write;
 
-/// Groups and classes inside each other.
+/// The maximum nesting depth of groups and character classes.
 pub(super) const DEPTH_MAX: usize = 30;
 
 pub(super) struct Reader {
     characters: Vec<char>,
     pub(super) at: usize,
-    /// The letters of `(?...)`.
+    /// The active inline flags, as the letters written in `(?...)`.
     pub(super) flags: String,
 }
 
 impl Reader {
-    /// Characters between `\Q` and `\E` become escapes.
+    /// Creates a reader for `pattern`, replacing the characters quoted between `\Q` and `\E` with escapes.
     pub(super) fn new(pattern: &str) -> Self {
         let (mut plain, mut rest) = (String::new(), pattern.chars());
         while let Some(character) = rest.next() {
@@ -35,7 +36,7 @@ impl Reader {
         self.flags.contains(flag)
     }
 
-    /// The next character that is not in a comment.
+    /// Returns the next character without consuming it. Under the `x` flag, skips whitespace and comments.
     pub(super) fn peek(&mut self) -> Option<char> {
         let mut is_comment = false;
         loop {
@@ -56,13 +57,13 @@ impl Reader {
         self.peek() == Some(wanted) && self.next().is_some()
     }
 
-    /// The character after a backslash.
+    /// Consumes and returns the character after a backslash.
     pub(super) fn escaped(&mut self) -> Result<char, String> {
         self.at += 1;
         self.characters.get(self.at - 1).copied().ok_or_else(|| "it ends in a backslash".to_owned())
     }
 
-    /// The text before `end`, which is consumed too.
+    /// Consumes the text up to and including `end`, and returns it without `end`.
     pub(super) fn until(&mut self, end: char) -> Result<String, String> {
         let mut text = String::new();
         while !self.eat(end) {
@@ -71,7 +72,7 @@ impl Reader {
         Ok(text)
     }
 
-    /// Takes up to `count` digits, while their value is at most `max`.
+    /// Parses a number of up to `count` digits, stopping before a digit that would make it exceed `max`.
     pub(super) fn number(&mut self, radix: u32, count: usize, max: u32) -> Option<u32> {
         let mut number = None;
         for _ in 0..count {
@@ -86,7 +87,7 @@ impl Reader {
         number
     }
 
-    /// The character that a backslash and `letter` begin.
+    /// Parses a character escape such as `\n` or `\x41`, given the `letter` after the backslash.
     pub(super) fn character(&mut self, letter: char) -> Result<char, String> {
         let code = match letter {
             't' => Some(9),
@@ -118,7 +119,7 @@ impl Reader {
     }
 }
 
-/// In a form that both dialects read as this character.
+/// Appends `character` as a `\x{...}` escape, which Java and Rust patterns both read literally.
 pub(super) fn push_escaped(text: &mut String, character: char) {
     let _ = write!(text, "\\x{{{:x}}}", u32::from(character));
 }

@@ -8,7 +8,7 @@ const NOT_INSIDE_CRLF: &str = r"(?!(?<=\r)\n)";
 
 pub(super) struct Translation {
     pub(super) pattern: String,
-    /// Of the groups, from the first. In `pattern` they have only numbers.
+    /// The name of each capturing group, if it has one, starting with group 1. In `pattern`, groups are only numbered.
     pub(super) names: Vec<Option<String>>,
 }
 
@@ -17,10 +17,10 @@ struct Translator {
     names: Vec<Option<String>>,
 }
 
-/// What a quantifier can follow.
+/// A translated pattern element to which a quantifier can apply.
 struct Atom {
     text: String,
-    /// Whether it never consumes a character. `fancy_regex` does not repeat those.
+    /// True if the element never consumes a character. `fancy_regex` cannot repeat such elements.
     is_assertion: bool,
 }
 
@@ -57,7 +57,7 @@ impl Translator {
         Ok(all)
     }
 
-    /// `None` for a change of flags.
+    /// Translates the next pattern element. Returns `None` if it only changes flags.
     fn atom(&mut self, depth: usize) -> Result<Option<Atom>, String> {
         // Java lets a count follow nothing.
         if self.reader.peek() == Some('{') {
@@ -93,7 +93,7 @@ impl Translator {
         if self.reader.has('d') { "" } else { NOT_INSIDE_CRLF }
     }
 
-    /// Or before a last line terminator.
+    /// Returns an assertion that matches at the end of the text, or before a final line terminator.
     fn end_of_text(&self) -> Atom {
         let (ends, crlf) = (self.terminators(), if self.reader.has('d') { "" } else { r"\r\n|" });
         Atom::assertion(&format!(r"(?=(?:{crlf}[{ends}])?\z){}", self.outside_crlf()))
@@ -138,7 +138,8 @@ impl Translator {
         Atom::consuming(format!(r"(?{}:\{group})", if self.reader.has('i') { "i" } else { "" }))
     }
 
-    /// The group whose `(` was just read. `None` if it only changes flags, which then last until the outer group ends.
+    /// Translates the group whose `(` was just read. Returns `None` if it only changes flags, which then apply until
+    /// the enclosing group ends.
     fn group(&mut self, depth: usize) -> Result<Option<Atom>, String> {
         if depth > DEPTH_MAX {
             return Err("it is nested too deeply".to_owned());
@@ -185,7 +186,7 @@ impl Translator {
         Ok(Some(Atom { text: format!("{opening}{})", inner.text), is_assertion }))
     }
 
-    /// Returns the `:` or `)` after the flags.
+    /// Applies the inline flags of a `(?...` group, and returns the `:` or `)` that follows them.
     fn change_flags(&mut self) -> Result<char, String> {
         let mut is_on = true;
         loop {

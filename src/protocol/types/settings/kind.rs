@@ -32,7 +32,8 @@ impl Kind {
         })
     }
 
-    /// The value in a spelling that Rust's `parse` reads. The error says what was expected, without the value.
+    /// Normalises a value of this type to a spelling that Rust's `parse` accepts. The error says what was
+    /// expected, and omits the value.
     pub fn canonical(self, text: &str) -> Result<String, String> {
         let text = text.trim();
         match self {

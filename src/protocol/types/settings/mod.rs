@@ -14,20 +14,20 @@ use std::sync::LazyLock;
 pub use self::kind::Kind;
 pub use self::reader::{INT_MAX, Reader};
 
-/// One row of a table.
+/// One Kafka setting and Kontiki's support for it: a row of `kafka.txt` or `other.txt`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Setting {
     pub name: &'static str,
     pub kind: Kind,
-    /// Kafka's default; `None` is null.
+    /// Kafka's default value, or `None` if the default is null.
     pub default: Option<&'static str>,
     pub update: Update,
     pub support: Support,
-    /// What it is for, why it has no effect, or why other values are refused.
+    /// An explanation for operators: what the setting is for, why it has no effect, or why other values are rejected.
     pub note: &'static str,
 }
 
-/// Whether Kafka changes a setting at run time.
+/// Kafka's update mode of a setting: whether it can be changed at run time, and in which scope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Update {
     ReadOnly,
@@ -39,11 +39,12 @@ pub enum Update {
 pub enum Support {
     Honoured,
     NoEffect,
-    /// Accepts the default, an empty value, and these values, separated by spaces. `>=N` is any number from N.
+    /// Only the default, an empty value and the listed space-separated values are accepted. `>=N`
+    /// in the list means any number from N up.
     Only(&'static str),
 }
 
-/// What happens to one value of a setting, with the reason.
+/// How Kontiki treats a given value of a setting, with the reason if the value is ignored or rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     Honoured,
@@ -52,7 +53,7 @@ pub enum Verdict {
 }
 
 impl Setting {
-    /// `value` is a result of [`Kind::canonical`].
+    /// Returns how Kontiki treats `value`, which must have been normalised by [`Kind::canonical`].
     pub fn verdict(&self, value: &str) -> Verdict {
         match self.support {
             Support::Honoured => Verdict::Honoured,
@@ -72,14 +73,14 @@ impl Setting {
         self.default.is_some_and(|default| self.matches(default, value))
     }
 
-    /// Whether it applies only to listeners with SASL.
+    /// Returns true if the setting applies only to listeners with SASL.
     pub fn is_sasl(&self) -> bool {
         self.name.starts_with("sasl.")
             || ["connections.max.reauth.ms", "connection.failed.authentication.delay.ms"]
                 .contains(&self.name)
     }
 
-    /// Whether `listener.name.LISTENER.MECHANISM.` may stand before it.
+    /// Returns true if the setting may have the prefix `listener.name.LISTENER.MECHANISM.`.
     fn is_per_mechanism(&self) -> bool {
         const PER_LISTENER: [&str; 3] = [
             "sasl.enabled.mechanisms",
@@ -110,18 +111,18 @@ pub fn all() -> &'static [Setting] {
     &ALL
 }
 
-/// Removed, internal and vendor keys. Their names may contain `*`.
+/// Returns Kafka's removed and internal settings, and vendor-specific ones. Their names may contain `*` wildcards.
 pub fn others() -> &'static [Setting] {
     static OTHERS: LazyLock<Vec<Setting>> = LazyLock::new(|| parse(include_str!("other.txt")));
     &OTHERS
 }
 
-/// A public setting, by its exact name.
+/// Looks up a public Kafka setting by its exact name.
 pub fn find(name: &str) -> Option<&'static Setting> {
     all().get(all().binary_search_by(|setting| setting.name.cmp(name)).ok()?)
 }
 
-/// The row of either table that governs a key, which may have a listener prefix.
+/// Looks up the setting for `key` among both the public and the other known settings. `key` may have a listener prefix.
 pub fn find_for_key(key: &str) -> Option<&'static Setting> {
     let Some((_, name)) = split_listener_prefix(key) else {
         return find(key).or_else(|| others().iter().find(|other| is_match(other.name, key)));
@@ -139,12 +140,12 @@ pub fn find_for_key(key: &str) -> Option<&'static Setting> {
 pub const MECHANISM_PREFIXES: [&str; 5] =
     ["plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer.", "gssapi."];
 
-/// The setting in `MECHANISM.SETTING`.
+/// Returns `SETTING` from a name of the form `MECHANISM.SETTING`.
 pub(crate) fn strip_mechanism_prefix(name: &str) -> Option<&str> {
     MECHANISM_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix))
 }
 
-/// The listener and the setting in `listener.name.LISTENER.SETTING`.
+/// Splits a key of the form `listener.name.LISTENER.SETTING` into the listener and the setting.
 pub fn split_listener_prefix(key: &str) -> Option<(&str, &str)> {
     key.strip_prefix("listener.name.")?.split_once('.')
 }
@@ -189,16 +190,16 @@ pub fn check_resolved(secret: &str) -> Result<(), &'static str> {
     }
 }
 
-/// The entry of a node's setting texts that lists the keys set by the operator, separated by commas.
+/// The special key in a node's settings map whose value lists, comma-separated, the keys that the operator set.
 pub const EXPLICIT: &str = "explicit.keys";
 
-/// Those of a node's setting texts that the operator set.
+/// Returns the entries of a node's settings map that the operator set explicitly.
 pub fn explicit(texts: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let keys = texts.get(EXPLICIT).into_iter().flat_map(|keys| keys.split(','));
     keys.filter_map(|key| Some((key.to_owned(), texts.get(key)?.clone()))).collect()
 }
 
-/// Whether `text` is `pattern` with any text in place of each `*`.
+/// Returns true if `text` matches `pattern`, in which each `*` matches any text.
 pub fn is_match(pattern: &str, text: &str) -> bool {
     let Some((head, tail)) = pattern.split_once('*') else { return pattern == text };
     text.strip_prefix(head).is_some_and(|rest| {
@@ -206,7 +207,8 @@ pub fn is_match(pattern: &str, text: &str) -> bool {
     })
 }
 
-/// The tables are part of the binary, and tests read every row, so a malformed row is a panic.
+/// Parses a settings table. Panics on a malformed row, since the tables are part of the binary and
+/// tests read every row.
 fn parse(table: &'static str) -> Vec<Setting> {
     let (mut settings, mut section) = (Vec::new(), ("", ""));
     for line in table.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {

@@ -14,16 +14,17 @@ use super::{EXPLICIT, Kind, find};
 
 pub const INT_MAX: i64 = i32::MAX as i64;
 
-/// Has no `Debug`, because the values include passwords.
+/// Reads typed settings and collects all problems. The type does not implement `Debug`, because the
+/// values include passwords.
 pub struct Reader<'a> {
-    /// The settings that were given. The others have their defaults.
+    /// The settings that were given explicitly. All other settings have their defaults.
     pub set: BTreeMap<&'a str, &'a str>,
     pub problems: Vec<String>,
 }
 
 impl<'a> Reader<'a> {
-    /// Reads a node's setting texts. An entry counts as given if [`EXPLICIT`] lists it, if it differs from its default,
-    /// or if there is no such list.
+    /// Creates a reader for a node's settings map. An entry counts as explicitly given if [`EXPLICIT`] lists it, if it
+    /// differs from its default, or if the map has no such list.
     pub fn new(texts: &'a BTreeMap<String, String>) -> Self {
         let mut set = BTreeMap::new();
         set.extend(texts.iter().map(|(key, value)| (key.as_str(), value.as_str())));
@@ -38,7 +39,7 @@ impl<'a> Reader<'a> {
         Self { set, problems: Vec::new() }
     }
 
-    /// The result of `read`, or every problem that it found.
+    /// Runs `read` on the settings and returns its result, or all the problems that it found.
     pub fn read<T>(
         texts: &'a BTreeMap<String, String>,
         read: impl FnOnce(&mut Self) -> T,
@@ -48,7 +49,7 @@ impl<'a> Reader<'a> {
         if reader.problems.is_empty() { Ok(value) } else { Err(reader.problems) }
     }
 
-    /// The given value, else Kontiki's default, else Kafka's.
+    /// Returns the setting's given value, or else Kontiki's default, or else Kafka's default.
     pub fn text(&self, name: &str) -> &'a str {
         let default = || match KEYS.iter().find(|key| key.name == name) {
             Some(key) => key.default,
@@ -70,7 +71,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// `true` or `false`, in any case.
+    /// Reads a boolean setting: `true` or `false`, ignoring case.
     pub fn boolean(&mut self, name: &str) -> bool {
         let text = self.text(name);
         let canonical = Kind::Boolean.canonical(text);
@@ -78,7 +79,7 @@ impl<'a> Reader<'a> {
         canonical.is_ok_and(|value| value == "true")
     }
 
-    /// Bounds are inclusive and fit the type.
+    /// Reads an integer setting that must lie within the inclusive `bounds`. The bounds must fit in `T`.
     pub fn number<T: TryFrom<i64> + Default>(
         &mut self,
         name: &str,
@@ -103,7 +104,7 @@ impl<'a> Reader<'a> {
         self.set.contains_key(name).then(|| self.number(name, bounds))
     }
 
-    /// Any number from `lowest`, moved to the nearest end of `usable`.
+    /// Reads an integer setting that must be at least `lowest`, and clamps it to `usable`.
     pub fn clamped<T: TryFrom<i64> + Default>(
         &mut self,
         name: &str,
@@ -114,7 +115,7 @@ impl<'a> Reader<'a> {
         T::try_from(number.clamp(*usable.start(), *usable.end())).unwrap_or_default()
     }
 
-    /// In milliseconds, at least 1.
+    /// Reads a duration setting, given in milliseconds and at least 1.
     pub fn duration(&mut self, name: &str) -> Duration {
         Duration::from_millis(self.clamped(name, 1, 1..=INT_MAX))
     }

@@ -1,13 +1,14 @@
 //! The parts of tokio that a broker uses, in virtual time.
 //!
-//! In builds of the simulator, a file of `broker` that sleeps, spawns or selects imports this module under the name of the
-//! crate. A file that does not fails the simulator at its first timer or task, because no runtime is entered.
+//! In simulator builds, each file of `broker` that sleeps, spawns or selects imports this module
+//! under the name `tokio`. A file without that import makes the simulator fail at its first timer
+//! or task, because no tokio runtime is running.
 
 pub use ::tokio::{pin, sync};
 
 pub use super::spawn;
 
-/// Always biased, because tokio's own choice of a branch does not follow the seed.
+/// `tokio::select!`, but always biased, because tokio's random choice of branch does not follow the simulator's seed.
 #[macro_export]
 macro_rules! select {
     (biased; $($branches:tt)*) => { ::tokio::select! { biased; $($branches)* } };
@@ -29,7 +30,7 @@ pub mod task {
         let _ = spawn(async {}).await;
     }
 
-    /// Tasks that are aborted when this is dropped.
+    /// A set of tasks that are aborted when the set is dropped.
     pub struct JoinSet<T>(Vec<JoinHandle<T>>);
 
     impl<T> Default for JoinSet<T> {
