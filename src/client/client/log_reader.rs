@@ -134,7 +134,7 @@ impl LogReader {
                     }
                 };
                 for (id, result) in ids.iter().zip(results) {
-                    match result.map_err(passing_cause) {
+                    match result.map_err(retriable_reason) {
                         Ok(listed) => _ = offsets.insert(*id, Ok(listed.offset)),
                         Err(Ok(cause)) => failed.push((*id, cause)),
                         Err(Err(error)) => _ = offsets.insert(*id, Err(error)),
@@ -205,7 +205,7 @@ impl LogReader {
                     Err(error) if error.code == ErrorCode::OffsetOutOfRange => {
                         return Ok(LogRead::Discontinued);
                     }
-                    Err(error) => passing_cause(error)?,
+                    Err(error) => retriable_reason(error)?,
                 },
             };
             if !self.pause(&mut retry).await {
@@ -250,7 +250,7 @@ impl LogReader {
     }
 }
 
-fn passing_cause(error: PartitionError) -> Result<String, Error> {
+fn retriable_reason(error: PartitionError) -> Result<String, Error> {
     let is_passing = is_retriable(error.code);
     let error = Error::from(error);
     if is_passing { Ok(error.to_string()) } else { Err(error) }

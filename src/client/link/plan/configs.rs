@@ -26,8 +26,11 @@ impl Plan<'_> {
         of_source: &[SourceConfig],
         notes: &mut Vec<Note>,
     ) -> BTreeMap<String, String> {
-        let (name, options, is_new) =
-            (topic.name, &self.link.options, topic.present.is_none() && !self.has_past(topic.name));
+        let (name, options, is_new) = (
+            topic.name,
+            &self.link.options,
+            topic.present.is_none() && !self.was_in_use(topic.name),
+        );
         let own = |key: &str| self.here.topic_configs(name).and_then(|it| it.get(key));
         let was_local = self.here.topic(name).is_some()
             && self
@@ -100,7 +103,7 @@ impl Plan<'_> {
 
     /// Returns true if the local topic was already in use, as after a link reversal or a failover drill. Such a topic
     /// keeps its local configs.
-    fn has_past(&self, topic: &str) -> bool {
+    fn was_in_use(&self, topic: &str) -> bool {
         let has_records = match self.link.pending.get(topic) {
             Some(Start::Adopt { ends, .. }) => ends.iter().any(|end| *end > 0),
             start => matches!(start, Some(Start::Replace { .. })),

@@ -15,7 +15,7 @@ use crate::types::tasks::sleep;
 use crate::types::{HostPort, LeaderEpoch, TopicId, TopicPartition};
 
 /// How long to wait for a Metadata response before the request is also sent to the next broker.
-const PATIENCE: std::time::Duration = std::time::Duration::from_millis(500);
+const NEXT_BROKER_DELAY: std::time::Duration = std::time::Duration::from_millis(500);
 /// The maximum number of known brokers tried for one metadata lookup, in addition to the bootstrap
 /// servers.
 const ASKED_MAX: usize = 5;
@@ -167,7 +167,7 @@ impl Source {
             let answer = tokio::select! {
                 biased;
                 answer = asked.next() => answer,
-                () = sleep(PATIENCE) => continue,
+                () = sleep(NEXT_BROKER_DELAY) => continue,
             };
             match answer {
                 Some(Ok(layout)) => {

@@ -23,7 +23,7 @@ impl Expiry {
     fn of(context: &Context, now: i64) -> Option<(Self, i64)> {
         match context.expires_at? - now {
             left @ ..0 => Some((Self::Past, left)),
-            left @ 0..NOTICE_MAX if left < notice(context)? => Some((Self::Near, left)),
+            left @ 0..NOTICE_MAX if left < warning_period(context)? => Some((Self::Near, left)),
             _ => None,
         }
     }
@@ -99,7 +99,7 @@ impl ExpiryWatch {
 
 /// Returns the warning period before expiry: a fifth of the certificate's lifetime, so that short-lived
 /// certificates that are renewed on time cause no warning.
-fn notice(context: &Context) -> Option<i64> {
+fn warning_period(context: &Context) -> Option<i64> {
     let leaf = parse(context.key.as_ref()?.cert.first()?).ok()?;
     let validity = leaf.validity();
     Some((validity.not_after.timestamp() - validity.not_before.timestamp()) / 5)

@@ -214,13 +214,13 @@ impl<'a> PublicKey<'a> {
     /// Returns true if `signature` is valid for `message`. Returns false if `algorithm` is for
     /// another type of key.
     pub(super) fn verifies(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
-        match self.in_ring(algorithm) {
+        match self.ring_verifier(algorithm) {
             Some(it) => UnparsedPublicKey::new(it, self.bytes).verify(message, signature).is_ok(),
             None => self.verify_otherwise(algorithm, message, signature).is_some(),
         }
     }
 
-    fn in_ring(&self, algorithm: Algorithm) -> Option<&'static dyn VerificationAlgorithm> {
+    fn ring_verifier(&self, algorithm: Algorithm) -> Option<&'static dyn VerificationAlgorithm> {
         use Algorithm::{Ecdsa, Pkcs1, Pss};
         use Hash::{Sha256, Sha384, Sha512};
         if self.rsa_bits() > Some(RING_RSA_BITS_MAX) {

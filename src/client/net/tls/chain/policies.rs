@@ -22,7 +22,7 @@ pub(super) fn check(path: &[&Link<'_>]) -> Result<(), Refusal> {
     for (depth, link) in path.iter().enumerate() {
         let (certificate, is_leaf) = (&link.certificate, depth == path.len() - 1);
         let counts = is_leaf || !link.is_self_issued();
-        valid = continued(certificate, &valid, any > 0 || !counts)?;
+        valid = asserted_policies(certificate, &valid, any > 0 || !counts)?;
         let limits = certificate.policy_constraints().ok().flatten().map(|it| it.value);
         let required_after = limits.and_then(|it| it.require_explicit_policy);
         if is_leaf {
@@ -33,7 +33,7 @@ pub(super) fn check(path: &[&Link<'_>]) -> Result<(), Refusal> {
                           have it issued with their certificatePolicies";
             return Err(Refusal::of(certificate, reason));
         }
-        valid = mapped(certificate, &valid, mapping > 0)?;
+        valid = mapped_policies(certificate, &valid, mapping > 0)?;
         let any_for = certificate.inhibit_anypolicy().ok().flatten().map(|it| it.value.skip_certs);
         for (left, limit) in [
             (&mut optional, required_after),
@@ -47,7 +47,7 @@ pub(super) fn check(path: &[&Link<'_>]) -> Result<(), Refusal> {
 }
 
 /// Returns the policies in `valid` that `certificate` also asserts.
-fn continued<'a>(
+fn asserted_policies<'a>(
     certificate: &'a X509Certificate<'_>,
     valid: &Policies<'a>,
     may_use_any: bool,
@@ -74,7 +74,7 @@ fn continued<'a>(
 }
 
 /// Applies the policy mappings of `certificate` to `valid`, giving the policy ids that the certificates below it use.
-fn mapped<'a>(
+fn mapped_policies<'a>(
     certificate: &'a X509Certificate<'_>,
     valid: &Policies<'a>,
     may_map: bool,
