@@ -1,4 +1,5 @@
-//! The bound on all dynamic configs together. Every node holds them, so the bound follows the lowest `max.partitions`.
+//! The limit on the total size of all dynamic configs. Every node holds all configs, so the limit derives from the
+//! lowest `max.partitions` of any node.
 //!
 //! Security metadata has bounds of its own. Internal topics, and changes that make nothing larger, are never refused.
 
@@ -9,13 +10,15 @@ use crate::types::ConfigResource;
 
 const BYTES_PER_PARTITION: usize = 1 << 10;
 const SIZE_MIN: usize = 16 << 20;
-/// A snapshot with this many bytes of configs stays well below its own limit.
+/// The highest possible limit on the total bytes of configs. It keeps a metadata snapshot well below its own size
+/// limit.
 const SIZE_MAX: usize = 256 << 20;
-/// Bytes beside the texts.
+/// The bytes counted for each resource that has configs, in addition to its name and its entries.
 const RESOURCE_SIZE: usize = 512;
 const ENTRY_SIZE: usize = 64;
 
-/// `None` for a resource that is not counted.
+/// The bytes that a resource counts towards the config size limit, without its entries. `None` if the resource is
+/// exempt.
 fn resource_size(resource: &ConfigResource) -> Option<usize> {
     match resource {
         _ if let Some(name) = resource.subscription_name() => Some(RESOURCE_SIZE + name.len()),
@@ -46,7 +49,7 @@ pub fn size_max(image: &MetadataImage) -> usize {
     partitions.saturating_mul(BYTES_PER_PARTITION).clamp(SIZE_MIN, SIZE_MAX)
 }
 
-/// The records of one resource are adjacent.
+/// The net bytes of configs that `records` add, or 0 if they add none. The records of one resource must be adjacent.
 fn growth(image: &MetadataImage, records: &[MetadataRecord]) -> usize {
     let (mut added, mut removed, mut last) = (0, 0, None);
     for record in records {

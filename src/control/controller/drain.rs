@@ -56,7 +56,8 @@ fn harm(image: &MetadataImage, node_id: NodeId, records: &[MetadataRecord]) -> O
     ))
 }
 
-/// A broker that is really shutting down asks for its controlled shutdown again with its next heartbeat.
+/// Ends the controlled shutdown of a drained broker. A broker that is really shutting down requests its controlled
+/// shutdown again with its next heartbeat.
 pub(super) fn undrain(
     image: &MetadataImage,
     node_id: NodeId,

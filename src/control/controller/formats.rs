@@ -14,8 +14,8 @@ use crate::protocol::ErrorCode;
 use crate::types::NodeId;
 use crate::types::gather::Gather;
 
-/// The feature's value while the founding nodes of a new cluster register. It counts as level 1, and level-1 binaries
-/// ignore it.
+/// The value of the format level feature while the founding nodes of a new cluster register. It counts as level 1, and
+/// level-1 binaries ignore it.
 const FORMING: i16 = 0;
 
 /// Whether the cluster is new and has not taken its first format level yet.
@@ -73,7 +73,8 @@ pub fn require_level(image: &MetadataImage, needed: i16) -> Result<(), Refusal> 
     refuse(ErrorCode::UnsupportedVersion, message)
 }
 
-/// Runs `decide` under the format rules. Every decision of a turn passes through here.
+/// Runs `decide`, and refuses the request if it or its records need a format level that the cluster has not finalised.
+/// Every controller decision passes through this function.
 ///
 /// `members` are the quorum members that must be able to read the log, whether registered or not.
 pub(super) fn gate(
@@ -98,7 +99,8 @@ pub(super) fn gate(
     Ok(decision)
 }
 
-/// A new cluster takes the newest level that all its founding nodes support, once the last of them registers.
+/// The format level to record when a founding node of a new cluster registers: `FORMING` until the last one has
+/// registered, then the newest level that all support. `None` if the level stays as it is.
 fn initial_level(
     image: &MetadataImage,
     members: &BTreeSet<NodeId>,

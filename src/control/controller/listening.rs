@@ -1,4 +1,5 @@
-//! The periods in which the active controller could hear other nodes. Only they count as a node's silence.
+//! The periods in which the active controller was not stalled and could receive heartbeats. Only these periods count
+//! towards a node's time-out.
 //!
 //! The first stall of the controller after a node was heard restarts that node's time-out, because the node may have been
 //! paused too. Further stalls only suspend it, so a controller that keeps stalling still notices a frozen node.
@@ -7,14 +8,15 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-/// At one tick each, these add up to more than the longest session.
+/// How many periods between controller stalls are kept. Even at one tick each, they add up to more than the longest
+/// broker session.
 const PERIODS_MAX: usize = 256;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Listening {
-    /// The start of the present period.
+    /// The start of the current period without a controller stall.
     since: Duration,
-    /// Newest first.
+    /// The earlier periods without a controller stall, newest first.
     earlier: VecDeque<Range<Duration>>,
 }
 
@@ -23,7 +25,7 @@ impl Listening {
         Self { since, earlier: VecDeque::new() }
     }
 
-    /// Stalls may overlap.
+    /// Records a period in which the controller was stalled. It may overlap earlier stalls.
     pub(super) fn on_stall(&mut self, stall: Range<Duration>) {
         if self.since < stall.start {
             self.earlier.truncate(PERIODS_MAX - 1);

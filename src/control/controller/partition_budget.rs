@@ -1,4 +1,4 @@
-//! Holds the topics and partitions that one request creates to `max.partitions`.
+//! Enforces `max.partitions` on the topics and partitions that one request creates.
 
 use super::Refusal;
 use crate::metadata::partition_limit::NAME;

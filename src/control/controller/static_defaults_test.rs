@@ -1,4 +1,4 @@
-//! Topic defaults from the files of brokers, which may disagree.
+//! Tests of topic defaults from the brokers' properties files, which may disagree.
 
 use super::test_support::*;
 use super::*;
@@ -7,7 +7,8 @@ use crate::metadata::config::{MinIsr, StaticConfig, TopicConfig};
 use crate::metadata::test_support::{nodes, registration, uuid};
 use crate::types::ConfigResource;
 
-/// Registers a new incarnation after a clean stop. It stays fenced.
+/// Registers a new incarnation of the broker after a clean stop, with `file` as its properties. The broker stays
+/// fenced.
 fn restart(world: &mut World, node_id: i32, life: u8, file: &str) {
     let pairs = file.split_whitespace().filter_map(|line| line.split_once('='));
     let texts = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();

@@ -1,8 +1,10 @@
-//! Commits a decision that changes many partitions in several batches. Decision 22 has the reasons.
+//! Splits a controller decision that changes many partitions into several metadata batches, called steps.
+//! `docs/decisions/0022-failover-in-steps.md` has the reasons. The records are committed in this order:
 //!
 //! ```text
 //! partitions whose leader can serve already | the other records | partitions whose leader needs those records
 //! ```
+//!
 //! Nothing else is decided between two steps, so they end as a single batch would. A controller that is deposed in between
 //! leaves some partitions changed: the request is repeated, and [`stranded`] finds those that then lack an election.
 //!
@@ -13,31 +15,36 @@ use std::collections::{BTreeSet, VecDeque};
 use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, PartitionChangeRecord};
 use crate::types::{NodeId, TopicIdPartition};
 
-/// Partitions in a step: about 430 KB of records. A decision that changes no more than this takes one batch.
+/// The maximum number of partition changes in one step (metadata batch): about 430 KB of records. A decision with no
+/// more changes than this is not split.
 const STEP_MAX: usize = 4000;
-/// The first step holds only the urgent partitions, but at least this many. Brokers recognise an eviction by it.
+/// The minimum number of partition changes in the first batch of a split decision, which otherwise holds only the
+/// urgent partitions. A broker that sees this many ISR removals of one node in a batch concludes that the node is being
+/// evicted.
 pub const STEP_MIN: usize = 1000;
 
 /// The records of a decision that are not committed yet.
 #[derive(Debug, Default)]
 pub(super) struct Steps {
     before: VecDeque<PartitionChangeRecord>,
-    /// They take one batch.
+    /// The records that are not partition changes. They are committed together in one batch.
     others: Vec<MetadataRecord>,
     after: VecDeque<PartitionChangeRecord>,
-    /// A stored answer says that the request is done, so it ends the last step.
+    /// The stored replies. They mark the request as done, so they are committed at the end of the last step.
     answers: Vec<MetadataRecord>,
     step_size: usize,
 }
 
-/// The partition changes on one side of the other records, in the order of their steps.
+/// The partition changes that are committed before (or after) a decision's other records, grouped by priority, highest
+/// first.
 #[derive(Default)]
 struct Ranks {
-    /// Of internal topics, or recently written.
+    /// Changes to partitions of internal topics, and to partitions that were written recently.
     urgent: Vec<PartitionChangeRecord>,
     new_leader: Vec<PartitionChangeRecord>,
     same_leader: Vec<PartitionChangeRecord>,
-    /// Includes the partitions that lose their last leader, which may serve until then.
+    /// The changes that are committed last. They include those that leave a partition without a leader, because its old
+    /// leader may serve until then.
     last: Vec<PartitionChangeRecord>,
 }
 
@@ -52,7 +59,8 @@ impl Steps {
         Self { others: records, ..Self::default() }
     }
 
-    /// `image` is the one that `records` were decided on.
+    /// Splits `records` into steps, which are committed one batch at a time. `image` is the metadata on which the
+    /// records were decided.
     pub(super) fn plan(
         image: &MetadataImage,
         records: Vec<MetadataRecord>,
@@ -101,7 +109,7 @@ impl Steps {
         steps
     }
 
-    /// The records of the next step.
+    /// Removes and returns the records of the next step, which are committed as one metadata batch.
     pub(super) fn take(&mut self) -> Vec<MetadataRecord> {
         let size = std::mem::replace(&mut self.step_size, STEP_MAX);
         let mut records: Vec<_> = take(&mut self.before, size).collect();
@@ -128,7 +136,8 @@ fn take(
     changes.drain(..count.min(changes.len())).map(MetadataRecord::PartitionChange)
 }
 
-/// Whether a decision with this record may be committed in part, and be decided again.
+/// Whether a decision that contains this record may be split into several batches, and be decided again after an
+/// interruption.
 fn may_be_split(record: &MetadataRecord) -> bool {
     matches!(
         record,
@@ -142,8 +151,8 @@ fn may_be_split(record: &MetadataRecord) -> bool {
     ) && record.row_change().is_none()
 }
 
-/// The active brokers with a replica of a leaderless partition. After steps that were broken off they may be able to
-/// lead it, and no unfencing is to come that would elect them.
+/// The active brokers that have a replica of a leaderless partition. If a decision was interrupted between two batches,
+/// such a broker may be able to lead, but no later unfencing would elect it.
 pub fn stranded(image: &MetadataImage) -> BTreeSet<NodeId> {
     let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
     let mut nodes = BTreeSet::new();

@@ -1,4 +1,5 @@
-//! Decisions in steps: their size, their order, that they end as a single batch would, and what an interruption leaves.
+//! Tests of decisions that are split into steps: the size and order of the steps, that the result equals that of a
+//! single batch, and the state after an interruption.
 
 use super::*;
 use crate::controller::test_support::{World, register_request};
@@ -23,7 +24,7 @@ fn world_of(partitions: usize) -> World {
     world
 }
 
-/// Only broker 1 is left in every ISR.
+/// A cluster in which broker 1 is the only member left in every ISR.
 fn last_member(level: i16) -> World {
     let mut world = world_of(COUNT);
     world.image.features.insert("metadata.version".to_owned(), level);
@@ -88,7 +89,7 @@ fn report_offline(world: &World, count: usize) -> DecisionRequest {
     }))
 }
 
-/// Commits at most `count_max` steps. The reply is `None` if more were left.
+/// Decides `request` and commits at most `count_max` of its steps. The reply is `None` if steps remain.
 fn commit(
     world: &mut World,
     request: &DecisionRequest,
@@ -136,7 +137,8 @@ fn copy(world: &World) -> World {
     World { image: world.image.clone(), ..World::new(0) }
 }
 
-/// Also when the first step is followed by a new controller, which decides the request again.
+/// Asserts that committing `request` in steps has the same result as a single batch, also if a new controller decides
+/// the request again after the first step.
 fn assert_ends_as_one_batch(world: &World, request: &DecisionRequest) {
     let [mut stepwise, mut repeated, mut at_once] = [world; 3].map(copy);
     at_once.run(request.clone()).unwrap();
@@ -184,7 +186,8 @@ fn a_log_directory_fails_and_returns_in_bounded_steps() {
     assert_ends_as_one_batch(&world, &report_offline(&world, 0));
 }
 
-/// Once the leader commits alone, a replica that is still listed as eligible would be elected without those records.
+/// With a lower minimum ISR the leader can commit records alone. A replica still listed in the ELR could then be
+/// elected without them.
 #[test]
 fn the_elrs_are_cleared_before_a_lower_minimum_isr_takes_effect() {
     let mut world = last_member(1);
@@ -255,7 +258,8 @@ fn small_stale_and_refused_requests_take_no_steps() {
     }
 }
 
-/// A pass remembers the outcome of each state that partitions share.
+/// A pass over the partitions caches its outcome for each shared partition state. The cache must not hide differing
+/// configs or disks.
 #[test]
 fn partitions_that_share_a_state_follow_their_own_config_and_disk() {
     let mut world = World::new(3);

@@ -1,4 +1,4 @@
-//! Which replica of a leaderless partition leads, given the logs reported so far, and whether to wait for more.
+//! Chooses the leader of a leaderless partition from the logs reported so far, or decides to wait for more reports.
 
 use std::time::Duration;
 
@@ -18,13 +18,14 @@ type Report<'a> = (NodeId, &'a LogPosition);
 pub(super) struct Choice<'a> {
     pub(super) leader: NodeId,
     pub(super) log: &'a LogPosition,
-    /// The log is that of an eligible leader replica, or a continuation of it.
+    /// True if the chosen log is that of an eligible leader replica (ELR), or a continuation of such a log.
     pub(super) is_clean: bool,
-    /// Some replica was not compared.
+    /// True if the log of some replica was left out of the comparison.
     pub(super) is_partial: bool,
 }
 
-/// `None`: the partition stays leaderless for now.
+/// Chooses a leader for a leaderless partition from the reported logs. `None` if the partition stays leaderless for
+/// now.
 pub(super) fn choose<'a>(
     image: &'a MetadataImage,
     reports: &'a LogReports,
@@ -59,12 +60,12 @@ pub(super) fn choose<'a>(
     }
 }
 
-/// The replicas of one partition.
+/// The replicas of one leaderless partition, with the log positions that they have reported for the election.
 struct Field<'a> {
     image: &'a MetadataImage,
     id: TopicIdPartition,
     state: &'a PartitionImage,
-    /// Those that can lead and have reported, in order of preference.
+    /// The replicas that can lead and have reported their log position, in order of preference.
     reported: Vec<Report<'a>>,
     /// Damaged replicas that know where their log ended.
     lost: Vec<Report<'a>>,
@@ -77,7 +78,8 @@ impl<'a> Field<'a> {
         self.image.rows::<crate::metadata::tier::Tier>().get(&self.id).is_some()
     }
 
-    /// The choice if an eligible leader replica has reported, and how long to wait for absent replicas.
+    /// The leader to elect if an eligible leader replica has reported its log, and how long to wait for the absent
+    /// replicas.
     fn among_eligible(&self) -> Option<(Choice<'a>, Duration)> {
         let eligible = self.select(|node, _| self.state.elr.contains(&node));
         let candidate = self.best(&eligible)?;
@@ -102,7 +104,8 @@ impl<'a> Field<'a> {
         Some((self.choice(best, !is_stale || best.1.extends(candidate.1, self.is_tiered())), wait))
     }
 
-    /// The choice if no eligible leader replica is left: each may have lost its unsynced tail, or its disk.
+    /// The leader to elect if the ELR is empty, and how long to wait for the absent replicas. Each candidate may have
+    /// lost its unsynced records, or its disk.
     fn among_last_known(&self) -> Option<(Choice<'a>, Duration)> {
         let candidates = self.select(|node, log| {
             let was_complete = |node| self.state.last_known_elr.contains(node);
@@ -121,15 +124,16 @@ impl<'a> Field<'a> {
         Some((self.choice(best, false), self.image.recovery_timeout()))
     }
 
-    /// The choice under `unclean.leader.election.enable`.
+    /// The leader to elect under `unclean.leader.election.enable`.
     fn among_all(&self) -> Option<Choice<'a>> {
         let settled = self.select(|node, _| !self.state.adding.contains(&node));
         // The operator has accepted the loss of whatever the absent replicas hold.
         Some(Choice { is_partial: false, ..self.choice(self.best(&settled)?, false) })
     }
 
-    /// The same among the replicas that a reassignment is adding, and how long to wait for the original ones. Such a replica
-    /// may lack nearly all records, so a broker that only restarts gets time to return.
+    /// The unclean choice if only replicas that a reassignment is adding are up, and how long to wait for the original
+    /// replicas. An added replica may lack nearly all records, so an original broker that is only restarting gets time
+    /// to return.
     fn among_added(&self) -> Option<(Choice<'a>, Duration)> {
         let original = || self.state.replicas.iter().filter(|it| !self.state.adding.contains(it));
         let is_up = |node: &NodeId| {
@@ -177,8 +181,9 @@ impl<'a> Field<'a> {
         Some(self.most_committed(*highest, among))
     }
 
-    /// Before format level 8, a replica may have deleted records that its leader kept. So among equal logs from the last
-    /// leadership, the one with the earliest start wins. They all have the trims that were acknowledged.
+    /// The sort key of a log in an election; the highest wins. Before format level 8, a replica may have deleted
+    /// records that its leader kept, so among equal logs from the last leadership the lowest log start offset wins. All
+    /// such logs have applied every acknowledged record deletion.
     fn rank(&self, log: &LogPosition) -> (LeaderEpoch, Offset, bool, Offset) {
         let (epoch, end, start) = log.rank();
         let is_current = log.provenance.is_latest && log.provenance.was_complete;
@@ -186,7 +191,8 @@ impl<'a> Field<'a> {
         (epoch, end, keeps_records, if keeps_records { -start } else { start })
     }
 
-    /// `first`, unless another log has committed records that it lacks.
+    /// Returns the report `first`, unless a log in `among` has committed records that `first` lacks; that log then
+    /// takes its place.
     fn most_committed(&self, first: Report<'a>, among: &[Report<'a>]) -> Report<'a> {
         among.iter().fold(first, |best, other| {
             if self.is_overruled(other.1, best.1) || !other.1.disproves(best.1) {
@@ -205,8 +211,8 @@ impl<'a> Field<'a> {
             && (spans_epoch_gap(old, new) || unclean.is_some_and(|at| old < *at && *at <= new))
     }
 
-    /// The longest continuation of a log. A replica outside the ELR may have a higher last epoch and still lack
-    /// committed records (figure 8 of the Raft paper), so rank alone never elects it.
+    /// The longest reported log that continues `first`, or else `first` itself. A replica outside the ELR may have a
+    /// higher last epoch and still lack committed records (figure 8 of the Raft paper), so rank alone never elects it.
     fn longest_from(&self, first: Report<'a>) -> Report<'a> {
         let longer = self.select(|_, log| {
             log.extends(first.1, self.is_tiered()) && !self.is_overruled(log, first.1)

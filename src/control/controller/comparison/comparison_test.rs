@@ -26,12 +26,12 @@ fn log(epochs: &[(i32, i64)], high_watermark: i64, end_offset: i64) -> LogPositi
     }
 }
 
-/// One epoch, and no high watermark checkpoint yet.
+/// A log with a single leader epoch and no high watermark checkpoint yet.
 fn plain(end: i64) -> LogPosition {
     log(&[(0, 0)], 0, end)
 }
 
-/// All brokers are down. Those in `earlier` were fenced before the others died.
+/// A cluster in which all brokers are down. The brokers in `earlier` were fenced before the others died.
 fn outage(replicas: &[i32], earlier: &[i32]) -> World {
     let mut world = World::new(3);
     world.image.features.insert("metadata.version".to_owned(), 2);
@@ -59,7 +59,7 @@ fn restart_with(world: &mut World, node: i32, change: impl FnOnce(&mut RegisterB
     world.unfence(node).unwrap();
 }
 
-/// Returns the leader.
+/// Reports the log position of `node` to the controller, and returns the partition's leader afterwards.
 fn report(world: &mut World, node: i32, mut log: LogPosition, seconds: u64) -> i32 {
     log.leader_epoch = world.partition(7, 0).leader_epoch;
     let request = ReportLogsRequest {

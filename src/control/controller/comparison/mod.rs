@@ -83,7 +83,8 @@ fn elected(old: &PartitionImage, choice: &Choice<'_>, min_isr: usize) -> Partiti
     next
 }
 
-/// The leader has met a replica with a longer log that the last comparison missed.
+/// The partition state that starts a new election: no leader, and the ISR moved to the ELR. Used when the leader has
+/// found a replica with a longer log that the last comparison missed.
 fn reopened(old: &PartitionImage) -> PartitionImage {
     let mut next = old.clone();
     next.leader = NodeId::NONE;

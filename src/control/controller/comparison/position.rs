@@ -13,8 +13,8 @@ pub fn spans_epoch_gap(earlier: LeaderEpoch, later: LeaderEpoch) -> bool {
     later.0.saturating_sub(earlier.0) >= EPOCH_GAP
 }
 
-/// Log positions of leaderless partitions, repeated until each has a leader. A leader reports a partition to ask for a
-/// new comparison. Needs format level 2.
+/// A broker's report of its log positions in leaderless partitions, repeated until each has a leader. A leader reports
+/// its own partition to request a new log comparison. Needs format level 2.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportLogsRequest {
     pub node_id: NodeId,
@@ -41,7 +41,7 @@ pub struct LogPosition {
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     #[doc(hidden)]
     pub provenance: Provenance,
-    /// The log is damaged, and the position is the one that it had at the last clean shutdown.
+    /// True if the log is damaged. The position is then the one that the log had at the last clean shutdown.
     #[doc(hidden)]
     pub is_lost: bool,
 }
@@ -51,11 +51,12 @@ pub struct LogPosition {
 pub struct Provenance {
     /// The replica was in the ISR or the ELR when these disks were last used.
     pub was_complete: bool,
-    /// The broker's registration at that time.
+    /// The broker epoch under which the broker's disks were last used.
     pub broker_epoch: Option<BrokerEpoch>,
-    /// The broker then shut down cleanly, so the log is not a snapshot of a running node.
+    /// True if the broker's last run on these disks ended in a clean shutdown, so the log is not a snapshot of a
+    /// running node.
     pub stopped_cleanly: bool,
-    /// The log dates from the partition's last leadership.
+    /// True if the log dates from the most recent period in which the partition had a leader.
     pub is_latest: bool,
 }
 
@@ -82,8 +83,9 @@ impl LogPosition {
             || self.epoch_at(other.end_offset - 1) == Some(other.last_epoch())
     }
 
-    /// Whether `other` is a proper prefix of this log, so that electing this one instead loses nothing. The start of a
-    /// tiered log says only what was evicted: its trims are in the metadata.
+    /// Whether `other` is a proper prefix of this log, so that electing this log instead loses nothing. Log start
+    /// offsets are ignored for a tiered log: they show only local eviction, and its record deletions are in the
+    /// metadata.
     pub(super) fn extends(&self, other: &Self, is_tiered: bool) -> bool {
         self.covers(other)
             && self.end_offset > other.end_offset

@@ -19,7 +19,7 @@ pub struct LogReports {
     /// Brokers that have sent a heartbeat under their registration in `inherited`.
     survivors: BTreeSet<NodeId>,
     rounds: BTreeMap<TopicIdPartition, Round>,
-    /// Per partition, the leader epoch of this controller's first round.
+    /// Per partition, the leader epoch in which this controller first received a log report.
     first_epochs: BTreeMap<TopicIdPartition, LeaderEpoch>,
     pruned_at: Duration,
 }
@@ -29,7 +29,7 @@ pub struct LogReports {
 pub(super) struct Round {
     leader_epoch: LeaderEpoch,
     began: Duration,
-    /// Time since a replica last joined the round.
+    /// The time since a replica last joined this election round by reporting its log for the first time.
     pub(super) age: Duration,
     pub(super) logs: BTreeMap<NodeId, (BrokerEpoch, LogPosition)>,
 }
@@ -45,7 +45,8 @@ impl LogReports {
         }
     }
 
-    /// Call before the request is decided. `image` is the applied one.
+    /// Stores the reported log positions. Call it with the applied metadata image, before the controller decides the
+    /// request.
     pub fn on_report(&mut self, image: &MetadataImage, request: &ReportLogsRequest, now: Duration) {
         let ReportLogsRequest { node_id, broker_epoch, logs } = request;
         if image.broker(*node_id).is_none_or(|broker| broker.broker_epoch != *broker_epoch) {
@@ -77,7 +78,7 @@ impl LogReports {
         }
     }
 
-    /// The registration that the broker had when this controller took over.
+    /// The broker epoch that the broker had when this controller took over.
     pub(super) fn inherited_epoch(&self, node_id: NodeId) -> Option<BrokerEpoch> {
         self.inherited.broker(node_id).map(|broker| broker.broker_epoch)
     }
@@ -86,8 +87,9 @@ impl LogReports {
         self.rounds.get(&id).filter(|round| round.leader_epoch == epoch)
     }
 
-    /// The ISR, if all of it went down together before this controller took over and the partition has not been
-    /// served since. Its members leave the ISR one at a time, so only the last ones are in the ELR.
+    /// The partition's ISR when this controller took over, if all its members were down then and the partition has not
+    /// been served since; otherwise empty. The ELR is no substitute: members leave the ISR one at a time, so it has
+    /// only the last ones.
     pub(super) fn isr_at_outage(&self, image: &MetadataImage, id: TopicIdPartition) -> &[NodeId] {
         let (Some(then), Some(now)) = (self.inherited.partition(id), image.partition(id)) else {
             return &[];

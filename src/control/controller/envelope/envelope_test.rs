@@ -1,4 +1,4 @@
-//! A test request through the controller's turn.
+//! Tests of enveloped requests, which send a test-only request through the controller.
 
 use super::testing::PutNote;
 use super::*;

@@ -1,10 +1,11 @@
-//! Controller requests that travel in an envelope: the place for new requests.
+//! Enveloped controller requests: versioned requests that are serialised inside an existing request type, the carrier.
+//! New kinds of request belong here.
 //!
-//! A request is carried by a `ReportOffline` of no node, which no Kafka API or HTTP route can produce and which older
-//! releases refuse. Its reply is carried by an `Operation` reply, which has a metadata index. So both take the path of
-//! every other request: forwarding, idempotency keys, the format gate and the wait for all brokers.
+//! The carrier is a `ReportOffline` without a node id, which no Kafka API or HTTP route can produce and which older
+//! releases refuse. The reply is carried by an `Operation` reply, which has a metadata index. So both take the path of
+//! every other request: forwarding, idempotency keys, the format level check and the wait for all brokers.
 //!
-//! Invariant: no other file knows the carriers.
+//! Invariant: no other file knows which types are the carriers.
 
 #[cfg(test)]
 mod envelope_test;
@@ -34,7 +35,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed, malformed};
 use crate::types::{BrokerEpoch, NodeId};
 
-/// Every version of every request.
+/// The decoders of all enveloped controller requests, one for each version of each request.
 const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<ChangeLink>(),
     request::<UpdateMirrors>(),
@@ -54,12 +55,12 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
 
 const KEY: &str = "/envelope";
 
-/// Who may send a request to a client listener.
+/// The permission that a client needs to send a controller request through a client listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Access {
-    /// No client, whatever its permissions.
+    /// Only nodes may send the request. Clients are refused, whatever their permissions.
     NodesOnly,
-    /// Every client. The call itself checks what it needs.
+    /// Any client may send the request. Its handler checks the permissions that it needs.
     AnyClient,
     Cluster(AclOperation),
     Topic(AclOperation, String),
@@ -67,7 +68,7 @@ pub enum Access {
 }
 
 pub trait Request: Message {
-    /// Frozen with the version of the request.
+    /// The reply type. Its serialised form must not change within a version of the request.
     type Reply: Serialize + DeserializeOwned;
 
     fn access(&self) -> Access;
@@ -75,10 +76,10 @@ pub trait Request: Message {
     /// `false` for a query or a dry run, which is not audited and whose records are dropped.
     fn is_change(&self) -> bool;
 
-    /// For the metadata log and the audit event, so without secrets.
+    /// A short description of the request for the metadata log and the audit event. It must not contain secrets.
     fn summary(&self) -> String;
 
-    /// The records are committed together or not at all.
+    /// Returns the request's metadata records and its reply. The records are committed together or not at all.
     fn decide(
         &self,
         image: &MetadataImage,
@@ -86,7 +87,7 @@ pub trait Request: Message {
         principal: &str,
     ) -> Result<(Vec<MetadataRecord>, Self::Reply), Refusal>;
 
-    /// What `Service::submit` and `ControlPlane::submit` take.
+    /// Wraps this request in the `ControllerRequest` that `Service::submit` and `ControlPlane::submit` take.
     fn to_request(&self) -> ControllerRequest {
         carrier_of(&Sealed::new(self))
     }
@@ -150,7 +151,7 @@ impl Opened {
 }
 
 impl ControllerRequest {
-    /// `None` for a request that carries no envelope.
+    /// Decodes the request that is serialised inside this one. `None` if this request carries no envelope.
     #[doc(hidden)]
     pub fn enveloped(&self) -> Option<Result<Opened, Refusal>> {
         let Self::ReportOffline(ReportOfflineRequest { node_id: NodeId::NONE, offline, .. }) = self

@@ -11,7 +11,7 @@ use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::testing::schema;
 use crate::protocol::envelope::{Message, Schema};
 
-/// Writes a note, and is answered with the text that it replaced. Note 0 belongs to the nodes.
+/// A test request that writes a note and returns the text that it replaced. Only nodes may write note 0.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct PutNote {
     pub id: u32,

@@ -1,4 +1,5 @@
-//! Copies of a source's ACLs. A link removes only the ACLs that it created or adopted.
+//! The request with which a cluster link copies the ACLs of its source cluster. A link removes only the ACLs that it
+//! created or adopted.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +19,7 @@ pub struct SyncAcls {
 }
 
 impl SyncAcls {
-    /// Of each list.
+    /// The maximum number of added ACLs, and of removed ACLs, in one request.
     pub const COUNT_MAX: usize = 2000;
 }
 

@@ -1,4 +1,5 @@
-//! What an operator does with a link.
+//! The requests with which an operator creates, alters, pauses, resumes, cuts over, rolls back, resyncs or deletes a
+//! cluster link.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +30,8 @@ pub struct ChangeLink {
     pub dry_run: bool,
 }
 
-/// An empty list of topics stands for all of the link.
+/// An operator's change to a cluster link. An empty `topics` list selects all topics of the link, except in `Resync`,
+/// which refuses it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum LinkChange {
     Create {
@@ -38,7 +40,8 @@ pub enum LinkChange {
         options: LinkOptions,
         pending: BTreeMap<String, Start>,
     },
-    /// The address changes only together with the credentials, so that stored ones cannot be sent elsewhere.
+    /// Changes the link's options. The source address changes only together with the credentials, so that stored
+    /// credentials cannot be sent to another host.
     Alter {
         access: Option<SourceAccess>,
         options: LinkOptions,
@@ -46,11 +49,12 @@ pub enum LinkChange {
     Pause {
         topics: Vec<String>,
     },
-    /// Also retries failed mirrors.
+    /// Resumes paused mirror topics, and retries failed mirror partitions.
     Resume {
         topics: Vec<String>,
     },
-    /// With `ends_link`, no other topic may follow, and none is created afterwards.
+    /// Cuts over the mirror topics. With `ends_link`, the whole link is cut over: no other topic may still be
+    /// mirroring, and the link creates no mirror topic afterwards.
     Stop {
         topics: Vec<String>,
         ends_link: bool,
@@ -64,15 +68,16 @@ pub enum LinkChange {
     Delete,
 }
 
-/// What a change can have from format level 7 on.
+/// The additional fields of a cluster link change, available from format level 7 on.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddedChange {
     pub options: Option<AddedOptions>,
     /// Topics that are to become mirrors, even if they were cut over.
     pub starts: BTreeMap<String, Start>,
-    /// The adopted topics that are first truncated to their ends.
+    /// The existing topics that are truncated to the end offsets in their `Start::Adopt` before they become mirrors.
     pub truncates: BTreeSet<String>,
-    /// Values here that were copied in the other direction, and so count as copies.
+    /// Users, quotas and group configs of this cluster that a link in the opposite direction has copied. This link
+    /// treats them as its own copies.
     pub copies: Vec<(Setting, LinkedSetting)>,
 }
 
@@ -225,7 +230,7 @@ pub fn unknown_link(name: &str) -> Refusal {
     Refusal::new(ErrorCode::ResourceNotFound, format!("there is no link {name:.100?}"))
 }
 
-/// What keeps a suggested command to these topics or patterns.
+/// The `--topic` flags that restrict a suggested command line to these topics or patterns.
 pub fn topic_flags(topics: &[String]) -> String {
     let flag = |it: &String| {
         if it.ends_with('*') { format!(" --topic '{it}'") } else { format!(" --topic {it}") }
@@ -283,7 +288,7 @@ fn check_row(link: &Link) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The changes of a link's mirror topics.
+/// Collects the metadata records that one change of a cluster link makes to the link's mirror topics.
 struct Edit<'a> {
     image: &'a MetadataImage,
     name: &'a String,
@@ -346,7 +351,8 @@ impl<'a> Edit<'a> {
         BTreeSet::from_iter(names).into_iter().map(find).collect()
     }
 
-    /// Refuses a named topic that is cut over.
+    /// The named mirror topics (all, if `names` is empty) that are not cut over. Naming a topic that is cut over is an
+    /// error.
     fn following(&self, names: &[String]) -> Result<Chosen<'a>, Refusal> {
         let (following, stopped): (Chosen<'a>, Chosen<'a>) =
             self.choose(names)?.into_iter().partition(|(_, row)| row.intent.follows());
@@ -356,7 +362,7 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Refuses a topic whose cut-over is not complete.
+    /// The named topics of the link (all, if `names` is empty). Fails if the cut-over of any of them is not complete.
     fn stopped(&self, names: &[String]) -> Result<Chosen<'a>, Refusal> {
         let (chosen, mirrors) = (self.choose(names)?, self.image.rows::<Mirror>());
         let is_running = |id| mirrors.get(&id).is_some_and(|it| it.own_from().is_none());
@@ -452,7 +458,7 @@ impl<'a> Edit<'a> {
         Ok(())
     }
 
-    /// The topics and ACLs stay.
+    /// Detaches the topics, ACLs and settings from a link that is being deleted. They all stay in the cluster.
     fn delete(&mut self) -> Result<(), Refusal> {
         for (topic, row) in self.stopped(&[])? {
             self.put(topic, MirrorTopic { link: None, intent: Intent::Stop, ..row });

@@ -1,4 +1,4 @@
-//! The life of a link, through the controller's turn.
+//! Tests of the life cycle of a cluster link in the controller.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ fn world_at(level: i16) -> World {
     world
 }
 
-/// The source has the topic `t`, with these leader epochs. A new mirror gets the id `uuid(id)`.
+/// Sends `SyncTopics` for a source topic `t` with these leader epochs and configs. A new mirror gets the id `uuid(id)`.
 fn sync(
     world: &mut World,
     id: u8,
@@ -70,7 +70,7 @@ fn row(world: &World) -> Mirror {
     world.image.rows::<Mirror>().get(&first()).unwrap()
 }
 
-/// Whether the controller took the row.
+/// Sends `row` as the new mirror state of the test partition. Returns true if the controller accepted it.
 fn update(world: &mut World, epoch_lag: i32, row: &Mirror) -> bool {
     let leader_epoch = LeaderEpoch(world.partition(1, 0).leader_epoch.0 - epoch_lag);
     let update = MirrorUpdate { partition: first(), leader_epoch, row: row.clone() };

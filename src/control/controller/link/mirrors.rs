@@ -1,4 +1,4 @@
-//! What the leader of a mirror partition records: source epochs, a failure, and the cut-over.
+//! The request with which the leader of a mirror partition records source leader epochs, a failure or the cut-over.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +13,8 @@ use crate::types::{LeaderEpoch, TopicIdPartition};
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct UpdateMirrors(pub Vec<MirrorUpdate>);
 
-/// Applies only in the current leader epoch, and on top of the row's previous version.
+/// The new mirror state of one partition. It applies only if `leader_epoch` is current and `row` has the version after
+/// the stored one.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct MirrorUpdate {
     pub partition: TopicIdPartition,
@@ -22,7 +23,7 @@ pub struct MirrorUpdate {
 }
 
 impl UpdateMirrors {
-    /// Updates of one request.
+    /// The maximum number of partition updates in one request.
     pub const COUNT_MAX: usize = 2000;
 }
 
@@ -31,7 +32,7 @@ impl Message for UpdateMirrors {
 }
 
 impl Request for UpdateMirrors {
-    /// The row of each partition afterwards, whether or not its update applied.
+    /// The mirror state of each partition after the request, whether or not its update was applied.
     type Reply = Vec<Option<Mirror>>;
 
     fn access(&self) -> Access {

@@ -34,7 +34,7 @@ pub(super) fn check_growth(image: &MetadataImage, topic: &str) -> Result<(), Ref
     refuse(ErrorCode::PolicyViolation, message)
 }
 
-/// Refuses a change of a config that the link would set back.
+/// Refuses to change a config of a mirror topic that the cluster link would overwrite with the source's value.
 pub(super) fn check_config(image: &MetadataImage, topic: &str, key: &str) -> Result<(), Refusal> {
     match image.following_mirror(topic) {
         Some(MirrorTopic { link: Some(link), follows_start, .. })
@@ -47,7 +47,8 @@ pub(super) fn check_config(image: &MetadataImage, topic: &str, key: &str) -> Res
     }
 }
 
-/// The rows that go with a deleted topic. Refuses a working mirror that its link would create again.
+/// The records that remove the mirror state of a topic that is being deleted. Refuses to delete a working mirror topic
+/// that its link would create again.
 pub(super) fn deletion(
     image: &MetadataImage,
     topic: &TopicImage,
@@ -78,7 +79,8 @@ fn removed_rows(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord
     records
 }
 
-/// Removes a topic whose logs are set aside. Its objects stay too.
+/// The records that remove a mirror topic but keep its data: brokers set its logs aside, and its objects stay in tiered
+/// storage.
 fn setting_aside(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
     let mut records = removed_rows(image, topic);
     records.extend(super::tier::deletion(image, topic, false));

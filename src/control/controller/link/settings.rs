@@ -1,4 +1,5 @@
-//! Copies of a source's users, quotas and group configs. A link changes only values that it wrote itself.
+//! The request with which a cluster link copies the users, quotas and group configs of its source cluster. A link
+//! changes only values that it wrote itself.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ use crate::types::ConfigResource;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SyncSettings {
     pub link: String,
-    /// `None` for what the source no longer has.
+    /// The settings to copy. A value is `None` if the source cluster no longer has the setting.
     pub changes: Vec<(Setting, Option<SettingValue>)>,
 }
 
@@ -32,7 +33,7 @@ impl Message for SyncSettings {
 }
 
 impl Request for SyncSettings {
-    /// What this cluster does not accept.
+    /// The settings that this cluster refused, each with the reason.
     type Reply = Vec<(Setting, Refusal)>;
 
     fn access(&self) -> Access {
@@ -82,7 +83,7 @@ impl Request for SyncSettings {
     }
 }
 
-/// Decides as for an operator who replaces the first value with the second.
+/// Decides the change of `setting` from `values[0]` to `values[1]` as if an operator had requested it.
 fn change(
     image: &MetadataImage,
     setting: &Setting,
@@ -126,7 +127,7 @@ fn change(
     }
 }
 
-/// The records of a decision, unless it refuses a part.
+/// Returns the records of a decision, or the first refusal if any part of the request was refused.
 pub(super) fn accepted(decision: Decision) -> Result<Vec<MetadataRecord>, Refusal> {
     if let ControllerReply::AlterConfigs { results, .. }
     | ControllerReply::Security { reply: SecurityReply::Altered(results), .. } = decision.reply?

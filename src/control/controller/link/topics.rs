@@ -26,9 +26,11 @@ use crate::types::{
     ConfigResource, LeaderEpoch, NodeId, Offset, TimestampMs, TopicId, TopicIdPartition,
 };
 
-/// Clients ignore metadata with a lower leader epoch than they have seen, so a mirror starts this far above its source.
+/// How far a mirror partition's first leader epoch lies above that of its source. Clients ignore metadata with a lower
+/// leader epoch than they have seen.
 const EPOCH_LEAD: i32 = 100_000;
-/// Replaced topics and truncations that a row remembers, for a broker or reader that was away meanwhile.
+/// How many replaced topics, and how many truncations, a mirror's metadata remembers for a broker or consumer that
+/// missed them.
 const REPLACED_MAX: usize = 8;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -38,14 +40,14 @@ pub struct SyncTopics {
     pub topics: Vec<WantedTopic>,
 }
 
-/// A topic as the source has it.
+/// A topic of the source cluster, which its mirror topic must match.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct WantedTopic {
     pub name: String,
     pub source_topic_id: TopicId,
-    /// Used if a topic is created.
+    /// The id that the mirror topic gets if it has to be created.
     pub new_topic_id: TopicId,
-    /// Of each partition.
+    /// The leader epoch of each partition at the source, indexed by partition.
     pub leader_epochs: Vec<LeaderEpoch>,
     pub configs: BTreeMap<String, String>,
 }
@@ -101,7 +103,7 @@ impl Request for SyncTopics {
     }
 }
 
-/// The records for one topic, and the image with them.
+/// The metadata records that synchronise one mirror topic, and the image with these records applied.
 struct Draft<'a> {
     image: MetadataImage,
     records: Vec<MetadataRecord>,
@@ -112,7 +114,7 @@ struct Draft<'a> {
 }
 
 impl Draft<'_> {
-    /// False if the link no longer mirrors the topic.
+    /// Creates or updates the mirror topic to match its source. Returns false if the link no longer mirrors the topic.
     fn sync(&mut self) -> Result<bool, Refusal> {
         let name = &self.wanted.name;
         let Some(topic) = self.image.topic(name).cloned() else {
@@ -176,7 +178,8 @@ impl Draft<'_> {
         }
     }
 
-    /// A replacement keeps the replication factor and the local configs of `old`.
+    /// Creates the mirror topic. If it replaces the topic `old`, it keeps the replication factor and the local configs
+    /// of `old`.
     fn create(&mut self, old: Option<&TopicImage>) -> Result<(), Refusal> {
         let (wanted, mut replaces) = (self.wanted, Vec::new());
         let mut configs = wanted.configs.clone();
@@ -211,7 +214,8 @@ impl Draft<'_> {
         self.add_partitions(records)
     }
 
-    /// Raises the leader epoch of each new partition in `records`, and gives it a row.
+    /// Adds `records`, after raising the leader epoch of each new partition above the source's and giving it a `Mirror`
+    /// row.
     fn add_partitions(&mut self, mut records: Vec<MetadataRecord>) -> Result<(), Refusal> {
         let mut rows = Vec::new();
         for record in &mut records {
@@ -286,7 +290,8 @@ impl Draft<'_> {
         self.add(records)
     }
 
-    /// Gives an adopted topic the local configs of a new mirror.
+    /// Gives an existing topic that becomes a mirror the initial values of the configs that the link does not keep in
+    /// sync.
     fn set_initial_configs(&mut self) -> Result<(), Refusal> {
         let local = self.wanted.configs.iter().filter(|(key, _)| self.is_local(key));
         let operations = Vec::from_iter(

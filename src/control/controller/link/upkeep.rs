@@ -1,4 +1,5 @@
-//! What brokers record for a link: its fences at the source, and the deletions that it follows.
+//! The request with which brokers record which topics a cluster link has fenced at its source, and which were deleted
+//! there.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +12,7 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::types::TopicId;
 use crate::types::text::count;
 
-/// Deleted mirrors that a link remembers, for a broker that was down meanwhile.
+/// How many deleted mirror topics a link remembers, for a broker that was down during the deletion.
 const SET_ASIDE_MAX: usize = 1000;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -22,11 +23,12 @@ pub struct KeepLink {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Upkeep {
-    /// Before the fences are set.
+    /// Records topics as fenced at the source cluster. Sent before the fences are set.
     Fenced(Vec<String>),
-    /// After they are lifted.
+    /// Records that topics are no longer fenced at the source cluster. Sent after the fences are lifted.
     Unfenced(Vec<String>),
-    /// Sets a mirror aside. If the source has created the topic again, a new mirror takes its place.
+    /// The source topic was deleted, so its mirror is removed and the logs are set aside. If the source has created the
+    /// topic again, a new mirror takes its place.
     Deleted { topic_id: TopicId, is_recreated: bool },
 }
 

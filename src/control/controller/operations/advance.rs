@@ -12,10 +12,11 @@ use crate::metadata::operations::{
 };
 use crate::types::NodeId;
 
-/// Moves in progress at a time. Their throttle lists must fit into a config value.
+/// The maximum number of partition moves in progress at a time. Their throttled-replica lists must fit into a config
+/// value.
 pub(super) const ACTIVE_MAX: usize = 128;
-/// Beyond [`ACTIVE_MIN`] moves, another one starts only while those in progress copy less than this. Old and new replicas
-/// both take disk space until a move ends, and a cancelled one loses what it has copied.
+/// Beyond [`ACTIVE_MIN`] moves, another move starts only while the moves in progress copy fewer bytes than this. Old
+/// and new replicas both take disk space until a move ends, and a cancelled move loses what it has copied.
 pub(super) const ACTIVE_BYTES_MAX: u64 = 16 << 30;
 const ACTIVE_MIN: usize = 8;
 
@@ -38,7 +39,8 @@ pub(super) fn advance(
     Ok(())
 }
 
-/// Moves that cannot be reverted go on, and stay listed as active.
+/// Cancels the operation and reverts its moves in progress. Moves that cannot be reverted continue, and stay listed as
+/// active.
 pub(super) fn cancel(draft: &mut Draft, mut operation: Operation) -> Result<(), Refusal> {
     settle(draft, &mut operation)?;
     for planned in std::mem::take(&mut operation.active) {
@@ -50,7 +52,8 @@ pub(super) fn cancel(draft: &mut Draft, mut operation: Operation) -> Result<(), 
     draft.note(OperationRecord::State(operation))
 }
 
-/// False if the new replicas are needed, because old ones have fallen out of sync.
+/// Reverts a move in progress. Returns false if its new replicas are needed, because original replicas have fallen out
+/// of sync.
 fn revert(draft: &mut Draft, planned: &PlannedMove) -> Result<bool, Refusal> {
     let Some(state) = draft.image.partition(planned.partition) else { return Ok(true) };
     let original = without(&planned.from, &state.adding);
@@ -63,7 +66,8 @@ fn revert(draft: &mut Draft, planned: &PlannedMove) -> Result<bool, Refusal> {
     draft.extend(Vec::from_iter(record)).map(|()| true)
 }
 
-/// Gives up the moves to a broker that was unregistered since. Goals that are planned again take them over then.
+/// Abandons the moves to a broker that has been unregistered since planning. A decommission or a change of the
+/// replication factor replaces these moves when it plans again.
 fn skip_doomed(draft: &mut Draft, operation: &mut Operation) -> Result<(), Refusal> {
     for planned in std::mem::take(&mut operation.active) {
         if planned.to.iter().all(|node| draft.image.broker(*node).is_some()) {
@@ -143,7 +147,8 @@ fn start_next(draft: &mut Draft, operation: &mut Operation) -> Result<(), Refusa
     }
 }
 
-/// A reassignment that an operator made since the planning wins. One that the plan replaces must still be held up.
+/// Whether a planned move may still start. A reassignment that an operator made since planning takes precedence. A
+/// reassignment that the plan replaces must still be blocked by an inactive or leaving broker.
 fn is_as_planned(image: &MetadataImage, planned: &PlannedMove) -> bool {
     let is_obstacle =
         |node: &NodeId| !image.is_active(*node) || image.decommissioning().contains(node);
@@ -153,7 +158,7 @@ fn is_as_planned(image: &MetadataImage, planned: &PlannedMove) -> bool {
     })
 }
 
-/// Called when no move is left. Plans again for partitions that still miss the goal.
+/// Ends an operation that has no moves left, or plans further moves for the partitions that still miss its goal.
 fn conclude(
     draft: &mut Draft,
     operation: &mut Operation,
@@ -203,7 +208,7 @@ fn conclude(
     Ok(())
 }
 
-/// Whether the brokers that stay are enough, once all of them are active.
+/// Whether the brokers that are not being decommissioned suffice to reach `goal`, once all of them are active.
 fn could_finish(image: &MetadataImage, goal: &OperationGoal) -> bool {
     let leaving = image.decommissioning();
     let staying = image.brokers.keys().filter(|node| !leaving.contains(node)).count();

@@ -1,12 +1,13 @@
-//! Evens out a layout with few moves. In order of priority: racks, bytes, replica counts, each topic's replicas and
-//! preferred leaders.
+//! Plans a balanced replica assignment with few moves. In order of priority it evens out racks, bytes, replica counts,
+//! each topic's replicas, and preferred leaders.
 //!
-//! Replica counts are evened first, each move choosing the size that also brings both brokers' bytes towards the mean.
-//! Swaps then even the bytes and keep the counts. A result is taken only if it is clearly better, so that balancing a
-//! balanced cluster moves nothing. Every broker of the layout is a target.
+//! Replica counts are evened first: each move takes a replica of the size that also brings both brokers' bytes towards
+//! the mean. Swaps then even the bytes and keep the counts. A result is taken only if it is clearly better, so that
+//! balancing a balanced cluster moves nothing. Every broker of the layout may receive replicas.
 //!
-//! Single exchanges cannot even out a topic whose partitions differ in size from the others. If one stays uneven, a second
-//! plan starts with the topics and repairs the totals afterwards. It is taken if its totals are as good.
+//! Single swaps cannot even out a topic whose partitions differ in size from those of other topics. If a topic stays
+//! uneven, a second plan evens the topics first and the brokers' totals afterwards. That plan is taken if its totals
+//! are as good.
 
 use std::collections::BTreeSet;
 
@@ -16,23 +17,26 @@ use super::plan::by_size;
 use super::topic_spread::{self, TopicCounts};
 use crate::types::random::Seeded;
 
-/// Brokers are balanced while the largest and the smallest load differ by no more than the mean divided by this.
+/// Brokers count as balanced while their largest and smallest load differ by at most the mean load divided by
+/// `TOLERANCE`.
 pub(super) const TOLERANCE: u64 = 10;
-/// Smaller differences in bytes are ignored.
+/// Differences in bytes between brokers up to this size count as balanced.
 pub(super) const BYTES_MIN: u64 = 1 << 20;
 /// The least gain in [`Spread::variance`] that is worth moving replicas.
 const GAIN_MIN: u128 = MILLION * MILLION / 500;
 const MILLION: u128 = 1_000_000;
-/// Candidates that one search may look at. The controller decides nothing else meanwhile.
+/// The maximum number of candidate moves that one balancing search examines. The controller decides nothing else during
+/// a search.
 pub(super) const STEPS_MAX: u64 = 3_000_000;
-/// Plans that start with the topics, each from the result of the last.
+/// The maximum number of alternative plans that even out the topics first. Each starts from the result of the previous
+/// plan.
 const ROUNDS_MAX: usize = 4;
 
 type Measure = fn(&BrokerLoad) -> u64;
 pub(super) const BYTES: Measure = |load| load.bytes;
 const REPLICAS: Measure = |load| load.replicas;
 
-/// Returns a warning if the bytes stay uneven.
+/// Reassigns the replicas in `layout` to balance the brokers. Returns a warning if their bytes stay uneven.
 pub(super) fn balance(layout: &mut Layout<'_>) -> Option<String> {
     spread_over_racks(layout);
     let mut start = layout.clone();
@@ -101,10 +105,10 @@ fn even_topics_first(mut layout: Layout<'_>) -> Layout<'_> {
 
 pub(super) struct Spread {
     mean: u64,
-    /// The largest difference that counts as even.
+    /// The largest difference in load between two brokers that counts as even.
     pub(super) tolerated: u64,
     pub(super) is_uneven: bool,
-    /// The sum of the squared deviations, each in millionths of the mean.
+    /// The sum of the squared deviations of the brokers' loads from the mean, each deviation in millionths of the mean.
     variance: u128,
 }
 
@@ -159,14 +163,15 @@ fn spread_over_racks(layout: &mut Layout<'_>) {
     }
 }
 
-/// A replica's size, a pseudo-random number that spreads equal sizes over the topics, and its partition.
+/// The sort key of a replica: its size, a pseudo-random tie-breaker that spreads the choice among equal sizes over the
+/// topics, and the index of its partition.
 type Entry = (u64, u64, usize);
 
 struct Search<'a> {
     layout: Layout<'a>,
     /// The movable replicas of each broker.
     held: Vec<BTreeSet<Entry>>,
-    /// If present, no step makes a topic less even.
+    /// The replica counts per topic. If present, the search makes no move that leaves a topic less evenly spread.
     topics: Option<TopicCounts>,
     mean_bytes: u64,
     mean_replicas: u64,
@@ -197,7 +202,8 @@ impl<'a> Search<'a> {
         self.layout.brokers[broker].load
     }
 
-    /// Applies `step` from fuller to emptier brokers, until no pair that is more than `gap_max` apart allows one.
+    /// Applies `step` from more loaded to less loaded brokers, until it fails for every pair whose loads differ by more
+    /// than `gap_max`.
     fn even_out(
         &mut self,
         measure: Measure,
@@ -284,7 +290,8 @@ impl<'a> Search<'a> {
         true
     }
 
-    /// The fewest bytes that are worth a step between brokers which are `gap` apart.
+    /// The fewest bytes that a move or swap must transfer to be worthwhile, between brokers whose bytes differ by
+    /// `gap`.
     fn least_shift(&self, gap: u64) -> u64 {
         (gap / 8).min(self.mean_bytes / self.mean_replicas.max(1) / 2).max(1)
     }

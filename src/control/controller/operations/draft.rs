@@ -11,7 +11,7 @@ use crate::protocol::ErrorCode;
 use crate::types::{ConfigResource, TimestampMs};
 
 pub(super) struct Draft {
-    /// With the records so far.
+    /// The metadata image with the draft's records applied.
     pub(super) image: MetadataImage,
     pub(super) now_ms: TimestampMs,
     records: Vec<MetadataRecord>,
@@ -37,8 +37,8 @@ impl Draft {
         self.records
     }
 
-    /// Sets Kafka's throttle configs for those of the moves that are copying, or without a rate lifts their limit.
-    /// `throttles::cleared` removes the configs when the moves end.
+    /// Sets Kafka's replication throttle configs for the `moves` that are copying data. If `rate` is `None`, removes
+    /// the rate limit from their brokers. `throttles::cleared` removes the configs when the moves end.
     pub(super) fn throttle(
         &mut self,
         moves: &[PlannedMove],

@@ -10,7 +10,7 @@ use crate::types::gather::Gather;
 use crate::types::probes::regressed;
 use crate::types::{NodeId, TopicIdPartition};
 
-/// Keeps the sums of reported sizes far from overflowing.
+/// The cap on a partition's reported size in bytes. It keeps the sums of sizes from overflowing.
 const SIZE_MAX: u64 = 1 << 44;
 /// The sum of all [`Broker::share`]s.
 pub(super) const WHOLE_SHARE: i64 = 1 << 24;
@@ -19,17 +19,20 @@ pub(super) const WHOLE_SHARE: i64 = 1 << 24;
 pub(super) struct Broker<'a> {
     pub(super) id: NodeId,
     pub(super) rack: Option<&'a str>,
-    /// Active and not leaving, so it may get replicas.
+    /// True if the broker is active and not being decommissioned, so that it may receive replicas.
     pub(super) is_target: bool,
-    /// Leaving or unregistered, so a move that keeps or adds a replica there may never end.
+    /// True if the broker is being decommissioned or is unregistered. A move that keeps or adds a replica on it may
+    /// never end.
     pub(super) is_gone: bool,
-    /// Includes `padding`.
+    /// The broker's replicas, preferred leaders and bytes in this layout, including `padding`.
     pub(super) load: BrokerLoad,
-    /// The part of all replicas and bytes that it should hold, by the size of its disks.
+    /// The fraction of all replicas and bytes that the broker should hold, given the size of its disks. [`WHOLE_SHARE`]
+    /// is 100%.
     pub(super) share: i64,
-    /// What its share is below the largest one. Even loads then fill all disks to the same part.
+    /// Artificial load for a broker with smaller disks: the amount by which its share is below the largest share. With
+    /// it, equal loads fill all disks to the same percentage.
     pub(super) padding: BrokerLoad,
-    /// The most bytes that it has room for.
+    /// The highest `load.bytes` for which the broker has disk space.
     bytes_max: u64,
 }
 
@@ -48,14 +51,16 @@ pub(super) struct Partition<'a> {
     pub(super) id: TopicIdPartition,
     pub(super) state: &'a PartitionImage,
     pub(super) size: u64,
-    /// Indexes of [`Layout::brokers`], the preferred leader first. Changed only by [`Layout::assign`].
+    /// The partition's replicas as indexes into [`Layout::brokers`], the preferred leader first. Changed only by
+    /// [`Layout::assign`].
     pub(super) replicas: Vec<usize>,
-    /// The plan replaces its reassignment in progress.
+    /// True if the plan replaces the partition's reassignment in progress.
     pub(super) is_taken_over: bool,
 }
 
 impl Partition<'_> {
-    /// A partition that is being reassigned counts with its target replicas, and is left alone unless it is taken over.
+    /// Whether the planner may move this partition. A partition that is being reassigned counts with its target
+    /// replicas, and is movable only if the plan replaces that reassignment.
     pub(super) fn is_movable(&self) -> bool {
         self.is_taken_over || !self.state.is_moving()
     }
@@ -63,9 +68,9 @@ impl Partition<'_> {
 
 #[derive(Clone)]
 pub(super) struct Layout<'a> {
-    /// By id. Includes unregistered brokers that hold replicas.
+    /// All brokers, sorted by id. Includes unregistered brokers that hold replicas.
     pub(super) brokers: Vec<Broker<'a>>,
-    /// By id.
+    /// All partitions, sorted by topic id and partition number.
     pub(super) partitions: Vec<Partition<'a>>,
 }
 
@@ -110,7 +115,8 @@ impl<'a> Layout<'a> {
         layout
     }
 
-    /// Gives the targets equal shares, unless all report their room and it differs by more than a tenth.
+    /// Sets the share and the padding of each broker that may receive replicas. The shares follow disk capacity if all
+    /// these brokers report it and it differs by more than a tenth; otherwise they are equal.
     fn weigh(&mut self) {
         let total = |of: fn(&BrokerLoad) -> u64| -> u128 {
             self.brokers.iter().map(|it| u128::from(of(&it.load))).sum()
@@ -153,7 +159,8 @@ impl<'a> Layout<'a> {
         partition.replicas = replicas;
     }
 
-    /// Makes a partition that is being reassigned movable, if a broker of its target is an obstacle.
+    /// Lets the plan replace a partition's reassignment in progress, if `is_obstacle` holds for one of its target
+    /// brokers.
     pub(super) fn take_over(&mut self, index: usize, is_obstacle: impl Fn(&Broker<'_>) -> bool) {
         let partition = &mut self.partitions[index];
         partition.is_taken_over = partition.state.is_moving()
@@ -166,14 +173,16 @@ impl<'a> Layout<'a> {
         self.assign(index, replicas.map(|it| if *it == from { to } else { *it }).collect());
     }
 
-    /// Whether `to` can take the replica of `from`, without crowding a rack more.
+    /// Whether broker `to` can replace broker `from` as a replica of partition `index`, without putting more replicas
+    /// in one rack.
     pub(super) fn may_replace(&self, index: usize, from: usize, to: usize) -> bool {
         let replicas = &self.partitions[index].replicas;
         !replicas.contains(&to)
             && self.rack_mates(replicas, from, to) <= self.rack_mates(replicas, from, from)
     }
 
-    /// Makes the replica with the fewest leaders the preferred one, if it has at least two fewer than the first.
+    /// Makes the replica whose broker leads the fewest partitions the preferred leader of partition `index`, if that
+    /// broker leads at least two fewer than the current preferred leader.
     pub(super) fn lead_evenly(&mut self, index: usize) {
         let mut replicas = self.partitions[index].replicas.clone();
         let leaders = |position: &usize| self.brokers[replicas[*position]].load.leaders;
@@ -190,8 +199,8 @@ impl<'a> Layout<'a> {
         replicas.iter().filter(|it| **it != except && self.brokers[**it].rack == rack).count()
     }
 
-    /// The target for another replica beside `replicas`: in the rack with the fewest of them, then one with room, then the
-    /// least loaded.
+    /// The best broker for a new replica in addition to `replicas`. Prefers the rack with the fewest of these replicas,
+    /// then a broker with enough disk space, then the least loaded broker.
     pub(super) fn best_target(&self, replicas: &[usize], size: u64) -> Option<usize> {
         let cost = self.cost(size);
         let free = (0..self.brokers.len())
@@ -202,8 +211,8 @@ impl<'a> Layout<'a> {
         })
     }
 
-    /// What a replica of `size` adds to the variance of bytes and of replica counts, each relative to its total.
-    /// Large partitions thus go by bytes, and empty ones by count.
+    /// Returns the cost of placing a replica of `size` on a broker: what it adds to the variance of bytes and of
+    /// replica counts, each relative to its total. Large partitions are thus placed by bytes, and empty ones by count.
     pub(super) fn cost(&self, size: u64) -> impl Fn(usize) -> u128 {
         let total = |of: fn(&BrokerLoad) -> u64| {
             self.brokers.iter().map(|it| u128::from(of(&it.load))).sum::<u128>().max(1)

@@ -131,8 +131,8 @@ fn start(draft: &mut Draft, principal: &str, new: &NewOperation) -> Result<Opera
     Ok(plan)
 }
 
-/// Reaches every move that has the operation's throttle: also one that has replaced a move of its plan, and one that goes
-/// on after a cancel.
+/// Changes the throttle of operation `id` for all moves that use it, including a reassignment that has replaced a
+/// planned move and a move that continues after a cancel.
 fn set_throttle(draft: &mut Draft, id: u64, throttle: Option<u64>) -> Result<(), Refusal> {
     let image = draft.image.clone();
     let is_copying = |planned: &PlannedMove| {
@@ -156,7 +156,7 @@ fn set_throttle(draft: &mut Draft, id: u64, throttle: Option<u64>) -> Result<(),
     Ok(())
 }
 
-/// The rate becomes a broker config, which is a signed number.
+/// Refuses a throttle rate of 0 or above `i64::MAX`: the rate becomes a broker config, which is a signed number.
 fn checked(throttle: Option<u64>) -> Result<Option<u64>, Refusal> {
     if throttle.is_some_and(|rate| rate == 0 || i64::try_from(rate).is_err()) {
         let message = format!("the throttle must be from 1 to {} bytes per second", i64::MAX);
@@ -184,7 +184,8 @@ pub(super) fn check_not_leaving(image: &MetadataImage, added: &[NodeId]) -> Resu
     }
 }
 
-/// For the first registration of a node id. A decommissioned node comes back only with an empty directory.
+/// Admits a node id that is not registered, and clears any record of its decommission. A decommissioned node may return
+/// only with an empty directory.
 pub(super) fn readmit(
     image: &MetadataImage,
     registration: &RegisterBrokerRecord,

@@ -49,7 +49,7 @@ impl World {
         self.start(OperationGoal::Decommission { brokers: nodes(&[broker]) }, throttle).unwrap();
     }
 
-    /// As a new controller that has only a snapshot would.
+    /// Advances the running operation after reloading the metadata from a snapshot, as a new controller would.
     fn advance(&mut self, voters: &[i32], members: &[i32]) -> Operation {
         self.image = MetadataImage::from_snapshot(&self.image.to_snapshot()).unwrap();
         let [voters, members] = [voters, members].map(|it| nodes(it).into_iter().collect());
@@ -57,7 +57,7 @@ impl World {
         self.image.operations().remove(0)
     }
 
-    /// Leaders report that the new replicas on active brokers are in sync.
+    /// Makes the leaders report that the new replicas on active brokers are in sync.
     fn catch_up(&mut self) {
         for (partition, state) in (0..).zip(self.image.topic("a").unwrap().partitions.clone()) {
             let is_joining = |it: &&NodeId| self.image.is_active(**it) && !state.isr.contains(it);

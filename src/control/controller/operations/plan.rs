@@ -15,7 +15,7 @@ use crate::protocol::ErrorCode;
 use crate::types::text::{count, nodes};
 use crate::types::{NodeId, TopicId, TopicIdPartition};
 
-/// Keeps the plan within one metadata record and one stored reply.
+/// The maximum number of moves in a plan. It keeps the plan within one metadata record and one stored reply.
 pub(super) const MOVES_MAX: usize = 20_000;
 
 pub(super) fn plan(
@@ -91,7 +91,8 @@ pub(super) fn plan(
     Ok(OperationPlan { id: None, moves, brokers, warnings })
 }
 
-/// A broker needs room for its growth, and for the copies that arrive before the replicas that it gives away are deleted.
+/// Refuses a plan for which a broker lacks disk space. A broker needs space for its net growth, and for new replicas
+/// that arrive before its outgoing replicas are deleted.
 fn check_room(
     moves: &[PlannedMove],
     brokers: &[BrokerOutlook],
@@ -115,7 +116,7 @@ fn check_room(
 }
 
 impl DiskUsage {
-    /// Refuses more bytes than the broker is known to have room for.
+    /// Refuses to move `bytes` to `broker` if the broker is known to have less free space than that.
     #[doc(hidden)]
     pub fn check_gain(&self, broker: NodeId, bytes: u64) -> Result<(), Refusal> {
         let Some(free) = self.free.get(&broker).filter(|free| bytes > **free) else {

@@ -17,7 +17,7 @@ use crate::types::{BrokerEpoch, NodeId};
 
 const MB: u64 = 1 << 20;
 
-/// Brokers from 1 on, one for each letter of `racks`, and one topic.
+/// A test cluster with one topic, and one broker for each rack letter in `racks`. Broker ids start at 1.
 struct Site {
     racks: &'static str,
     replicas: Vec<Vec<i32>>,
@@ -25,7 +25,7 @@ struct Site {
 }
 
 impl Site {
-    /// The partitions are striped over brokers 1 to 3.
+    /// A cluster that has grown from three brokers: the partitions are striped over brokers 1 to 3 only.
     fn grown(racks: &'static str, sizes: Vec<u64>) -> Self {
         let striped = [[1, 2, 3], [2, 3, 1], [3, 1, 2]].into_iter().cycle();
         Self { racks, replicas: striped.take(sizes.len()).map(Vec::from).collect(), sizes }

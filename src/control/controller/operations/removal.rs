@@ -1,4 +1,4 @@
-//! The question of a node that receives no metadata, and so cannot read that it was decommissioned.
+//! The request with which a node asks whether it was decommissioned, when it receives no metadata that would tell it.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,5 @@
-//! Requests about operations and drains, and their replies.
+//! Controller requests that start, cancel and describe operations (such as balancing) and drain brokers, and their
+//! replies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,7 @@ use crate::types::{NodeId, TopicIdPartition};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperationRequest {
-    /// Answered with [`OperationReply::Plan`].
+    /// Plans and starts an operation. The reply is [`OperationReply::Plan`].
     Start(NewOperation),
     /// Reverts the moves in progress, unless their new replicas are needed. Finished moves stay.
     Cancel {
@@ -36,12 +37,14 @@ pub enum OperationRequest {
         node_id: NodeId,
         validate_only: bool,
     },
-    /// The active controller's own request to continue the running operation. `members` includes the voters.
+    /// The active controller's own request to continue the running operation. `members` are all quorum members,
+    /// including the `voters`.
     Advance {
         voters: BTreeSet<NodeId>,
         members: BTreeSet<NodeId>,
     },
-    /// This and the following are answered by the node that is asked, at any format level.
+    /// Lists the operations. Like `CheckStop` and `ListUnderMinIsr`, it is answered by the receiving node, at any
+    /// format level.
     List,
     CheckStop {
         node_id: NodeId,
@@ -55,17 +58,19 @@ pub struct NewOperation {
     /// The wanted replicas, for [`OperationGoal::Reassignment`].
     pub assignments: Vec<(TopicIdPartition, Vec<NodeId>)>,
     pub usage: DiskUsage,
-    /// Bytes per second and broker.
+    /// The replication throttle, in bytes per second per broker.
     pub throttle: Option<u64>,
     pub validate_only: bool,
 }
 
-/// What the brokers report of their disks, in bytes. The metadata does not have it.
+/// Partition sizes and free disk space in bytes, as the brokers report them. The cluster metadata does not hold them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskUsage {
-    /// The largest replica, by topic and partition. Missing partitions count as empty.
+    /// The size of each partition's largest replica, by topic name and partition number. Missing partitions count as
+    /// empty.
     pub sizes: BTreeMap<String, BTreeMap<i32, u64>>,
-    /// What moves may use: without the reserved space, and without what moves in progress still have to copy.
+    /// The bytes that replica moves may use on each broker: its free space, less the reserved space and what moves in
+    /// progress still have to copy.
     pub free: BTreeMap<NodeId, u64>,
 }
 
@@ -73,7 +78,7 @@ pub struct DiskUsage {
 pub enum OperationReply {
     Done,
     Plan(OperationPlan),
-    /// Newest first. `waits_for` says what holds up the running operation.
+    /// The operations, newest first. `waits_for` says what holds up the running operation.
     List {
         operations: Vec<Operation>,
         waits_for: Option<String>,
@@ -85,7 +90,7 @@ pub enum OperationReply {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperationPlan {
-    /// `None` after a dry run, or if there is nothing to do.
+    /// The id of the started operation. `None` after a dry run, or if there is nothing to do.
     pub id: Option<u64>,
     pub moves: Vec<PlannedMove>,
     pub brokers: Vec<BrokerOutlook>,
@@ -140,7 +145,7 @@ impl OperationRequest {
         }
     }
 
-    /// For the metadata log.
+    /// A short description of the request for the metadata log.
     #[doc(hidden)]
     pub fn summary(&self) -> String {
         match self {

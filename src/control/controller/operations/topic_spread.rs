@@ -1,8 +1,8 @@
-//! Evens out each topic's replicas and preferred leaders, because traffic comes by topic.
+//! Evens out each topic's replicas and preferred leaders over the brokers, because traffic differs by topic.
 //!
-//! `even_replicas` keeps the brokers' totals even: a replica moves only in exchange for one of another topic,
-//! or from a broker that has more replicas. Each change brings a topic closer to even and takes none further from it, so a
-//! second run changes nothing. `force_even_replicas` leaves the totals to its caller.
+//! `even_replicas` keeps the brokers' totals even: a replica moves only in exchange for a replica of another topic, or
+//! to a broker that has fewer replicas. Each change makes one topic more even and no topic less even, so a second run
+//! changes nothing. `force_even_replicas` ignores the totals, which its caller must repair.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -28,9 +28,10 @@ fn topics(layout: &Layout<'_>) -> Vec<Range<usize>> {
 pub(super) struct TopicCounts {
     /// The topic of each partition.
     pub(super) topic_of: Vec<usize>,
-    /// By topic and broker: the replicas beyond its share, in units of [`WHOLE_SHARE`].
+    /// Indexed by topic, then broker: how many replicas the broker holds beyond its share. One replica counts as
+    /// [`WHOLE_SHARE`].
     surplus: Vec<Vec<i64>>,
-    /// By topic: the largest difference in surplus that counts as even.
+    /// For each topic, the largest difference in `surplus` between two brokers that counts as even.
     gap_max: Vec<i64>,
 }
 
@@ -52,7 +53,8 @@ impl TopicCounts {
         Self { topic_of, surplus, gap_max }
     }
 
-    /// The replicas by which the topics' fullest and emptiest brokers are too far apart. 0 if all topics are even.
+    /// By how many replicas the gap between a topic's fullest and emptiest broker exceeds the tolerance, summed over
+    /// all topics. 0 if all topics are even.
     pub(super) fn excess(&self) -> u64 {
         let excess = |(surplus, gap_max): (&Vec<i64>, &i64)| {
             let gap = surplus.iter().max().unwrap_or(&0) - surplus.iter().min().unwrap_or(&0);
@@ -61,7 +63,8 @@ impl TopicCounts {
         self.surplus.iter().zip(&self.gap_max).map(excess).sum()
     }
 
-    /// Whether moving this partition's replica leaves its topic at least as even.
+    /// Whether moving the replica of partition `index` from broker `from` to broker `to` leaves its topic at least as
+    /// evenly spread.
     pub(super) fn allows(&self, index: usize, from: usize, to: usize) -> bool {
         let surplus = &self.surplus[self.topic_of[index]];
         surplus[from] - surplus[to] >= WHOLE_SHARE
@@ -79,12 +82,13 @@ struct Exchange<'l, 'a> {
     counts: TopicCounts,
     /// The movable partitions of each broker.
     held: Vec<BTreeSet<usize>>,
-    /// Differences of bytes up to this count as even.
+    /// The largest difference in bytes between brokers that counts as even.
     bytes_tolerated: u64,
     steps: u64,
 }
 
-/// Moves a replica of these partitions from the first broker to the second, if it can.
+/// A function that moves one replica of a range of partitions from the first broker to the second. Returns false if it
+/// cannot.
 type Step<T> = fn(&mut T, &Range<usize>, usize, usize) -> bool;
 
 pub(super) fn even_replicas(layout: &mut Layout<'_>) {
@@ -122,7 +126,8 @@ impl<'l, 'a> Exchange<'l, 'a> {
         }
     }
 
-    /// Moves one replica of the topic between two brokers that are too far apart, the farthest first.
+    /// Moves one replica of the topic between two brokers whose replica counts differ too much, trying the largest
+    /// difference first. Returns true if a replica moved.
     fn narrow(&mut self, topic: usize, range: &Range<usize>, step: Step<Self>) -> bool {
         let (surplus, gap_max) = (self.counts.surplus[topic].clone(), self.counts.gap_max[topic]);
         let mut order: Vec<usize> = (0..surplus.len()).collect();
@@ -133,7 +138,8 @@ impl<'l, 'a> Exchange<'l, 'a> {
         })
     }
 
-    /// Gives the replica that copies the least, and then the one nearest to the topic's mean size.
+    /// Moves one replica of the partitions in `range` from broker `from` to broker `to`. Prefers the move that adds the
+    /// fewest copies to the plan, then the replica nearest to the topic's mean size.
     fn give(&mut self, range: &Range<usize>, from: usize, to: usize) -> bool {
         self.steps += range.len() as u64;
         let mean: u64 = range.clone().map(|it| self.size(it) / range.len() as u64).sum();
@@ -144,7 +150,9 @@ impl<'l, 'a> Exchange<'l, 'a> {
         best.map(|index| self.shift(index, from, to)).is_some()
     }
 
-    /// Takes the exchange that copies the fewest replicas, and then the one that shifts the fewest bytes.
+    /// Moves one replica of the partitions in `range` from broker `from` to broker `to`, in exchange for another
+    /// replica unless `from` has more replicas. Prefers the exchange that copies the fewest replicas, then the fewest
+    /// net bytes.
     fn exchange(&mut self, range: &Range<usize>, from: usize, to: usize) -> bool {
         let given = self.held[from].range(range.clone()).copied();
         let given: Vec<usize> = given.filter(|it| self.layout.may_replace(*it, from, to)).collect();
@@ -184,14 +192,16 @@ impl<'l, 'a> Exchange<'l, 'a> {
         self.layout.partitions[index].size
     }
 
-    /// The change in the number of replicas that the plan copies.
+    /// By how much the number of replicas that the plan copies changes if partition `index` moves from broker `from` to
+    /// broker `to`.
     fn copies(&self, index: usize, from: usize, to: usize) -> i8 {
         let state = self.layout.partitions[index].state;
         let is_new = |broker: usize| !state.replicas.contains(&self.layout.brokers[broker].id);
         i8::from(is_new(to)) - i8::from(is_new(from))
     }
 
-    /// Whether the bytes stay even, or get no less even, if `from` gives `size` and takes `back`.
+    /// Whether the brokers' bytes stay even, or get no less even, if broker `from` gives `size` bytes to `to` and takes
+    /// `back` bytes.
     fn spares_bytes(&self, (from, to): (usize, usize), size: u64, back: u64) -> bool {
         let before = |broker: usize| self.layout.brokers[broker].load.bytes;
         let after = |broker: usize| match broker {
@@ -212,7 +222,8 @@ impl<'l, 'a> Exchange<'l, 'a> {
     }
 }
 
-/// Reordering replicas copies nothing. A topic comes first; the brokers' totals decide where it is even either way.
+/// Evens out the preferred leaders by reordering replicas, which copies no data. Evenness within each topic comes
+/// first; the brokers' total leader counts break ties.
 pub(super) fn even_leaders(layout: &mut Layout<'_>) {
     let topics = topics(layout);
     let counts = |layout: &Layout<'_>, range: &Range<usize>| {
@@ -249,7 +260,8 @@ pub(super) fn even_leaders(layout: &mut Layout<'_>) {
     }
 }
 
-/// `counts` are the leaders of the partition's topic, by broker.
+/// Makes another replica the preferred leader of partition `index` if that evens out the leaders, and returns true if
+/// it did. `counts` has the number of the topic's preferred leaders on each broker.
 fn pass_leadership(layout: &mut Layout<'_>, index: usize, counts: &mut [u64]) -> bool {
     let mut replicas = layout.partitions[index].replicas.clone();
     let load = |broker: usize| (counts[broker], layout.brokers[broker].load.leaders);

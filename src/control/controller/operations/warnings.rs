@@ -1,11 +1,12 @@
-//! The warnings about moves, which are the same for an operation's plan and for single reassignments, and about votes.
+//! Warnings about replica moves, shared by operation plans and single reassignments, and about decommissioning quorum
+//! voters.
 
 use std::collections::BTreeSet;
 
 use crate::types::NodeId;
 use crate::types::text::{count, nodes};
 
-/// Part of the warning that a voter is decommissioned.
+/// A phrase in the warning that a quorum voter is being decommissioned.
 pub const VOTER_LEAVES: &str = "votes on metadata";
 
 /// New replicas for one partition.
@@ -40,12 +41,14 @@ pub fn move_warnings<'r>(
     lines.into_iter().flatten().collect()
 }
 
-/// How many voters a decommission leaves, if enough learners may vote. An even number tolerates no more failures than one fewer.
+/// How many quorum voters should remain after a decommission, if enough learners may be promoted: `voters`, rounded
+/// down to an odd number. An even number tolerates no more failures than the odd number below it.
 pub fn voters_wanted(voters: usize) -> usize {
     voters.saturating_sub(usize::from(voters.is_multiple_of(2)))
 }
 
-/// What a decommission does to the quorum. `spares` counts the learners that stay and may vote.
+/// Warnings about the effect of decommissioning `leaving` on the metadata quorum. `spares` counts the learners that
+/// stay and may become voters.
 pub fn vote_warnings(voters: &[NodeId], leaving: &[NodeId], spares: usize) -> Vec<String> {
     let voting = Vec::from_iter(voters.iter().copied().filter(|node| leaving.contains(node)));
     if voting.is_empty() {

@@ -8,10 +8,11 @@ use crate::metadata::security::{AclBinding, AclFilter, ResourceType, SecurityRec
 use crate::protocol::ErrorCode::{InvalidRequest, PolicyViolation};
 use crate::types::gather::Gather;
 
-/// Filters times stored ACLs: bounds the time for which one deletion holds up the controller.
+/// The limit on the number of filters multiplied by the number of stored ACLs. It bounds the time for which one
+/// deletion blocks the controller.
 const COMPARISONS_MAX: usize = 20_000_000;
 
-/// Creating an ACL that exists succeeds and changes nothing.
+/// Creates ACLs. Creating an ACL that exists already succeeds and changes nothing.
 pub(super) fn create(image: &MetadataImage, acls: &[AclBinding]) -> Outcome {
     let (stored, mut created) = (image.acls(), BTreeSet::new());
     each(acls, |acl| {
@@ -38,7 +39,7 @@ pub fn check(acl: &AclBinding) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// An ACL that several filters match is in the result of each.
+/// Deletes the ACLs that match any of `filters`. An ACL that several filters match is listed in the result of each.
 pub(super) fn delete(image: &MetadataImage, filters: &[AclFilter]) -> Result<Outcome, Refusal> {
     let stored = image.acls();
     let scans = filters.iter().filter(|filter| filter.exact().is_none()).count();

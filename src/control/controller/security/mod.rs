@@ -23,14 +23,15 @@ use crate::types::repeats::repeated;
 
 /// The longest string that every version of Kafka's responses can hold.
 const TEXT_SIZE_MAX: usize = i16::MAX as usize;
-/// The records of one request.
+/// The maximum encoded size in bytes of one security request, and of the records that it produces.
 const CHANGE_SIZE_MAX: usize = 4 << 20;
-/// Each kind of security metadata. Keeps a snapshot far below its size limit, and a scan short.
+/// The maximum bytes of each kind of security metadata: ACLs, users, quotas and tokens. It keeps a snapshot far below
+/// its size limit, and a scan short.
 const TABLE_SIZE_MAX: usize = 32 << 20;
 
 type Outcome = (Vec<SecurityRecord>, SecurityReply);
 
-/// `principal` is the caller, as the node that received the request authenticated it.
+/// Decides a security request. `principal` is the caller, as authenticated by the node that received the request.
 pub(super) fn decide(
     image: &MetadataImage,
     now_ms: TimestampMs,
@@ -77,7 +78,7 @@ pub(super) fn decide(
 }
 
 impl SecurityRequest {
-    /// Refuses a request that is too large to forward or to decide in one turn.
+    /// Refuses a request that is too large to forward to the controller, or to decide in one step.
     #[doc(hidden)]
     pub fn check_size(&self) -> Result<(), Refusal> {
         let items = match self {
@@ -101,7 +102,7 @@ fn too_large() -> Refusal {
     Refusal::new(ErrorCode::PolicyViolation, message)
 }
 
-/// Decides each item by itself.
+/// Decides each item of a request independently, and collects the records and one result per item.
 fn each<'a, T, R: IntoIterator<Item = SecurityRecord>>(
     items: &'a [T],
     mut decide: impl FnMut(&'a T) -> Result<R, Refusal>,

@@ -9,7 +9,8 @@ use crate::metadata::security::{
 };
 use crate::types::TimestampMs;
 
-/// The active controller decides changes. The node that receives a `Describe` request answers it from its own image.
+/// A request about ACLs, SCRAM credentials, quotas or delegation tokens. The active controller decides changes. The
+/// node that receives a `Describe` request answers it from its own metadata image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SecurityRequest {
     /// Answered with [`SecurityReply::Altered`].
@@ -22,13 +23,16 @@ pub enum SecurityRequest {
     AlterQuotas { changes: Vec<QuotaChange>, validate_only: bool },
     /// Answered with [`SecurityReply::Tokens`].
     CreateToken(NewToken),
-    /// A period that is not positive means `delegation.token.expiry.time.ms`. Answered with [`SecurityReply::Expiry`].
+    /// Sets a token to expire `period_ms` from now, or after `delegation.token.expiry.time.ms` if `period_ms` is not
+    /// positive. Answered with [`SecurityReply::Expiry`].
     RenewToken { token_id: String, period_ms: i64 },
-    /// A negative period removes the token. Answered with [`SecurityReply::Expiry`].
+    /// Sets a token to expire `period_ms` from now, or removes it if `period_ms` is negative. Answered with
+    /// [`SecurityReply::Expiry`].
     ExpireToken { token_id: String, period_ms: i64 },
     /// Sent by nodes only. Answered with an empty [`SecurityReply::Altered`].
     RemoveExpiredTokens,
-    /// Sent by nodes only. Answered with [`SecurityReply::Altered`].
+    /// Creates or resets the initial users from a node's settings. Sent by nodes only. Answered with
+    /// [`SecurityReply::Altered`].
     SeedUsers(Vec<UserSeed>),
     /// Answered with [`SecurityReply::Acls`].
     DescribeAcls(AclFilter),
@@ -41,7 +45,7 @@ pub enum SecurityRequest {
 }
 
 impl SecurityRequest {
-    /// A line for logs. It holds no secret.
+    /// A one-line description of the request for logs. It contains no secrets.
     #[doc(hidden)]
     pub fn summary(&self) -> String {
         match self {
@@ -68,7 +72,7 @@ impl SecurityRequest {
         matches!(self, Self::AlterQuotas { validate_only: true, .. })
     }
 
-    /// Whether it only reads.
+    /// Returns true if the request only reads.
     pub fn is_describe(&self) -> bool {
         matches!(
             self,
@@ -80,7 +84,7 @@ impl SecurityRequest {
     }
 }
 
-/// Results are in the order of the request's items. Listings are sorted.
+/// The reply to a security request. Results are in the order of the request's items. Listings are sorted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SecurityReply {
     Altered(Vec<Result<(), Refusal>>),
@@ -97,9 +101,10 @@ pub enum SecurityReply {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserChange {
     pub name: String,
-    /// `None` deletes the credential.
+    /// The new credential for each SCRAM mechanism. `None` deletes the credential.
     pub credentials: Vec<(ScramMechanism, Option<ScramCredential>)>,
-    /// Whether the user must exist already, or must not. `None` accepts both.
+    /// `Some(true)` if the user must exist already, `Some(false)` if the user must not exist, `None` if either is
+    /// accepted.
     pub exists: Option<bool>,
 }
 
@@ -108,7 +113,8 @@ pub struct UserChange {
 pub struct UserSeed {
     pub name: String,
     pub credentials: Vec<(ScramMechanism, ScramCredential)>,
-    /// 0 creates a user that never existed. Each higher number replaces the user's credentials once.
+    /// With generation 0, the user is created only if it has never existed. Each higher generation replaces the user's
+    /// credentials once.
     pub generation: u32,
 }
 
@@ -116,20 +122,21 @@ pub struct UserSeed {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuotaChange {
     pub entity: QuotaEntity,
-    /// By Kafka's key names. `None` removes the quota.
+    /// The new quota values, by Kafka's quota key names. `None` removes the quota.
     pub operations: Vec<(String, Option<QuotaValue>)>,
 }
 
 /// A token to create. The caller becomes its requester.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewToken {
-    /// `None` for the caller.
+    /// The principal that owns the token. If `None`, the caller owns it.
     pub owner: Option<String>,
     pub renewers: Vec<String>,
-    /// Capped by `delegation.token.max.lifetime.ms`, which also replaces a value that is not positive.
+    /// The token's maximum lifetime, capped by `delegation.token.max.lifetime.ms`. That setting also applies if the
+    /// value is not positive.
     pub max_lifetime_ms: i64,
-    /// Set by the node that receives the request.
+    /// The id of the new token, set by the node that receives the request.
     pub token_id: String,
-    /// The time until the first expiry. Set by the node that receives the request.
+    /// The time from the token's creation to its first expiry. Set by the node that receives the request.
     pub period_ms: i64,
 }

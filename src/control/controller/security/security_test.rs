@@ -1,4 +1,4 @@
-//! Security requests through whole turns of the controller.
+//! Tests of security requests, from the controller's decision to the applied records.
 
 use super::*;
 use crate::controller::test_support::World;

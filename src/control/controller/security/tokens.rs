@@ -1,4 +1,5 @@
-//! Creating, renewing and expiring delegation tokens. The node that receives a request has applied its settings to it.
+//! Creating, renewing and expiring delegation tokens. The node that receives a request has already applied its
+//! `delegation.token.*` settings to the request.
 
 use super::{NewToken, Outcome, RECORDS_MAX, Refusal, SecurityReply, refuse};
 use crate::codec;
@@ -7,7 +8,8 @@ use crate::metadata::security::{DelegationToken, SecretBytes, SecurityRecord};
 use crate::protocol::ErrorCode;
 use crate::types::TimestampMs;
 
-/// Every authenticated user may create tokens. With these two bounds, one user cannot fill the table.
+/// The maximum encoded size of a delegation token. Every authenticated user may create tokens, so this limit and
+/// `TOKENS_PER_REQUESTER_MAX` keep one user from filling the token table.
 const TOKEN_SIZE_MAX: usize = 4096;
 const TOKENS_PER_REQUESTER_MAX: u32 = 5000;
 
@@ -47,7 +49,7 @@ pub(super) fn create(
     Ok((vec![SecurityRecord::Token(token)], reply))
 }
 
-/// This and [`expire`] make their checks in Kafka's order.
+/// Renews a delegation token. This function and [`expire`] make their checks in the same order as Kafka.
 pub(super) fn renew(
     image: &MetadataImage,
     now_ms: TimestampMs,

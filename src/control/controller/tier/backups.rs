@@ -8,7 +8,8 @@ use crate::metadata::tier::LastBackup;
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Message, Schema};
 
-/// Replaces the row, also by a lower generation: an emptied folder counts from 1 again.
+/// Records the last scheduled backup. It replaces the stored one even if its generation is lower, because an emptied
+/// backup folder counts from 1 again.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct NoteBackup(pub LastBackup);
 

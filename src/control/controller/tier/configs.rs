@@ -1,4 +1,5 @@
-//! Which topic configs of tiered storage go together, and what turning it or compaction off does (KIP-950).
+//! Validates the tiered storage configs of a topic, and derives the records for turning tiering or compaction off
+//! (KIP-950).
 
 use std::sync::Arc;
 
@@ -16,11 +17,12 @@ use crate::types::{ConfigResource, NodeId, text};
 
 const POLICY: &str = "cleanup.policy";
 const COMPACTION_LAG: &str = "max.compaction.lag.ms";
-/// The retention, the local retention and the copy lag, by time and by size.
+/// The config keys of total retention, local retention and copy lag: first those by time, then those by size.
 const LIMITS: [[&str; 3]; 2] =
     [["retention.ms", LOCAL_MS, COPY_LAG_MS], ["retention.bytes", LOCAL_BYTES, COPY_LAG_BYTES]];
 
-/// `own` gives the configs that the topic is to have. Limits are compared only if one of them `is_changed`.
+/// Validates the tiered storage configs of a topic. `own` looks up the topic's overrides as they will be after the
+/// change. Retention limits are compared with each other only if `is_changed` holds for a config that affects them.
 pub(in crate::controller) fn check_configs<'a>(
     image: &MetadataImage,
     topic: &str,
@@ -104,9 +106,11 @@ fn check_limits(limits: [(&str, i64); 3], is_copy_disabled: bool) -> Result<(), 
     Ok(())
 }
 
-/// Empties the rows of topics whose tiering the records that are `made` turn off. The leaders then delete the objects.
+/// Returns the records that empty the `Tier` rows of the topics for which the records in `made` turn tiering off. The
+/// partition leaders then delete the objects.
 ///
-/// Every partition gets a new generation, so that no upload from before is committed after tiering is on again.
+/// Every partition gets a new generation, so that an earlier upload cannot be committed after tiering is turned on
+/// again.
 pub(in crate::controller) fn follow_configs(
     image: &MetadataImage,
     made: &[MetadataRecord],
@@ -128,7 +132,8 @@ pub(in crate::controller) fn follow_configs(
     records
 }
 
-/// Marks those of `topics` that `image` compacts and `after` does not, in case they are tiered later.
+/// Returns a `OnceCompacted` record for each of `topics` that is compacted in `image` but not in `after`, in case the
+/// topic is tiered later.
 pub(in crate::controller) fn follow_compaction<'a>(
     image: &MetadataImage,
     after: &MetadataImage,

@@ -1,4 +1,4 @@
-//! Records which objects of a partition are damaged.
+//! Records which objects of a partition in tiered storage are damaged.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::types::text::count;
 use crate::types::{LeaderEpoch, TopicIdPartition};
 
-/// Replaces the partition's row. It has no effect in a later leader epoch.
+/// Replaces the list of a partition's damaged objects in tiered storage. Ignored unless `leader_epoch` is current.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ReportDamage {
     pub partition: TopicIdPartition,

@@ -1,7 +1,7 @@
 //! Decisions about tiered storage (`docs/decisions/0034-tiered-storage.md`).
 //!
-//! Invariant: a row changes only in the current leader epoch and on top of the generation that its writer saw, so the
-//! controller fences writers and the bucket need not.
+//! Invariant: a partition's `Tier` row changes only in the current leader epoch and on top of the generation that its
+//! writer saw. The controller thus fences stale writers, and the object store does not have to.
 
 mod backups;
 mod configs;
@@ -31,14 +31,16 @@ use crate::types::{LeaderEpoch, NodeId, Offset, TopicId, TopicIdPartition, Uuid}
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum ChangeTiers {
-    /// An update that does not apply is skipped. Its sender reads the outcome from the metadata.
+    /// Updates the tiered state of partitions. An update that does not apply is skipped; the sender reads the outcome
+    /// from the metadata.
     Partitions(Vec<TierUpdate>),
-    /// Applies unless the cluster has a mark.
+    /// Records the id that marks the cluster's bucket. Ignored if the cluster has recorded such an id already.
     MarkBucket(Uuid),
-    /// Lets the cluster use another bucket.
+    /// Removes the record of the cluster's bucket, so that the cluster can use another one. Refused while any topic is
+    /// tiered.
     ForgetBucket,
     EndPurge(TopicId),
-    /// Of a topic that is gone, and whose objects were kept.
+    /// Starts to delete the objects of a deleted topic whose objects were kept.
     BeginPurge(TopicId),
 }
 
@@ -51,14 +53,14 @@ pub struct TierUpdate {
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub enum TierChange {
-    /// With the leader epoch of the record there.
+    /// Raises the partition's log start offset. The epoch is the leader epoch of the record at that offset.
     RaiseStart(Offset, LeaderEpoch),
     Commit {
         previous: u64,
         row: Tier,
     },
-    /// A commit of records that the leader's log lacks. Whether or not it applies, a new leader epoch begins, in which
-    /// the log continues the tier.
+    /// Like `Commit`, but for tiered records that the leader's local log lacks. Whether or not the commit applies, a
+    /// new leader epoch begins, in which the local log continues from the end of the tiered records.
     Restart {
         previous: u64,
         row: Tier,
@@ -66,7 +68,7 @@ pub enum TierChange {
 }
 
 impl ChangeTiers {
-    /// Updates of one request.
+    /// The maximum number of partition updates in one request.
     pub const COUNT_MAX: usize = 2000;
 }
 
@@ -175,7 +177,8 @@ fn update(image: &MetadataImage, updates: &[TierUpdate]) -> Vec<MetadataRecord> 
     rows.chain(elections.into_values().flatten()).collect()
 }
 
-/// A new replica starts at the end of the tier, so it could not serve the partition without the bucket.
+/// Refuses new replicas of a tiered topic on a broker without `remote.storage.url`. A new replica starts where the
+/// tiered records end, so it could not serve the partition without the bucket.
 pub(super) fn check_new_replicas(
     image: &MetadataImage,
     topic: &str,
@@ -203,7 +206,8 @@ fn check_unused(image: &MetadataImage) -> Result<(), Refusal> {
     refuse(ErrorCode::PolicyViolation, message)
 }
 
-/// The rows that go with a deleted topic. Its objects stay unless it `purges`.
+/// The records that remove the tiered storage state of a deleted topic. Its objects are deleted only if `purges` is
+/// true.
 pub(super) fn deletion(
     image: &MetadataImage,
     topic: &TopicImage,
