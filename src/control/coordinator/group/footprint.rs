@@ -1,7 +1,8 @@
 //! `max.broker.member.bytes`: the memory of the members of all groups of a shard, and of the offsets in open transactions.
 //!
-//! Each type of group estimates its own size: what it keeps, and what one description of it takes. A request that makes a group
-//! larger is admitted first. Stored state is always loaded, and a request that adds nothing is never refused.
+//! Each type of group estimates its own size: the state that it keeps, plus one describe response. A request that makes
+//! a group larger must first pass the limit. Stored state is always loaded, and a request that adds nothing is never
+//! refused.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,15 +13,16 @@ use crate::protocol::ErrorCode;
 use crate::protocol::kafka::OffsetCommitRequest;
 use crate::types::quota::Asker;
 
-/// A member without its texts: map entries, time-outs and its row in a description.
+/// The bytes counted for each member in addition to its strings: map entries, time-outs and its entry in a describe
+/// response.
 pub(super) const MEMBER_SIZE: usize = 2 << 10;
 
-/// Texts are kept, copied into keys, and encoded.
+/// The bytes counted for strings. Each counts three times, because it is stored, copied into keys, and encoded.
 pub(super) fn texts_size<'a>(texts: impl IntoIterator<Item = Option<&'a str>>) -> usize {
     texts.into_iter().flatten().map(|text| 3 * text.len()).sum()
 }
 
-/// A group in one open transaction, without its offsets.
+/// The bytes counted for a group in one open transaction, without its pending offsets.
 pub(super) fn pending_group_size(group: &str) -> usize {
     (2 << 10) + group.len()
 }
@@ -29,7 +31,7 @@ pub(super) fn pending_offset_size(metadata: &str) -> usize {
     256 + metadata.len()
 }
 
-/// The sizes of groups, and their sum.
+/// The estimated memory of each group in bytes, and the total.
 #[derive(Debug, Default)]
 pub(super) struct Sizes {
     by_group: BTreeMap<Arc<str>, usize>,
@@ -54,14 +56,16 @@ impl Sizes {
 }
 
 impl GroupShard {
-    /// Clients retry after this refusal, without looking for another coordinator.
+    /// Refuses growth by `bytes` beyond `max.broker.member.bytes` with `COORDINATOR_LOAD_IN_PROGRESS`, which clients
+    /// retry without looking for another coordinator.
     pub(super) fn admit_growth(&self, bytes: usize, asker: Asker) -> Result<(), Refusal> {
         let Some(usage) = &self.usage else { return Ok(()) };
         let admitted = usage.members.admit(bytes as u64, asker);
         admitted.map_err(|it| Refusal::new(ErrorCode::CoordinatorLoadInProgress, it.to_string()))
     }
 
-    /// Each open transaction holds its own copy of the offsets, also of those that the group has committed before.
+    /// Checks a transactional offset commit against `max.broker.member.bytes`. All its offsets count, even for
+    /// partitions that the group has committed before, because each open transaction holds its own copy.
     pub(super) fn admit_pending(&self, request: &OffsetCommitRequest) -> Result<(), Refusal> {
         let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
         let metadata = partitions.map(|it| it.committed_metadata.as_deref().unwrap_or_default());
@@ -69,7 +73,7 @@ impl GroupShard {
         self.admit_growth(pending_group_size(&request.group_id) + offsets, Asker::Admitted)
     }
 
-    /// Call after the size of a group has changed.
+    /// Updates this shard's usage of `max.broker.member.bytes`. Call it after the size of a group has changed.
     pub(super) fn count_members(&mut self) {
         let all =
             [&self.classic_sizes, &self.consumer.sizes, &self.share.sizes, &self.streams.sizes];

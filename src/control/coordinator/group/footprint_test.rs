@@ -1,4 +1,4 @@
-//! Members of every type of group at `max.broker.member.bytes`.
+//! Tests of `max.broker.member.bytes` with members of every type of group.
 
 use super::*;
 use crate::coordinator::StateMachine;
@@ -23,7 +23,8 @@ fn limited() -> (Bench, Arc<Quota>) {
     (bench, quota)
 }
 
-/// The first heartbeat subscribes to all topics.
+/// Sends a heartbeat for the only member of a group. With `member_epoch` 0, the member joins and subscribes to all
+/// topics.
 fn heartbeat(
     bench: &mut Bench,
     group: usize,

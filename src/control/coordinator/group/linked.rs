@@ -16,21 +16,23 @@ pub struct LinkedOffset {
     pub partition: TopicIdPartition,
     pub offset: Offset,
     pub metadata: String,
-    /// Where a local partition ended when it became a mirror. Local commits up to there count as outdated.
+    /// If an existing partition became a mirror, its log end offset at that time. Local commits up to this offset count
+    /// as outdated.
     pub adopted_at: Option<Offset>,
 }
 
-/// What became of one group's offsets.
+/// The outcome of copying one group's offsets from the source of a cluster link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Linked {
     Copied,
-    /// The group has members or commits of its own here, which were left alone.
+    /// The group has its own members or commits in this cluster, and their offsets were left unchanged.
     InUse,
     Refused(ErrorCode),
 }
 
 impl GroupShard {
-    /// The source's leader epochs mean nothing here, so the commits have none.
+    /// Commits offsets that a cluster link has copied from its source. The commits have no leader epoch, because the
+    /// source's epochs do not apply in this cluster.
     #[doc(hidden)]
     pub fn copy_offsets(
         &mut self,
@@ -86,7 +88,7 @@ impl GroupShard {
         }
     }
 
-    /// Each offset in these topics, as its group, its partition and whether it is a copy.
+    /// Lists each committed offset in `topics` as its group, its partition and whether a cluster link copied it.
     #[doc(hidden)]
     pub fn offsets_in(&self, topics: &BTreeSet<TopicId>) -> Vec<(String, TopicIdPartition, bool)> {
         let mut found = Vec::new();
@@ -104,7 +106,7 @@ impl GroupShard {
         found
     }
 
-    /// Removes copies that the source no longer has.
+    /// Deletes the group's copied offsets for the partitions `ids`, because the source cluster no longer has them.
     #[doc(hidden)]
     pub fn remove_copies(
         &mut self,
@@ -119,7 +121,8 @@ impl GroupShard {
         (Changes::of(records), Linked::Copied)
     }
 
-    /// Has the group's own offsets count as copies, so that the link replaces them. A share group loses them.
+    /// Marks the group's own offsets for the partitions `ids` as copies, so that the cluster link may replace them. A
+    /// share group's offsets for these topics are deleted instead.
     #[doc(hidden)]
     pub fn release_offsets(
         &mut self,
@@ -153,7 +156,8 @@ impl GroupShard {
         self.copy_offsets(group, &own, context)
     }
 
-    /// A share group's start offsets carry no tag, so they only move forward.
+    /// Copies the start offsets of a share group from a link's source. They cannot be marked as copies, so they only
+    /// ever move forward.
     #[doc(hidden)]
     pub fn copy_share_offsets(
         &mut self,

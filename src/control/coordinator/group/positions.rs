@@ -12,22 +12,24 @@ pub struct Positions {
     pub group: Arc<str>,
     pub topic: Arc<str>,
     pub topic_id: TopicId,
-    /// By partition.
+    /// The committed offsets, as pairs of partition number and offset.
     pub offsets: Vec<(i32, Offset)>,
-    /// The other partitions, for a share group. Only their leaders know where it will start.
+    /// For a share group, the partitions that have no start offset yet. Only their leaders know where the group will
+    /// start.
     pub unstarted: Vec<(i32, Unstarted)>,
 }
 
 /// Where a share group will start in a partition that has no start offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unstarted {
-    /// By `share.auto.offset.reset`.
+    /// At the offset that `share.auto.offset.reset` selects.
     AtReset,
     AtFirstRecord,
 }
 
 impl Positions {
-    /// `None` while a start or an end is unknown: a partial sum would look like progress.
+    /// The group's total lag in the topic. `None` while the group's offset or the end offset of a partition is unknown,
+    /// because a partial sum would look like progress.
     pub fn lag(&self, end_of: impl Fn(i32) -> Option<Offset>) -> Option<i64> {
         let sum = self.offsets.iter().try_fold(0_i64, |sum, &(partition, offset)| {
             Some(sum.saturating_add(end_of(partition)?.saturating_sub(offset).max(0)))
@@ -37,13 +39,14 @@ impl Positions {
 }
 
 impl GroupShard {
-    /// Leaves out deleted topics, and the negative offsets that stand for none.
+    /// The committed offsets of all groups of this shard. Omits deleted topics, and negative offsets, which mean "no
+    /// offset".
     #[doc(hidden)]
     pub fn positions(&self, image: &MetadataImage) -> Vec<Positions> {
         self.positions_in(image, |_| true)
     }
 
-    /// As [`GroupShard::positions`], of some topics.
+    /// Like [`GroupShard::positions`], but only for the topics that `is_wanted` accepts.
     #[doc(hidden)]
     pub fn positions_in(
         &self,

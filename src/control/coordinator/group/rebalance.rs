@@ -1,4 +1,4 @@
-//! Why a group rebalances. A shard tells its observer once for each rebalance that it begins.
+//! The causes of group rebalances. A coordinator shard notifies its observer once for each rebalance that it starts.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,19 +14,19 @@ pub enum Cause {
     /// A member did not rejoin, sync or revoke partitions in time.
     RebalanceTimeout,
     SubscriptionChanged,
-    /// Classic leaders rejoin when they see new topics or partitions.
+    /// The leader of a classic group rejoined, as it does when it sees new topics or partitions.
     LeaderRejoined,
     StaticMemberReplaced,
     TopicsChanged,
     /// The last member of the consumer protocol has left a mixed group.
     ProtocolChanged,
     AssignmentTooLarge,
-    /// A config that the assignment of a streams group depends on.
+    /// A config on which the assignment of a streams group depends has changed.
     ConfigChanged,
 }
 
 impl Cause {
-    /// In the order of the variants.
+    /// The name of each cause, in the order of the variants.
     pub const NAMES: [&str; 11] = [
         "member_joined",
         "member_left",
@@ -46,17 +46,17 @@ impl Cause {
     }
 }
 
-/// Its texts are chosen by clients, and shortened.
+/// The start of one group rebalance and its cause. Strings that clients supply are truncated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rebalance {
     pub cause: Cause,
-    /// `classic`, `consumer` or `streams`
+    /// The group's protocol: `classic`, `consumer`, `share` or `streams`.
     pub protocol: &'static str,
-    /// The generation or group epoch that ends.
+    /// The generation or group epoch that the rebalance ends.
     pub generation: i32,
-    /// The first member that caused it.
+    /// The first member that caused the rebalance, if a member did.
     pub member: Option<Culprit>,
-    /// What the client gave as its reason.
+    /// The reason that the client gave in its request.
     pub client_reason: Option<String>,
 }
 

@@ -1,5 +1,6 @@
-//! What share groups and streams groups have in common at the shard. Their names are closed to the other protocols until
-//! the group is deleted. The one exception: an empty streams group becomes a classic group when a classic member joins.
+//! The interface that share groups and streams groups have in common in a coordinator shard. Other group protocols
+//! cannot use the id of such a group until it is deleted. The one exception: an empty streams group becomes a classic
+//! group when a classic member joins.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use crate::coordinator::CoordinatorRecord;
 
 /// The groups of one type in a shard.
 pub(super) trait TypedGroups {
-    /// The type in ListGroups, such as `Share`. In lower case it is the protocol type.
+    /// The group type that ListGroups reports, such as `Share`. In lower case it is the protocol type.
     fn type_name(&self) -> &'static str;
 
     fn ids(&self) -> Box<dyn Iterator<Item = &Arc<str>> + '_>;
@@ -28,7 +29,7 @@ impl GroupShard {
         all.into_iter()
     }
 
-    /// The groups among which `id` is, if it is a share group or a streams group.
+    /// The collection of share groups or of streams groups that contains `id`. `None` if neither does.
     pub(super) fn type_of(&self, id: &str) -> Option<&dyn TypedGroups> {
         self.typed().find(|groups| groups.state(id).is_some())
     }

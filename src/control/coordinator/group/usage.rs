@@ -10,7 +10,8 @@ use crate::protocol::kafka::OffsetCommitPartition;
 use crate::types::TimestampMs;
 use crate::types::quota::{Claim, Exceeded, Quota, weight};
 
-/// A shard pauses one millisecond between recounts for every so many entries.
+/// The pause between two recounts of a shard grows by one millisecond for each `ENTRIES_PER_PAUSE_MS` groups and
+/// offsets.
 const ENTRIES_PER_PAUSE_MS: u64 = 4;
 const PAUSE_MS_MAX: u64 = 10_000;
 
@@ -18,14 +19,15 @@ const PAUSE_MS_MAX: u64 = 10_000;
 pub(super) struct Usage {
     groups: Claim,
     offsets: Claim,
-    /// Always exact; see `footprint`.
+    /// The shard's usage of `max.broker.member.bytes`. It is always exact and needs no recount; see `footprint`.
     pub(super) members: Claim,
     is_stale: bool,
     next_count_ms: TimestampMs,
 }
 
 impl Usage {
-    /// Charges a commit for what it adds to the offset that is stored with `old_metadata`, if there is one.
+    /// Charges an offset commit to the quota, less the cost of the offset that it replaces. `old_metadata` is that
+    /// offset's metadata, or `None` if there is no such offset.
     pub(super) fn admit_offset(
         &mut self,
         old_metadata: Option<&str>,
@@ -40,7 +42,7 @@ impl Usage {
 }
 
 impl GroupShard {
-    /// Without this, a shard has no limits.
+    /// Sets the broker-wide quotas that this shard charges. Until this is called, the shard has no limits.
     #[doc(hidden)]
     pub fn limit(&mut self, groups: &Arc<Quota>, offsets: &Arc<Quota>, members: &Arc<Quota>) {
         let (groups, offsets) = (Claim::new(groups), Claim::new(offsets));
@@ -48,7 +50,7 @@ impl GroupShard {
         self.usage = Some(Usage { groups, offsets, members, is_stale: true, next_count_ms: 0 });
     }
 
-    /// Charges for the group if it is new.
+    /// Charges `group` to the broker's quota of groups, unless the group exists already.
     pub(super) fn admit_group(&mut self, group: &str) -> Result<(), Exceeded> {
         if !self.exists(group)
             && let Some(usage) = &mut self.usage
@@ -65,7 +67,7 @@ impl GroupShard {
         usage.offsets.try_add(1)
     }
 
-    /// A group or an offset may have been removed.
+    /// Schedules a recount of the shard's quota usage. Call it when a group or an offset may have been removed.
     pub(super) fn recount_soon(&mut self) {
         if let Some(usage) = &mut self.usage {
             usage.is_stale = true;

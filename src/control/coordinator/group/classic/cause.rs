@@ -5,7 +5,8 @@ use crate::coordinator::group::rebalance::{Cause, Culprit, Rebalance};
 use crate::types::metrics::shortened;
 
 impl Classic {
-    /// Call it before a rebalance, while the member is still known. Only the first cause of a rebalance counts.
+    /// Records the cause of a rebalance. Call it before the rebalance starts, while `member` is still in the group.
+    /// Only the first cause of a rebalance is kept.
     pub(in crate::coordinator::group) fn note_cause(
         &mut self,
         cause: Cause,

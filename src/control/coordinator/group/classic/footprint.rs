@@ -7,12 +7,14 @@ use crate::protocol::kafka::{
 };
 use crate::types::quota::Asker;
 
-/// A protocol or a pending id, without its bytes.
+/// The bytes counted for each protocol of a member and each pending member id, in addition to their contents.
 const ENTRY_SIZE: usize = 128;
-/// Each member's metadata and assignment may grow by this much in a rebalance, whatever the limit.
+/// The bytes by which each member's metadata and assignment may grow in a rebalance, regardless of
+/// `max.broker.member.bytes`.
 const SLACK: usize = 4 << 10;
 
-/// All protocols are kept, and one of them is described.
+/// The bytes counted for a member's protocols. The largest counts twice, because a group description copies one
+/// protocol.
 fn protocols_size(protocols: &[JoinGroupProtocol]) -> usize {
     let sizes = protocols.iter().map(|it| ENTRY_SIZE + it.name.len() + it.metadata.len());
     sizes.clone().sum::<usize>() + sizes.max().unwrap_or(0)
@@ -32,13 +34,14 @@ impl Classic {
             + self.pending.keys().map(|id| ENTRY_SIZE + id.len()).sum::<usize>()
     }
 
-    /// About the size of the group that will be loaded from this value.
+    /// Estimates the memory of the group that will be loaded from the `stored` group metadata.
     pub(in crate::coordinator::group) fn stored_footprint(stored: &GroupMetadataValue) -> usize {
         let size = |it: &GroupMetadataMember| it.subscription.len() + it.assignment.len();
         stored.members.iter().map(|member| MEMBER_SIZE + 2 * size(member)).sum()
     }
 
-    /// What a join adds to the group, which may not exist yet.
+    /// The bytes that a JoinGroup request adds to the group, and whether its sender is a new member. `group` is `None`
+    /// if the group does not exist yet.
     pub(in crate::coordinator::group) fn join_growth(
         group: Option<&Self>,
         request: &JoinGroupRequest,
@@ -61,7 +64,7 @@ impl Classic {
         }
     }
 
-    /// What the assignments of the leader add.
+    /// The bytes that the assignments in the group leader's SyncGroup request add to the group.
     pub(in crate::coordinator::group) fn sync_growth(&self, request: &SyncGroupRequest) -> usize {
         if self.phase != Phase::Completing || !self.is_leader(&request.member_id) {
             return 0;
@@ -71,7 +74,8 @@ impl Classic {
         2 * after.saturating_sub(before)
     }
 
-    /// A new member was refused after it got its id. The others must not wait for it.
+    /// Removes the pending id of a new member that was refused after it got that id, so that the rebalance does not
+    /// wait for it.
     pub(in crate::coordinator::group) fn withdraw(&mut self, id: &str, turn: &mut Turn<'_>) {
         if self.pending.remove(id).is_some() {
             self.rebalance_without(turn);

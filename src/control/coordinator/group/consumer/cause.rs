@@ -8,7 +8,8 @@ use super::{ConsumerGroup, Timer};
 use crate::coordinator::group::rebalance::{Cause, Culprit, Rebalance};
 
 impl ConsumerGroup {
-    /// `None` if the epoch is the same. `expired` are the timeouts that led to the decision.
+    /// The rebalance that leads from this state of the group to `after`. `None` if the group epoch is unchanged.
+    /// `expired` lists the member timeouts that caused the change.
     pub(in crate::coordinator::group) fn rebalance_to(
         &self,
         after: &Self,

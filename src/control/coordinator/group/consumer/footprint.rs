@@ -5,10 +5,12 @@ use std::sync::Arc;
 use super::{ConsumerGroup, ConsumerRecord, ResolvedRegex, Subscription};
 use crate::coordinator::group::footprint::{MEMBER_SIZE, texts_size};
 
-/// Bytes beside the name: for each member that subscribes to a topic, and once in the group.
+/// The bytes counted in addition to a topic's name for each member that subscribes to it. `NAME_SIZE` is counted once
+/// per group.
 const SUBSCRIBED_SIZE: usize = 48;
 pub(super) const NAME_SIZE: usize = 128;
-/// In a target, a current assignment, the holders and a description. All count with the target, so reconciling adds nothing.
+/// The bytes counted for each assigned partition: in the target assignment, the current assignment, the map of holders
+/// and a group description. All are counted with the target assignment, so reconciliation adds nothing.
 const PARTITION_SIZE: usize = 384;
 
 fn member_size(id: &str, member: &Subscription) -> usize {
@@ -31,7 +33,7 @@ impl ConsumerGroup {
         self.counted + PARTITION_SIZE * self.targeted.max(self.holders.len())
     }
 
-    /// Call before the record is applied.
+    /// Updates the group's size estimate for `record`. Call it before the record is applied.
     pub(super) fn count_size(&mut self, record: &ConsumerRecord) {
         match record {
             ConsumerRecord::Member(id, new) => {
@@ -50,7 +52,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Replaces the member's copies of topic names by those that the group has already.
+    /// Replaces the member's topic name strings with the group's existing copies, to save memory.
     pub(super) fn share_names(&self, member: &mut Arc<Subscription>) {
         let shared = |name: &Arc<str>| {
             self.topics_named.get_key_value(name).map_or(name, |(known, _)| known).clone()

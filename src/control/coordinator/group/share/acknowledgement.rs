@@ -17,10 +17,12 @@ pub struct Acknowledgement {
     pub kind: i8,
 }
 
-/// More types than a member can hold locks in a partition.
+/// The maximum number of acknowledge types for one partition in a request. It exceeds the record locks that a member
+/// can hold there.
 const TYPES_MAX: usize = 1 << 16;
 
-/// The acknowledgements of one partition, ascending. `is_renewal` is the request's `is_renew_ack`.
+/// Validates the acknowledgement batches of one partition, and returns them as ascending offset ranges. `is_renewal` is
+/// the request's `is_renew_ack`.
 pub fn parse_acknowledgements(
     batches: &[AcknowledgementBatch],
     is_renewal: bool,

@@ -16,10 +16,10 @@ pub(super) const NAME: &str = "simple";
 
 #[derive(Debug)]
 pub(super) struct Assignment {
-    /// The group epoch from which it was computed.
+    /// The group epoch for which the assignment was computed.
     pub(super) epoch: i32,
     pub(super) computed_ms: TimestampMs,
-    /// Of all members together.
+    /// The number of partitions assigned, summed over all members.
     pub(super) partition_count: usize,
     members: BTreeMap<Arc<str>, Vec<TopicIdPartitions>>,
 }
@@ -64,7 +64,7 @@ impl ShareGroup {
         }
     }
 
-    /// Changes when a subscribed topic is created, deleted or grown.
+    /// A hash of the subscribed topics. It changes when one of them is created, is deleted or gets more partitions.
     pub(super) fn topics_hash(&self, image: &MetadataImage) -> i64 {
         let names = self.members.values().flat_map(|it| &it.metadata.subscribed_topic_names);
         let names: BTreeSet<&str> = names.map(|name| name.as_str()).gather();

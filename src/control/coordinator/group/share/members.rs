@@ -22,7 +22,7 @@ use crate::types::TimestampMs;
 use crate::types::gather::Gather;
 use crate::types::quota::Asker;
 
-/// Bytes of the stored form of one member.
+/// The maximum size in bytes of one share group member's stored record.
 const MEMBER_SIZE_MAX: usize = 256 << 10;
 
 fn check_heartbeat(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> {
@@ -39,7 +39,7 @@ fn check_heartbeat(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> 
 }
 
 impl GroupShard {
-    /// The first heartbeat creates the group.
+    /// Handles a ShareGroupHeartbeat request. The first heartbeat creates the group.
     #[doc(hidden)]
     pub fn share_heartbeat(
         &mut self,
@@ -111,7 +111,8 @@ impl GroupShard {
         Ok((records, ShareGroupHeartbeatResponse { member_id, ..response }))
     }
 
-    /// Returns the stored member, if there is one.
+    /// Checks the heartbeat's member epoch and the group's size limit. Returns the member's stored metadata, or `None`
+    /// for a new member.
     fn admit_share_member(
         &mut self,
         request: &ShareGroupHeartbeatRequest,
@@ -151,7 +152,8 @@ impl GroupShard {
         }
     }
 
-    /// Renews the session, and tells the member its assignment unless it has that already.
+    /// Renews the member's session and builds the heartbeat response, which includes the assignment unless the member
+    /// has it already.
     fn answer_share_member(
         &mut self,
         name: &Arc<str>,
@@ -233,7 +235,7 @@ impl GroupShard {
         self.share.decide(name, ShareRecord::Group(Some(value)))
     }
 
-    /// Gives every loaded member a full session.
+    /// Starts a full session timeout for every share group member that was loaded from the log.
     pub(in crate::coordinator::group) fn start_share_sessions(&mut self, context: &Context<'_>) {
         let ShareGroups { groups, wakes, .. } = &mut self.share;
         for (name, group) in groups.iter_mut().filter(|(_, group)| !group.members.is_empty()) {
@@ -317,7 +319,7 @@ impl ShareGroups {
     }
 }
 
-/// The member after this heartbeat. Null fields keep their values.
+/// The member's metadata after this heartbeat. Fields that are null in the request keep their `known` values.
 fn stated(
     request: &ShareGroupHeartbeatRequest,
     caller: &Caller,

@@ -16,7 +16,8 @@ pub(super) fn bench() -> Bench {
     bench
 }
 
-/// With epoch 0 it subscribes to topic `t`, which has four partitions.
+/// Sends a heartbeat for `member`. With epoch 0 the member joins and subscribes to topic `t`, which has four
+/// partitions.
 pub(super) fn beat(
     bench: &mut Bench,
     member: &str,

@@ -39,10 +39,11 @@ use crate::protocol::kafka::{
 };
 use crate::types::{Agenda, MetadataIndex, Offset, TimestampMs, TopicIdPartition};
 
-/// The highest offset that a request may name. It leaves room for arithmetic.
+/// The highest offset that a request may name. It is low enough that offset arithmetic cannot overflow.
 const OFFSET_MAX: Offset = Offset::MAX / 2;
 
-/// Bytes for each topic of a member, beside its name: every subscriber has a part of every topic.
+/// The bytes counted for each topic that a member subscribes to, in addition to its name. Every subscriber is assigned
+/// at least one partition of each of its topics.
 const SUBSCRIBED_SIZE: usize = 256;
 /// Bytes for each partition in an assignment.
 const ASSIGNED_SIZE: usize = 16;
@@ -52,7 +53,8 @@ const ASSIGNED_SIZE: usize = 16;
 pub(super) struct ShareGroups {
     groups: BTreeMap<Arc<str>, ShareGroup>,
     pub(super) sizes: Sizes,
-    /// For each group with members, a time no later than the first end of a session.
+    /// When to check each non-empty group for expired sessions. The time is never later than the group's first session
+    /// expiry.
     wakes: Agenda<Arc<str>, TimestampMs>,
 }
 
@@ -61,22 +63,22 @@ struct ShareGroup {
     metadata: ShareGroupMetadataValue,
     members: BTreeMap<Arc<str>, Member>,
     partitions: BTreeMap<TopicIdPartition, SharePartitionValue>,
-    /// Not stored, as are the fields below.
+    /// The latest computed assignment. This field and those below are not persisted.
     assignment: Option<Assignment>,
-    /// The sum of [`member_size`].
+    /// The sum of [`member_size`] over all members.
     members_size: usize,
-    /// The image against which `metadata.metadata_hash` was last checked.
+    /// The batch index of the metadata image against which `metadata.metadata_hash` was last checked.
     seen: Option<MetadataIndex>,
 }
 
 #[derive(Debug, Default)]
 struct Member {
     metadata: ShareGroupMemberMetadataValue,
-    /// Not stored, as are the fields below.
+    /// When the member's session expires. This field and those below are not persisted.
     expires_ms: TimestampMs,
     /// The epoch in the member's last heartbeat.
     heard_epoch: i32,
-    /// The epoch in the last response.
+    /// The member epoch in the last heartbeat response sent to the member.
     told_epoch: Option<i32>,
 }
 
@@ -109,12 +111,13 @@ impl ShareGroups {
         self.groups.values().map(|group| group.partitions.len() as u64).sum()
     }
 
-    /// The name, shared where it is known.
+    /// The group name as an `Arc<str>`. Reuses the stored allocation if the group exists.
     fn name(&self, name: &str) -> Arc<str> {
         self.groups.get_key_value(name).map_or_else(|| name.into(), |(name, _)| name.clone())
     }
 
-    /// Applies a record at once, for a decision that builds on it. The runtime's replay then changes nothing.
+    /// Applies `record` immediately, so that the rest of the decision can build on it, and returns it encoded for the
+    /// log. Replaying it later changes nothing.
     fn decide(&mut self, name: &Arc<str>, record: ShareRecord) -> CoordinatorRecord {
         let encoded = record.encode(name);
         self.apply(name, record);
@@ -158,7 +161,8 @@ impl ShareGroups {
         self.sizes.set(name, self.groups.get(name).map_or(0, size));
     }
 
-    /// Compaction may leave the record of a group behind those of its members.
+    /// Returns the group, and creates it if it is missing: after compaction, a group's own record may come after those
+    /// of its members.
     fn entry(&mut self, name: &Arc<str>) -> &mut ShareGroup {
         self.groups.entry(name.clone()).or_default()
     }

@@ -16,16 +16,16 @@ use crate::protocol::kafka::SharePartitionValue;
 use crate::types::gather::Gather;
 use crate::types::{Offset, TopicId, TopicIdPartition};
 
-/// One result for each item of a request, unless all of it is refused.
+/// One result for each item of a request, or `Err` if the whole request is refused.
 type Results = Result<Vec<Result<(), Refusal>>, Refusal>;
 
-/// How far a share group is in one partition.
+/// The consumption progress of a share group in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Progress {
-    /// Negative until the first fetch.
+    /// The share-partition start offset. Negative if it is not determined yet, which the first fetch does.
     pub start_offset: Offset,
     pub leader_epoch: i32,
-    /// Offsets after the start that need no more delivery.
+    /// The number of records after the start offset that are acknowledged or archived.
     pub completed: i64,
 }
 
@@ -37,14 +37,15 @@ impl Progress {
         Self { start_offset: stored.start_offset, leader_epoch: stored.leader_epoch, completed }
     }
 
-    /// The high watermark minus this is the lag.
+    /// The start offset plus the completed records, so that the lag is the high watermark minus this position. `None`
+    /// if there is no start offset yet.
     pub fn position(&self) -> Option<Offset> {
         (self.start_offset >= 0).then_some(self.start_offset + self.completed)
     }
 }
 
 impl ShareGroup {
-    /// Covers every partition of the topics that the group has state in.
+    /// The group's positions in all partitions of each wanted topic in which it has any state.
     fn positions(
         &self,
         name: &Arc<str>,
@@ -88,14 +89,15 @@ impl GroupShard {
         group.map(|(name, it)| it.positions(name, image, |_| true)).unwrap_or_default()
     }
 
-    /// As in Kafka, an unknown group has no offsets.
+    /// The progress of a share group in each partition. As in Kafka, the result is empty for an unknown group.
     #[doc(hidden)]
     pub fn share_progress(&self, name: &str) -> BTreeMap<TopicIdPartition, Progress> {
         let partitions = self.share.groups.get(name).into_iter().flat_map(|it| &it.partitions);
         partitions.map(|(id, stored)| (*id, Progress::of(stored))).gather()
     }
 
-    /// Creates the group if needed, so that its start offsets can be set before any consumer runs.
+    /// Sets the start offsets of a share group without members. Creates the group if needed, so that they can be set
+    /// before any consumer runs.
     #[doc(hidden)]
     pub fn alter_share_offsets(
         &mut self,

@@ -1,4 +1,4 @@
-//! The records of share groups.
+//! Encodes and decodes the `__consumer_offsets` records of share groups.
 
 use std::sync::Arc;
 
@@ -10,7 +10,8 @@ use crate::protocol::kafka::{
 };
 use crate::types::{Offset, TopicIdPartition};
 
-/// Key versions. The first two are Kafka's; the third is far from any that Kafka uses.
+/// The key versions of share group records. `MEMBER_KEY` and `GROUP_KEY` are Kafka's; `PARTITION_KEY` is far from any
+/// that Kafka uses.
 const MEMBER_KEY: i16 = 10;
 const GROUP_KEY: i16 = 11;
 const PARTITION_KEY: i16 = 10_000;
@@ -29,10 +30,12 @@ pub(in crate::coordinator::group) fn has_key_version(version: i16) -> bool {
     matches!(version, MEMBER_KEY | GROUP_KEY | PARTITION_KEY)
 }
 
-/// A share-partition, and its start offset if it has state. That is -1 until the first fetch.
+/// A group id and a partition, with the share-partition's start offset: `None` for a tombstone, -1 until the first
+/// fetch determines it.
 type StartOffset = ((String, TopicIdPartition), Option<Offset>);
 
-/// What a record of `__consumer_offsets` says of the start of a share-partition, if it is about one.
+/// Extracts the start offset of a share-partition from a `__consumer_offsets` record. `None` for any other kind of
+/// record.
 pub fn stored_start_offset(record: &RecordView<'_>) -> Result<Option<StartOffset>, Malformed> {
     if !record.key.starts_with(&PARTITION_KEY.to_be_bytes()) {
         return Ok(None);
@@ -60,7 +63,7 @@ impl ShareRecord {
         }
     }
 
-    /// Returns the group id with the record.
+    /// Decodes a `__consumer_offsets` record into its group id and its content.
     pub(super) fn decode(record: &RecordView<'_>) -> Result<(Text, Self), Malformed> {
         let version = record.key.first_chunk().map_or(-1, |bytes| i16::from_be_bytes(*bytes));
         Ok(match version {

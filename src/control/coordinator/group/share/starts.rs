@@ -1,7 +1,8 @@
 //! Where a share group starts in a partition for which it has no state.
 //!
-//! `share.auto.offset.reset` applies to the partitions that a topic has when the group first meets it. All of them get
-//! state at that moment, so a partition without state beside one with state was added later. It starts at its first record.
+//! `share.auto.offset.reset` applies to the partitions that a topic has when the group first uses it. All of them get
+//! state at that moment. So if other partitions of the topic have state, a partition without state was added later, and
+//! the group starts at its first record.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +16,8 @@ use crate::types::gather::Gather;
 use crate::types::{TopicId, TopicIdPartition};
 
 impl GroupShard {
-    /// Gives state to the partitions of a topic that have none: to all of them, or to none at the limit on offsets.
+    /// Creates the group's state for each partition of the topic that has none. If that would exceed the limit on
+    /// committed offsets, creates no state at all.
     pub(super) fn start_partitions(
         &mut self,
         name: &Arc<str>,
@@ -36,7 +38,7 @@ impl GroupShard {
         Ok(missing.into_iter().map(start).collect())
     }
 
-    /// Starts the subscribed topics that are new to the group or have grown.
+    /// Creates share-partition state for the subscribed topics that are new to the group or have gained partitions.
     pub(super) fn start_subscribed_partitions(
         &mut self,
         name: &Arc<str>,

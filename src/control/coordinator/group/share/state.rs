@@ -1,6 +1,8 @@
-//! Reads and writes of the durable state of share-partitions: by their leaders, and through Kafka's keys 83 to 87.
+//! Reads and writes of the durable state of share-partitions, by partition leaders and through Kafka's share state APIs
+//! (API keys 83 to 87).
 //!
-//! Invariant: only the leader that loaded a state last can write it. Any other change fences that leader too.
+//! Invariant: of all partition leaders, only the one that last loaded a state can write it. A change through any other
+//! path fences that leader too.
 
 use super::record::ShareRecord;
 use super::window::{ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, Window};
@@ -17,7 +19,8 @@ use crate::protocol::native::{
 };
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition};
 
-/// More runs than a leader's window can have.
+/// The maximum number of state batches stored for a share-partition. It exceeds what a leader's in-flight window can
+/// hold.
 const RUNS_MAX: usize = 1 << 16;
 
 type Records = Vec<CoordinatorRecord>;
@@ -49,7 +52,8 @@ fn check_start(offset: Offset) -> Result<(), Refusal> {
     }
 }
 
-/// Succeeds if the partition exists and has no later leader epoch. A negative one is not checked.
+/// Succeeds if the partition exists and `leader_epoch` is not older than its current leader epoch. A negative
+/// `leader_epoch` is not checked.
 fn check_partition(
     id: TopicIdPartition,
     leader_epoch: LeaderEpoch,
@@ -84,7 +88,7 @@ impl ShareGroup {
 }
 
 impl GroupShard {
-    /// Serves the leader of a share-partition.
+    /// Handles a partition leader's request to load or write the state of a share-partition.
     #[doc(hidden)]
     pub fn on_share_state(
         &mut self,
@@ -100,7 +104,8 @@ impl GroupShard {
         (Changes::of(records), ShareStateReply { loaded })
     }
 
-    /// Returns the value to store after `records`, and the state for a load.
+    /// Decides a leader's share state request. Returns the new value to store after `records`, and for a load also the
+    /// loaded state.
     #[expect(clippy::type_complexity, reason = "private, with one caller")]
     fn try_share_state(
         &mut self,
@@ -149,14 +154,15 @@ impl GroupShard {
         }
     }
 
-    /// A share-partition counts as one committed offset.
+    /// Returns the empty state for a new share-partition, after charging it to the broker's quota as one committed
+    /// offset.
     fn new_share_partition(&mut self) -> Result<SharePartitionValue, Refusal> {
         self.admit_share_partition()?;
         Ok(SharePartitionValue::default())
     }
 
-    /// Sets the start offset and forgets all records in flight. Creates the group if needed. Without a state epoch, the
-    /// stored one is raised.
+    /// Sets the start offset of a share-partition and discards the state of its in-flight records. Creates the group if
+    /// needed. If `state_epoch` is `None`, the stored state epoch is incremented.
     #[doc(hidden)]
     pub fn initialize_share_state(
         &mut self,
@@ -183,7 +189,7 @@ impl GroupShard {
         Ok(records)
     }
 
-    /// The stored state; `None` if the share-partition has none.
+    /// The stored state of a share-partition, or `None` if it has none.
     #[doc(hidden)]
     pub fn read_share_state(
         &self,
@@ -196,7 +202,8 @@ impl GroupShard {
         Ok(self.share.groups.get(group).and_then(|it| it.partitions.get(&id)).cloned())
     }
 
-    /// Lays the batches over the stored ones. The start offset never moves back.
+    /// Merges the state batches of `write` into the stored state, overriding it where they overlap. The start offset
+    /// never decreases.
     #[doc(hidden)]
     pub fn write_share_state(
         &mut self,

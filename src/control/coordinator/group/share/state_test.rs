@@ -1,4 +1,4 @@
-//! The durable state of share-partitions: who may write it, and what removes it.
+//! Tests of the durable state of share-partitions: which leader may write it, and what removes it.
 
 use super::members_test::{beat, bench};
 use crate::coordinator::group::test_support::{Bench, GROUP};
@@ -14,7 +14,7 @@ fn id(bench: &Bench) -> TopicIdPartition {
     TopicIdPartition { topic_id: bench.image.topic("t").unwrap().topic_id, partition: 0 }
 }
 
-/// Returns the start offset for a load.
+/// Sends a share state request for partition 0. Returns the start offset if `action` is a load.
 fn call(
     bench: &mut Bench,
     writer: i64,

@@ -59,7 +59,7 @@ struct Run {
     deliveries: i16,
 }
 
-/// A batch of the log.
+/// The offsets of one record batch in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BatchSpan {
     pub offsets: Range<Offset>,
@@ -67,14 +67,14 @@ pub struct BatchSpan {
     pub is_deliverable: bool,
 }
 
-/// What one fetch asks of one share-partition.
+/// The parameters with which one share fetch acquires records from one share-partition.
 #[derive(Debug, Clone, Copy)]
 pub struct Demand<'a> {
     pub member: &'a Arc<str>,
     pub records_max: i64,
-    /// `record_limit` mode: a batch may be cut at `records_max`.
+    /// True in `record_limit` acquire mode, in which a batch may be split to stay within `records_max`.
     pub is_strict: bool,
-    /// The fetch has no records from other partitions.
+    /// True if the fetch has not acquired records from another partition yet.
     pub is_first: bool,
 }
 
@@ -82,11 +82,11 @@ pub struct Demand<'a> {
 pub struct Acquired {
     pub ranges: Vec<AcquiredRecords>,
     pub count: i64,
-    /// They have failed often, so the fetch must not carry others.
+    /// True if the acquired records have failed delivery repeatedly, so the fetch must not carry any other records.
     pub is_isolated: bool,
 }
 
-/// Records that wait for the dead-letter topic.
+/// A range of records that are waiting to be written to the dead-letter topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadLetters {
     pub offsets: Range<Offset>,
@@ -109,7 +109,7 @@ pub struct Tally {
 pub struct Window {
     start: Offset,
     end: Offset,
-    /// By first offset.
+    /// The ranges of consecutive offsets with the same state and delivery count, keyed by first offset.
     runs: BTreeMap<Offset, Run>,
 }
 
@@ -122,7 +122,7 @@ impl Run {
         matches!(self.state, State::Acknowledged | State::Archived)
     }
 
-    /// Forgets the delivery count, so that neighbours merge.
+    /// Puts the run into a final state. The delivery count is reset, so that adjacent runs can merge.
     fn finish(&mut self, state: State) {
         (self.state, self.deliveries) = (state, 0);
     }
@@ -145,8 +145,9 @@ impl Run {
 }
 
 impl Limits {
-    /// How many records with this delivery count one fetch may take, once half of their attempts have failed. Ever
-    /// smaller deliveries keep a record that crashes its consumer from using up the attempts of its neighbours.
+    /// The most records with this delivery count that one fetch may acquire. `None` until half of their delivery
+    /// attempts have failed. The shrinking limit keeps a record that crashes its consumer from using up the attempts of
+    /// its neighbours.
     fn isolation(&self, deliveries: i16, records_max: i64) -> Option<i64> {
         let threshold = (self.deliveries_max - self.deliveries_max / 2).max(2);
         (deliveries >= threshold).then(|| match deliveries >= self.deliveries_max - 1 {
@@ -157,7 +158,7 @@ impl Limits {
 }
 
 impl Window {
-    /// Later runs of the snapshot override earlier ones.
+    /// Restores the window from a snapshot. Where runs of the snapshot overlap, the later one wins.
     pub fn load(snapshot: &ShareSnapshot, deliveries_max: i16) -> Self {
         let start = snapshot.start_offset;
         let mut window = Self { start, end: start, runs: BTreeMap::new() };
@@ -178,7 +179,8 @@ impl Window {
         window
     }
 
-    /// Locks are not stored, and an attempt that a failover interrupts does not count.
+    /// The state to persist. Acquired records are stored as available, and their current delivery attempt is not
+    /// counted, so a failover does not use up an attempt.
     pub fn snapshot(&self) -> ShareSnapshot {
         let runs = self.runs.iter().filter_map(|(&first, run)| {
             let (state, delivery_count) = match run.state {
@@ -194,7 +196,8 @@ impl Window {
         ShareSnapshot { start_offset: self.start, runs: runs.collect() }
     }
 
-    /// The offsets to read for so many records. `None` while the lock limit holds deliveries back.
+    /// The offset range to read from the log in order to acquire up to `records_max` records. `None` while the limit on
+    /// record locks holds deliveries back.
     pub fn wanted(&self, records_max: i64, limits: &Limits) -> Option<Range<Offset>> {
         let available = self.runs.iter().filter(|(_, run)| run.state == State::Available);
         let fresh = self.end..self.start + limits.locks_max;
@@ -355,7 +358,7 @@ impl Window {
         self.runs.values().filter_map(until).min()
     }
 
-    /// How many records are acquired.
+    /// The number of records that members currently hold a lock on.
     pub fn locks(&self) -> i64 {
         let held = self.runs.iter().filter(|(_, run)| matches!(run.state, State::Acquired { .. }));
         held.map(|(first, run)| run.end - first).sum()
@@ -368,7 +371,7 @@ impl Window {
         })
     }
 
-    /// The dead letters among these offsets have been dealt with.
+    /// Archives the records in `offsets` that were waiting for the dead-letter topic, once they have been handled.
     pub fn archive(&mut self, offsets: Range<Offset>) {
         self.update(offsets, |_, run| {
             if matches!(run.state, State::Archiving(_)) {
@@ -378,7 +381,8 @@ impl Window {
         self.settle();
     }
 
-    /// Retention has removed the records before `log_start`. Their dead letters stay due. Returns whether anything changed.
+    /// Archives the available and acquired records before `log_start`, which retention has removed. Records that wait
+    /// for the dead-letter topic keep waiting. Returns true if anything changed.
     pub fn trim(&mut self, log_start: Offset) -> bool {
         let mut is_changed = false;
         if log_start > self.start {
@@ -393,7 +397,8 @@ impl Window {
         is_changed
     }
 
-    /// An unclean election has removed the records from `log_end` on. Their offsets go to new records.
+    /// Drops the state from `log_end` on, after an unclean election has truncated the log. New records will reuse these
+    /// offsets.
     pub fn truncate(&mut self, log_end: Offset) {
         self.split(log_end);
         self.runs.split_off(&log_end);
@@ -429,7 +434,7 @@ impl Window {
         (total, tally)
     }
 
-    /// These offsets have nothing to deliver.
+    /// Archives the available offsets in a range that has no records to deliver.
     fn skip(&mut self, offsets: Range<Offset>) {
         self.update(offsets, |_, run| {
             if run.state == State::Available {
@@ -439,7 +444,8 @@ impl Window {
         self.advance();
     }
 
-    /// Calls `change` for each run within `offsets`, with its length.
+    /// Splits the runs at both ends of `offsets`, and calls `change` with the length of each run in between and the run
+    /// itself.
     fn update(&mut self, offsets: Range<Offset>, mut change: impl FnMut(u64, &mut Run)) {
         let offsets = offsets.start.max(self.start)..offsets.end;
         if offsets.is_empty() {
@@ -476,7 +482,8 @@ impl Window {
         }
     }
 
-    /// Moves the start, merges equal neighbours, and drops undelivered offsets from the end.
+    /// Advances the start offset past finished records, merges equal adjacent runs, and drops never-delivered offsets
+    /// from the end.
     fn settle(&mut self) {
         self.advance();
         let mut merged: Vec<(Offset, Run)> = Vec::with_capacity(self.runs.len());

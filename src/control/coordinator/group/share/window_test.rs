@@ -1,4 +1,4 @@
-//! The window against hand-made cases, and against a model with one entry for each offset.
+//! Tests of the in-flight window, with example cases and against a model that has one entry for each offset.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -24,7 +24,8 @@ fn log(size: i64, count: i64) -> Vec<BatchSpan> {
         .collect()
 }
 
-/// Reads as the leader does, and returns first offset, last offset and delivery count of each range.
+/// Acquires records as the partition leader does. Returns the first offset, last offset and delivery count of each
+/// acquired range.
 fn take(
     window: &mut Window,
     log: &[BatchSpan],

@@ -3,8 +3,8 @@
 //! Active tasks are balanced over members, stateful ones first, so that those are balanced too. Within that balance a
 //! task stays where it was, or else goes to the process with the most recent copy of its state.
 //!
-//! Each standby replica is on another process than all other replicas of its task. It moves only to a member that
-//! shares fewer rack-aware tags with them, or as many while having at least two tasks less.
+//! Each standby replica is on a different process from all other replicas of its task. It moves only to a member that
+//! shares fewer rack-aware tag values with those replicas, or equally many while having at least two tasks fewer.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,13 +25,13 @@ pub(super) type Offsets = BTreeMap<Task, i64>;
 pub(super) struct Candidate<'a> {
     pub(super) process: &'a str,
     pub(super) previous: &'a Tasks,
-    /// The state that its process has on disk.
+    /// The changelog offsets of the task state that the member's process has on disk.
     pub(super) offsets: &'a Offsets,
-    /// Its value for each rack-aware tag.
+    /// The member's value for each rack-aware tag, or `None` where it lacks the tag.
     pub(super) tags: Vec<Option<&'a str>>,
 }
 
-/// The target of each member, in the order of `members`.
+/// Computes the target assignment of each member, in the order of `members`.
 pub(super) fn assign(
     members: &[Candidate<'_>],
     stateful: &[Task],
@@ -48,7 +48,7 @@ pub(super) fn assign(
     board.targets
 }
 
-/// Members and processes are known by their positions.
+/// The working state of one task assignment. Members and processes are identified by their indexes.
 struct Board<'a> {
     members: &'a [Candidate<'a>],
     process_of: Vec<usize>,
@@ -66,7 +66,8 @@ struct Process {
     load: usize,
 }
 
-/// Each member gets `even` active tasks. The remainder is spread over processes by their sizes, one task to a member.
+/// How many active tasks members may get. Each gets `even` tasks. The remaining `spare` tasks are spread over the
+/// processes in proportion to their member counts, at most one per member.
 struct Quota {
     even: usize,
     spare: usize,
@@ -99,7 +100,7 @@ impl<'a> Board<'a> {
         self.targets[member].len()
     }
 
-    /// Orders members by their own load, then by that of their processes per member.
+    /// A sort key for how busy a member is: its own task count, then the tasks per member of its process.
     fn busyness(&self, member: usize) -> (usize, usize) {
         let process = &self.processes[self.process_of[member]];
         (self.load(member), process.load * self.members.len() / process.members.len())
@@ -116,7 +117,7 @@ impl<'a> Board<'a> {
         self.replicas.entry(task.clone()).or_default().push(member);
     }
 
-    /// `total` counts `tasks` and the active tasks that were placed before.
+    /// Assigns `tasks` as active tasks. `total` is their number plus the number of active tasks assigned before.
     fn place_active(&mut self, tasks: &[Task], total: usize) {
         let mut quota = self.quota(total);
         let choices = [Self::previous_owner, Self::warmest_member, Self::idlest_member];
@@ -166,13 +167,14 @@ impl<'a> Board<'a> {
         })
     }
 
-    /// Always finds one, since the quota has room for exactly all tasks.
+    /// The least busy member that has room for another active task. There always is one, because the quota has room for
+    /// exactly all tasks.
     fn idlest_member(&self, _: &Task, quota: &Quota) -> Option<usize> {
         let with_room = (0..self.members.len()).filter(|member| self.has_room(*member, quota));
         with_room.min_by_key(|member| self.busyness(*member))
     }
 
-    /// `count` is less than the number of processes.
+    /// Assigns `count` standby replicas of each task. `count` must be less than the number of processes.
     fn place_standby(&mut self, tasks: &[Task], count: usize) {
         if count == 0 {
             return;
@@ -218,7 +220,8 @@ impl<'a> Board<'a> {
         apart.min_by_key(|member| (self.shared_tags(*member, others), self.busyness(*member)))
     }
 
-    /// Moves the replica at this position if there is a better member for it.
+    /// Moves the standby replica at `position` among the task's replicas if there is a better member for it. Returns
+    /// true if it moved.
     fn improve_standby(&mut self, task: &Task, position: usize) -> bool {
         let mut others = self.replicas[task].clone();
         let from = others.remove(position);

@@ -18,14 +18,14 @@ struct Case {
     stateful: Vec<Task>,
     stateless: Vec<Task>,
     standby_replicas: usize,
-    /// By process.
+    /// The availability zone of each process.
     zones: Vec<&'static str>,
-    /// By member.
+    /// The changelog offsets that each member reports.
     offsets: Vec<Offsets>,
 }
 
 impl Case {
-    /// `processes` has one entry for each member. Members without an entry in `previous` are new.
+    /// Runs the assignor. `processes` gives the process of each member. Members without an entry in `previous` are new.
     fn assign(&self, processes: &[usize], previous: &[Tasks]) -> Vec<Tasks> {
         let (no_tasks, no_offsets) = (Tasks::new(), Offsets::new());
         let members = processes.iter().enumerate().map(|(member, process)| Candidate {

@@ -54,7 +54,8 @@ impl StreamsGroup {
         }
     }
 
-    /// Clients only echo this number. Unlike a counter, a hash stays valid when the coordinator moves.
+    /// The `endpoint_information_epoch` of heartbeat responses, which clients only echo. It is a hash of the members'
+    /// endpoints and tasks because, unlike a counter, a hash stays valid when the coordinator moves.
     pub(super) fn endpoint_epoch(&self, layout: &Layout) -> i32 {
         match self.endpoints_hash {
             0 => 0,
@@ -62,7 +63,7 @@ impl StreamsGroup {
         }
     }
 
-    /// One entry for each member that has an endpoint.
+    /// The input partitions of the active and standby tasks of each member that has an interactive query endpoint.
     pub(super) fn endpoints(&self, layout: &Layout) -> Vec<StreamsEndpointPartitions> {
         let entries = self.members.iter().filter_map(|(id, member)| {
             let (user_endpoint, current) = (member.user_endpoint.0.clone()?, self.current(id));
@@ -100,7 +101,7 @@ fn listed(offsets: &Offsets) -> Vec<StreamsTaskOffset> {
     offsets.iter().map(entry).collect()
 }
 
-/// Internal topics that exist have their partition counts.
+/// The topology as StreamsGroupDescribe returns it. Internal topics that exist show their actual partition counts.
 fn described(topology: &StreamsTopology, image: &MetadataImage) -> DescribedStreamsTopology {
     let counted = |topic: &StreamsTopicInfo| StreamsTopicInfo {
         partitions: partition_count(image, &topic.name).unwrap_or(topic.partitions),

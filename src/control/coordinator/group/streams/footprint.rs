@@ -6,9 +6,10 @@ use crate::coordinator::group::footprint::{MEMBER_SIZE, texts_size};
 use crate::protocol::kafka::{StreamsKeyValue, StreamsSubtopology, StreamsTopology};
 
 const SUBTOPOLOGY_SIZE: usize = 1 << 10;
-/// A topic, config or copartition group, without its texts.
+/// The bytes counted for each topic, config or copartition group, in addition to its strings.
 const ITEM_SIZE: usize = 256;
-/// In a target, in a current assignment, among the holders and in reported offsets. All are counted with the target.
+/// The bytes counted for each task: in the target assignment, the current assignment, the set of holders and the
+/// reported offsets. All are counted with the target assignment.
 const TASK_SIZE: usize = 400;
 
 fn item_size(name: &str) -> usize {
@@ -52,7 +53,7 @@ impl StreamsGroup {
         self.counted + TASK_SIZE * self.targeted.max(self.holders.len())
     }
 
-    /// Call before the fact is applied.
+    /// Updates the group's size estimate for the record `fact`. Call it before the record is applied.
     pub(super) fn count_size(&mut self, fact: &Fact) {
         match fact {
             Fact::Member(id, new) => {

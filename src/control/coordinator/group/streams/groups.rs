@@ -1,4 +1,5 @@
-//! All streams groups of one shard: their stored state, and the state that ends with the coordinator.
+//! All streams groups of one coordinator shard: their persisted state, and the in-memory state that is lost when the
+//! coordinator moves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,28 +20,28 @@ use crate::types::{Agenda, MetadataIndex, TimestampMs};
 pub(in crate::coordinator::group) struct StreamsGroups {
     pub(super) stored: BTreeMap<Arc<str>, StreamsGroup>,
     pub(in crate::coordinator::group) sizes: Sizes,
-    /// Of the groups that have members.
+    /// The in-memory state of each group that has members.
     pub(super) live: BTreeMap<Arc<str>, Live>,
-    /// When to look at each live group: not after its first timeout.
+    /// When to check each group with members for timeouts. The time is never later than the group's first timeout.
     wakes: Agenda<Arc<str>, TimestampMs>,
 }
 
-/// The state of a group that is not stored.
+/// The in-memory state of a streams group, which is not persisted.
 #[derive(Debug, Default)]
 pub(super) struct Live {
     pub(super) sessions: BTreeMap<Arc<str>, Session>,
-    /// The layout, and the image that it was computed with.
+    /// The cached layout of the topology, with the batch index of the metadata image that it was computed from.
     pub(super) layout: Option<(MetadataIndex, Arc<Layout>)>,
     /// The end of the initial rebalance delay.
     pub(super) delayed_until_ms: TimestampMs,
-    /// The first member that asked for a shutdown. The request holds until the group is empty.
+    /// The first member that asked the whole application to shut down. The request holds until the group is empty.
     pub(super) shutdown_by: Option<Arc<str>>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Session {
     until_ms: TimestampMs,
-    /// Set while the member has tasks to revoke.
+    /// The deadline for the member to revoke tasks. `None` if it has no tasks to revoke.
     revoke_until_ms: Option<TimestampMs>,
     pub(super) reported: Reported,
 }
@@ -64,7 +65,8 @@ impl Live {
 }
 
 impl Session {
-    /// Its first timeout.
+    /// The time and kind of the member's next timeout: the session timeout or the rebalance timeout, whichever comes
+    /// first.
     fn end(&self) -> (TimestampMs, Cause) {
         match self.revoke_until_ms {
             Some(until_ms) if until_ms < self.until_ms => (until_ms, Cause::RebalanceTimeout),
@@ -116,7 +118,8 @@ impl StreamsGroups {
         live
     }
 
-    /// Follows the facts of a decision that removes members or ends revocations.
+    /// Updates the group's sessions for the records of a decision: drops removed members, and clears the revocation
+    /// deadline of members whose current assignment changed.
     pub(super) fn follow(&mut self, name: &Arc<str>, facts: &[Fact]) {
         let Some(live) = self.live.get_mut(name) else { return };
         for fact in facts {
@@ -139,7 +142,8 @@ impl StreamsGroups {
         self.wakes.remove(name);
     }
 
-    /// The next group that is due, and its members whose time is over. The caller must remove them.
+    /// Takes the next group that is due for a timeout check, and returns it with its timed-out members. The caller must
+    /// remove these members.
     pub(super) fn take_due(&mut self, now_ms: TimestampMs) -> Option<(Arc<str>, Expired)> {
         let name = self.wakes.take_due(now_ms)?;
         let live = self.live.get(&name)?;
@@ -156,7 +160,7 @@ impl StreamsGroups {
 /// Members, each with the timeout that it exceeded.
 pub(super) type Expired = Vec<(Arc<str>, Cause)>;
 
-/// Encodes facts whose strings were all stored before.
+/// Encodes a group's records. All their strings must have been stored before; it panics if one is too long.
 pub(super) fn records_of_stored(name: &Arc<str>, facts: &[Fact]) -> Vec<CoordinatorRecord> {
     facts.iter().map(|fact| fact.encode(name).expect("stored strings fit into records")).collect()
 }

@@ -1,4 +1,5 @@
-//! The heartbeat of a member that joins or stays: a new group epoch, new targets, and the response.
+//! Handles the heartbeat of a streams group member that joins or stays: updates the group epoch and the target
+//! assignment, and builds the response.
 
 use std::sync::Arc;
 
@@ -18,10 +19,10 @@ use crate::protocol::kafka::{
     StreamsGroupMetadataValue, StreamsStatus, StreamsTaskOffset,
 };
 
-/// The first version whose clients know MISSING_CLIENT_TAGS.
+/// The first StreamsGroupHeartbeat version whose clients know the status MISSING_CLIENT_TAGS.
 const CLIENT_TAGS_FROM: i16 = 1;
 
-/// One heartbeat and what it is decided with.
+/// One StreamsGroupHeartbeat request, with the settings and state needed to decide it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Heartbeat<'a> {
     pub(super) id: &'a Arc<str>,
@@ -29,7 +30,7 @@ pub(super) struct Heartbeat<'a> {
     pub(super) caller: &'a Caller,
     pub(super) settings: &'a StreamsValues,
     pub(super) context: &'a Context<'a>,
-    /// `None` for a group without members.
+    /// The group's in-memory state. `None` if the group has no members.
     pub(super) live: Option<&'a Live>,
 }
 
@@ -103,7 +104,8 @@ impl Heartbeat<'_> {
         }
     }
 
-    /// The member's latest offsets. Only tasks that exist are kept.
+    /// The member's latest changelog offsets, from this heartbeat or an earlier one. Offsets of unknown tasks in the
+    /// request are dropped.
     fn reported(self, layout: &Layout) -> Reported {
         let earlier =
             self.live.and_then(|live| live.reported(self.id)).cloned().unwrap_or_default();
@@ -122,7 +124,8 @@ impl Heartbeat<'_> {
         }
     }
 
-    /// Why targets that are due are not computed yet.
+    /// The ASSIGNMENT_DELAYED status, if the initial rebalance delay or the assignment interval postpones a new target
+    /// assignment.
     fn delay(self, plan: &Plan) -> Option<StreamsStatus> {
         let Self { settings, context, .. } = self;
         let is_starting = match self.live {

@@ -1,4 +1,5 @@
-//! What a topology means with the topics that exist: partition counts of internal topics, and tasks.
+//! Resolves a streams topology against the existing topics, which gives its tasks and the partition counts of its
+//! internal topics.
 //!
 //! The counts must be those that Kafka Streams computes with the classic protocol, or an application that changes its
 //! protocol would find its internal topics incorrectly partitioned.
@@ -15,20 +16,20 @@ use crate::protocol::kafka::{
     StreamsStatus, StreamsSubtopology, StreamsTopicInfo, StreamsTopology,
 };
 
-/// Topics that a status names.
+/// The maximum number of topics that a status message lists by name.
 const NAMED_MAX: usize = 3;
 
 type Counts<'a> = BTreeMap<&'a str, i32>;
 
 #[derive(Debug, Default)]
 pub(super) struct Layout {
-    /// Changes when a topic of the topology is created, deleted or extended.
+    /// A hash of the topology's topics. It changes when one of them is created, is deleted or gets more partitions.
     pub(super) hash: i64,
-    /// Why no tasks can be assigned.
+    /// The reason why no tasks can be assigned, if there is one.
     pub(super) problem: Option<StreamsStatus>,
     /// Internal topics to create, with their partition counts.
     pub(super) missing: Vec<StreamsTopicInfo>,
-    /// Empty if there is a problem.
+    /// The task count and inputs of each subtopology, by id. Empty if `problem` is set.
     pub(super) subtopologies: BTreeMap<Arc<str>, Shape>,
 }
 
@@ -45,7 +46,7 @@ pub(super) fn partition_count(image: &MetadataImage, topic: &str) -> Option<i32>
 }
 
 impl Layout {
-    /// The topology has passed [`super::topology::check`].
+    /// Resolves `topology` against the topics in `image`. The topology must have passed [`super::topology::check`].
     pub(super) fn new(topology: &StreamsTopology, image: &MetadataImage) -> Self {
         let mut described = Vec::new();
         for topic in topic_names(topology).into_iter().filter_map(|name| image.topic(name)) {
@@ -124,7 +125,7 @@ fn missing_internal_topics(
     Ok(missing.into_values().collect())
 }
 
-/// The partition counts that internal topics must have. All source topics exist.
+/// The partition counts that the internal topics must have. All source topics must exist.
 fn internal_counts<'a>(
     topology: &'a StreamsTopology,
     image: &MetadataImage,
@@ -165,10 +166,12 @@ fn internal_counts<'a>(
     Ok(counts)
 }
 
-/// A repartition topic without a count of its own gets the largest count among the inputs of its first writer.
+/// Derives the partition counts of repartition topics. A topic without an explicit count gets the largest count among
+/// the inputs of the first subtopology that writes to it.
 ///
-/// Foreign-key joins make cycles, so a writer does not wait for all of its inputs: subtopologies are visited round
-/// after round, in their order, as soon as one input is known. Topics that nothing leads to are left out.
+/// Foreign-key joins create cycles, so a subtopology does not wait for all of its inputs: subtopologies are visited in
+/// order, round after round, as soon as the count of one input is known. Topics whose count cannot be derived are left
+/// out.
 pub(super) fn repartition_counts(
     topology: &StreamsTopology,
     source_count: impl Fn(&str) -> i32,
@@ -206,7 +209,7 @@ fn incorrectly_partitioned(detail: String) -> StreamsStatus {
     StreamsStatus::new(StreamsStatus::INCORRECTLY_PARTITIONED_TOPICS, detail)
 }
 
-/// The first few items, and how many more there are.
+/// Joins the first few items with commas, and appends how many more there are.
 pub fn summary(mut items: impl Iterator<Item = String>) -> String {
     let named = items.by_ref().take(NAMED_MAX).collect::<Vec<_>>().join(", ");
     match items.count() {

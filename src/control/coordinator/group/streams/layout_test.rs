@@ -7,7 +7,8 @@ use crate::metadata::test_support::image_with_brokers;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{StreamsCopartitionGroup, StreamsSubtopology, StreamsTopology};
 
-/// The status detail, or the missing topics if the status is about those.
+/// Summarises the layout for these topics: its task counts, its missing internal topics, or the status of any other
+/// problem.
 fn outcome(subtopologies: &[StreamsSubtopology], topics: &[(&str, usize)]) -> String {
     let topology = StreamsTopology { epoch: 0, subtopologies: subtopologies.to_vec() };
     check(&topology).unwrap();

@@ -1,4 +1,4 @@
-//! Who is in a group: checks of heartbeats, joining, static members, leaving.
+//! Membership of a streams group: heartbeat validation, joining, static members and leaving.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub(super) fn unknown_member(id: &str) -> Refusal {
     Refusal::new(ErrorCode::UnknownMemberId, format!("Member {id} is not in the group."))
 }
 
-/// The checks that do not depend on the group.
+/// Validates the fields of a heartbeat request that can be checked without the group's state.
 pub(super) fn check_request(request: &Request) -> Result<(), Refusal> {
     let ids = [
         ("MemberId", Some(&request.member_id)),
@@ -95,7 +95,8 @@ impl StreamsGroup {
 }
 
 impl Plan {
-    /// Makes room for a member that joins. A static member takes over from its earlier self.
+    /// Checks that a joining member may enter the group. A returning static member takes over the tasks of its previous
+    /// member id.
     pub(super) fn admit(&mut self, request: &Request, size_max: usize) -> Result<(), Refusal> {
         let id: Arc<str> = request.member_id.as_str().into();
         let is_known = self.group.members.contains_key(&id);
@@ -123,7 +124,7 @@ impl Plan {
         Ok(())
     }
 
-    /// The first member sets the topology. As in Kafka 4.4, it cannot change afterwards.
+    /// Stores the topology of the group's first member. As in Kafka 4.4, the topology cannot change afterwards.
     pub(super) fn adopt_topology(&mut self, request: &Request) -> Result<(), Refusal> {
         let Some(new) = request.topology.0.as_ref().map(topology::normalized) else {
             return Ok(());
@@ -142,7 +143,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Stores what the member says about itself. Returns whether that calls for new targets.
+    /// Stores the member's metadata from its heartbeat. Returns true if the change requires a new target assignment.
     pub(super) fn update_member(
         &mut self,
         id: &Arc<str>,
@@ -176,7 +177,7 @@ impl Plan {
         needs_targets
     }
 
-    /// A static member that will return keeps its tasks until its session ends.
+    /// Marks a static member as temporarily gone. It keeps its tasks until its session expires.
     pub(super) fn suspend(&mut self, id: &Arc<str>) {
         let old = self.group.current(id);
         let active = old.assigned.iter().filter(|(_, role)| **role == Role::Active);

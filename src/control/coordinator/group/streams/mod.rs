@@ -57,7 +57,7 @@ const FIRST_EPOCH: i32 = 1;
 pub(super) struct StreamsGroup {
     metadata: Option<Arc<StreamsGroupMetadataValue>>,
     topology: Option<Arc<StreamsTopology>>,
-    /// The assignment epoch, and when its targets were computed or the last member left.
+    /// The assignment epoch, and the time at which the target assignment was computed or the last member left.
     assigned: Option<(i32, TimestampMs)>,
     members: OrdMap<Arc<str>, Arc<Member>>,
     targets: OrdMap<Arc<str>, Arc<Tasks>>,
@@ -68,13 +68,15 @@ pub(super) struct StreamsGroup {
     holders: OrdSet<(Task, Arc<str>)>,
     /// Derived: the sum of [`Self::endpoint_hash`] over all members.
     endpoints_hash: u64,
-    /// Derived, for `footprint`: the bytes of members and topology, and the tasks in all targets.
+    /// Derived, for `footprint`: the bytes counted for the members and the topology. `targeted` counts the tasks in all
+    /// target assignments.
     counted: usize,
     targeted: usize,
 }
 
 impl StreamsGroup {
-    /// The only way to change a group. Facts may come in any order that compaction leaves.
+    /// Applies one record, which is the only way to change a group. Records may arrive in any order that log compaction
+    /// can produce.
     fn replay(&mut self, fact: Fact) {
         self.count_size(&fact);
         match fact {
@@ -135,7 +137,7 @@ impl StreamsGroup {
         self.members.is_empty()
     }
 
-    /// Whether all of its records were deleted.
+    /// Returns true if all records of the group have been deleted.
     fn is_deleted(&self) -> bool {
         self.metadata.is_none()
             && self.topology.is_none()
@@ -170,7 +172,7 @@ impl StreamsGroup {
         }
     }
 
-    /// A new member has no tasks, at epoch 0.
+    /// The member's current assignment. For a new member it is empty, with epoch 0.
     fn current(&self, member: &str) -> Arc<Current> {
         self.currents.get(member).cloned().unwrap_or_default()
     }
@@ -187,7 +189,7 @@ fn put<V>(map: &mut OrdMap<Arc<str>, Arc<V>>, key: &Arc<str>, value: Option<Arc<
     };
 }
 
-/// A decision in progress: its facts, and a copy of the group that they have been applied to.
+/// A decision in progress: the records that it has produced, and a copy of the group with these records applied.
 #[derive(Debug)]
 struct Plan {
     group: StreamsGroup,

@@ -1,4 +1,4 @@
-//! Who may commit and fetch the offsets of a streams group, and which of them are in use.
+//! Validates offset commits and fetches of a streams group, and determines which of its offsets are in use.
 
 use std::cmp::Ordering;
 
@@ -10,7 +10,8 @@ use crate::protocol::kafka::{OffsetCommitRequest, OffsetFetchGroup, StreamsSubto
 use crate::types::TimestampMs;
 
 impl StreamsGroup {
-    /// Admits a commit. Each of its partitions must also pass [`Self::may_commit`].
+    /// Validates the member id and epoch of an offset commit. Each of its partitions must also pass
+    /// [`Self::may_commit`].
     pub(in crate::coordinator::group) fn check_commit(
         &self,
         request: &OffsetCommitRequest,
@@ -29,7 +30,8 @@ impl StreamsGroup {
         if (0..=current.epoch).contains(&epoch) { Ok(()) } else { Err(ErrorCode::StaleMemberEpoch) }
     }
 
-    /// A commit with an earlier epoch counts for the tasks that the member has run since that epoch.
+    /// Whether the sender may commit an offset for this partition. With an earlier member epoch it may only if it has
+    /// run the partition's task as active since that epoch.
     pub(in crate::coordinator::group) fn may_commit(
         &self,
         request: &OffsetCommitRequest,
@@ -59,12 +61,13 @@ impl StreamsGroup {
         if epoch == current.epoch { Ok(()) } else { Err(ErrorCode::StaleMemberEpoch) }
     }
 
-    /// Offsets of a topic that members read are not deleted, and do not expire.
+    /// Returns true if the group has members and its topology reads `topic`. Offsets of such a topic are not deleted
+    /// and do not expire.
     pub(in crate::coordinator::group) fn subscribes_to(&self, topic: &str) -> bool {
         !self.is_empty() && self.reader_of(topic).is_some()
     }
 
-    /// By the wall clock; `None` while the group has members.
+    /// The wall-clock time at which the group became empty. `None` while the group has members.
     pub(in crate::coordinator::group) fn empty_since_ms(&self) -> Option<TimestampMs> {
         self.assigned.filter(|_| self.is_empty()).map(|(_, since_ms)| since_ms)
     }

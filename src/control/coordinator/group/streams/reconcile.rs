@@ -11,14 +11,14 @@ use super::record::Fact;
 use super::tasks::{Role, Task, Tasks};
 use super::{Plan, StreamsGroup};
 
-/// With Kafka's numbers in records.
+/// The reconciliation state of a member. The discriminants are the numbers that Kafka stores in its records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum MemberState {
     #[default]
     Stable = 1,
-    /// It has yet to confirm that it revoked tasks.
+    /// The member has not yet confirmed that it has revoked the tasks that it must give up.
     UnrevokedTasks = 2,
-    /// Other members still hold tasks of its target.
+    /// Other members still hold tasks of this member's target assignment.
     UnreleasedTasks = 3,
 }
 
@@ -26,7 +26,7 @@ pub(super) enum MemberState {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Current {
     pub(super) epoch: i32,
-    /// A member that missed the response with its new epoch retries with this one.
+    /// The member epoch before `epoch`. A member that missed the response with its new epoch retries with this one.
     pub(super) previous_epoch: i32,
     pub(super) state: MemberState,
     pub(super) assigned: Tasks,
@@ -41,7 +41,8 @@ impl Current {
     }
 }
 
-/// Whether a member that reports `owned` may still run one of `tasks`. Without a report, it may.
+/// Whether a member that reports running `owned` may still be running one of `tasks`. True for any task if it sent no
+/// report.
 fn may_run_any(owned: Option<&Tasks>, tasks: &Tasks) -> bool {
     tasks.iter().any(|(task, role)| {
         owned
@@ -50,7 +51,8 @@ fn may_run_any(owned: Option<&Tasks>, tasks: &Tasks) -> bool {
 }
 
 impl Plan {
-    /// `owned` are the tasks that the member reports in this heartbeat.
+    /// Moves the member's current assignment towards its target. `owned` are the tasks that the member reports in this
+    /// heartbeat.
     pub(super) fn reconcile(&mut self, id: &Arc<str>, owned: Option<&Tasks>) {
         let old = self.group.current(id);
         let is_due = match old.state {
@@ -109,7 +111,8 @@ impl StreamsGroup {
         new
     }
 
-    /// Whether the member may take the task in this role. The members of a process share a state directory.
+    /// Whether member `id` may take the task in this role: no other member of its process holds the task, because they
+    /// share a state directory, and for an active task no other member still runs it as active.
     fn is_released(&self, task: &Task, role: Role, id: &str) -> bool {
         let process = |id: &str| self.members.get(id).map(|member| &member.process_id);
         let from = (task.clone(), Arc::<str>::from(""));

@@ -13,7 +13,7 @@ use crate::protocol::kafka::{
 };
 use crate::types::TimestampMs;
 
-/// Key versions.
+/// The key version of the group metadata record. The constants below are those of the other streams group records.
 const METADATA: i16 = 17;
 const MEMBER: i16 = 19;
 const ASSIGNED: i16 = 20;
@@ -37,7 +37,7 @@ pub(super) enum Fact {
 }
 
 impl Fact {
-    /// Fails if a string is too long.
+    /// Encodes this record for `__consumer_offsets`. Fails if a string is too long.
     pub(super) fn encode(&self, group: &Arc<str>) -> Result<CoordinatorRecord, Error> {
         let (version, member, value) = match self {
             Self::Metadata(metadata) => (METADATA, None, write(metadata.as_deref())),
@@ -67,7 +67,8 @@ impl Fact {
         Ok(CoordinatorRecord { key: key?, value: value? })
     }
 
-    /// The group and the fact. Texts in the fact share a copy of the record's value, not its batch.
+    /// Decodes a record into its group id and content. The strings share a copy of the record's value, so they do not
+    /// keep its whole batch in memory.
     pub(super) fn decode(record: &RecordView<'_>) -> Result<(Arc<str>, Self), Error> {
         let version = record.key.first_chunk().map_or(0, |bytes| i16::from_be_bytes(*bytes));
         let is_flexible = |version| has_key_version(version).then_some(false);

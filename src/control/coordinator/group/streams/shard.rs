@@ -24,7 +24,8 @@ use crate::types::quota::Asker;
 type Answer = (Response, Vec<StreamsTopicInfo>);
 
 impl GroupShard {
-    /// StreamsGroupHeartbeat. The first one creates the group, in place of an empty classic group if there is one.
+    /// Handles a StreamsGroupHeartbeat request. The first heartbeat creates the group, which replaces any empty classic
+    /// group of that name.
     #[doc(hidden)]
     pub fn streams_heartbeat(
         &mut self,
@@ -60,7 +61,7 @@ impl GroupShard {
         Layout::new(self.streams.find(name)?.topology.as_deref()?, context.image).problem
     }
 
-    /// The group that a valid heartbeat is for. It has no records yet if it is new.
+    /// Validates a heartbeat and returns a copy of its group, or an empty group if the heartbeat creates one.
     fn streams_group_for(
         &mut self,
         request: &Request,
@@ -186,7 +187,7 @@ impl GroupShard {
         Changes::of(records_of_stored(name, &plan.facts))
     }
 
-    /// Gives every member of a loaded group a full session.
+    /// Starts a full session timeout for every streams group member that was loaded from the log.
     pub(in crate::coordinator::group) fn start_streams_sessions(&mut self, context: &Context<'_>) {
         for (name, group) in self.streams.stored.clone() {
             let timeout_ms = self.settings.of(context.image, &name).streams.session_timeout_ms;
@@ -216,7 +217,7 @@ impl GroupShard {
     }
 }
 
-/// Why a heartbeat of member `id` raised the group epoch, and the member if it is the reason.
+/// Why a heartbeat of member `id` raised the group epoch. Also returns `id` if that member caused it.
 fn cause_of_heartbeat<'a>(
     before: &StreamsGroup,
     after: &StreamsGroup,
@@ -231,7 +232,8 @@ fn cause_of_heartbeat<'a>(
     }
 }
 
-/// `member` comes with a state of the group that it is in.
+/// Describes a rebalance for the observer. `member` is the id of the member that caused it, with a version of the group
+/// that contains the member.
 fn rebalance(
     before: &StreamsGroup,
     cause: Cause,

@@ -1,4 +1,4 @@
-//! Streams groups on a shard with a log and a clock.
+//! Tests of streams groups on a coordinator shard with a simulated log and clock.
 
 use std::collections::BTreeSet;
 
@@ -317,7 +317,8 @@ fn a_deleted_group_leaves_only_tombstones_and_its_members_rejoin() {
     assert_eq!(refused(&mut a, &mut bench), ErrorCode::UnknownMemberId);
 }
 
-/// The invariant of the module, as the threads themselves see it.
+/// Asserts that no task is active on two threads, and that no process holds a task twice, as the threads themselves see
+/// it.
 fn check_exclusive(threads: &[Thread]) {
     let (mut active, mut held) = (BTreeSet::new(), BTreeSet::new());
     for thread in threads {

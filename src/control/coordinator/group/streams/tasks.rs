@@ -6,14 +6,14 @@ use std::sync::Arc;
 use crate::coordinator::by_topic;
 use crate::protocol::kafka::{StreamsAssignment, StreamsTaskIds};
 
-/// One partition number of a subtopology's input topics.
+/// A Kafka Streams task: a subtopology together with one partition number of its input topics.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Task {
     pub(super) subtopology: Arc<str>,
     pub(super) partition: i32,
 }
 
-/// Warm-up tasks are never assigned, as in Kafka 4.4.
+/// The role in which a member holds a task. As in Kafka 4.4, warm-up tasks are never assigned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     Active,
@@ -30,7 +30,7 @@ pub(super) fn each_task(lists: &[StreamsTaskIds]) -> impl Iterator<Item = Task> 
     })
 }
 
-/// A task that is in both lists is active.
+/// Combines lists of active and standby tasks. A task that is in both lists counts as active.
 pub(super) fn from_lists(active: &[StreamsTaskIds], standby: &[StreamsTaskIds]) -> Tasks {
     let mut tasks: Tasks = each_task(standby).map(|task| (task, Role::Standby)).collect();
     tasks.extend(each_task(active).map(|task| (task, Role::Active)));

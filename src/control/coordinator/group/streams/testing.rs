@@ -15,7 +15,7 @@ pub(super) fn internal(name: &'static str, partitions: i32) -> StreamsTopicInfo 
     StreamsTopicInfo { name: name.into(), partitions, ..Default::default() }
 }
 
-/// Inputs whose names start with `r` are repartition topics.
+/// Builds a subtopology. Inputs whose names start with `r` are repartition topics.
 pub(super) fn subtopology(
     id: &'static str,
     inputs: &[&'static str],
@@ -51,7 +51,7 @@ pub(super) fn configure(bench: &mut Bench, key: &str, value: &str) {
     apply(&mut bench.image, vec![MetadataRecord::Config { resource, key: key.to_owned(), value }]);
 }
 
-/// All topics of [`word_count`] exist with 4 partitions, and assignments are not delayed.
+/// A test bench on which all topics of [`word_count`] exist with 4 partitions, and assignments are not delayed.
 pub(super) fn ready() -> Bench {
     let mut bench = Bench::quick();
     create(&mut bench.image, "r", 4);
@@ -80,14 +80,14 @@ pub(super) fn described(bench: &mut Bench) -> DescribedStreamsGroup {
 /// A stream thread that takes each assignment at once, and reports it in its next heartbeat.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Thread {
-    /// The fields that every request has, or every request to join.
+    /// The request fields that this thread sends with every heartbeat, or with every join.
     pub(super) template: StreamsGroupHeartbeatRequest,
     pub(super) epoch: i32,
     pub(super) tasks: Tasks,
 }
 
 impl Thread {
-    /// The first letter of the id is the process.
+    /// Creates a thread with member id `id`. The first letter of the id is its process id.
     pub(super) fn new(id: &str) -> Self {
         let template = StreamsGroupHeartbeatRequest {
             group_id: GROUP.into(),
@@ -124,7 +124,7 @@ impl Thread {
         Ok(response)
     }
 
-    /// Returns the status codes.
+    /// Sends a heartbeat that must succeed, and returns the status codes of the response.
     pub(super) fn beat(&mut self, bench: &mut Bench) -> Vec<i8> {
         let status = self.try_beat(bench).unwrap().status.unwrap();
         status.iter().map(|it| it.status_code).collect()
@@ -141,7 +141,7 @@ impl Thread {
     }
 }
 
-/// Enough heartbeats for the group to become stable.
+/// Sends enough heartbeats for the group to become stable, and asserts that it is.
 pub(super) fn settle(bench: &mut Bench, threads: &mut [&mut Thread]) {
     for _ in 0..4 {
         threads.iter_mut().for_each(|thread| drop(thread.beat(bench)));

@@ -50,7 +50,8 @@ fn invalid_topology(message: String) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::StreamsInvalidTopology, message))
 }
 
-/// Kafka checks this before it authorizes the topics.
+/// Refuses a topology that names an invalid topic or one of the broker's internal topics. As in Kafka, this check comes
+/// before authorization.
 pub fn check_topic_names(topology: &StreamsTopology) -> Result<(), Refusal> {
     for name in topic_names(topology) {
         if InternalTopic::of_name(name).is_some() || name == "__share_group_state" {
@@ -126,7 +127,8 @@ fn check_subtopology(subtopology: &StreamsSubtopology) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The form that is stored and compared. Subtopologies are in the order of their ids, which are numbers.
+/// The canonical form of a topology, for storing and comparing. Subtopologies are sorted by their numeric ids, and
+/// topic configs by key.
 pub(super) fn normalized(topology: &StreamsTopology) -> StreamsTopology {
     let mut topology = topology.clone();
     let key = |it: &StreamsSubtopology| (it.subtopology_id.len(), it.subtopology_id.to_string());
