@@ -10,13 +10,15 @@ use super::{MetadataImage, MetadataRecord, RegisterBrokerRecord};
 
 /// The feature that holds the format level, in images and registrations.
 pub const FORMAT_FEATURE: &str = "metadata.version";
-/// The same feature in Kafka's protocol, where the levels of `metadata.version` stand for Kafka's own releases.
+/// The name of the format level feature in Kafka's protocol. It cannot be `metadata.version` there, whose levels stand
+/// for Kafka's own releases.
 pub const KAFKA_FORMAT_FEATURE: &str = "kontiki.format.version";
 /// The oldest format level that this build reads and writes.
 pub const FORMAT_LEVEL_MIN: i16 = 1;
 /// The newest format level that this build reads and writes.
 pub const FORMAT_LEVEL_MAX: i16 = 8;
-/// The level of share groups, streams groups, their group configs, and client metrics subscriptions.
+/// The format level that introduced share groups, streams groups, their group configs, and client metrics
+/// subscriptions.
 pub const GROUP_TYPES_LEVEL: i16 = 5;
 
 /// What this build advertises in [`RegisterBrokerRecord::features`].

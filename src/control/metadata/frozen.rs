@@ -1,7 +1,7 @@
 //! The layout of an image in snapshots and in the replay digest, at format levels 1 to 8.
 //!
-//! These types never change. A field added to the live image fails to compile here, until a new level has a layout
-//! that stores it and this one supplies its default. Maps are lists of pairs in key order.
+//! These types never change. Adding a field to `MetadataImage` breaks the build here, until a new format level has a
+//! layout that stores the field and this layout supplies its default. Maps are lists of pairs in key order.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,7 +63,8 @@ struct TopicV1 {
     partitions: Vec<SharedPartition>,
 }
 
-/// Shares equal states topic by topic, so that the copies of a whole snapshot never exist at once.
+/// Deserialises the partitions of one topic and makes equal states share one allocation at once, so that the duplicates
+/// of a whole snapshot are never in memory together.
 fn deserialize_partitions<'de, D: Deserializer<'de>>(
     from: D,
 ) -> Result<Vec<SharedPartition>, D::Error> {
@@ -72,7 +73,8 @@ fn deserialize_partitions<'de, D: Deserializer<'de>>(
     Ok(partitions.into_iter().map(|it| SharedPartition(states.share(&it.0))).collect())
 }
 
-/// Has the layout of [`PartitionV1`], and converts while it is encoded, so that a snapshot needs no copy of all partitions.
+/// A shared partition state that is serialised with the layout of [`PartitionV1`]. It converts during encoding, so that
+/// a snapshot needs no copy of all partitions.
 struct SharedPartition(Arc<PartitionImage>);
 
 impl Serialize for SharedPartition {

@@ -28,14 +28,15 @@ impl RegisterBrokerRecord {
         self.features.insert(format!("{INTER_BROKER}{listener}"), (0, 0));
     }
 
-    /// `None` if the registration does not say.
+    /// The security protocol of `listener`. `None` if the broker's registration does not state it.
     #[doc(hidden)]
     pub fn protocol(&self, listener: &ListenerName) -> Option<SecurityProtocol> {
         let prefix = format!("{PROTOCOL}{listener}=");
         self.features.keys().find_map(|key| key.strip_prefix(&prefix))?.parse().ok()
     }
 
-    /// `None` if the registration does not say. A release without named listeners has no TLS.
+    /// The broker's inter-broker listener and its security protocol. `None` if the registration does not state them. A
+    /// release without named listeners always uses plaintext.
     #[doc(hidden)]
     pub fn inter_broker(&self) -> Option<(ListenerName, SecurityProtocol)> {
         if self.named_listeners().next().is_none() {

@@ -12,12 +12,12 @@ use crate::types::gather::Gather;
 use crate::types::probes::regressed;
 use crate::types::{NodeId, RaftNodeId, TimestampMs, TopicId, TopicIdPartition};
 
-/// The format level that introduced this metadata.
+/// The format level that introduced long-running operations.
 pub(crate) const OPERATIONS_LEVEL: i16 = 4;
-/// Operations that are kept after their end.
+/// How many ended operations the metadata keeps.
 const ENDED_MAX: u64 = 50;
 
-/// What an operation is for.
+/// The goal of a long-running operation that moves replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperationGoal {
     Balance,
@@ -28,7 +28,7 @@ pub enum OperationGoal {
         topic_id: TopicId,
         factor: u16,
     },
-    /// Assignments that the operator chose.
+    /// Applies replica assignments that the operator has chosen.
     Reassignment,
 }
 
@@ -46,7 +46,7 @@ pub struct PlannedMove {
     pub partition: TopicIdPartition,
     pub from: Vec<NodeId>,
     pub to: Vec<NodeId>,
-    /// Bytes of one replica when the move was planned.
+    /// The size of one replica in bytes when the move was planned.
     pub size: u64,
 }
 
@@ -56,7 +56,7 @@ impl PlannedMove {
         self.to.iter().copied().filter(|node| !self.from.contains(node))
     }
 
-    /// Bytes to copy.
+    /// The bytes that this move copies: the partition's size for each added replica.
     #[doc(hidden)]
     pub fn bytes(&self) -> u64 {
         self.size.saturating_mul(self.adding().count() as u64)
@@ -70,25 +70,26 @@ pub fn total_bytes(moves: &[PlannedMove]) -> u64 {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
-    /// Counts from 1.
+    /// The operation's sequence number, starting at 1.
     pub id: u64,
     pub goal: OperationGoal,
     pub state: OperationState,
     pub principal: String,
     pub started_ms: TimestampMs,
     pub ended_ms: Option<TimestampMs>,
-    /// Bytes per second and broker.
+    /// The replication throttle, in bytes per second per broker.
     pub throttle: Option<u64>,
     pub moves_total: usize,
     pub moves_done: usize,
-    /// Their partition was deleted, or reassigned by another request.
+    /// The number of moves that were abandoned, for example because their partition was deleted or reassigned by
+    /// another request.
     pub moves_skipped: usize,
-    /// So many moves at the end of the plan have not started.
+    /// The number of moves that have not started. They are the last ones of the plan.
     pub moves_queued: usize,
-    /// After a cancel: the moves that could not be reverted.
+    /// The moves in progress. After a cancel, the moves that could not be reverted.
     pub active: Vec<PlannedMove>,
     pub bytes_total: u64,
-    /// Of the queued and the active moves.
+    /// The bytes that the queued and the active moves copy.
     pub bytes_left: u64,
 }
 
@@ -101,7 +102,7 @@ pub struct Balancer {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperationRecord {
-    /// The whole state of a new or running operation. Its end also removes its plan.
+    /// The complete state of an operation. If the operation has ended, this record also removes its plan.
     State(Operation),
     /// Replaces the plan of the running operation.
     Plan(Vec<PlannedMove>),
@@ -109,7 +110,7 @@ pub enum OperationRecord {
     Removed { node_id: NodeId, disk: Option<RaftNodeId> },
     /// A new node has taken the id of a decommissioned one.
     Readmitted { node_id: NodeId },
-    /// `None` turns continuous balancing off.
+    /// Sets the settings of continuous balancing. `None` turns it off.
     Balancer(Option<Balancer>),
     /// An operator has set the replication factor of this internal topic, so brokers no longer raise it.
     FactorChosen { topic_id: TopicId },
@@ -125,7 +126,7 @@ impl MetadataImage {
         self.table(Name::OperationPlan).get(&()).unwrap_or_default()
     }
 
-    /// Newest first.
+    /// The running operation and the retained ended ones, newest first.
     #[doc(hidden)]
     pub fn operations(&self) -> Vec<Operation> {
         let ended = self.table::<u64, Operation>(Name::EndedOperations);
@@ -165,7 +166,7 @@ impl MetadataImage {
         }
     }
 
-    /// Those of `nodes` that hold no replica.
+    /// The brokers among `nodes` that hold no replica.
     #[doc(hidden)]
     pub fn emptied(&self, nodes: &[NodeId]) -> BTreeSet<NodeId> {
         let holds = |node| {

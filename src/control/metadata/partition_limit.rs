@@ -8,12 +8,14 @@ use std::collections::BTreeMap;
 use super::{InternalTopic, MetadataImage};
 use crate::types::NodeId;
 
-/// The setting, and its entry in a registration. The entry is never finalised as a feature.
+/// The name of the setting, and of its entry in a registration's feature map. The entry is never finalised as a
+/// feature.
 pub const NAME: &str = "max.partitions";
-/// The highest value of the setting.
+/// The highest allowed value of `max.partitions`.
 pub const HIGHEST: u32 = i32::MAX.cast_unsigned();
 
-/// A feature map holds pairs of 16-bit numbers: here, the high and the low half of the limit.
+/// Adds a broker's `max.partitions` to the feature map of its registration. The map holds pairs of 16-bit numbers, so
+/// the limit is split into its high and low half.
 pub fn advertise(features: &mut BTreeMap<String, (i16, i16)>, limit: u32) {
     let [a, b, c, d] = limit.to_be_bytes();
     features.insert(NAME.to_owned(), (i16::from_be_bytes([a, b]), i16::from_be_bytes([c, d])));
@@ -25,7 +27,8 @@ fn advertised(features: &BTreeMap<String, (i16, i16)>) -> Option<usize> {
 }
 
 impl MetadataImage {
-    /// The lowest limit and the broker that has it. Fenced brokers count: they must be able to start again.
+    /// The lowest `max.partitions` of any broker, and that broker. Fenced brokers count, because they must be able to
+    /// start again.
     #[doc(hidden)]
     pub fn partition_limit(&self) -> Option<(usize, NodeId)> {
         let brokers = self.brokers.iter();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{MetadataImage, PartitionImage};
 use crate::types::{ConfigResource, NodeId};
 
-/// How long an election that rests on one replica's disk waits for the other replicas.
+/// The setting for how long an election that relies on a single replica's disk waits for the other replicas.
 pub(crate) const RECOVERY_TIMEOUT: &str = "unclean.recovery.timeout.ms";
 pub(super) const RECOVERY_TIMEOUT_DEFAULT: &str = "20000";
 /// The format level from which elections compare logs.
@@ -24,7 +24,7 @@ impl MetadataImage {
         state.last_known_elr.contains(&node) && self.compares_logs()
     }
 
-    /// [`Duration::MAX`] where the config is -1.
+    /// The value of `unclean.recovery.timeout.ms`, or [`Duration::MAX`] if it is -1.
     pub(crate) fn recovery_timeout(&self) -> Duration {
         let configs = self.configs.get(&ConfigResource::Cluster);
         let value = configs.and_then(|configs| configs.get(RECOVERY_TIMEOUT));

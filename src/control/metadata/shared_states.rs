@@ -10,15 +10,16 @@ use std::sync::Arc;
 
 use super::PartitionImage;
 
-/// Distinct states that are remembered. Then the table starts over.
+/// The maximum number of distinct partition states that are remembered for sharing. When the table is full, it is
+/// cleared.
 const STATES_MAX: usize = 4096;
 
-/// The states seen in one batch or snapshot, by hash.
+/// The distinct partition states seen in one metadata batch or snapshot, by hash.
 #[derive(Debug, Default)]
 pub(super) struct SharedStates(BTreeMap<u64, Arc<PartitionImage>>);
 
 impl SharedStates {
-    /// An earlier equal state, or `state` itself.
+    /// Returns a previously seen partition state that equals `state`, or else `state` itself.
     pub(super) fn share(&mut self, state: &Arc<PartitionImage>) -> Arc<PartitionImage> {
         if self.0.len() >= STATES_MAX {
             self.0.clear();

@@ -5,19 +5,21 @@ use std::collections::BTreeSet;
 use super::{MetadataImage, PartitionImage};
 use crate::types::{NodeId, TopicIdPartition};
 
-/// Counts of the partitions that have the broker in their ISR, by what would become of them.
+/// The effect of stopping one broker on the partitions that have it in their ISR.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct StopImpact {
-    /// Would lose their leader or refuse `acks=all`, because other replicas are out of sync.
+    /// The number of partitions that would lose their leader or refuse `acks=all` writes, because other replicas are
+    /// out of sync.
     pub at_risk: usize,
-    /// The brokers of those replicas.
+    /// The brokers that hold the out-of-sync replicas of the partitions at risk.
     pub out_of_sync: BTreeSet<NodeId>,
-    /// Need all their replicas, so waiting does not help.
+    /// The number of partitions that would refuse writes although all their replicas are in sync, so that waiting does
+    /// not help.
     pub without_spare: usize,
 }
 
 impl MetadataImage {
-    /// Each partition with its state and the in-sync replicas that `acks=all` needs.
+    /// Iterates over all partitions, each with its state and the number of in-sync replicas that `acks=all` needs.
     #[doc(hidden)]
     pub fn with_min_isr(&self) -> impl Iterator<Item = (TopicIdPartition, &PartitionImage, usize)> {
         self.topics.values().flat_map(|topic| {
@@ -34,7 +36,7 @@ impl MetadataImage {
         self.stop_impact_without(node, &BTreeSet::new())
     }
 
-    /// As if the brokers in `gone` had already left their ISRs.
+    /// The effect of stopping broker `node`, assuming that the brokers in `gone` have already left their ISRs.
     #[doc(hidden)]
     pub fn stop_impact_without(&self, node: NodeId, gone: &BTreeSet<NodeId>) -> StopImpact {
         let mut impact = StopImpact::default();
@@ -54,7 +56,8 @@ impl MetadataImage {
         impact
     }
 
-    /// Replicas of the broker that have a leader and are not in its ISR, apart from those that a move is adding.
+    /// The number of partitions with a leader in which the broker's replica is out of sync. Replicas that a
+    /// reassignment is adding do not count.
     #[doc(hidden)]
     pub fn lagging_replicas(&self, node: NodeId) -> usize {
         let partitions = self.topics.values().flat_map(|topic| &topic.partitions);

@@ -30,7 +30,7 @@ pub(super) enum Name {
     Quotas,
     Tokens,
     Seeds,
-    /// Derived from `Tokens`.
+    /// The number of delegation tokens of each requester, derived from `Tokens`.
     TokenCounts,
     RunningOperation,
     OperationPlan,
@@ -58,7 +58,8 @@ static RESOURCES: LazyLock<[ConfigResource; 12]> = LazyLock::new(|| {
     .map(|it| ConfigResource::Topic(it.into()))
 });
 
-/// One table of one image. A clone shares its rows; reading a row decodes it. Rows are in no meaningful order.
+/// One metadata table of an image. Clones share the rows, and a row is decoded each time it is read. Rows are in no
+/// meaningful order.
 pub struct Table<K, V> {
     rows: Option<Rows>,
     decode_value: fn(&str) -> V,
@@ -72,7 +73,8 @@ impl<K, V> Table<K, V> {
 }
 
 impl<K: Serialize + DeserializeOwned, V> Table<K, V> {
-    /// Whether no record touched the table between the two images. Compares pointers only.
+    /// Returns true if no record has touched the table between the images of `self` and `other`. Compares pointers, not
+    /// contents.
     pub fn is_same(&self, other: &Self) -> bool {
         match (&self.rows, &other.rows) {
             (Some(ours), Some(theirs)) => ours.ptr_eq(theirs),
@@ -100,7 +102,8 @@ impl<K: Serialize + DeserializeOwned, V> Table<K, V> {
         self.rows.iter().flatten().map(|(key, value)| (decode(key), (self.decode_value)(value)))
     }
 
-    /// The rows that differ from `old`, with `None` for a removed one. Shared parts are skipped.
+    /// The rows that differ from `old`, with `None` for a removed row. Parts that both tables share in memory are not
+    /// compared.
     pub fn changes_since(&self, old: &Self) -> std::vec::IntoIter<(K, Option<V>)> {
         let [old, new] = [old, self].map(|it| it.rows.clone().unwrap_or_default());
         let changes = old.diff(&new).map(|change| match change {

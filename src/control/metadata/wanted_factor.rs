@@ -7,8 +7,8 @@ use super::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::TopicId;
 
-/// The factor that the topic would have got without the decommission, or the one that an operator has chosen since.
-/// The row stays until the topic is deleted.
+/// The replication factor that a topic would have got had no broker been in decommissioning, or the one that an
+/// operator has chosen since. The row stays until the topic is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WantedFactor(pub u16);
 
@@ -25,7 +25,8 @@ impl Row for WantedFactor {
 }
 
 impl WantedFactor {
-    /// The record that gives a topic's row this value or removes it, if the topic has a row.
+    /// The record that sets a topic's wanted replication factor to `factor`, or removes it if `factor` is `None`.
+    /// Returns `None` if the topic has no such row.
     pub(crate) fn replace(
         image: &MetadataImage,
         topic_id: TopicId,

@@ -13,11 +13,12 @@ use crate::types::{ConfigResource, java_double};
 pub const CLEANER_MEMORY: &str = "log.cleaner.dedupe.buffer.size";
 pub const CLEANER_RATE: &str = "log.cleaner.io.max.bytes.per.second";
 pub const PRODUCER_EXPIRATION: &str = "producer.id.expiration.ms";
-/// Accepted at run time and used at the next start, because a runtime cannot be resized.
+/// This setting is accepted at run time but applies only from the next start, because the async runtime cannot be
+/// resized.
 pub const IO_THREADS: &str = "num.io.threads";
 pub const IO_THREADS_MAX: usize = 1024;
 
-/// The settings that a running broker follows, besides those of [`cluster_def`].
+/// The settings whose dynamic changes a running broker applies immediately, in addition to those of [`cluster_def`].
 const LIVE: [&str; 18] = [
     CLEANER_MEMORY,
     CLEANER_RATE,
@@ -39,7 +40,7 @@ const LIVE: [&str; 18] = [
     "remote.log.manager.fetch.max.bytes.per.second",
 ];
 
-/// Whether the key times the renewal of the node's Kerberos ticket or OAuth token. A dynamic value is used from the
+/// Whether the key controls when the node renews its Kerberos ticket or OAuth token. A dynamic value applies from the
 /// next start.
 pub fn is_renewal_setting(key: &str) -> bool {
     const PREFIXES: [&str; 3] =
@@ -48,10 +49,10 @@ pub fn is_renewal_setting(key: &str) -> bool {
         .is_some_and(|it| PREFIXES.iter().any(|prefix| it.name.starts_with(prefix)))
 }
 
-/// The longest key, listener prefix included.
+/// The maximum length in bytes of a dynamic broker config key, including any listener prefix.
 const KEY_SIZE_MAX: usize = 512;
 
-/// Whether Kafka changes the setting at run time and Kontiki takes only a static value.
+/// Returns true for a setting that Kafka can change at run time, but that Kontiki reads only at startup.
 pub fn needs_restart(key: &str) -> bool {
     settings::find_for_key(key).is_some_and(|setting| {
         setting.update != Update::ReadOnly
@@ -64,7 +65,8 @@ pub fn needs_restart(key: &str) -> bool {
     })
 }
 
-/// Begins with Kafka's words, which tools match on.
+/// The error for a setting that cannot be changed at run time. The message begins with Kafka's wording, which tools
+/// match on.
 pub fn read_only(key: &str) -> InvalidConfig {
     let advice = match in_milliseconds(key) {
         Some(name) => format!("Set {name} instead"),
@@ -94,7 +96,7 @@ pub(crate) fn check_scope(resource: &ConfigResource, key: &str) -> Result<(), In
 }
 
 impl MetadataImage {
-    /// The canonical spelling of a dynamic value for one broker or for the cluster.
+    /// Validates a dynamic broker config for one broker or for the cluster, and returns the value in canonical form.
     #[doc(hidden)]
     pub fn validate_broker(
         &self,

@@ -26,7 +26,7 @@ const OWN_DEFAULTS: &[&str] = &[
     "replica.lag.time.max.ms",
 ];
 
-/// Names in coarser units, strongest first.
+/// Broker settings that give a time in minutes or hours instead of milliseconds, in order of precedence.
 const COARSER_UNITS: [&str; 4] =
     ["log.retention.minutes", "log.retention.hours", "log.roll.hours", "log.roll.jitter.hours"];
 
@@ -34,13 +34,13 @@ const COARSER_UNITS: [&str; 4] =
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigEntry {
     pub name: String,
-    /// `None` for a secret, and for a setting without a value.
+    /// The effective value. `None` for a secret, and for a setting without a value.
     pub value: Option<String>,
     pub source: ConfigSource,
     pub kind: Kind,
     pub read_only: bool,
     pub documentation: String,
-    /// Every level that has a value, the effective one first.
+    /// The value from each config source that has one, the effective value first.
     pub synonyms: Vec<Synonym>,
 }
 
@@ -79,7 +79,7 @@ impl MetadataImage {
         entries
     }
 
-    /// The dynamic settings in force on a broker: its own, over those of the cluster.
+    /// The dynamic settings in effect on a broker. Its per-broker values override the cluster-wide ones.
     #[doc(hidden)]
     pub fn dynamic_settings(&self, node_id: NodeId) -> BTreeMap<String, String> {
         let levels = [ConfigResource::Cluster, ConfigResource::Broker(node_id)];
@@ -94,7 +94,7 @@ impl MetadataImage {
         settings
     }
 
-    /// A broker setting that is not a topic default.
+    /// Describes a broker setting that is not a topic default.
     fn node_entry(
         &self,
         resource: &ConfigResource,
@@ -163,13 +163,14 @@ impl MetadataImage {
         levels.into_iter().filter_map(synonym).collect()
     }
 
-    /// The replication factor of a new topic when no setting names one.
+    /// The replication factor of a new topic if no setting specifies one: the number of brokers that can take replicas,
+    /// from 1 to 3.
     pub(super) fn automatic_factor(&self) -> usize {
         self.placeable_brokers().count().clamp(1, 3)
     }
 }
 
-/// The type of a setting that Kafka does not have.
+/// Infers the type of a Kontiki-specific setting from its name and value.
 fn own_kind(name: &str, value: Option<&str>) -> Kind {
     let has_unit = [".ms", ".bytes", ".free"].iter().any(|unit| name.ends_with(unit));
     match value {

@@ -1,22 +1,23 @@
 //! The table of Kafka 4.4's group configs, and the broker settings that bound them.
 //!
-//! The range in a row is the one that Kafka's default bounds allow. The name on brokers sets the value for all groups.
+//! The range of each config is the one that Kafka's default bounds allow. The broker setting named in `on_brokers`
+//! gives the default for all groups.
 
 use super::defs::ConfigKind::{Boolean, Choice, Int, List, Long};
 use super::defs::{ConfigDef, config};
 use crate::metadata::GROUP_TYPES_LEVEL;
 
-/// What can be set for a group, by name.
+/// The definitions of all group configs, sorted by name.
 pub(super) fn group_defs() -> &'static [ConfigDef] {
     GROUP_DEFS
 }
 
-/// A group config, by its name.
+/// Looks up the definition of a group config by its name.
 pub fn group_def(name: &str) -> Option<&'static ConfigDef> {
     GROUP_DEFS.get(GROUP_DEFS.binary_search_by(|def| def.name.cmp(name)).ok()?)
 }
 
-/// The group config whose default a broker setting is.
+/// The group config for which the broker setting `setting` gives the default, if there is one.
 pub(super) fn defaulted_by(setting: &str) -> Option<&'static ConfigDef> {
     GROUP_DEFS.iter().find(|def| def.cluster_name == Some(setting))
 }
@@ -29,7 +30,7 @@ pub(crate) fn group_config_level(name: &str) -> i16 {
     }
 }
 
-/// Whether Kafka describes the config only for a group that sets it.
+/// Returns true for a config that Kafka treats as internal: it is described only for a group that sets it.
 pub(super) fn is_internal(def: &ConfigDef) -> bool {
     !def.implemented
         || ["streams.acceptable.recovery.lag", "streams.task.offset.interval.ms"]

@@ -13,7 +13,7 @@ use super::resolved_group::ResolvedGroup;
 use crate::metadata::MetadataImage;
 use crate::types::{ConfigResource, NodeId, settings};
 
-/// Resolves group configs on one node. The default has no static settings.
+/// Resolves group configs on one node. `GroupSettings::default()` has no static broker settings.
 #[derive(Debug, Default)]
 pub struct GroupSettings {
     node_id: Option<NodeId>,
@@ -21,17 +21,18 @@ pub struct GroupSettings {
     cache: Mutex<Cache>,
 }
 
-/// What was parsed from one version of the configs. It never changes a result, so decisions stay pure.
+/// The group configs parsed from one version of the dynamic configs. The cache never changes a result, so decisions
+/// stay deterministic.
 #[derive(Default)]
 struct Cache {
     configs: OrdMap<ConfigResource, OrdMap<String, String>>,
-    /// For all groups that have no configs of their own.
+    /// The resolved configs shared by all groups that have no configs of their own.
     default: Option<Arc<ResolvedGroup>>,
     groups: BTreeMap<Arc<str>, Arc<ResolvedGroup>>,
 }
 
 impl Cache {
-    /// Drops the entries that depend on a config that differs in this image.
+    /// Drops the cached entries that depend on a config that has changed in `image`.
     fn follow(&mut self, image: &MetadataImage) {
         if self.configs.ptr_eq(&image.configs) {
             return;
@@ -79,7 +80,7 @@ impl GroupSettings {
         }
     }
 
-    /// Those of node 1, started with these broker settings.
+    /// The group settings of node 1, started with these broker settings.
     #[cfg(test)]
     pub(crate) fn with(settings: &[(&str, &str)]) -> Self {
         let texts = settings.iter().map(|&(key, value)| (key.to_owned(), value.to_owned()));

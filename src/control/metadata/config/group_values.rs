@@ -1,4 +1,4 @@
-//! Which values a group config takes, alone and together with the group's other configs.
+//! Validates the values of group configs, individually and against the group's other configs.
 
 use std::sync::LazyLock;
 
@@ -10,13 +10,14 @@ use super::value::{InvalidConfig, list_items, unknown, validate};
 use crate::metadata::MetadataImage;
 use crate::types::nearest;
 
-/// The canonical spelling of a value for a group, within Kafka's default bounds.
+/// Validates a group config against Kafka's default bounds, and returns the value in canonical form.
 pub fn validate_group(key: &str, value: &str) -> Result<String, InvalidConfig> {
     MetadataImage::default().validate_group(key, value)
 }
 
 impl MetadataImage {
-    /// The canonical spelling of a value for a group, within the bounds that the brokers are configured with.
+    /// Validates a group config against the bounds that the brokers are configured with, and returns the value in
+    /// canonical form.
     pub(crate) fn validate_group(&self, key: &str, value: &str) -> Result<String, InvalidConfig> {
         let Some(def) = group_def(key) else {
             let defaulted = super::group_defs::defaulted_by(key).map(|def| def.name);

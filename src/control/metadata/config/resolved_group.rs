@@ -1,4 +1,4 @@
-//! The configs that apply to one group on one broker, parsed. [`GroupSettings::of`] keeps them until a config changes.
+//! The parsed configs that apply to one group on one broker. [`GroupSettings::of`] caches them until a config changes.
 //!
 //! Every value was validated on entry: by the controller if it is dynamic, and at the broker's start if it is static.
 
@@ -18,9 +18,9 @@ pub struct ResolvedGroup {
 #[derive(Debug)]
 pub struct ConsumerValues {
     pub(crate) assignment_interval_ms: i64,
-    /// `None` unless the group sets it. The broker's value is in the released `GroupConfig`.
+    /// The group's own `consumer.session.timeout.ms`. If `None`, the broker's value in `GroupConfig` applies.
     pub session_timeout_ms: Option<i32>,
-    /// `None` unless the group sets it.
+    /// The group's own `consumer.heartbeat.interval.ms`. If `None`, the broker's value applies.
     pub heartbeat_interval_ms: Option<i32>,
 }
 
@@ -35,9 +35,9 @@ pub struct ShareValues {
     pub may_renew: bool,
     pub committed_only: bool,
     pub offset_reset: OffsetReset,
-    /// Members of the group.
+    /// The maximum number of members in the group.
     pub size_max: i64,
-    /// Share sessions of all groups on the broker.
+    /// The maximum number of share sessions on the broker, over all groups.
     pub sessions_max: i64,
 }
 
@@ -45,7 +45,7 @@ impl ShareValues {
     pub const SESSIONS_MAX: &str = "group.share.max.share.sessions";
 }
 
-/// `share.auto.offset.reset`
+/// The value of `share.auto.offset.reset`: where a share group starts in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetReset {
     Earliest,
@@ -55,9 +55,9 @@ pub enum OffsetReset {
 
 #[derive(Debug)]
 pub struct DeadLetterValues {
-    /// Empty if the group has no dead letter queue.
+    /// The name of the dead letter topic. Empty if the group has no dead letter queue.
     pub topic: String,
-    /// What the broker requires the topic's name to start with.
+    /// The prefix that the broker requires in the name of a dead letter topic.
     pub prefix: String,
     pub creates_topic: bool,
     pub copies_records: bool,
@@ -71,7 +71,8 @@ impl DeadLetterValues {
 
 #[derive(Debug)]
 pub struct StreamsValues {
-    /// The broker's list of protocols, if streams groups are not in it.
+    /// The value of `group.coordinator.rebalance.protocols` if it omits `streams`. `None` if streams groups are
+    /// enabled.
     pub(crate) disabled_by: Option<String>,
     pub session_timeout_ms: i64,
     pub heartbeat_interval_ms: i32,

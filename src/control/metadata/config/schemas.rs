@@ -1,4 +1,5 @@
-//! The schema registry in the metadata: the settings that brokers register, and the topic configs of validation.
+//! Schema registry settings in the cluster metadata: those that brokers advertise in their registrations, and the topic
+//! configs for schema validation.
 
 use crate::metadata::MetadataImage;
 use crate::types::ConfigResource;
@@ -22,14 +23,14 @@ pub(super) const STRATEGIES: [&str; 3] = [
     "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
 ];
 
-/// Of a topic's keys, or of its values.
+/// The schema validation configs for a topic's keys, or for its values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Validation {
     pub is_on: bool,
     pub strategy: SubjectStrategy,
 }
 
-/// What a subject is named after.
+/// The subject name strategy: whether a schema subject is named after the topic, the record type, or both.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum SubjectStrategy {
     #[default]
@@ -47,7 +48,8 @@ impl std::str::FromStr for SubjectStrategy {
     }
 }
 
-/// One listener turns the registry on for the cluster. Fenced brokers count, so that a failure changes no rule.
+/// Returns true if any broker has a schema registry listener, which turns the registry on for the cluster. Fenced
+/// brokers count, so that a broker failure does not change the result.
 pub fn has_listener(image: &MetadataImage) -> bool {
     image.static_values(REGISTRY_LISTENERS).any(|it| !it.trim().is_empty())
 }
@@ -62,22 +64,25 @@ pub fn is_on(image: &MetadataImage) -> bool {
     image.format_level() >= SCHEMAS_LEVEL && has_listener(image)
 }
 
-/// Whether the registry owns its topic even if another has written to it first.
+/// Whether the built-in schema registry takes over the `_schemas` topic even if another registry has written to it
+/// first.
 pub fn takes_over(image: &MetadataImage) -> bool {
     !image.static_values(REGISTRY_TAKEOVER).any(|it| it.trim().eq_ignore_ascii_case("false"))
 }
 
-/// The configs that a topic has until its restore is complete.
+/// The configs that keep every record of a topic while it is being restored from a backup.
 pub const KEEP_ALL: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
 
-/// The topic then belongs to the restore, and may lack ids.
+/// Returns true if the `_schemas` topic is being restored from a backup. The restore then owns the topic, and schema
+/// ids may be missing.
 pub fn is_being_restored(image: &MetadataImage) -> bool {
     let own = |key: &str| image.topic_configs(SCHEMAS_TOPIC)?.get(key);
     KEEP_ALL.iter().all(|(key, value)| own(key).is_some_and(|it| it == value))
 }
 
-/// That of the broker with the lowest id that sets one, so that it does not depend on the leader.
+/// The default schema compatibility level. It comes from the lowest-numbered broker that sets one, so it does not
+/// depend on which broker leads `_schemas`.
 pub fn default_level(image: &MetadataImage) -> String {
     image.static_values(REGISTRY_LEVEL).next().unwrap_or("BACKWARD").trim().to_ascii_uppercase()
 }
@@ -90,7 +95,7 @@ pub fn validating_topics(image: &MetadataImage) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Why a topic of this cluster cannot have this config.
+/// The reason why no topic of this cluster can have this schema validation config. `None` if the config is allowed.
 pub fn obstacle(image: &MetadataImage, key: &str, value: &str) -> Option<String> {
     let remedy = match VALIDATION_CONFIGS.contains(&key) {
         true if image.format_level() < SCHEMAS_LEVEL => {

@@ -13,7 +13,8 @@ pub struct StaticConfig {
 }
 
 impl StaticConfig {
-    /// From `Config::texts`. In a map that does not list its explicit keys, every key is explicit.
+    /// Builds the static config from the map that `Config::texts` returns. If the map does not list the keys that the
+    /// operator set, all keys count as set.
     pub fn new(texts: &BTreeMap<String, String>) -> Self {
         let mut values = texts.clone();
         let explicit = match values.remove(EXPLICIT) {
@@ -33,12 +34,12 @@ impl StaticConfig {
         }
     }
 
-    /// The value that the operator set, or the node's default.
+    /// The value of `key` that the operator set, or else the node's default.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.values.get(key).map(String::as_str)
     }
 
-    /// The value that the operator set.
+    /// The value of `key`, only if the operator set it explicitly.
     pub fn explicit(&self, key: &str) -> Option<&str> {
         self.get(key).filter(|_| self.explicit.contains(key))
     }

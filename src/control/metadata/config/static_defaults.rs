@@ -19,12 +19,13 @@ const PREFIX: &str = "config:";
 
 pub const MIN_ISR: &str = "min.insync.replicas";
 pub(super) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
-/// Elections depend on these, so they cannot differ between brokers.
+/// The broker settings that leader elections depend on. They cannot differ between brokers.
 pub(crate) const ELECTION_KEYS: [&str; 4] =
     [MIN_ISR, UNCLEAN_ELECTION, RECOVERY_TIMEOUT, AUTO_DEMOTION];
 
 const CLEANUP_POLICY: &str = "log.cleanup.policy";
-/// These delete records, and a leader passes its deletions on. One mistaken file must not empty every replica.
+/// The broker settings that delete records. Followers copy their leader's deletions, so brokers must agree on these
+/// settings: a mistake in one broker's file must not empty every replica.
 pub(super) const RETENTION_KEYS: [&str; 5] = [
     "log.retention.ms",
     "log.retention.bytes",
@@ -105,7 +106,8 @@ impl MetadataImage {
         dynamic.is_some_and(|it| it.contains_key(MIN_ISR)) || self.agreed_default(MIN_ISR).is_some()
     }
 
-    /// The policies that every broker has.
+    /// The default `log.cleanup.policy` that brokers agree on: only the policies that every broker has. `None` if no
+    /// broker sets it.
     fn agreed_cleanup_policy(&self) -> Option<&str> {
         let all_have = |policy: &str| {
             self.brokers.values().all(|node| {
@@ -122,13 +124,14 @@ impl MetadataImage {
         })
     }
 
-    /// Whether the registrations of other brokers give topics the same configs in both images.
+    /// Whether the retention and `min.insync.replicas` defaults that the brokers agree on are the same in both images.
     pub(crate) fn has_same_agreed_defaults(&self, other: &Self) -> bool {
         let mut keys = RETENTION_KEYS.into_iter().chain([MIN_ISR]);
         keys.all(|key| self.agreed_default(key) == other.agreed_default(key))
     }
 
-    /// The keys for which other brokers' files overrule that of this one.
+    /// The election and retention settings for which the static configs of other brokers override the value of broker
+    /// `node_id`.
     #[doc(hidden)]
     pub fn overruled_defaults(&self, node_id: NodeId) -> Vec<&'static str> {
         let Some(broker) = self.broker(node_id) else { return Vec::new() };
@@ -144,7 +147,7 @@ impl MetadataImage {
     }
 }
 
-/// Orders the values of an election or retention setting: a higher one risks fewer records.
+/// Ranks a value of an election or retention setting. The higher the rank, the lower the risk of losing records.
 fn safety(value: &str) -> i64 {
     match value {
         "false" => i64::MAX,

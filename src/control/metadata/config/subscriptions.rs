@@ -10,12 +10,12 @@ use super::{ConfigSource, ConfigSynonym, DescribedConfig};
 use crate::metadata::MetadataImage;
 use crate::types::{ConfigResource, pattern};
 
-/// The push interval of a client that no subscription gives a shorter one.
+/// The interval at which a client pushes metrics, unless a subscription gives it a shorter one.
 pub const PUSH_INTERVAL_MS: i32 = 300_000;
-/// Every broker compiles every pattern.
+/// The size limit in bytes of one compiled `match` pattern. Every broker compiles every pattern.
 const PATTERN_SIZE_MAX: usize = 1 << 20;
 
-/// What a `match` can select by.
+/// The client attributes that the `match` config of a subscription can test.
 pub const SELECTORS: [&str; 6] = [
     "client_instance_id",
     "client_id",
@@ -37,7 +37,7 @@ pub fn subscription_def(key: &str) -> Option<&'static ConfigDef> {
     DEFS.iter().find(|def| def.name == key)
 }
 
-/// The canonical spelling of a value for a subscription.
+/// Validates a config of a client metrics subscription, and returns the value in canonical form.
 pub(crate) fn validate_subscription(key: &str, value: &str) -> Result<String, InvalidConfig> {
     let Some(def) = subscription_def(key) else {
         return Err(InvalidConfig(format!(
@@ -51,7 +51,8 @@ pub(crate) fn validate_subscription(key: &str, value: &str) -> Result<String, In
     Ok(canonical)
 }
 
-/// The pattern for each of [`SELECTORS`].
+/// Compiles a `match` config into one pattern for each of [`SELECTORS`], with `None` for a selector that it does not
+/// use.
 fn patterns(list: &str) -> Result<[Option<Regex>; SELECTORS.len()], InvalidConfig> {
     let mut patterns = [const { None }; SELECTORS.len()];
     for item in list_items(list) {
@@ -81,7 +82,7 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// `None` if this release cannot compile a stored pattern.
+    /// Parses a subscription from its configs. `None` if this release cannot compile a stored pattern.
     pub fn new(configs: &OrdMap<String, String>) -> Option<Self> {
         let text = |key| configs.get(key).map_or("", String::as_str);
         Some(Self {
@@ -91,7 +92,8 @@ impl Subscription {
         })
     }
 
-    /// `client` has a value for each of [`SELECTORS`]. An unknown value matches no pattern.
+    /// Returns true if the subscription matches a client. `client` has the client's value for each of [`SELECTORS`];
+    /// `None` matches no pattern.
     pub fn selects(&self, client: &[Option<String>; SELECTORS.len()]) -> bool {
         self.patterns.iter().zip(client).all(|(pattern, value)| match pattern {
             Some(pattern) => value.as_ref().is_some_and(|value| pattern.is_match(value)),
@@ -101,14 +103,16 @@ impl Subscription {
 }
 
 impl MetadataImage {
-    /// The names and configs of all subscriptions. One exists while it has a config.
+    /// The names and configs of all client metrics subscriptions. A subscription exists as long as it has at least one
+    /// config.
     #[doc(hidden)]
     pub fn subscriptions(&self) -> impl Iterator<Item = (&str, &OrdMap<String, String>)> {
         let from_first = self.configs.range(ConfigResource::subscription("")..);
         from_first.map_while(|(resource, configs)| Some((resource.subscription_name()?, configs)))
     }
 
-    /// A value that is set has the source [`ConfigSource::Topic`].
+    /// Describes the configs of a client metrics subscription. A value that is set is reported with the source
+    /// [`ConfigSource::Topic`].
     pub(super) fn describe_subscription(&self, resource: &ConfigResource) -> Vec<DescribedConfig> {
         let describe = |def: &'static ConfigDef| {
             let own = self.configs.get(resource).and_then(|configs| configs.get(def.name));

@@ -1,6 +1,6 @@
 //! The configs of one topic, as the broker and storage work with them.
 //!
-//! [`TopicConfig`] is released and cannot take a field. A new topic config is a field of [`TopicSettings`].
+//! [`TopicConfig`] is public API and cannot get new fields, so a new topic config becomes a field of [`TopicSettings`].
 
 use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
@@ -15,16 +15,17 @@ use crate::types::{ConfigResource, NodeId};
 
 pub const ACCEPTS_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 
-/// Dereferences to the released configs.
+/// All parsed configs of one topic. Dereferences to `TopicConfig`, the part that is public API.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicSettings {
     config: Arc<TopicConfig>,
     /// Share groups may use the topic as their dead letter queue.
     pub accepts_dead_letters: bool,
-    /// The topic was cut over and can still be rolled back, which must take its tombstones to the source.
+    /// True for a mirror topic that was cut over and can still be rolled back. Compaction must keep the tombstones
+    /// written since, because a rollback copies them to the source.
     pub keeps_own_tombstones: bool,
     pub tier: TopicTiering,
-    /// Of the schema ids of keys and of values.
+    /// The schema validation configs, for keys (index 0) and for values (index 1).
     pub validation: [Validation; 2],
     /// Stored values that this release cannot parse, as `key=value`. The built-in default applies in their place,
     /// because committed metadata must not stop a broker. The broker logs them.
@@ -32,12 +33,12 @@ pub struct TopicSettings {
 }
 
 impl TopicSettings {
-    /// The released part, for public interfaces.
+    /// The configs that are part of the public API.
     pub fn config(&self) -> &Arc<TopicConfig> {
         &self.config
     }
 
-    /// Replaces the released part, and keeps the configs that it cannot express.
+    /// Returns a copy with `config` as its `TopicConfig`, and all other configs unchanged.
     pub fn with_config(&self, config: Arc<TopicConfig>) -> Arc<Self> {
         Arc::new(Self { config, ..self.clone() })
     }
@@ -92,8 +93,8 @@ impl MetadataImage {
         self.brokers.keys().all(|node_id| of_broker(*node_id).unwrap_or(def.default) == value)
     }
 
-    /// Parses the configs of a topic, with the precedence of [`MetadataImage::topic_config`]. Keep the result until a
-    /// delta names the topic.
+    /// Parses the configs of a topic, with the precedence of [`MetadataImage::topic_config`]. The caller can cache the
+    /// result until a metadata delta names the topic.
     #[doc(hidden)]
     pub fn topic_settings(&self, topic: &str, node_id: NodeId) -> Arc<TopicSettings> {
         static BUILT_IN: LazyLock<Arc<TopicSettings>> = LazyLock::new(Arc::default);

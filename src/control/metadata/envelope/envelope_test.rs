@@ -1,4 +1,4 @@
-//! A test table through replay, the image and snapshots.
+//! Tests of enveloped metadata tables, which take a test-only table through replay, the image and snapshots.
 
 use super::testing::{Note, NoteV1, level_record};
 use super::*;

@@ -1,4 +1,4 @@
-//! Tables whose rows are envelopes: the place for new kinds of metadata.
+//! Metadata tables whose rows are stored in versioned envelopes. New kinds of metadata belong here.
 //!
 //! A record that writes a row is a `Config` record of the topic `/table/NUMBER`, a name that no topic can have. Its key
 //! is the row's key and its value the row's envelope, both in Base64. The image keeps them like its other
@@ -26,7 +26,7 @@ use super::{FORMAT_LEVEL_MAX, MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed, malformed};
 use crate::types::ConfigResource;
 
-/// Every version of every table.
+/// The decoders of all enveloped metadata tables, one for each version of each row type.
 const TABLES: Registry<Handler> = Registry::new(&[
     table::<Link>(),
     table::<MirrorTopic>(),
@@ -53,13 +53,13 @@ const TABLES: Registry<Handler> = Registry::new(&[
 
 const PREFIX: &str = "/table/";
 
-/// The value of a row. Its kind's number names the table.
+/// The value type of a metadata table's rows. The number in its schema identifies the table.
 pub trait Row: Message {
-    /// The same in all versions.
+    /// The type of the table's keys. It must be the same in all versions of the row.
     type Key: Serialize + DeserializeOwned;
 
-    /// The change for `kontiki metadata log`, without secrets. `row` is `None` for a removal. Returns `None` for
-    /// bookkeeping.
+    /// Describes a change of this row for `kontiki metadata log`, without secrets. `row` is `None` for a removal.
+    /// Returns `None` for internal bookkeeping that is not shown.
     fn describe(image: &MetadataImage, key: &Self::Key, row: Option<&Self>) -> Option<String>;
 }
 
@@ -93,7 +93,7 @@ fn number_of(resource: &ConfigResource) -> Option<u16> {
     name.strip_prefix(PREFIX)?.parse().ok()
 }
 
-/// The tables among the configs of an image.
+/// The entries of an image's `configs` that hold enveloped metadata tables.
 pub(super) fn tables_in(configs: &Configs) -> impl Iterator<Item = &ConfigResource> {
     let from = configs.range(ConfigResource::Topic(PREFIX.into())..);
     from.map(|(resource, _)| resource).take_while(|it| number_of(it).is_some())
@@ -127,12 +127,13 @@ impl MetadataRecord {
 }
 
 impl RowChange<'_> {
-    /// An unreadable change passes the controller's gate at the newest level. Replay then refuses it with the reason.
+    /// The format level that this row change needs. An unreadable change counts as the newest level; where that passes
+    /// the controller's check, replay refuses the change with the reason.
     pub(super) fn format_level(&self) -> i16 {
         self.look_up().map_or(FORMAT_LEVEL_MAX, |((schema, _), _)| schema.level)
     }
 
-    /// See [`Row::describe`].
+    /// Describes this row change for `kontiki metadata log`; see [`Row::describe`].
     pub fn describe(&self, image: &MetadataImage) -> Option<String> {
         match self.look_up() {
             Ok(((_, handler), row)) => (handler.describe)(image, self.key, row.as_ref()),
@@ -150,7 +151,7 @@ impl RowChange<'_> {
         Ok((TABLES.handler_of(&row)?, Some(row)))
     }
 
-    /// `Err` says why an image at `level` cannot hold the change.
+    /// Checks that the row change can be decoded and is allowed at format level `level`. The error gives the reason.
     fn check(&self, level: i16) -> Result<(), String> {
         let unreadable = |error| format!("cannot read metadata table {}: {error}", self.number);
         let ((schema, handler), row) = self.look_up().map_err(unreadable)?;
@@ -165,7 +166,8 @@ impl RowChange<'_> {
 }
 
 impl MetadataImage {
-    /// `R` must be the newest version of its kind: it converts the rows of earlier ones.
+    /// The metadata table with rows of type `R`. `R` must be the newest version of the row type, because rows of
+    /// earlier versions are converted to it.
     #[doc(hidden)]
     pub fn rows<R: Row>(&self) -> Table<R::Key, R> {
         Table::new(self.configs.get(&resource_of(R::SCHEMA.number)), |text| {
@@ -181,7 +183,7 @@ impl MetadataImage {
         Ok(())
     }
 
-    /// Holds the rows of a snapshot to the rules of replay.
+    /// Validates the table rows of an image that was loaded from a snapshot, with the same checks as replay.
     pub(super) fn check_rows(&self) -> Result<(), String> {
         let level = self.format_level();
         for (resource, rows) in &self.configs {

@@ -1,4 +1,5 @@
-//! What a link has from format level 7 on. It is stored beside the link's row, whose layout is frozen.
+//! The options and state that cluster links have from format level 7 on. They are stored in separate rows, because the
+//! layout of the `Link` row cannot change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -14,7 +15,7 @@ use crate::types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
 pub const ADDITIONS_LEVEL: i16 = 7;
 
-/// The first version of a message or row that links have from [`ADDITIONS_LEVEL`] on.
+/// The schema for version 1 of a cluster link request or row that needs [`ADDITIONS_LEVEL`].
 pub const fn added(name: &'static str, number: u16) -> Schema {
     Schema { name, number, version: 1, level: ADDITIONS_LEVEL }
 }
@@ -25,20 +26,21 @@ pub struct AddedOptions {
     pub syncs_users: bool,
     pub syncs_quotas: bool,
     pub syncs_group_configs: bool,
-    /// A mirror is set aside when the source deletes or re-creates its topic.
+    /// If true, a mirror topic is removed and its logs are set aside when the source deletes or re-creates the topic.
     pub follows_deletions: bool,
-    /// Of new mirrors.
+    /// The replication factor of new mirror topics. If `None`, the cluster's default applies.
     pub replication_factor: Option<i16>,
-    /// Topic configs of new mirrors.
+    /// The default topic configs of new mirror topics.
     pub defaults: BTreeMap<String, String>,
-    /// The topics that were sources before a reversal made this link. They keep their local configs.
+    /// The topics that were source topics before this link was created by reversing another. They keep their local
+    /// configs.
     pub reversed: BTreeSet<String>,
 }
 
 impl AddedOptions {
     pub(super) const DEFAULT_PREFIX: &str = "mirror.default.";
 
-    /// An empty value removes the default.
+    /// Sets the default of the topic config `config` for new mirror topics. An empty value removes the default.
     pub(super) fn set_default(&mut self, config: &str, value: &str) -> Result<(), String> {
         let key = format!("{}{config}", Self::DEFAULT_PREFIX);
         if value.is_empty() {
@@ -54,15 +56,17 @@ impl AddedOptions {
     }
 }
 
-/// Keyed by the link's name.
+/// The options and state that a cluster link has from format level 7 on, stored under the link's name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkAdditions {
     pub options: AddedOptions,
-    /// The topics whose fence at the source this link may have set.
+    /// The topics that this link may have fenced at the source cluster.
     pub fenced: BTreeSet<String>,
-    /// The pending topics whose logs are truncated to the ends of their adoption.
+    /// The existing topics that wait to become mirrors, and whose logs are then truncated to the end offsets in their
+    /// `Start::Adopt`.
     pub truncates: BTreeSet<String>,
-    /// Mirrors that followed a deletion, the newest last. Brokers set their logs aside.
+    /// The mirror topics that were removed because their source topic was deleted, newest last. Brokers set their logs
+    /// aside instead of deleting them.
     pub set_aside: Vec<TopicId>,
 }
 
@@ -79,12 +83,12 @@ impl Row for LinkAdditions {
 }
 
 /// The last truncation of a partition that became a mirror. Its batches from `offset` on with a leader epoch below
-/// `leader_epoch` are void, and each replica saves and removes them before it takes a role.
+/// `leader_epoch` are invalid. Each replica saves a copy of them and removes them before it becomes leader or follower.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Truncation {
     pub offset: Offset,
     pub leader_epoch: LeaderEpoch,
-    /// The local epochs that this and earlier truncations have shortened.
+    /// The ranges of local leader epochs from which this and earlier truncations have removed records, newest first.
     pub shortened: Vec<RangeInclusive<LeaderEpoch>>,
 }
 
@@ -102,7 +106,7 @@ impl Row for Truncation {
 }
 
 impl MetadataImage {
-    /// With all its options.
+    /// Looks up a cluster link by name, including the options that are stored in its `LinkAdditions` row.
     #[doc(hidden)]
     pub fn link(&self, name: &str) -> Option<Link> {
         let (name, additions) = (name.to_owned(), self.rows::<LinkAdditions>());
@@ -111,7 +115,8 @@ impl MetadataImage {
         Some(link)
     }
 
-    /// Format level 6 did not record fences, so those of the topics that it cut over count as the link's.
+    /// The `LinkAdditions` row of a link, or a default for a link without one. Format level 6 did not record fences, so
+    /// the default counts every topic that was cut over as fenced by this link.
     #[doc(hidden)]
     pub fn link_additions(&self, name: &str) -> LinkAdditions {
         self.rows().get(&name.to_owned()).unwrap_or_else(|| {
@@ -120,7 +125,7 @@ impl MetadataImage {
         })
     }
 
-    /// Why a topic's end cannot be cut off, if so.
+    /// The reason why records cannot be truncated from the end of this topic. `None` if truncation is possible.
     #[doc(hidden)]
     pub fn truncation_obstacle(&self, topic_id: TopicId) -> Option<&'static str> {
         let (topic, tiers) =

@@ -1,4 +1,4 @@
-//! The rows of a mirror topic and of its partitions, and the state that follows from them.
+//! The metadata rows of a mirror topic and of its partitions, and the mirror state that is derived from them.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,16 +9,17 @@ use crate::metadata::envelope::Row;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicId, TopicIdPartition};
 
-/// Source epochs that are kept below the high watermark, for a leader that was elected with a shorter log.
+/// How many source leader epochs are kept below the high watermark, in case a leader with a shorter log is elected.
 const EPOCHS_KEPT: usize = 16;
 
-/// What the operator wants of a mirror topic. A topic that stops follows again only after a resync.
+/// The state that the operator has requested for a mirror topic. A stopped topic follows its source again only after a
+/// resync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Intent {
     Follow,
     Pause,
     Stop,
-    /// Stopped and read-only, because its clients return to the source.
+    /// The topic is stopped and read-only, because its clients are moving back to the source cluster.
     RollBack,
 }
 
@@ -28,29 +29,33 @@ impl Intent {
     }
 }
 
-/// Keyed by the local topic id.
+/// The metadata row of a mirror topic, keyed by the local topic id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirrorTopic {
-    /// `None` once the link is deleted.
+    /// The name of the topic's cluster link. `None` once the link is deleted.
     pub link: Option<String>,
-    /// Zero if the source has no topic ids.
+    /// The topic's id in the source cluster. Zero if the source has no topic ids.
     pub(crate) source_topic_id: TopicId,
     pub intent: Intent,
-    /// A copy of the link's option.
+    /// True if the topic follows the source's log start offset and runs no retention. A copy of
+    /// `LinkOptions::follows_start`.
     pub follows_start: bool,
-    /// It was a local topic first, so groups can have outdated offsets up to [`Mirror::began_at`].
+    /// True if the topic existed locally before it became a mirror, so groups may have outdated offsets up to
+    /// [`Mirror::began_at`].
     pub is_adopted: bool,
-    /// Earlier topics of this name, whose logs brokers set aside instead of deleting them.
+    /// The ids of earlier topics of this name that this one has replaced. Brokers set their logs aside instead of
+    /// deleting them.
     pub replaces: Vec<TopicId>,
 }
 
 impl MirrorTopic {
-    /// Whether the source's topic with this id can be the mirrored one. A source without ids reports zero.
+    /// Whether the source topic with this id can be the one that is mirrored. A source without topic ids reports zero,
+    /// which matches any id.
     pub fn has_source(&self, topic_id: TopicId) -> bool {
         self.source_topic_id == topic_id || self.source_topic_id.is_zero() || topic_id.is_zero()
     }
 
-    /// The values that its logs have in place of the topic's configs.
+    /// The config values that override the topic's own configs in the current mirror state.
     pub(crate) fn overruled_configs(&self) -> &'static [(&'static str, &'static str)] {
         const UNCHANGING: [(&str, &str); 3] =
             [("retention.ms", "-1"), ("retention.bytes", "-1"), ("cleanup.policy", "delete")];
@@ -63,43 +68,46 @@ impl MirrorTopic {
     }
 }
 
-/// Keyed by the local partition.
+/// The metadata row of a mirror partition, keyed by the local partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mirror {
-    /// Counts changes, so that a late request cannot undo a newer one.
+    /// Incremented with each change of the row, so that a delayed request cannot undo a newer one.
     pub version: u32,
-    /// Lower leader epochs are the source's.
+    /// The partition's first local leader epoch as a mirror. Lower epochs are taken to be the source cluster's.
     pub first_epoch: LeaderEpoch,
-    /// Where the log ended before the link wrote to it.
+    /// The log end offset before the link first wrote to the partition.
     pub began_at: Offset,
-    /// Covers every batch that the link has appended.
+    /// The source's leader epochs for all batches that the link has appended.
     pub source_epochs: SourceEpochs,
-    /// No tombstone or marker that this mirror needs can have expired before this time plus `delete.retention.ms`.
+    /// A time at which the mirror was up to date. The source cannot have removed a tombstone or transaction marker that
+    /// the mirror still needs before this time plus `delete.retention.ms`.
     pub current_ms: TimestampMs,
-    /// Offsets that the source deleted before they were copied.
+    /// The number of offsets that the source deleted before they were copied.
     pub skipped: i64,
-    /// Batches that were converted from message formats 0 and 1. It trails the log by seconds.
+    /// The number of batches that were converted from message formats 0 and 1. The count lags the log by a few seconds.
     pub converted: u64,
-    /// Why copying has stopped.
+    /// The error that has stopped copying, if any.
     pub failure: Option<String>,
     pub cut_over: Option<CutOver>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CutOver {
-    /// The end of the mirrored records.
+    /// The offset at which the mirrored records end.
     pub offset: Offset,
-    /// The transactions that were open there, by producer and first offset.
+    /// The transactions that were open at the cut-over offset and are aborted, as producer id and first offset.
     pub aborted: Vec<(ProducerId, Offset)>,
-    /// The end of their abort markers, once those are committed. Clients write from there on.
+    /// The first offset for local clients' writes, just after the abort markers of the cut-over. `None` until those
+    /// markers are committed.
     pub own_from: Option<Offset>,
-    /// Of the leader that recorded `offset`. Every batch from there on has at least this epoch.
+    /// The epoch of the leader that recorded `offset`. Every batch from `offset` on has at least this epoch.
     pub leader_epoch: LeaderEpoch,
 }
 
 impl CutOver {
-    /// Whether it applies to a log that ends at `end`, with a batch of `last_epoch`. A cut-over writes no batch, so a
-    /// later election can bring back an earlier leader's longer log. An unclean one can bring a shorter log.
+    /// Whether this cut-over is valid for a log that ends at `end` with a batch of `last_epoch`. It may not be: a
+    /// cut-over writes no batch, so a later election can bring back an earlier leader's longer log, and an unclean
+    /// election a shorter one.
     pub fn fits(&self, end: Offset, last_epoch: Option<LeaderEpoch>) -> bool {
         end == self.offset
             || (end > self.offset && last_epoch.is_none_or(|epoch| epoch >= self.leader_epoch))
@@ -161,7 +169,7 @@ impl Mirror {
         }
     }
 
-    /// A copy with the next version.
+    /// Returns a copy of this row with `version` incremented.
     pub fn next(&self) -> Self {
         Self { version: self.version.wrapping_add(1), ..self.clone() }
     }
@@ -184,10 +192,12 @@ impl Mirror {
     }
 }
 
-/// The source's leader epochs, in the order in which they were noted. `NONE` marks offsets without one.
+/// The source cluster's leader epochs of a mirror partition, in the order in which they were recorded. `NONE` marks
+/// offsets without an epoch.
 ///
-/// Each has the first offset that was copied under it, and the local epoch of the leader that noted it. An earlier
-/// leader can return with uncommitted batches, so a later one's notes must not replace its own.
+/// Each entry has the source epoch, the first offset copied under it, and the local epoch of the leader that recorded
+/// it. An earlier leader can return with uncommitted batches, so a later leader's entries must not replace the earlier
+/// leader's.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceEpochs(Vec<(LeaderEpoch, Offset, LeaderEpoch)>);
 
@@ -200,7 +210,7 @@ impl SourceEpochs {
         self.0.len()
     }
 
-    /// Of the batch that ends at `offset`, and was appended here under the epoch `local`.
+    /// The source leader epoch of the batch that ends at `offset` and was appended locally in leader epoch `local`.
     pub fn at(&self, offset: Offset, local: LeaderEpoch) -> Option<LeaderEpoch> {
         let found = self.0.iter().rfind(|(_, first, by)| *first <= offset && *by <= local);
         found.map(|(epoch, ..)| *epoch)

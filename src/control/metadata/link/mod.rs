@@ -1,4 +1,4 @@
-//! Cluster links and their mirror topics, as rows of private tables.
+//! Cluster links and their mirror topics, stored as rows of internal metadata tables.
 //!
 //! An operator changes a [`Link`] and the [`Intent`] of a [`MirrorTopic`]. Only the leader of a partition changes its
 //! [`Mirror`]. The rows of a topic outlive its link, because the cut-over offset stays in force.
@@ -24,10 +24,10 @@ use super::security::{AclBinding, SecretBytes};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::{HostPort, NodeId, Offset, TimestampMs, TopicId};
 
-/// The format level of links.
+/// The format level that introduced cluster links.
 pub const LINK_LEVEL: i16 = 6;
 
-/// The first version of a message or row of links.
+/// The schema for version 1 of a cluster link request or row.
 pub const fn schema(name: &'static str, number: u16) -> Schema {
     Schema { name, number, version: 1, level: LINK_LEVEL }
 }
@@ -51,27 +51,29 @@ impl SourceAccess {
     }
 }
 
-/// Keyed by its name.
+/// A cluster link, which mirrors topics from a source cluster. Its row is keyed by the link's name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
     pub access: SourceAccess,
-    /// Not every Kafka has a UUID here.
+    /// The id of the source cluster. It is a string, because not every Kafka cluster id is a UUID.
     pub source_cluster_id: String,
     pub options: LinkOptions,
     pub is_paused: bool,
-    /// All its topics were cut over, so it creates and synchronises nothing.
+    /// True once all topics of the link were cut over. The link then creates and synchronises nothing.
     pub is_cut_over: bool,
-    /// Topics that an operator asked for and that are no mirrors yet.
+    /// The topics that an operator has asked to mirror and that are not mirrors yet, each with how it is to start.
     pub pending: BTreeMap<String, Start>,
-    /// Topics that were cut over. If one is deleted here, it does not come back as a mirror.
+    /// The topics that were cut over. If such a topic is deleted locally, the link does not create it again as a
+    /// mirror.
     pub released: BTreeSet<String>,
 }
 
-/// How a mirror topic begins.
+/// How a topic becomes a mirror: it is created, an existing topic is adopted, or an existing topic is replaced.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Start {
     New,
-    /// A local topic becomes the mirror. Its partitions must end at `ends`, as the source's did at `since_ms`.
+    /// An existing local topic becomes the mirror. Its partitions must end at `ends`, where the source's partitions
+    /// ended at time `since_ms`.
     Adopt {
         topic_id: TopicId,
         ends: Vec<Offset>,
@@ -92,7 +94,8 @@ impl Link {
         self.pending.contains_key(topic) || (is_open && is_automatic && options.has_topic(topic))
     }
 
-    /// Whether the configs that the link sets on a mirror topic are `wanted`.
+    /// Returns true if the mirror topic's configs equal `wanted`, ignoring those that are set locally and not by the
+    /// link.
     pub fn has_configs(
         &self,
         image: &MetadataImage,
@@ -147,7 +150,8 @@ impl MetadataImage {
         self.rows::<MirrorTopic>().get(self.topic_ids.get(topic)?)
     }
 
-    /// The row of a topic that its link still writes.
+    /// The mirror metadata of `topic`, if it still follows its source or is paused. `None` after a cut-over, and for an
+    /// ordinary topic.
     #[doc(hidden)]
     pub fn following_mirror(&self, topic: &str) -> Option<MirrorTopic> {
         self.mirror_topic(topic).filter(|row| row.intent.follows())

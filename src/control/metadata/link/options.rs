@@ -25,14 +25,15 @@ const SYNCS_GROUP_CONFIGS: &str = "group.config.sync.enable";
 const FOLLOWS_DELETIONS: &str = "mirror.follow.deletions";
 const FACTOR: &str = "mirror.replication.factor";
 
-/// Of the topics that MSK, Confluent and Redpanda write themselves.
+/// The name prefixes of the internal topics of MSK, Confluent and Redpanda.
 const VENDOR_PREFIXES: [&str; 3] = ["__", "_confluent", "_redpanda"];
 
 const INTERVALS_MS: std::ops::RangeInclusive<u32> = 100..=3_600_000;
 const PATTERNS_MAX: usize = 10_000;
 const PATTERN_SIZE_MAX: usize = 1000;
 
-/// A pattern is a name, or a prefix followed by `*`. An empty list of wanted names selects all.
+/// The options of a cluster link. Topics and groups are selected by patterns: a name, or a prefix followed by `*`. If
+/// `topics` or `groups` is empty, all are selected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkOptions {
     pub topics: Vec<String>,
@@ -41,16 +42,18 @@ pub struct LinkOptions {
     pub creates_topics: bool,
     pub syncs_offsets: bool,
     pub syncs_acls: bool,
-    /// A local ACL that the source has too counts as copied, so it goes when the source removes it.
+    /// If true, a local ACL that also exists at the source counts as copied, so the link removes it when the source
+    /// does.
     pub adopts_acls: bool,
     pub offset_interval_ms: u32,
     pub acl_interval_ms: u32,
     pub config_interval_ms: u32,
-    /// Mirrors follow the source's log start, and run no retention.
+    /// If true, mirror topics follow the source's log start offset and apply no retention of their own.
     pub follows_start: bool,
-    /// Of all brokers together.
+    /// The link's bandwidth limit for all brokers together. `None` if unlimited.
     pub bytes_per_second: Option<u64>,
-    /// Stored and sent beside this frozen layout.
+    /// The options added at format level 7. They are stored and sent separately, because the serialised layout of this
+    /// struct cannot change.
     #[serde(skip)]
     pub added: AddedOptions,
 }
@@ -98,7 +101,7 @@ impl LinkOptions {
         pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
     }
 
-    /// No patterns select all.
+    /// Returns true if `name` matches one of `patterns`, or if `patterns` is empty.
     pub fn selects(patterns: &[String], name: &str) -> bool {
         patterns.is_empty() || patterns.iter().any(|it| Self::matches(it, name))
     }
@@ -107,14 +110,16 @@ impl LinkOptions {
         Self::KEYS.contains(&key) || key.starts_with(AddedOptions::DEFAULT_PREFIX)
     }
 
-    /// By the patterns alone.
+    /// Returns true if the link's patterns select the topic and it is not one of Kafka's internal topics. Unlike
+    /// `has_topic`, it does not exclude vendors' internal topics.
     pub fn matches_topic(&self, name: &str) -> bool {
         Self::selects(&self.topics, name)
             && !self.excluded_topics.iter().any(|it| Self::matches(it, name))
             && InternalTopic::of_name(name).is_none()
     }
 
-    /// A vendor's topic needs a pattern with the vendor's prefix.
+    /// Returns true if the link selects the topic. A vendor's internal topic is selected only by a pattern that itself
+    /// starts with a vendor prefix.
     pub fn has_topic(&self, name: &str) -> bool {
         let is_of_vendor = |name: &str| VENDOR_PREFIXES.iter().any(|it| name.starts_with(it));
         let is_named = || self.topics.iter().any(|it| is_of_vendor(it) && Self::matches(it, name));
@@ -226,7 +231,7 @@ impl LinkOptions {
         self.settings().iter().try_for_each(|(key, value)| Self::default().set(key, value))
     }
 
-    /// Ends a sentence about a pattern that looks like a list or a regular expression.
+    /// A hint to append to an error message if `pattern` looks like a list or a regular expression. Otherwise empty.
     pub fn hint(pattern: &str) -> &'static str {
         let prefix = pattern.strip_suffix('*').unwrap_or(pattern);
         if pattern.contains([',', ';', ' ']) {
@@ -238,7 +243,8 @@ impl LinkOptions {
         }
     }
 
-    /// Whether the operator sets a topic config of a mirror. The link sets all others.
+    /// Returns true if the topic config `key` of a mirror is set locally by the operator. The link copies all other
+    /// configs from the source.
     pub fn is_local_config(key: &str, follows_start: bool) -> bool {
         const LOCAL: [&str; 5] = [
             "min.insync.replicas",

@@ -18,7 +18,8 @@ use crate::types::ConfigResource;
 
 const EVERY_USER: &str = "User:*";
 
-/// The topics that clients use here since their cut-over, and the principals that have a right on them.
+/// The topics of a link that were cut over and that clients use in this cluster, and the principals that an ACL allows
+/// to access them.
 #[derive(Debug, Default)]
 pub struct Moved {
     topics: BTreeSet<String>,
@@ -53,7 +54,8 @@ impl Moved {
             && self.topics.range(from..).next().is_some_and(|it| acl.applies_to(it))
     }
 
-    /// Whether the ACL now belongs to this cluster: it covers such a topic, or a group or transactional id of such a principal.
+    /// Whether a cut-over has made the ACL this cluster's own, so that the link leaves it alone: it covers a cut-over
+    /// topic, or it gives access to another resource to a principal of such a topic.
     pub fn owns(&self, acl: &AclBinding) -> bool {
         match acl.resource_type {
             ResourceType::Topic => self.is_covered_by(acl),
@@ -62,14 +64,16 @@ impl Moved {
         }
     }
 
-    /// A principal can have further applications, so it still gets new rights on groups and transactional ids.
+    /// Whether the link may copy this ACL. It may not copy one that a cut-over has made this cluster's own, except for
+    /// a new ALLOW on a resource other than a topic: the principal may have other applications that have not moved yet.
     pub fn admits(&self, acl: &AclBinding, was_copied: bool) -> bool {
         let is_new_right = !was_copied && acl.permission == AclPermission::Allow;
         !self.owns(acl) || (is_new_right && acl.resource_type != ResourceType::Topic)
     }
 }
 
-/// Something that clients need besides topics, offsets and ACLs.
+/// A SCRAM user, a client quota or the configs of a group, which a cluster link copies in addition to topics, offsets
+/// and ACLs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Setting {
     User(String),
@@ -97,8 +101,8 @@ impl Setting {
         }
     }
 
-    /// Whether the value here is the one that `link` wrote last. A missing one is the link's too, unless it was removed
-    /// here while clients have `moved`.
+    /// Whether `link` may change this setting: its local value is the one that the link wrote last. A missing value
+    /// qualifies too, unless it was removed locally and some topics have been cut over (`moved` is not empty).
     pub fn is_owned_by(&self, link: &str, image: &MetadataImage, moved: &Moved) -> bool {
         let present = self.value_in(image).as_ref().map(LinkedSetting::of);
         (present.is_none() && moved.is_empty())

@@ -1,4 +1,4 @@
-//! The link tables of an image, decoded once.
+//! A decoded cache of the cluster link tables of a metadata image.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::metadata::envelope::Row;
 use crate::types::gather::Gather;
 use crate::types::{TopicId, TopicIdPartition};
 
-/// Cheap to clone.
+/// The decoded cluster links, mirror topics and mirror partitions of a metadata image. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Mirrors {
     pub links: OrdMap<String, Arc<Link>>,
@@ -26,7 +26,8 @@ impl Mirrors {
         self.links.is_empty() && self.topics.is_empty()
     }
 
-    /// Moves from the tables of `old` to those of `new`. Returns the partitions whose row or topic row changed.
+    /// Updates the cache from image `old` to image `new`. Returns the mirror partitions whose own row or whose topic's
+    /// row changed.
     pub fn follow(
         &mut self,
         old: &MetadataImage,
@@ -73,7 +74,7 @@ impl Mirrors {
         Some(self.partitions.get(&id)?.state(topic.intent, link.is_some_and(|it| it.is_paused)))
     }
 
-    /// The deleted topics whose logs must be kept.
+    /// The ids of replaced or deleted mirror topics, whose logs brokers must set aside instead of deleting them.
     pub fn replaced(&self) -> BTreeSet<TopicId> {
         let deleted = self.additions.values().flat_map(|it| &it.set_aside);
         self.topics.values().flat_map(|topic| &topic.replaces).chain(deleted).copied().gather()

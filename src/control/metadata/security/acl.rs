@@ -5,7 +5,8 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// An enum with Kafka's numbers and names. Stored by position, so variants are only appended.
+/// Defines an enum with Kafka's protocol codes and names. Values are stored by position, so new variants must be
+/// appended.
 macro_rules! kafka_enum {
     ($(#[$doc:meta])* $type:ident { $($variant:ident = $code:literal $name:literal,)* }) => {
         $(#[$doc])*
@@ -24,12 +25,12 @@ macro_rules! kafka_enum {
                 Self::VARIANTS.iter().copied().find(|it| it.code() == code)
             }
 
-            /// As Kafka's tools print it.
+            /// The name of the variant as Kafka's tools print it.
             pub fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name,)* }
             }
 
-            /// Ignores case, hyphens and underscores.
+            /// Finds the variant with this name, ignoring case, hyphens and underscores.
             pub fn from_name(name: &str) -> Option<Self> {
                 let name = name.replace(['-', '_'], "");
                 let is_named = |it: &Self| it.name().replace('_', "").eq_ignore_ascii_case(&name);
@@ -143,7 +144,6 @@ pub struct AclFilter {
 }
 
 impl AclFilter {
-    /// Matches every binding.
     pub const ANY: Self = Self {
         resource_type: None,
         resource_name: None,
@@ -174,7 +174,7 @@ impl AclFilter {
         }
     }
 
-    /// The only binding that can match, if every field is given.
+    /// The only binding that this filter can match. `None` unless the filter specifies every field exactly.
     #[doc(hidden)]
     pub fn exact(&self) -> Option<AclBinding> {
         Some(AclBinding {

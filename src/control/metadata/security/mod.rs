@@ -20,7 +20,7 @@ pub use scram::{ScramCredential, ScramMechanism, ScramUser};
 pub use secret::SecretBytes;
 pub use token::DelegationToken;
 
-/// The format level that introduced this metadata.
+/// The format level that introduced ACLs, SCRAM credentials, quotas and delegation tokens.
 pub const SECURITY_LEVEL: i16 = 3;
 
 /// A change of the security metadata.
@@ -28,13 +28,13 @@ pub const SECURITY_LEVEL: i16 = 3;
 pub enum SecurityRecord {
     Acl(AclBinding),
     RemoveAcl(AclBinding),
-    /// `None` removes the credential.
+    /// Sets a user's SCRAM credential for one mechanism, or removes it if `credential` is `None`.
     Scram {
         user: String,
         mechanism: ScramMechanism,
         credential: Option<ScramCredential>,
     },
-    /// All quotas of an entity. Without values, the entity is removed.
+    /// Replaces all quotas of an entity. If `values` is empty, the entity is removed.
     Quota {
         entity: QuotaEntity,
         values: QuotaValues,
@@ -44,7 +44,8 @@ pub enum SecurityRecord {
     RemoveToken {
         token_id: String,
     },
-    /// The initial users of a node's settings included this user, and must not set its credentials again.
+    /// Records that this generation of an initial user from a node's settings has been applied, so that it never sets
+    /// the user's credentials again.
     Seeded {
         user: String,
         generation: u32,

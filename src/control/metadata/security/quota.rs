@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::types::quota_value::QuotaValue;
 
-/// One component of an entity.
+/// The user, client id or IP address part of a quota entity: a specific name, or the default.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum QuotaName {
     /// Applies to each user, client id or address that has no quota of its own.
@@ -15,7 +15,7 @@ pub enum QuotaName {
 }
 
 impl QuotaName {
-    /// `None` for the default, as in Kafka's protocol.
+    /// The name, or `None` for the default entity, as in Kafka's protocol.
     pub fn name(&self) -> Option<&str> {
         match self {
             Self::Default => None,
@@ -24,17 +24,17 @@ impl QuotaName {
     }
 }
 
-/// A user, a client id, both, or an IP address alone.
+/// The entity that a client quota applies to: a user, a client id, both, or an IP address alone.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct QuotaEntity {
-    /// Without `User:`.
+    /// The user name, without the `User:` prefix.
     pub user: Option<QuotaName>,
     pub client_id: Option<QuotaName>,
     pub ip: Option<QuotaName>,
 }
 
 impl QuotaEntity {
-    /// From Kafka's pairs of entity type and name. The error describes an unknown or repeated type.
+    /// Builds an entity from Kafka's pairs of entity type and name. Fails if a type is unknown or repeated.
     pub fn from_parts<'a>(
         parts: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,
     ) -> Result<Self, String> {
@@ -68,7 +68,7 @@ pub enum QuotaKey {
     ConsumerByteRate,
     RequestPercentage,
     ControllerMutationRate,
-    /// The only key of an IP address.
+    /// The only quota that applies to an IP address.
     ConnectionCreationRate,
 }
 
@@ -81,7 +81,7 @@ impl QuotaKey {
         Self::ConnectionCreationRate,
     ];
 
-    /// Kafka's name.
+    /// The name of this quota key in Kafka, such as `producer_byte_rate`.
     pub fn name(self) -> &'static str {
         match self {
             Self::ProducerByteRate => "producer_byte_rate",

@@ -48,13 +48,13 @@ impl ScramMechanism {
         }
     }
 
-    /// The size of a salted password and of both keys.
+    /// The size in bytes of the salted password, the stored key and the server key.
     #[doc(hidden)]
     pub fn key_size(self) -> usize {
         self.hmac().digest_algorithm().output_len()
     }
 
-    /// The RFC's `SaltedPassword`. Takes milliseconds, so it must not run on the control or data threads.
+    /// Computes `SaltedPassword` of RFC 5802. It takes milliseconds, so it must not run on the control or data threads.
     #[doc(hidden)]
     pub fn salt_password(self, password: &[u8], salt: &[u8], iterations: u32) -> SecretBytes {
         let algorithm = match self {
@@ -117,7 +117,7 @@ impl ScramCredential {
     }
 }
 
-/// A user as listings show it.
+/// A SCRAM user as it appears in listings, without salts or keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScramUser {
     pub name: String,

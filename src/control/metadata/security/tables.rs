@@ -20,19 +20,19 @@ impl MetadataImage {
         self.table(Name::Quotas)
     }
 
-    /// By user name. Each user has at least one credential.
+    /// The SCRAM credentials, by user name. Each user has at least one credential.
     #[doc(hidden)]
     pub fn scram_users(&self) -> Table<String, BTreeMap<ScramMechanism, ScramCredential>> {
         self.table(Name::Users)
     }
 
-    /// By token id, including expired tokens that are not removed yet.
+    /// The delegation tokens by token id, including expired tokens that have not been removed yet.
     #[doc(hidden)]
     pub fn delegation_tokens(&self) -> Table<String, DelegationToken> {
         self.table(Name::Tokens)
     }
 
-    /// The stored tokens that this principal requested. Decodes none of them.
+    /// The number of stored delegation tokens that `requester` has created. It reads a counter and decodes no token.
     pub(crate) fn token_count(&self, requester: &str) -> u32 {
         self.table(Name::TokenCounts).get(&requester.to_owned()).unwrap_or(0)
     }
@@ -56,7 +56,7 @@ impl MetadataImage {
         self.delegation_tokens().get(&token_id.to_owned())
     }
 
-    /// A copy without ACLs, credentials, quotas, tokens and the other tables.
+    /// A copy of the image without ACLs, credentials, quotas, tokens and the other internal tables.
     #[doc(hidden)]
     pub fn without_security(&self) -> Self {
         Self { configs: without_tables(&self.configs), ..self.clone() }

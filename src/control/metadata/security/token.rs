@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::TimestampMs;
 
-/// Principals have the form `User:name`.
+/// A delegation token. Its principals have the form `User:name`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DelegationToken {
     pub token_id: String,

@@ -1,5 +1,5 @@
-//! Which topics are compacted, or once were. Their replicas may have removed different tombstones, so the bucket must
-//! not get parts of two copies.
+//! Tracks which topics are compacted, or once were. The replicas of such a topic may have removed different tombstones,
+//! so tiered storage must not mix uploads from two replicas.
 
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +34,7 @@ fn compacts(policy: &str) -> bool {
 }
 
 impl MetadataImage {
-    /// Whether any broker compacts the topics that set no policy.
+    /// Returns true if any broker compacts the topics that do not set `cleanup.policy`.
     pub(crate) fn compacts_by_default(&self) -> bool {
         let dynamic = |of| self.configs.get(&of)?.get(DEFAULT_POLICY).map(String::as_str);
         let shared = dynamic(ConfigResource::Cluster).or(self.agreed_default(DEFAULT_POLICY));
@@ -42,7 +42,7 @@ impl MetadataImage {
         brokers.any(|node| dynamic(ConfigResource::Broker(*node)).or(shared).is_some_and(compacts))
     }
 
-    /// `None` if the topic sets no policy.
+    /// Whether the topic's own `cleanup.policy` includes `compact`. `None` if the topic does not set that config.
     pub(crate) fn sets_compaction(&self, topic: &str) -> Option<bool> {
         self.topic_configs(topic)?.get(POLICY).map(|it| compacts(it))
     }

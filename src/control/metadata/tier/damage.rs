@@ -1,4 +1,5 @@
-//! The objects of a partition that its leader has found missing or corrupt. Followers and later leaders act on them.
+//! The objects of a tiered partition that its leader has found missing or corrupt. Followers and later leaders read
+//! this list.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +11,12 @@ use crate::metadata::envelope::Row;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::TopicIdPartition;
 
-/// Each with its error. A partition without damage has no row.
+/// The damaged objects of one tiered partition, each with its error message. A partition without damage has no row.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DamagedObjects(pub BTreeMap<ObjectId, String>);
 
 impl DamagedObjects {
-    /// In one row, beside an entry that stands for the rest.
+    /// The maximum number of damaged objects listed for a partition. One more entry may stand for all the others.
     pub const COUNT_MAX: usize = 8;
 }
 

@@ -1,4 +1,5 @@
-//! Which brokers can use the bucket, and which of them does the cluster's work in it.
+//! Which brokers can use the tiered storage bucket, and which broker runs cluster-wide tasks in it: purges and
+//! scheduled backups.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,8 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::types::gather::Gather;
 use crate::types::{ClusterId, NodeId};
 
-/// Marks a broker that failed to use the bucket while another used it. It outlasts a restart.
+/// Marks a broker that failed to access the bucket while another broker could. The mark survives a restart of the
+/// broker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketFault;
 
@@ -30,7 +32,8 @@ impl Row for BucketFault {
     }
 }
 
-/// The last scheduled backup that this metadata has seen. A later generation in the bucket proves a rollback.
+/// The last scheduled backup recorded in the metadata. A later generation in the bucket proves that the metadata was
+/// rolled back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastBackup {
     pub generation: u32,
@@ -61,7 +64,8 @@ impl MetadataImage {
         self.fittest_with(TAKES_BACKUPS)
     }
 
-    /// The brokers that lead a tiered partition only if no other can.
+    /// The brokers that cannot use the bucket, and so lead a tiered partition only if no other replica can. Empty if
+    /// automatic demotion is off.
     pub(crate) fn unfit_for_tiers(&self) -> BTreeSet<NodeId> {
         self.rows::<BucketFault>().keys().filter(|_| self.demotes()).gather()
     }

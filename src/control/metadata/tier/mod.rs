@@ -1,7 +1,8 @@
-//! Tiered storage, as rows of private tables (`docs/decisions/0034-tiered-storage.md`).
+//! The metadata of tiered storage, stored as rows of internal tables (`docs/decisions/0034-tiered-storage.md`).
 //!
-//! The bucket holds immutable objects and lists of them. A partition's [`Tier`] names its current list, and has its log
-//! start offset. Only the partition's leader changes it, except that turning tiering off empties it.
+//! The bucket holds immutable data objects and lists of them. A partition's [`Tier`] row names its current root list
+//! and holds its log start offset. Only the partition's leader changes the row, except that turning tiering off empties
+//! it.
 
 mod compacted;
 mod damage;
@@ -26,86 +27,93 @@ use crate::types::{ClusterId, LeaderEpoch, Offset, TimestampMs, TopicId, TopicId
 
 /// The format level of tiered storage.
 pub(crate) const TIER_LEVEL: i16 = 6;
-/// In the feature map of a broker that has a bucket. It is never finalised as a feature.
+/// The entry in a registration's feature map which says that the broker has a bucket. It is never finalised as a
+/// feature.
 const HAS_BUCKET: &str = "remote.storage";
-/// Likewise, of a broker that has `remote.backup.interval.ms`.
+/// The entry in a registration's feature map which says that the broker has `remote.backup.interval.ms` set.
 const TAKES_BACKUPS: &str = "remote.backup";
-/// Of every batch that a restore has left in its object. It is a new partition's first epoch.
+/// The leader epoch of every batch that a restored partition reads in place from a backup's objects. It equals a new
+/// partition's first epoch.
 pub const RESTORED_EPOCH: LeaderEpoch = LeaderEpoch(0);
 
-/// The first version of a message or row of tiered storage.
+/// The schema for version 1 of a tiered storage request or row.
 pub const fn schema(name: &'static str, number: u16) -> Schema {
     Schema { name, number, version: 1, level: TIER_LEVEL }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Kind {
-    /// Batches, followed by their index.
+    /// An object that holds record batches, followed by their index.
     Data,
-    /// A list of data objects.
+    /// An object that lists data objects.
     Page,
-    /// A list of pages and data objects.
+    /// A partition's top-level list object, which lists pages and data objects.
     Root,
 }
 
-/// With a partition number, it gives the name of an object.
+/// Identifies an object in tiered storage. Together with a partition number, it determines the object's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ObjectId {
-    /// Of the commit that it was written for. No later commit refers to it unless that one did.
+    /// The generation of the commit that the object was written for. If that commit does not refer to the object, no
+    /// later one does.
     pub generation: u64,
     pub random: u64,
     pub kind: Kind,
-    /// In a clone, that of the original.
+    /// The cluster that wrote the object. In a cloned cluster, this can be the id of the original.
     pub cluster_id: ClusterId,
     pub topic_id: TopicId,
-    /// A restored partition refers to it, and reads its batches as a restore would have imported them.
+    /// True if a restored partition refers to the object in place. Its batches are then read as if the restore had
+    /// imported them.
     pub is_restored: bool,
 }
 
-/// An object, with a summary of the records that it holds or lists.
+/// A reference to an object in tiered storage, with a summary of the records that the object holds or lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
     pub id: ObjectId,
     pub base: Offset,
-    /// The end of its last batch.
+    /// The offset after the last batch.
     pub end: Offset,
-    /// Of the first and the last batch. NONE if unknown.
+    /// The leader epochs of the first and the last batch. `NONE` if unknown.
     pub epochs: [LeaderEpoch; 2],
-    /// Bytes of batches.
+    /// The total size of the record batches, in bytes.
     pub size: u64,
-    /// Data objects.
+    /// The number of data objects that this part covers.
     pub count: u64,
-    /// -1 without a record that has a timestamp.
+    /// The largest record timestamp, or -1 if no record has a timestamp.
     pub max_timestamp_ms: TimestampMs,
-    /// What retention goes by: the largest timestamp, or else the time of the upload.
+    /// The time from which retention measures age: the largest record timestamp, or the upload time if there is none.
     pub age_base_ms: TimestampMs,
-    /// The size and CRC-32C of a whole list, or of the index at the end of a data object.
+    /// The size in bytes of a whole list object, or of the index at the end of a data object. `index_crc` is the
+    /// CRC-32C of these bytes.
     pub index_size: u32,
     pub index_crc: u32,
 }
 
 impl Part {
-    /// As a restored partition refers to it.
+    /// This part as a restored partition refers to it: marked as restored, and with `RESTORED_EPOCH` as its leader
+    /// epochs.
     pub fn restored(self) -> Self {
         Self { id: ObjectId { is_restored: true, ..self.id }, epochs: [RESTORED_EPOCH; 2], ..self }
     }
 }
 
-/// Keyed by the partition. A missing row means the default.
+/// The tiered storage state of one partition. A partition without a row has the default state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tier {
-    /// Rises with each commit, but not with the log start offset.
+    /// Increases with each commit of the partition's object list. Raising the log start offset does not change it.
     pub generation: u64,
-    /// Records below are deleted.
+    /// The partition's log start offset. Records below it are deleted.
     pub start: Offset,
-    /// Of the record at `start`. NONE if unknown.
+    /// The leader epoch of the record at `start`. `NONE` if unknown.
     pub start_epoch: LeaderEpoch,
-    /// Below, the bucket's copy may be compacted differently from a local one, and is the one that is read.
+    /// Below this offset, the bucket's copy may be compacted differently from a local log, so reads are served from the
+    /// bucket.
     pub cleaned: Offset,
     pub root: Option<Part>,
-    /// The end of the last root, also when its records are deleted. The controller sets it.
+    /// The end offset of the last committed root list, kept even after its records are deleted. The controller sets it.
     pub uploaded_end: Offset,
-    /// Below, objects may be those of another cluster or topic, and are yet to be copied.
+    /// Below this offset, objects may belong to another cluster or topic, and have yet to be copied.
     pub borrowed_end: Offset,
 }
 
@@ -124,12 +132,12 @@ impl Default for Tier {
 }
 
 impl Tier {
-    /// The root, unless all its records are deleted.
+    /// The root list of the partition's objects. `None` if there is none, or if all its records are deleted.
     pub fn live_root(&self) -> Option<&Part> {
         self.root.as_ref().filter(|root| root.end > self.start)
     }
 
-    /// Every offset below is deleted or in the bucket.
+    /// The end offset of the tiered records. Every lower offset is either deleted or in the bucket.
     pub fn end(&self) -> Offset {
         self.live_root().map_or(self.start, |root| root.end)
     }
@@ -138,7 +146,8 @@ impl Tier {
         self.borrowed_end > self.start
     }
 
-    /// Never lowers it. The epoch of the same start may become known.
+    /// Raises the log start offset to `start`, and never lowers it. If the offset is unchanged, a known `epoch` is
+    /// still recorded.
     pub fn raise_start(&mut self, start: Offset, epoch: LeaderEpoch) {
         if start > self.start || (start == self.start && epoch != LeaderEpoch::NONE) {
             (self.start, self.start_epoch) = (start, epoch);
@@ -174,7 +183,8 @@ impl Row for Purge {
     }
 }
 
-/// Keyed by the cluster. Names the object by which every broker recognises the bucket.
+/// The id of the marker object by which every broker recognises the cluster's bucket. The row is keyed by the cluster
+/// id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketMark(pub Uuid);
 

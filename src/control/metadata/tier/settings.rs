@@ -11,10 +11,11 @@ pub(crate) const COPY_LAG_BYTES: &str = "remote.copy.lag.bytes";
 pub const COPY_DISABLE: &str = "remote.log.copy.disable";
 pub const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 
-/// Of a tiered topic that does not set `segment.bytes`. A new replica copies up to one segment.
+/// The largest segment size of a tiered topic that does not set `segment.bytes`. It is small because a new replica
+/// copies up to one segment.
 pub(crate) const SEGMENT_BYTES_MAX: u32 = 128 << 20;
 
-/// An age and a size, of which either may be reached first. A negative value is never reached.
+/// A limit by age and by size, reached as soon as either one is. A negative value means no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limit {
     pub ms: i64,
@@ -26,13 +27,14 @@ impl Limit {
         Self { ms: config.retention_ms, bytes: config.retention_bytes }
     }
 
-    /// For records of this age, which so many bytes follow.
+    /// Returns true if the limit is reached for records that are `age_ms` old and are followed by `bytes_after` bytes
+    /// in the log.
     pub fn is_reached(self, age_ms: TimestampMs, bytes_after: u64) -> bool {
         (self.ms >= 0 && age_ms > self.ms)
             || u64::try_from(self.bytes).is_ok_and(|bytes| bytes_after >= bytes)
     }
 
-    /// Takes the values of `other` in place of those that are `inherited`.
+    /// Replaces each field that has the placeholder value `inherited` with the corresponding field of `other`.
     fn or(self, inherited: i64, other: Self) -> Self {
         let pick = |own, other| if own == inherited { other } else { own };
         Self { ms: pick(self.ms, other.ms), bytes: pick(self.bytes, other.bytes) }
@@ -43,9 +45,9 @@ impl Limit {
 pub struct TopicTiering {
     pub is_enabled: bool,
     pub is_copy_disabled: bool,
-    /// -2 stands for the topic's retention.
+    /// `local.retention.ms` and `local.retention.bytes`. A value of -2 means the topic's total retention.
     pub local: Limit,
-    /// -1 stands for the local retention.
+    /// `remote.copy.lag.ms` and `remote.copy.lag.bytes`. A value of -1 means the local retention.
     pub lag: Limit,
 }
 
@@ -61,7 +63,8 @@ impl TopicTiering {
         self.local.or(-2, Limit::of_retention(config))
     }
 
-    /// Whether a closed segment of this age, which so many bytes follow, is uploaded.
+    /// Returns true if a closed segment that is `age_ms` old and is followed by `after` bytes in the log is due for
+    /// upload.
     pub fn is_due(&self, config: &TopicConfig, age_ms: TimestampMs, after: u64) -> bool {
         let local = self.local_retention(config);
         // Defaults of brokers can shorten the local retention below a lag that was valid.
