@@ -7,7 +7,7 @@ use super::identity::{self, IDENTITY, Owner};
 use super::{Error, Result, repair};
 use crate::types::{ClusterId, DirectoryId, FileLock, NodeId};
 
-/// A log directory that no node can open while this value lives.
+/// A locked copy of a log directory. No node can open the directory while this value exists.
 #[derive(Debug)]
 pub struct CopiedLogDir {
     identity_file: PathBuf,
@@ -17,7 +17,8 @@ pub struct CopiedLogDir {
 }
 
 impl CopiedLogDir {
-    /// Fails unless the directory is unused and belongs to this node in one of these clusters.
+    /// Locks the log directory at `path`. Fails if it is in use, or if it does not belong to `node_id` in one of
+    /// `cluster_ids`.
     pub fn lock(path: &Path, node_id: NodeId, cluster_ids: &[ClusterId]) -> Result<Self> {
         let identity_file = path.join(IDENTITY);
         let mut found = Err("missing; name the node's log directories with --log-dirs".to_owned());
@@ -30,7 +31,8 @@ impl CopiedLogDir {
         Ok(Self { identity_file, node_id, directory_id, _lock: repair::lock(path)?.map(FileLock) })
     }
 
-    /// Keeps the directory id, which the copied metadata refers to.
+    /// Rewrites the directory's identity file for the cluster `cluster_id`. The directory id stays, because the copied
+    /// metadata refers to it.
     pub fn assign_to(&self, cluster_id: ClusterId) -> Result<()> {
         let text = identity::format(Owner { cluster_id, node_id: self.node_id }, self.directory_id);
         let dir = self.identity_file.parent().unwrap_or(Path::new(""));

@@ -16,7 +16,8 @@ use crate::types::{LeaderEpoch, Offset};
 
 type Located = (Arc<LogDir>, FoundLog);
 
-/// Returns one copy of each replica. Logs of different topics with one name are no copies.
+/// Returns one copy of each replica, and sets the other copies aside. Logs with the same name but different topic ids
+/// are not duplicates.
 pub(super) fn resolve(found: Vec<Located>, opener: Opener) -> Result<Vec<Located>> {
     let mut chosen = BTreeMap::new();
     for copy in found {
@@ -49,8 +50,8 @@ fn choose(kept: &mut Located, mut other: Located, opener: Opener) -> Result<()> 
     fs::Change::of(&dir.path).commit(|| listing::set_aside(&dir, &log.name))
 }
 
-/// The copy with the later leader epoch, then the longer one, has every committed record of the other. Of equal copies,
-/// the one in a manifest wins.
+/// The sort key for choosing between two copies of a replica. The copy with the later leader epoch, then the longer
+/// one, has every committed record of the other. Of equal copies, the one listed in a manifest wins.
 fn rank((dir, log): &Located) -> Result<(LeaderEpoch, Offset, bool)> {
     let (path, is_listed) = (partition_dir(&dir.path, &log.name), log.entry.derived.is_some());
     let bases = PartitionFiles::list(&path)?.segments;

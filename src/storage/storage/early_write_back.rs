@@ -1,6 +1,7 @@
-//! In page-cache mode, sends appended bytes to the disk in steps, without a sync.
+//! In page-cache durability mode, starts writing appended bytes to the disk in fixed-size steps, without an fsync.
 //!
-//! Left alone, the kernel gathers gigabytes. A start after a crash, a clean stop and every other sync would wait for them.
+//! Otherwise the kernel accumulates gigabytes of dirty pages, and recovery after a crash, a clean stop and every other
+//! fsync would wait for them.
 
 use std::ops::Range;
 use std::sync::{Arc, Weak};
@@ -11,13 +12,14 @@ use super::segment::Segment;
 
 const STEP: u64 = 8 << 20;
 
-/// Bytes that no append changes any more.
+/// A byte range of a segment that is completely written and can be written back to the disk.
 pub(super) struct Step {
     segment: Weak<Segment>,
     range: Range<u64>,
 }
 
-/// The whole steps that an append of `appended` bytes has completed in a file of this size.
+/// The byte range of the whole write-back steps that an append of `appended` bytes has completed. `size` is the file
+/// size after the append.
 fn completed(size: u64, appended: u64) -> Range<u64> {
     size.saturating_sub(appended) / STEP * STEP..size / STEP * STEP
 }
@@ -30,7 +32,8 @@ pub(super) fn on_appended(dir: &LogDir, active: &Arc<Segment>, appended: usize) 
     }
 }
 
-/// Starts one step. That waits while the disk's queue is full, so other chores get their turn in between.
+/// Starts the write-back of one queued range. The call blocks while the disk's queue is full, so it handles only one
+/// range and lets other housekeeping run in between.
 pub(super) fn start_next(dir: &LogDir) {
     let Some(Step { segment, range }) = dir.chores.work.lock().write_backs.pop_front() else {
         return;

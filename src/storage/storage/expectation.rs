@@ -14,7 +14,7 @@ use super::manifest::{LogEntry, Manifest, Offsets};
 use super::{Result, fs};
 use crate::types::{BrokerEpoch, Offset, TopicId, TopicPartition};
 
-/// One of Kafka's offset checkpoints.
+/// One of Kafka's offset checkpoint files in a log directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Checkpoint {
     RecoveryPoints,
@@ -49,25 +49,27 @@ impl Checkpoint {
 /// A partition directory, and what it should hold.
 pub(super) struct FoundLog {
     pub(super) name: TopicPartition,
-    /// Lists no file unless `is_manifested`.
+    /// The log's expected offsets and files. It lists no files unless `is_manifested` is true.
     pub(super) entry: LogEntry,
     /// `entry` comes from a valid manifest.
     pub(super) is_manifested: bool,
-    /// The values in Kafka's checkpoints.
+    /// The log's offsets according to Kafka's checkpoint files.
     pub(super) claimed: Offsets,
-    /// With the mark of a move.
+    /// True if the directory has the `moving` marker of a move between log directories. Such a copy is used only if
+    /// there is no other.
     pub(super) is_moving: bool,
-    /// After a clean shutdown.
+    /// True if the log was closed by a clean shutdown, so that its files can be trusted.
     pub(super) is_trusted: bool,
-    /// No unsynced write was lost since the last run, so a crash explains no gap.
+    /// True if no unsynced write has been lost since the last run, so that a crash cannot explain missing records.
     pub(super) kept_page_cache: bool,
     /// The partition has other replicas.
     pub(super) is_replicated: bool,
-    /// See [`Expectation::lost_manifest`].
+    /// True if the last run kept a manifest that is missing or invalid; see [`Expectation::lost_manifest`].
     pub(super) lost_manifest: bool,
-    /// Kafka may have compacted it; unlike ours, its cleaner leaves gaps between segments.
+    /// True if Apache Kafka may have written and compacted this log. Unlike Kontiki's cleaner, Kafka's leaves offset
+    /// gaps between segments.
     pub(super) may_be_kafkas: bool,
-    /// This start has removed a segment or a snapshot, or set one aside.
+    /// True if this startup has removed or set aside a segment or a producer snapshot of the log.
     pub(super) has_dropped_files: bool,
 }
 
@@ -89,7 +91,7 @@ impl FoundLog {
         }
     }
 
-    /// A log that ends below this offset has lost records.
+    /// The lowest log end offset that is expected. A log that ends below it has lost records.
     pub(super) fn end_min(&self) -> Offset {
         let Offsets { recovery_point, high_watermark, .. } = self.entry.offsets;
         let is_binding = self.is_manifested && (self.kept_page_cache || self.entry.is_frozen);
@@ -107,7 +109,7 @@ struct CleanShutdown {
 pub(super) struct Expectation {
     pub(super) path: PathBuf,
     pub(super) manifest: Option<Manifest>,
-    /// In the order of [`Checkpoint::ALL`].
+    /// The content of Kafka's checkpoint files, in the order of [`Checkpoint::ALL`].
     checkpoints: [OffsetMap; 4],
     mark: Option<BrokerEpoch>,
     has_recovery_points: bool,
@@ -151,12 +153,13 @@ impl Expectation {
         self.manifest.as_ref().map_or(Some(mark), |manifest| manifest.clean_shutdown)
     }
 
-    /// The clean-shutdown mark was not written by the last run.
+    /// Returns true if the directory has a clean-shutdown marker that the last run did not write.
     pub(super) fn has_stale_mark(&self) -> bool {
         self.mark != self.clean_shutdown()
     }
 
-    /// The manifest lists every log that the node wrote here.
+    /// Returns true if the manifest was written by a clean shutdown, and so lists every log that the node had in this
+    /// directory.
     pub(super) fn is_complete(&self) -> bool {
         self.manifest.as_ref().is_some_and(|manifest| manifest.clean_shutdown.is_some())
     }
@@ -165,22 +168,24 @@ impl Expectation {
         self.manifest.as_ref()?.logs.get(name)
     }
 
-    /// Whether the last run found a foreign copy of a log under this name.
+    /// Returns true if the last run found a directory of this name and topic id, and treated it as a foreign copy of a
+    /// log.
     pub(super) fn has_copy(&self, name: &TopicPartition, topic_id: TopicId) -> bool {
         self.manifest.as_ref().is_some_and(|it| it.copies.contains(&(name.clone(), topic_id)))
     }
 
-    /// The partitions in Kafka's checkpoints, with repetitions.
+    /// The partitions listed in Kafka's checkpoint files. A partition appears once for each file that lists it.
     pub(super) fn checkpointed(&self) -> impl Iterator<Item = &TopicPartition> {
         self.checkpoints.iter().flat_map(OffsetMap::keys)
     }
 
-    /// Whether the node has noted a log of this name here.
+    /// Returns true if the manifest or a checkpoint file of this log directory records a log of this name.
     pub(super) fn knows(&self, name: &TopicPartition) -> bool {
         self.find_entry(name).is_some() || self.claimed(name) != Offsets::default()
     }
 
-    /// The partitions that should have a directory. After a crash, checkpoints alone do not tell: they name no topic id.
+    /// The partitions that should have a directory here. Without a manifest, checkpoint files count only after a clean
+    /// shutdown, because they name no topic ids.
     pub(super) fn names(&self) -> Vec<&TopicPartition> {
         match &self.manifest {
             Some(manifest) => manifest.logs.keys().collect(),
@@ -220,7 +225,8 @@ impl Expectation {
         }
     }
 
-    /// Why a checkpoint cannot be the one that the last run wrote. After a crash it may lag behind the manifest.
+    /// Describes how a checkpoint file contradicts the manifest, so that the last run cannot have written it. `None` if
+    /// it does not; after a crash, a checkpoint may lag behind the manifest.
     pub(super) fn find_contradiction(&self, checkpoint: Checkpoint) -> Option<String> {
         let logs = &self.manifest.as_ref()?.logs;
         logs.iter().filter(|(_, entry)| !entry.is_frozen && !entry.is_repairing).find_map(

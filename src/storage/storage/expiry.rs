@@ -1,7 +1,7 @@
-//! Whose clock the logs go by, and whether they may delete anything now.
+//! Selects the clock by which logs expire data, and which decides whether they may delete anything at present.
 //!
-//! A program that uses storage by itself expires data by the wall clock. In a broker, the cluster's clock decides, and only
-//! the leader of a partition applies retention.
+//! A program that uses storage as a library expires data by the wall clock. In a broker, the cluster's clock decides,
+//! and only the leader of a partition applies retention.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -36,7 +36,7 @@ impl Expiry {
         self.of_broker.get().map_or(&self.own, |it| it)
     }
 
-    /// Whether the time has stepped since the last call.
+    /// Returns true if the clock has jumped since the last call.
     pub(super) fn take_step(&self) -> bool {
         let count = self.clock().step_count();
         self.seen_step_count.swap(count, Ordering::Relaxed) != count

@@ -2,8 +2,8 @@
 //!
 //! `kafka-metadata-quorum add-controller` reads the directory id from that file. Kontiki does not read it.
 //!
-//! Invariant: it names no cluster or node, so nothing takes the directory for a log directory. The file of a log
-//! directory is never replaced or removed here.
+//! Invariant: the file names no cluster or node, so the directory cannot be mistaken for a log directory. This module
+//! never replaces or removes the `meta.properties` of a log directory.
 
 use std::path::Path;
 
@@ -28,7 +28,8 @@ pub fn write(home: &Path, directory_id: DirectoryId) -> Result<()> {
     }
 }
 
-/// Before `dir` is opened as a log directory.
+/// Removes the `meta.properties` that this module wrote in `dir`, if any. Call it before `dir` is opened as a log
+/// directory.
 pub fn remove(dir: &Path) -> Result<()> {
     if exists(dir) { fs::remove_if_exists(&dir.join(IDENTITY)) } else { Ok(()) }
 }

@@ -1,4 +1,4 @@
-//! Stores the broker's record of its last run. Both functions are durable when they return.
+//! Writes and removes the file in which the broker records its last run. Both operations are durable when they return.
 
 use std::path::Path;
 
@@ -9,7 +9,8 @@ pub fn write(dir: &Path, content: &[u8]) -> Result<()> {
     fs::replace(&dir.join(LIFE_FILE), content, Durable::Now)
 }
 
-/// Needs no room, and a descriptor only for the sync.
+/// Durably removes the record of the broker's last run. Needs no free disk space, and a file descriptor only to sync
+/// the directory.
 pub fn remove(dir: &Path) -> Result<()> {
     Change::of(dir).remove([dir.join(LIFE_FILE)])
 }

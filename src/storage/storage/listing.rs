@@ -1,7 +1,8 @@
-//! Sorts the entries of a log directory at start: logs, lost logs, leftovers of this node, and foreign directories.
+//! Classifies the entries of a log directory at startup: logs, lost logs, leftovers of this node, and foreign
+//! directories.
 //!
-//! A name alone proves nothing. A directory is this node's if the manifest, the checkpoints or the cluster metadata name
-//! it, or if it may be a log that was created just before a crash.
+//! A name alone proves nothing. A directory belongs to this node if the manifest, the checkpoints or the cluster
+//! metadata name it, or if it may be a log that was created just before a crash.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -29,18 +30,20 @@ pub(super) struct Listing {
     pub(super) logs: Vec<FoundLog>,
     /// Logs that had records, and whose directory is gone or does not hold them.
     pub(super) lost: Vec<FoundLog>,
-    /// Copies of logs that were being moved here.
+    /// The `-future` directories: copies of logs that were being moved to this log directory.
     pub(super) futures: Vec<PathBuf>,
-    /// Logs in `-delete` directories, and the generations in the names of those.
+    /// The logs found in `-delete` directories, each with the generation of the list of deleted replicas that its
+    /// directory name carries.
     pub(super) deleted: Vec<(TopicIdPartition, Option<u64>)>,
-    /// Likewise in `-stray` directories, if they were replicas.
+    /// The replicas found in `-stray` directories, each with the generation of the list of deleted replicas that its
+    /// directory name carries.
     pub(super) set_aside: Vec<(TopicIdPartition, u64)>,
 }
 
 pub(super) struct Lister<'a> {
     pub(super) dir: &'a LogDir,
     pub(super) expected: &'a Expectation,
-    /// Of all log directories that could be read.
+    /// The expected contents of all log directories that could be read.
     pub(super) all: &'a [&'a Expectation],
     pub(super) config: &'a StorageConfig,
     pub(super) opener: Opener,
@@ -48,7 +51,7 @@ pub(super) struct Lister<'a> {
 
 enum Verdict {
     Log(TopicId),
-    /// This node's, but without a usable topic id.
+    /// The directory belongs to this node, but has no usable topic id.
     Unidentified,
     Foreign,
 }
@@ -120,7 +123,8 @@ impl Lister<'_> {
         Ok(listing)
     }
 
-    /// `may_be_leftover`: a crash can leave an empty directory of this name.
+    /// Leaves a foreign directory alone, with a warning. If `may_be_leftover`, a crash may have left it behind, and
+    /// embedded storage removes it if it is empty.
     fn leave(&self, path: &Path, may_be_leftover: bool) {
         let is_log_dir = |dir: &PathBuf| fs::is_same(dir, path);
         if self.config.dirs.iter().any(is_log_dir) {
@@ -169,7 +173,7 @@ impl Lister<'_> {
         })
     }
 
-    /// Whether a log that this directory has no note of was copied here.
+    /// Returns true if a partition directory that no manifest or checkpoint records was copied here from elsewhere.
     fn is_copy(&self, name: &TopicPartition, path: &Path, topic_id: TopicId) -> bool {
         if self.opener == Opener::Embedded || self.all.iter().any(|other| other.knows(name)) {
             return false;
@@ -208,7 +212,7 @@ impl Lister<'_> {
         found
     }
 
-    /// The log that should be under `name`, if it had records.
+    /// The log that is expected under `name` but was not found. `None` if it had no records.
     fn find_lost(&self, name: &TopicPartition) -> Option<FoundLog> {
         // A broker's metadata may lag or be lost; it drops the log later if the cluster does not know it.
         let listed = self.expected.find_entry(name).map(|entry| entry.topic_id);
@@ -227,7 +231,7 @@ impl Lister<'_> {
     }
 }
 
-/// Whether the directory holds the last segment of `entry`.
+/// Returns true if the partition directory `dir` holds the last segment that the manifest `entry` lists.
 fn holds(dir: &Path, entry: &LogEntry) -> bool {
     entry.segments.last().is_some_and(|listed| {
         let first = first_batch(&dir.join(file_name(listed.base_offset, "log")));
@@ -235,7 +239,8 @@ fn holds(dir: &Path, entry: &LogEntry) -> bool {
     })
 }
 
-/// Frees the name of a partition whose files cannot be opened as its log. Records are kept.
+/// Renames the directory of a partition whose files cannot be opened as its log, to free the name. It is kept as
+/// `-stray` if it has records, and otherwise deleted.
 pub(super) fn set_aside(dir: &LogDir, name: &TopicPartition) -> Result<()> {
     let path = partition_dir(&dir.path, name);
     if !path.is_dir() {

@@ -1,9 +1,9 @@
-//! `kontiki-manifest`: a checksummed record of the logs in a log directory, against which a start checks their files.
+//! `kontiki-manifest`: a checksummed record of the logs in a log directory. Startup checks their files against it.
 //!
-//! It is written before each of Kafka's offset checkpoints, so it is never older than they are. Its generation is then
-//! noted in `.lock`. A manifest older than that note is a stale copy. Releases without manifests empty `.lock` when they
-//! start, which invalidates the manifest that they do not maintain. The note ends with the id of the journal, if there is one,
-//! and the sequence number of a frame that was synced.
+//! The manifest is written before each of Kafka's offset checkpoints, so it is never older than they are. Its
+//! generation is then written to `.lock`, in a line called the note. A manifest older than the note is a stale copy.
+//! Releases without manifests empty `.lock` when they start, which invalidates the manifest that they do not maintain.
+//! If there is a journal, the note ends with the journal's id and the sequence number of a synced frame.
 //!
 //! Invariant: a valid manifest lists only synced data, and is rewritten before that data is truncated, compacted or deleted.
 
@@ -36,13 +36,14 @@ pub(super) struct Manifest {
     cluster_id: ClusterId,
     node_id: NodeId,
     pub(super) directory_id: DirectoryId,
-    /// Generations are comparable only within one series.
+    /// A random id shared by a succession of manifests. Generations are comparable only within one series.
     series: Uuid,
     generation: u64,
-    /// The broker epoch of the clean shutdown that wrote it.
+    /// The broker epoch, if the manifest was written by a clean shutdown.
     pub(super) clean_shutdown: Option<BrokerEpoch>,
     pub(super) logs: LogEntries,
-    /// Directories that hold a log which this node did not write there. After a crash they would pass for new logs.
+    /// The partition directories that hold a log which this node did not write there. They are listed because, after a
+    /// crash, they would be mistaken for new logs.
     pub(super) copies: BTreeSet<(TopicPartition, TopicId)>,
 }
 
@@ -59,35 +60,36 @@ pub(super) struct Offsets {
 pub(super) struct LogEntry {
     pub(super) topic_id: TopicId,
     pub(super) offsets: Offsets,
-    /// The log ends at its recovery point, and all its files are complete.
+    /// True if the log was closed cleanly: it ends at its recovery point, and all its files are complete.
     pub(super) is_closed: bool,
-    /// The log is damaged; this entry describes it as it was before.
+    /// True if the log is damaged. This entry then describes the log as it was before the damage.
     pub(super) is_frozen: bool,
     pub(super) is_repairing: bool,
-    /// The cleaner may have replaced segments since, so `segments` is empty.
+    /// True if a compaction pass was under way. It may have replaced segments since, so `segments` is empty.
     pub(super) is_compacting: bool,
     /// Base offset of the first segment, if it is below the recovery point.
     pub(super) first_base: Option<Offset>,
     /// The segments that begin below the recovery point.
     pub(super) segments: Vec<SegmentEntry>,
-    /// `None` if the log was already damaged when it was first listed.
+    /// The log's leader epochs and producer snapshots. `None` if the log was already damaged when it was first listed.
     pub(super) derived: Option<Derived>,
 }
 
-/// State derived from the batches; binding below the recovery point.
+/// A log's state that is derived from its batches, as the manifest records it. It is authoritative below the recovery
+/// point.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Derived {
     pub(super) leader_epochs: Vec<(LeaderEpoch, Offset)>,
-    /// The CRC field of each producer snapshot.
+    /// The CRC field of each producer snapshot, by the snapshot's offset.
     pub(super) snapshots: BTreeMap<Offset, u32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SegmentEntry {
     pub(super) base_offset: Offset,
-    /// At most the recovery point.
+    /// The segment's end offset, capped at the log's recovery point.
     pub(super) end_offset: Offset,
-    /// Bytes up to `end_offset`, if the segment ended there.
+    /// The segment's size in bytes. `None` if the segment extended beyond `end_offset`.
     pub(super) size: Option<u64>,
     /// The CRC field of the first batch.
     pub(super) first_crc: Option<u32>,
@@ -96,7 +98,7 @@ pub(super) struct SegmentEntry {
 }
 
 impl LogEntry {
-    /// An entry that lists no file.
+    /// Creates a manifest entry that lists no segments or snapshots.
     pub(super) fn new(topic_id: TopicId, offsets: Offsets) -> Self {
         Self {
             topic_id,
@@ -146,7 +148,8 @@ impl Manifest {
     }
 }
 
-/// Has a fixed length, because it is overwritten in place.
+/// Formats the line in `.lock` that names the current manifest. It has a fixed length, because it is overwritten in
+/// place.
 fn format_note(series: Uuid, generation: u64) -> String {
     format!("{series} {generation:020}\n")
 }
@@ -165,7 +168,7 @@ impl JournalNote {
     }
 }
 
-/// The series, the generation, and the journal.
+/// Parses the line in the lock file into the manifest's series, its generation, and the journal note if there is one.
 fn read_note(lock: &File) -> Option<(Uuid, u64, Option<JournalNote>)> {
     let mut note = [0; 128];
     let size = lock.read_at(&mut note, 0).ok()?;
@@ -192,8 +195,9 @@ fn write_synced_note(lock: &File, path: &Path, note: &str) -> Result<()> {
     fs::sync(lock, path)
 }
 
-/// Prepares the lock file for `note`. A torn write mixes old and new digits, so going from 09 to 10 could leave 19. The
-/// digits that fall are therefore synced first: no mixture then names a later manifest or frame than was written.
+/// Prepares the lock file for being overwritten with `note`. A torn write mixes old and new digits, so going from 09 to
+/// 10 could leave 19. The digits that decrease are therefore written and synced first, so that no mixture names a later
+/// manifest or frame than was written.
 fn lower_digits(lock: &File, path: &Path, note: &str) -> Result<()> {
     let mut old = vec![0; note.len()];
     let size = lock.read_at(&mut old, 0).unwrap_or(0);
@@ -214,7 +218,8 @@ pub(super) struct ManifestWriter {
     directory_id: DirectoryId,
     series: Uuid,
     generation: u64,
-    /// The note on disk names this series and `journal`. A later generation needs no sync: an old one invalidates nothing.
+    /// True if `.lock` durably names this series and `journal`. A later generation can then be written without a sync,
+    /// because an outdated generation in `.lock` invalidates no manifest.
     is_note_synced: bool,
     journal: Option<JournalNote>,
     lock: Weak<FileLock>,
@@ -245,7 +250,8 @@ impl ManifestWriter {
         }
     }
 
-    /// On success the previous manifest is durably replaced or, on a full disk, removed: retention must go on there.
+    /// Writes a new manifest that lists `logs`. On success the previous manifest is durably replaced or, on a full
+    /// disk, removed, so that retention can continue there.
     pub(super) fn write(&mut self, dir: &Path, mut logs: LogEntries) -> Result<()> {
         // Without the lock, the directory may belong to the next process.
         let Some(lock) = self.lock.upgrade() else { return Ok(()) };
@@ -273,21 +279,22 @@ impl ManifestWriter {
         }
     }
 
-    /// Durably names the directory's journal in the lock file, or none.
+    /// Durably writes the journal's id to the lock file, or removes it if `id` is `None`.
     pub(super) fn note_journal(&mut self, dir: &Path, id: Option<Uuid>) -> Result<()> {
         let Some(lock) = self.lock.upgrade() else { return Ok(()) };
         (self.journal, self.is_note_synced) = (id.map(|id| JournalNote { id, synced: 0 }), false);
         self.write_note(&lock, &dir.join(LOCK))
     }
 
-    /// Has the next manifest's note say durably that the journal's frames up to `sequence` were synced.
+    /// Records that the journal's frames up to `sequence` are synced. The lock file says so durably after the next
+    /// manifest write.
     pub(super) fn on_journal_synced(&mut self, sequence: u64) {
         if let Some(journal) = self.journal.as_mut().filter(|journal| journal.synced < sequence) {
             (journal.synced, self.is_note_synced) = (sequence, false);
         }
     }
 
-    /// The same in `meta.properties`.
+    /// Rewrites `meta.properties` with the journal's id, or without one if `journal_id` is `None`.
     pub(super) fn write_identity(&self, dir: &Path, journal_id: Option<Uuid>) -> Result<()> {
         let text = identity::format(self.owner, self.directory_id);
         identity::rewrite(dir, &identity::with_journal_id(&text, journal_id))

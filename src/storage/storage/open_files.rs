@@ -1,4 +1,5 @@
-//! Shares of the open-file limit, for nodes with more active partitions than descriptors.
+//! Divides the process's open-file limit between segments and fetches, for nodes with more active partitions than file
+//! descriptors.
 
 use std::fs::File;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,12 +7,12 @@ use std::sync::{Arc, LazyLock};
 
 use rustix::process::{Resource, getrlimit};
 
-/// First read after the log directories have raised it.
+/// The process's open-file limit. It is first read after opening the log directories has raised it.
 static LIMIT: LazyLock<usize> = LazyLock::new(|| {
     getrlimit(Resource::Nofile).current.and_then(|it| it.try_into().ok()).unwrap_or(usize::MAX)
 });
 
-/// Counts for the whole process, as the limit does.
+/// The number of segment files that are kept open. Like the open-file limit, it covers the whole process.
 static KEPT: AtomicUsize = AtomicUsize::new(0);
 
 /// A segment's file that stays open between accesses.
@@ -19,7 +20,8 @@ static KEPT: AtomicUsize = AtomicUsize::new(0);
 pub(super) struct KeptFile(Arc<File>);
 
 impl KeptFile {
-    /// Also beyond the share: for a file that cannot be opened again under its name.
+    /// Keeps `file` open even if segments have used up their share of descriptors. For a file that cannot be reopened
+    /// by name.
     pub(super) fn pinned(file: Arc<File>) -> Self {
         KEPT.fetch_add(1, Ordering::Relaxed);
         Self(file)
@@ -41,13 +43,14 @@ impl Drop for KeptFile {
     }
 }
 
-/// Segments keep at most the third of the limit that connections leave them. A kept file is closed only after its sync,
-/// and a sync needs descriptors too.
+/// Returns true if another segment file may be kept open. Segments get at most a third of the open-file limit, which
+/// connections leave free: a kept file is closed only after its sync, and a sync needs descriptors too.
 pub(super) fn has_room() -> bool {
     KEPT.load(Ordering::Relaxed) < *LIMIT / 3
 }
 
-/// Partitions with records in one fetch response. Each holds its file open until the response is sent.
+/// The maximum number of partitions with records in one fetch response. Each holds a file open until the response is
+/// sent.
 pub fn slices_per_fetch_max() -> usize {
     (*LIMIT / 8).max(1)
 }

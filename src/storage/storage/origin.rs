@@ -13,7 +13,7 @@ use crate::types::NodeId;
 /// The name of a node's metadata directory, which may be inside a log directory.
 pub const META: &str = "meta";
 
-/// Only Kafka creates these.
+/// Entries of a log directory that only Apache Kafka creates.
 const KRAFT_FILES: [&str; 2] = ["bootstrap.checkpoint", "__cluster_metadata-0"];
 
 fn read_identity(dir: &Path) -> String {
@@ -45,7 +45,7 @@ pub fn default_log_dir(home: &Path) -> PathBuf {
     if is_log_dir(home) && !is_log_dir(&logs) { home.to_owned() } else { logs }
 }
 
-/// Fails if Kafka formatted `dir`. `ours` are ids that only Kontiki can have written.
+/// Fails if Apache Kafka formatted `dir`. `ours` is a cluster id and node id that only Kontiki can have written.
 pub fn refuse_kafka(dir: &Path, ours: Option<Owner>) -> Result<(), String> {
     let text = read_identity(dir);
     let owner = parse_owner(&text);

@@ -11,7 +11,7 @@ use super::{Error, Result, fs};
 use crate::types::log::warn;
 use crate::types::{TopicId, TopicPartition};
 
-/// Whether storage gives this name to a file of a partition.
+/// Returns true if `path` has one of the names that storage gives to the files in a partition directory.
 pub(super) fn is_log_file(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let fixed = [EPOCHS, PARTITION_METADATA, DAMAGE_MARK, REPAIR_MARK];
@@ -37,10 +37,12 @@ pub(super) fn parse_put_away(file_name: &str, suffix: &str) -> Option<TopicParti
     TopicPartition::parse(name).filter(|_| is_unique)
 }
 
-/// The leading hex digits that hold a generation. So many random ones do not fit into 64 bits.
+/// How many leading hex digits of the unique part of a `-delete` or `-stray` directory name hold a generation. Random
+/// digits of this length do not fit into 64 bits, so they are not mistaken for one.
 pub(super) const GENERATION_DIGITS: usize = 24;
 
-/// The generation of `kontiki-deleted` in a name that [`parse_put_away`] accepts. Other programs' names have none.
+/// Extracts the generation of `kontiki-deleted` from a directory name that [`parse_put_away`] accepts. `None` for a
+/// name that another program chose.
 pub(super) fn parse_generation(file_name: &str) -> Option<u64> {
     let digits = file_name.rsplit_once('.')?.1.get(..GENERATION_DIGITS)?;
     u64::from_str_radix(digits, 16).ok()
@@ -70,7 +72,8 @@ impl Contents {
         Ok(contents)
     }
 
-    /// Includes segments that a repair or the cleaner has renamed.
+    /// Returns true if the directory has a non-empty segment file, including one that a repair or the cleaner has
+    /// renamed.
     pub(super) fn has_records(&self) -> bool {
         self.own.iter().any(|path| {
             path.file_name().is_some_and(|name| name.to_string_lossy().contains(".log"))
@@ -84,7 +87,8 @@ pub(super) fn find_topic_id(dir: &Path) -> Option<TopicId> {
     parse_topic_id(&fs::read_if_exists(&dir.join(PARTITION_METADATA)).ok()??)
 }
 
-/// Fails if a new log of `topic_id` cannot use `path`. It can share a directory with unrelated files.
+/// Fails if a new log of `topic_id` cannot use `path` as its directory. Unrelated files in the directory are no
+/// obstacle.
 pub(super) fn check_usable(path: &Path, topic_id: TopicId) -> Result<()> {
     let obstacle = if path.symlink_metadata().is_err() {
         return Ok(());
@@ -146,7 +150,7 @@ pub(super) fn remove(path: &Path) -> Result<()> {
     fs::remove_empty_dir(path)
 }
 
-/// Takes a file out of its log under a name that storage never deletes or overwrites. Returns that name.
+/// Renames a file to a unique `.stray` name, which storage never deletes or overwrites. Returns the new path.
 pub(super) fn keep_as_stray(path: &Path) -> Result<PathBuf> {
     let mut target = path.with_added_extension("stray");
     let mut number = 1;

@@ -13,20 +13,24 @@ use super::fs;
 use super::ownership::{Contents, is_log_file, parse_put_away};
 use super::room::Space;
 
-/// Smaller files are just unlinked.
+/// Files smaller than this are unlinked at once, without being shortened in steps.
 const SIZE_MIN: u64 = 256 << 10;
-/// With less than this fraction of the disk free, space matters more than latency.
+/// If less than 1/`FREE_SHARE_MIN` of the disk is free, files are removed without pauses, because space matters more
+/// than latency.
 const FREE_SHARE_MIN: u64 = 10;
-/// Up to which delay of a removal, each step is followed by a pause of how many times its duration.
+/// Pairs of a delay and a factor. While a removal is overdue by less than the delay, each step is followed by a pause
+/// of the factor times the step's duration.
 const PACES: [(Duration, u32); 2] = [(Duration::from_secs(60), 8), (Duration::from_secs(300), 1)];
 
-/// The pause after a step, as a multiple of its duration. `None`: the removal must not wait any longer.
+/// The pause after one step of freeing a deleted file, as a multiple of the step's duration. `None` if the removal must
+/// not wait any longer.
 pub(super) fn pause_factor(overdue: Duration, space: Space) -> Option<u32> {
     let pace = PACES.iter().find(|(limit, _)| overdue < *limit);
     pace.map(|(_, factor)| *factor).filter(|_| space.free >= space.total / FREE_SHARE_MIN)
 }
 
-/// Frees one step of the deleted segment or partition directory at `path`. False when only unlinking is left.
+/// Frees one step's worth of space of the deleted segment or partition directory at `path`. Returns false if only
+/// unlinking is left.
 pub(super) fn step(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     if is_log_file(path) && name.ends_with(".deleted") {
@@ -37,8 +41,8 @@ pub(super) fn step(path: &Path) -> bool {
         && Contents::list(path).is_ok_and(|files| files.own.iter().any(|file| shorten(file)))
 }
 
-/// Files are cut at multiples of this. A cut within a folio of the page cache would zero bytes that `sendfile` left in a
-/// socket. Linux's largest is a huge page, but at most 2,048 pages.
+/// The largest size of a page cache folio on Linux: a huge page, but at most 2,048 pages. Files are truncated at
+/// multiples of it, because a cut within a folio would zero bytes that `sendfile` has queued on a socket.
 fn folio_size_max(page_size: u64) -> u64 {
     page_size * (page_size / 8).min(2048)
 }

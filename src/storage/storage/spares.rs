@@ -1,8 +1,8 @@
-//! `kontiki-spare-N`: files that hold blocks and inodes for the offset checkpoints of a full disk.
+//! `kontiki-spare-N`: files that reserve blocks and inodes, so that offset checkpoints can be written on a full disk.
 //!
-//! Segments are deleted only after the log start checkpoint is written, so a full disk must still take that file. Freeing a
-//! reserve would not do, because the program that filled the disk can take the space first. Instead the checkpoint is written
-//! over a spare file, and the two files exchange their names.
+//! Segments are deleted only after the log start checkpoint is written, so that write must succeed on a full disk.
+//! Freeing reserved space would not be enough, because the program that filled the disk can take the space first.
+//! Instead the checkpoint is written over a spare file, and the two files exchange their names.
 //!
 //! Invariant: a spare file is never shortened, and its content is never read.
 
@@ -15,7 +15,7 @@ use super::expectation::Checkpoint;
 use super::{Result, fs};
 use crate::types::TopicPartition;
 
-/// Each checkpoint may hold on to one, and one more is being written.
+/// The number of spare files: one that each checkpoint file may occupy, and one more for the write in progress.
 const COUNT: usize = Checkpoint::ALL.len() + 1;
 const SIZE_MIN: usize = 4 << 10;
 /// Bytes of a checkpoint's line besides the topic: the partition, the offset and three separators.
@@ -24,12 +24,12 @@ const LINE_SIZE_MAX: usize = 10 + 19 + 3;
 /// The spare files of one log directory.
 #[derive(Debug, Default)]
 pub(super) struct Spares {
-    /// Every file is known to have at least this size.
+    /// Every spare file is known to have at least this size in bytes.
     size: usize,
 }
 
 impl Spares {
-    /// Creates or extends the files, so that each can hold a checkpoint of `logs`.
+    /// Creates or extends the spare files, so that each can hold an offset checkpoint for `logs`.
     pub(super) fn provide<'a>(
         &mut self,
         dir: &Path,
@@ -76,7 +76,8 @@ fn paths(dir: &Path) -> impl Iterator<Item = PathBuf> {
     (0..COUNT).map(|number| dir.join(format!("kontiki-spare-{number}")))
 }
 
-/// `None` unless the file may be overwritten. A backup may hold a hard link to it.
+/// The size of a spare file. `None` if it is missing or must not be overwritten, for example because a backup holds a
+/// hard link to it.
 fn find_size(path: &Path) -> Option<usize> {
     let is_own = |found: &Metadata| found.is_file() && found.nlink() == 1;
     path.symlink_metadata().ok().filter(is_own)?.len().try_into().ok()

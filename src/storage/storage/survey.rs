@@ -1,4 +1,4 @@
-//! The checks of a start, applied to the log directory of a stopped node for `kontiki fsck`.
+//! Runs the startup checks on the log directory of a stopped node, for `kontiki fsck`.
 //!
 //! Invariant: only [`Restore::execute`] and [`Survey::replay_journal`] write.
 
@@ -24,11 +24,11 @@ const UNKNOWN_TOPIC: TopicId = Uuid([0; 16]);
 
 /// A file that contradicts the manifest, without any record being lost.
 pub struct Mismatch {
-    /// One word.
+    /// A one-word category of the mismatch, such as `checkpoint`.
     pub kind: &'static str,
     pub path: PathBuf,
     pub reason: String,
-    /// `None`: only a start corrects it.
+    /// How `fsck` can correct the mismatch. `None` if only starting the node corrects it.
     pub restore: Option<Restore>,
 }
 
@@ -67,14 +67,15 @@ pub fn is_temporary(path: &Path) -> bool {
         && (is_checkpoint(&finished) || others.iter().any(|name| finished.ends_with(name)))
 }
 
-/// One log directory.
+/// The `fsck` checks of one log directory, and the mismatches that they have found.
 pub struct Survey {
     expected: Expectation,
     pub mismatches: Vec<Mismatch>,
 }
 
 impl Survey {
-    /// Checks the files of the directory itself. `lock` is its lock file.
+    /// Checks the files at the top level of the log directory `dir`, such as its manifest and checkpoints. `lock` is
+    /// its lock file.
     pub fn read(dir: &Path, lock: Option<&File>, kept_page_cache: bool) -> Result<Self> {
         let mut mismatches = Vec::new();
         let mut add = |kind, name: &str, reason: &str, restore| {
@@ -116,7 +117,7 @@ impl Survey {
         journal::recover(&self.expected, lock)
     }
 
-    /// Why this is not a log directory of `owner`, if so.
+    /// The reason why this is not a log directory of `owner`. `None` if it is one.
     pub fn find_ownership_problem(&self, owner: Owner) -> Result<Option<String>> {
         if self.expected.manifest.as_ref().is_some_and(|manifest| manifest.owner() == owner) {
             return Ok(None);
@@ -127,7 +128,7 @@ impl Survey {
         })
     }
 
-    /// Checks a directory that is named like a partition. `None` if the node did not write it.
+    /// Verifies a partition directory, or a `-stray` one. `None` if the node did not write it.
     pub fn verify(&mut self, dir: &Path) -> Result<Option<Verified>> {
         let dir_name = dir.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let Some(name) = TopicPartition::parse(dir_name) else {

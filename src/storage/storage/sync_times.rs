@@ -13,9 +13,10 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(super) struct SyncTimes {
-    /// The end and the length of each.
+    /// The end time and duration of each recent sync, newest first.
     recent: Mutex<VecDeque<(Instant, Duration)>>,
-    /// A simulated sync takes no time: the simulator waits before it.
+    /// How long the simulator waited before a sync. It counts as the sync's duration, because a simulated sync takes no
+    /// time.
     #[cfg(feature = "simulation")]
     pub(super) waited: Mutex<Duration>,
 }
@@ -28,7 +29,8 @@ impl SyncTimes {
         self.add(ended, ended - started);
     }
 
-    /// For frequent calls: keeps one in each interval, so the median is that of the time, not of the calls.
+    /// Records the duration of a frequent operation, at most once per `SAMPLE_INTERVAL`. The median is thus taken over
+    /// time, not over calls.
     #[inline]
     pub(super) fn sample(&self, started: Instant) {
         let ended = now();

@@ -1,4 +1,4 @@
-//! The syncer of a log directory: syncs segments, so that the flusher's rounds never wait for them.
+//! The syncer thread of a log directory. It syncs segments, so that the flusher thread never waits for those syncs.
 //!
 //! It serves logs with large appends first. In between it extends the journal, and checkpoints it in small steps with
 //! pauses, which keeps the disk's queue short. It also writes journaled bytes back early: another program's `sync` would
@@ -28,14 +28,14 @@ use crate::types::probes::mutated;
 use crate::types::time::now;
 use crate::types::wakes;
 
-/// Logs are acknowledged in groups of this size, unless one sync of the file system serves them all.
+/// Logs are synced and acknowledged in groups of this size, unless one `syncfs` serves them all.
 const GROUP_MAX: usize = 32;
-/// A step of a checkpoint syncs at most so many logs, and writes about so many bytes.
+/// One step of a journal checkpoint normally syncs at most `STEP_LOGS` logs, and writes about `STEP_BYTES` bytes.
 const STEP_LOGS: usize = 16;
 const STEP_BYTES: u64 = 384 << 10;
-/// The longest pause between two steps.
+/// The longest pause between two steps of a journal checkpoint.
 const PAUSE_MAX: Duration = Duration::from_millis(40);
-/// Until the next attempt when a file cannot be opened.
+/// The delay before a sync is retried when a file cannot be opened.
 const RETRY_WAIT: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
@@ -43,7 +43,7 @@ pub(super) struct SyncQueue {
     dirty: Vec<Arc<PartitionLog>>,
     /// Logs with enough journaled bytes to write back.
     pub(super) write_behind: VecDeque<Arc<PartitionLog>>,
-    /// When the next checkpoint begins.
+    /// When the next journal checkpoint is due to begin.
     checkpoint: Option<Instant>,
     pub(super) grows_journal: bool,
     pub(super) stopping: bool,
@@ -55,7 +55,7 @@ impl SyncQueue {
     }
 }
 
-/// Has the segments of `logs` synced.
+/// Queues `logs` for the syncer thread, which syncs their segments.
 pub(super) fn sync_soon(dir: &LogDir, logs: impl IntoIterator<Item = Arc<PartitionLog>>) {
     let logs: Vec<_> = logs.into_iter().filter(|log| log.on_sync_wanted(dir)).collect();
     if !logs.is_empty() {
@@ -67,7 +67,7 @@ pub(super) fn checkpoint_by(dir: &LogDir, due: Instant) {
     dir.sync.add(|queue| queue.checkpoint = Some(queue.checkpoint.map_or(due, |it| it.min(due))));
 }
 
-/// Runs until the queue says `stopping`.
+/// The main loop of the syncer thread. It returns once `stopping` is set in its queue.
 pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
     let file_system = fs::open_file_system(&dir.path);
     // The checkpoint under way, and when its next step is due.
@@ -130,7 +130,7 @@ fn grow_journal(dir: &LogDir) {
     }
 }
 
-/// Serves one log. False if none was waiting.
+/// Writes back the journaled bytes of the next queued log. Returns false if no log was queued.
 fn write_behind(dir: &LogDir) -> bool {
     let Some(log) = dir.sync.work.lock().write_behind.pop_front() else { return false };
     if let Some((file, range)) = log.take_write_behind(dir, STEP_BYTES) {
@@ -145,7 +145,8 @@ fn write_back(dir: &LogDir, file: &File, range: Range<u64>) -> Result<()> {
     fs::write_back(file, &dir.path, range).map_err(|error| dir.fail(error))
 }
 
-/// One step of a checkpoint. Gives it back unless it is over.
+/// Runs one step of a journal checkpoint. Returns the checkpoint if steps remain, and `None` if it has finished or
+/// failed.
 pub(super) fn advance(
     dir: &LogDir,
     mut checkpoint: Checkpoint,
@@ -198,7 +199,8 @@ pub(super) fn sync_logs(
     round.sync(dir, sync) && round.end(dir, started, on_durable)
 }
 
-/// One flush of some logs. Appends and the housekeeper go on between its three parts.
+/// One flush of a set of logs, in three phases: begin, sync and end. Appends and housekeeping continue between the
+/// phases.
 struct Round {
     begun: Vec<Dirty>,
     unsynced: Unsynced,
@@ -263,7 +265,8 @@ impl Round {
     }
 }
 
-/// A segment that is being cut off has no file any more; the next attempt sees the one before it.
+/// Retries the flush of `log` after a short wait, because a file was missing. A segment that is being truncated away
+/// has no file; the next attempt sees the segment before it.
 fn postpone(dir: &LogDir, log: &PartitionLog, error: &super::Error) {
     warn!(%error, "flush postponed");
     log.check_files_if_idle();
@@ -271,7 +274,8 @@ fn postpone(dir: &LogDir, log: &PartitionLog, error: &super::Error) {
     dir.sync.wake.wait_for(&mut dir.sync.work.lock(), RETRY_WAIT);
 }
 
-/// Repeats `sync` while it finds no free descriptor: no sync has failed then.
+/// Runs `sync`, and retries it while it fails for lack of file descriptors. That is safe, because no fsync has failed
+/// then.
 pub(super) fn sync_patiently(dir: &LogDir, sync: impl Fn() -> Result<()>) -> Result<()> {
     loop {
         match sync() {

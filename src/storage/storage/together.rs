@@ -1,27 +1,30 @@
 //! Wakes the flusher once for all appends of a request, so that they share a round.
 //!
-//! Woken by the first append, it would sync that one alone while the others wait for the next round.
+//! If the first append woke the flusher, the flusher would sync that append alone while the others wait for the next
+//! round.
 
 use std::cell::RefCell;
 use std::sync::Arc;
 
 use super::log_dir::LogDir;
 
-/// The directory of the first append, whose flusher is still to be woken. Others are woken at once.
+/// The log directory of the first append, whose flusher is woken when the appends end. The flushers of other
+/// directories are woken at once.
 type Held = Option<Arc<LogDir>>;
 
 thread_local! {
-    /// `Some` inside [`append_together`].
+    /// The postponed flusher wake-up of this thread. `Some` only inside [`append_together`].
     static HELD: RefCell<Option<Held>> = const { RefCell::new(None) };
 }
 
-/// Runs `append`, which must not wait for a flush. Appends of other threads wake the flusher as usual.
+/// Runs `append`, and postpones waking the flusher until it returns, so `append` must not wait for a flush. Appends of
+/// other threads wake the flusher as usual.
 pub fn append_together<R>(append: impl FnOnce() -> R) -> R {
     let _scope = Scope { outer: HELD.replace(Some(None)) };
     append()
 }
 
-/// Wakes the flusher of `dir` now, or at the end of this thread's appends.
+/// Wakes the flusher of `dir`, either at once or when the enclosing `append_together` call ends.
 pub(super) fn wake_flusher(dir: Arc<LogDir>) {
     HELD.with_borrow_mut(|held| match held {
         Some(None) => *held = Some(Some(dir)),

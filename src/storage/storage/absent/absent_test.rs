@@ -33,7 +33,8 @@ fn open(root: &Path, names: &[&str]) -> LogDirs {
     open_with(&config(root, names))
 }
 
-/// The log of partition `number`. A new one goes to the first directory.
+/// Creates or opens the log of partition `number`, and appends `records` records. A new log goes to the first
+/// directory.
 fn log(dirs: &LogDirs, number: i32, records: usize) -> Arc<PartitionLog> {
     dirs.prefer(name("t", number), &dirs.online()[0]).unwrap();
     let config = Arc::new(TopicConfig { retention_ms: -1, ..TopicConfig::default() });
@@ -48,7 +49,7 @@ fn id(partition: i32) -> TopicIdPartition {
     TopicIdPartition { topic_id: TOPIC_ID, partition }
 }
 
-/// Whether the log is damaged once metadata lists it as complete.
+/// Returns true if the log counts as damaged after a check against metadata that lists the replica as in sync.
 fn is_lost(dirs: &LogDirs, log: &PartitionLog) -> bool {
     dirs.deleted().check(log, &partition(&[1]), ME);
     log.is_damaged()
@@ -137,7 +138,7 @@ fn in_epoch(epoch: i32, state: PartitionImage) -> PartitionImage {
     PartitionImage { partition_epoch: PartitionEpoch(epoch), ..state }
 }
 
-/// The partition is being moved to this broker, in partition epoch 5.
+/// The state of a partition that is being reassigned to this broker, in partition epoch 5.
 fn moving_back() -> PartitionImage {
     in_epoch(5, PartitionImage { isr: nodes(&[2]), adding: nodes(&[1]), ..partition(&[2, 1]) })
 }
@@ -229,7 +230,8 @@ fn the_oldest_deletions_make_room_for_new_ones() {
     assert!(list.replicas.contains_key(&id(0)) && !list.replicas.contains_key(&id(last)));
 }
 
-/// Directory `a` has an empty replica and one with `records`. Returns its id.
+/// Creates an empty replica and one with `records` records in directory `a`, and shuts down cleanly. Returns the
+/// directory's id.
 fn stop_cleanly(root: &Path, records: usize) -> crate::types::DirectoryId {
     let dirs = open(root, &["a", "b"]);
     log(&dirs, 0, 0);

@@ -1,11 +1,11 @@
 //! `kontiki-deleted`: the replicas that this broker has deleted or set aside.
 //!
-//! Metadata from before a deletion can return, with a restored controller or after `kontiki quorum recover`. It then
-//! lists the replica as complete. Such a replica is opened as a damaged one: a leader repairs it, or an operator accepts
-//! the loss.
+//! Metadata from before a deletion can return, with a restored controller or after `kontiki quorum recover`. That
+//! metadata lists the deleted replica as complete. Such a replica is opened as damaged: a leader repairs it, or an
+//! operator accepts the loss.
 //!
-//! Invariant: an entry stays until the replica is repaired, or is in the ISR again with records, or until it is among
-//! the oldest of too many.
+//! Invariant: an entry stays until the replica is repaired or is in the ISR again with records, or until the list is
+//! full and the entry is among the oldest.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -25,15 +25,17 @@ pub(in crate::storage) const DELETED: &str = "kontiki-deleted";
 const ENVELOPE: Envelope =
     Envelope { what: "list of deleted replicas", magic: *b"KTld", version: 1, size_max: 16 << 20 };
 
-/// Beyond this many entries, the oldest tenth is dropped.
+/// The maximum length of the list of deleted replicas. Beyond it, the oldest tenth is dropped.
 pub(super) const ENTRIES_MAX: usize = 100_000;
 
-/// [`Deletion::returned_in`] of a replica that older metadata has listed. No epoch of that metadata passes it.
+/// The [`Deletion::returned_in`] value of a deleted replica that outdated metadata has listed as complete. No partition
+/// epoch exceeds it, so the replica never counts as moved back.
 const NEVER: PartitionEpoch = PartitionEpoch(i32::MAX);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct DeletedList {
-    /// Grows with each change. Of the copies in several directories, the one with the highest counts.
+    /// Increases with each change of the list. Of the copies in several log directories, the one with the highest
+    /// generation is used.
     generation: u64,
     pub(super) replicas: BTreeMap<TopicIdPartition, Deletion>,
 }
@@ -41,11 +43,12 @@ pub(super) struct DeletedList {
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Deletion {
     generation: u64,
-    /// Of the last record.
+    /// The leader epoch of the deleted replica's last record.
     leader_epoch: LeaderEpoch,
-    /// `Offset::MAX` if a crash came before it was noted.
+    /// The log end offset of the deleted replica. `Offset::MAX` if the broker crashed before recording it.
     end_offset: Offset,
-    /// The partition epoch in which a move brought it back. Metadata beyond that epoch knows of the deletion.
+    /// The partition epoch in which a reassignment brought the replica back to this broker. Metadata with a later epoch
+    /// is newer than the deletion.
     returned_in: Option<PartitionEpoch>,
 }
 
@@ -66,17 +69,21 @@ impl DeletedList {
     }
 }
 
-/// Shared by the log directories of a broker. Only the methods that write wait for a disk.
+/// The list of replicas that this broker has deleted, shared by all its log directories. Only the methods that write
+/// the file wait for a disk.
 #[derive(Default)]
 pub struct DeletedReplicas {
     list: Mutex<DeletedList>,
-    /// Not set for a program that uses storage by itself, which keeps no list.
+    /// The log directories that hold a copy of the list. Unset if storage is used as a library without a broker; no
+    /// list is kept then.
     dirs: OnceLock<Vec<Weak<LogDir>>>,
 }
 
 impl DeletedReplicas {
-    /// Reads the newest copy. `leftovers` are replicas of which only `-delete` directories are left, each with the
-    /// highest generation that their names carry. `strays` stay for good, so they count only if they are newer than the list.
+    /// Loads the newest copy of the list from `dirs`, and adds the deletions that it lacks. `leftovers` are replicas of
+    /// which only `-delete` directories remain, each with the highest generation in the names of these directories.
+    /// `strays` are set-aside replicas, whose directories stay for good, so they are added only if they are newer than
+    /// the list.
     pub(in crate::storage) fn load(
         &self,
         dirs: &[&Arc<LogDir>],
@@ -107,7 +114,8 @@ impl DeletedReplicas {
         }
     }
 
-    /// `log` takes no more appends, and its files are about to go. Returns the first generation that lists this deletion.
+    /// Records the deletion of `log`, which must take no more appends and whose files are about to be removed. Returns
+    /// the first generation of the list that includes the deletion, or `None` if no list is kept.
     pub(in crate::storage) fn add(&self, log: &PartitionLog) -> Option<u64> {
         self.dirs.get()?;
         let epoch = log.recent_epochs(1).pop().map_or(LeaderEpoch::NONE, |(epoch, _)| epoch);
@@ -120,8 +128,8 @@ impl DeletedReplicas {
         Some(generation)
     }
 
-    /// Call it before `log` serves as the replica of `me` in `state`. True if that replica was deleted since: the log is
-    /// then damaged.
+    /// Checks `log` before it serves as broker `me`'s replica of the partition `state`. If the broker has deleted that
+    /// replica and `state` predates the deletion, marks the log as damaged and returns true.
     pub fn check(&self, log: &PartitionLog, state: &PartitionImage, me: NodeId) -> bool {
         let Some(deletion) = self.list.lock().replicas.get(&log.id()).copied() else {
             return false;
@@ -157,7 +165,8 @@ impl DeletedReplicas {
         }
     }
 
-    /// The replica is complete again, its loss was accepted, or its partition is a new one.
+    /// Removes a replica from the list of deleted replicas: it is complete again, its loss was accepted, or its
+    /// partition is new.
     pub fn forget(&self, id: TopicIdPartition) {
         let mut list = self.list.lock();
         if list.replicas.remove(&id).is_some() {
@@ -167,12 +176,13 @@ impl DeletedReplicas {
         }
     }
 
-    /// Grows with each change.
+    /// A counter that increases with each change of the list of deleted replicas.
     pub fn generation(&self) -> u64 {
         self.list.lock().generation
     }
 
-    /// Writes the list beside `log`, unless that directory hangs. The housekeepers write it too, and report a failure.
+    /// Writes the list of deleted replicas to the log directory of `log`, unless that directory hangs. Errors are
+    /// ignored: the housekeeper threads also write the list, and report a failure.
     pub fn write_now(&self, log: &PartitionLog) {
         if log.blocked_for().is_zero() {
             let _ = self.write_to(&log.dir());
@@ -185,7 +195,7 @@ impl DeletedReplicas {
         }
     }
 
-    /// Brings the copy in `dir` up to date.
+    /// Writes the list of deleted replicas to `dir`, unless the copy there is current.
     pub(in crate::storage) fn write_to(&self, dir: &LogDir) -> Result<()> {
         let mut written = dir.deleted_generation.lock();
         let list = self.list.lock();

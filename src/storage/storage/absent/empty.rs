@@ -2,7 +2,7 @@
 //!
 //! A log directory that is gone at the next start may have held any replica that has no files elsewhere, except these.
 //!
-//! Invariant: a start removes the file, and believes it only for the registration that wrote it.
+//! Invariant: each start removes the file, and trusts it only if it was written under the broker's latest registration.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,8 @@ impl Default for EmptyAtStop {
 }
 
 impl EmptyAtStop {
-    /// Reads and removes the files. `clean_epoch` is what the clean-shutdown marks agree on.
+    /// Reads and removes the `kontiki-empty` files. `clean_epoch` is the broker epoch on which the clean-shutdown
+    /// markers agree.
     pub(in crate::storage) fn take(
         dirs: &[OpenedDir],
         clean_epoch: BrokerEpoch,
@@ -59,7 +60,8 @@ impl EmptyAtStop {
         found
     }
 
-    /// After all logs were closed. `self` is the list of the stop before, which holds until the broker registers again.
+    /// Writes the `kontiki-empty` files at shutdown, after all logs are closed. `self` is the list from the previous
+    /// shutdown, which is written again if the broker has not registered since.
     pub(in crate::storage) fn write_next(&self, dirs: &[OpenedDir], broker_epoch: BrokerEpoch) {
         let has_registered = ![BrokerEpoch::NONE, self.broker_epoch].contains(&broker_epoch);
         let list = match has_registered {

@@ -1,6 +1,7 @@
-//! `kontiki-evicted`: what each log of a directory knows of its records in the bucket (`log::base`).
+//! `kontiki-evicted`: for each log of a log directory, what it knows about its records in tiered storage (see
+//! `log::base`).
 //!
-//! Invariant: unless the disk is full, it is written before the log start offsets that it explains.
+//! Invariant: unless the disk is full, this file is written before the log start offsets that it accounts for.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,12 +21,13 @@ const ENVELOPE: Envelope =
 
 pub(super) type KnownTiers = BTreeMap<TopicIdPartition, KnownTier>;
 
-/// The content of the file.
+/// The content of a log directory's `kontiki-evicted` file, as last read or written.
 #[derive(Default)]
 pub(in crate::storage) struct Evicted(Mutex<KnownTiers>);
 
 impl Evicted {
-    /// `logs` are those of all directories, because an operator may have moved one.
+    /// Reads the `kontiki-evicted` file of `dir` and applies it to `logs`. Pass the logs of all directories, because an
+    /// operator may have moved a log.
     pub(in crate::storage) fn load(dir: &LogDir, logs: &[Arc<PartitionLog>]) {
         let Some(stored) = super::read::<KnownTiers>(&dir.path.join(EVICTED), &ENVELOPE) else {
             return;

@@ -1,6 +1,6 @@
-//! One pass over the objects of a tiered partition, by the same rules as a pass over segments.
+//! One compaction pass over the objects of a tiered partition, with the same rules as a pass over local segments.
 //!
-//! The caller shows the dirty objects to [`RemotePass::map`], then all objects in order to [`RemotePass::rewrite`].
+//! The caller passes the dirty objects to [`RemotePass::map`], then all objects in order to [`RemotePass::rewrite`].
 
 use std::ops::Range;
 
@@ -20,7 +20,7 @@ pub struct RemotePass {
 }
 
 impl RemotePass {
-    /// `None` if the broker's cleaner is off.
+    /// Starts a compaction pass whose dirty range is `dirty`. `None` if the broker's log cleaner is disabled.
     pub fn new(log: &PartitionLog, dirty: Range<Offset>, now_ms: TimestampMs) -> Option<Self> {
         let compaction = Some(log.dir().compaction.clone()).filter(|it| it.is_enabled())?;
         let records_max = u64::try_from(dirty.end - dirty.start).unwrap_or_default();
@@ -31,17 +31,17 @@ impl RemotePass {
         Some(Self { rules, dirty_start: dirty.start })
     }
 
-    /// Batches from here on stay as they are.
+    /// The offset up to which this pass compacts. Batches from this offset on are left unchanged.
     pub fn clean_end(&self) -> Offset {
         self.rules.clean_end
     }
 
-    /// When a later pass can remove a tombstone or marker that this one has left.
+    /// The earliest time at which a later pass can remove a tombstone or transaction marker that this pass has kept.
     pub fn horizon_ms(&self) -> Option<TimestampMs> {
         self.rules.seen.next_horizon_ms
     }
 
-    /// Notes the keys of the next dirty object. Returns false when the map is full.
+    /// Adds the keys of the next dirty object to the offset map. Returns false if the map is full.
     pub fn map(&mut self, object: &Object) -> Result<bool, Refusal> {
         for (bytes, aborted) in object.blocks() {
             self.rules.outcomes = Outcomes::of_aborted(&aborted.within(0..Offset::MAX));
@@ -61,7 +61,8 @@ impl RemotePass {
         Ok(true)
     }
 
-    /// Adds what stays of the next object to `output`, which is to end at `end`. Returns whether a batch changed.
+    /// Compacts the next object and appends the retained batches to `output`, which will end at offset `end`. Returns
+    /// true if a batch was changed or dropped.
     pub fn rewrite(
         &mut self,
         object: &Object,

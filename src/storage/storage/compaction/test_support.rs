@@ -14,7 +14,7 @@ use crate::storage::PartitionLog;
 use crate::types::TimestampMs;
 use crate::types::time::now;
 
-/// Room for every key of a test.
+/// An offset map size that has room for every key of a test.
 pub(super) const LARGE_MAP: usize = 1 << 20;
 
 pub(super) fn flush_sealed(log: &Arc<PartitionLog>) {
@@ -28,7 +28,7 @@ pub(super) fn flush_sealed(log: &Arc<PartitionLog>) {
     log.dir().write_recovery_points().unwrap();
 }
 
-/// As [`judge`] sees it; however little is dirty.
+/// The dirty part of the log as [`judge`] finds it, ignoring `min.cleanable.dirty.ratio`.
 pub(super) fn dirt_of(log: &PartitionLog, now_ms: TimestampMs) -> Dirt {
     let config = log.config();
     let eager = TopicConfig { min_cleanable_dirty_ppm: 0, ..(*config).clone() };
@@ -41,7 +41,7 @@ pub(super) fn dirt_of(log: &PartitionLog, now_ms: TimestampMs) -> Dirt {
     }
 }
 
-/// One pass, whatever the share of what is dirty.
+/// Runs one compaction pass, regardless of the dirty ratio.
 pub(super) fn pass(
     log: &Arc<PartitionLog>,
     now_ms: TimestampMs,
@@ -60,7 +60,7 @@ pub(in super::super) fn compact(log: &Arc<PartitionLog>, now_ms: TimestampMs) {
 }
 
 impl PartitionLog {
-    /// One pass over all that is committed, for tests of other layers.
+    /// Rolls the active segment and compacts all committed records once. For tests of other layers.
     #[doc(hidden)]
     pub fn compact_at(self: &Arc<Self>, now_ms: TimestampMs) {
         self.roll_active().unwrap();

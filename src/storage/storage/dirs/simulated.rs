@@ -1,4 +1,4 @@
-//! The work of the storage threads, for the simulator, which has none.
+//! Lets the simulator, which has no storage threads, run the work of these threads step by step.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::storage::syncer::steps::Steps;
 use crate::storage::{Result, StorageConfig, compaction, flusher, housekeeper};
 
 impl LogDirs {
-    /// As a broker opens them.
+    /// Opens the log directories as a broker does, but with a small journal.
     pub fn open_simulated(
         config: &StorageConfig,
         kept_page_cache: bool,
@@ -19,7 +19,7 @@ impl LogDirs {
         Self::open_for_broker(config, &on_durable, kept_page_cache, 256 << 10)
     }
 
-    /// A round of the flushers.
+    /// Runs one round of the flusher and syncer threads of all log directories.
     #[doc(hidden)]
     pub fn flush(&self, on_durable: &OnDurable) {
         self.commit_journals(on_durable);
@@ -27,7 +27,8 @@ impl LogDirs {
         while step(on_durable) {}
     }
 
-    /// The syncers: each call makes one step, and returns whether another must follow.
+    /// Returns a function that stands in for the syncer threads. Each call makes one step, and returns true if another
+    /// must follow.
     #[doc(hidden)]
     pub fn syncer(&self) -> impl FnMut(&OnDurable) -> bool + Send + use<> {
         let mut all = Vec::from_iter(
@@ -42,7 +43,7 @@ impl LogDirs {
         }
     }
 
-    /// The open logs.
+    /// The open logs of all log directories.
     #[doc(hidden)]
     pub fn all(&self) -> RecoveredLogs {
         self.inner
@@ -52,7 +53,7 @@ impl LogDirs {
             .collect()
     }
 
-    /// One frame of each journal.
+    /// Commits one frame to the journal of each log directory.
     #[doc(hidden)]
     pub fn commit_journals(&self, on_durable: &OnDurable) {
         for OpenedDir { dir, .. } in &self.inner.dirs {
@@ -60,7 +61,7 @@ impl LogDirs {
         }
     }
 
-    /// Everything that the housekeepers would do by and by.
+    /// Runs all pending work of the housekeeper threads.
     #[doc(hidden)]
     pub fn keep_house(&self, on_durable: &OnDurable) {
         for OpenedDir { dir, .. } in &self.inner.dirs {
@@ -68,13 +69,13 @@ impl LogDirs {
         }
     }
 
-    /// The cleaner: each call makes at most one pass.
+    /// Returns a function that stands in for the log cleaner thread. Each call makes at most one compaction pass.
     #[doc(hidden)]
     pub fn cleaner(&self) -> impl FnMut() + Send + use<> {
         compaction::turns(Arc::clone(&self.inner.compaction))
     }
 
-    /// Says how long the simulator has waited before the next syncs.
+    /// Sets the simulated delay that is counted in the duration of the next syncs.
     #[doc(hidden)]
     pub fn set_sync_wait(&self, wait: Duration) {
         self.inner.dirs.iter().for_each(|it| *it.dir.sync_times.waited.lock() = wait);

@@ -1,4 +1,4 @@
-//! The order in which a change of a directory becomes durable.
+//! Makes a change to a directory durable, with the syncs in the order that crash safety needs.
 //!
 //! Invariant: outside `fs`, a directory is synced only by [`Change::commit`] and by a flush.
 
@@ -27,24 +27,25 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// It relies on the content of this file. Only the descriptor that wrote it is sure to report a failed write.
+    /// Makes the change depend on the content of this open file, which is synced first. Only the descriptor that wrote
+    /// a file is sure to report a failed write.
     pub(in crate::storage) fn needs_open(self, file: &'a File, path: &'a Path) -> Self {
         Self { open: Some((file, path)), ..self }
     }
 
-    /// It relies on the content of those of `files` that exist.
+    /// Makes the change depend on the content of `files`. Those that exist are synced first.
     pub(in crate::storage) fn needs(mut self, files: impl IntoIterator<Item = PathBuf>) -> Self {
         self.files.extend(files);
         self
     }
 
-    /// It relies on the names in another directory.
+    /// Makes the change depend on the entries of another directory, which is synced first.
     pub(in crate::storage) fn needs_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.dirs.push(dir.into());
         self
     }
 
-    /// This file of the directory may go once the change is durable.
+    /// Adds a file of this directory that is removed once the change is durable.
     pub(in crate::storage) fn obsoletes(mut self, file: PathBuf) -> Self {
         self.obsolete.push(file);
         self
@@ -65,12 +66,12 @@ impl<'a> Change<'a> {
         Ok(edited)
     }
 
-    /// Commits the names that the directory has now.
+    /// Makes the directory's current entries durable, after syncing what the change depends on.
     pub(in crate::storage) fn sync(self) -> Result<()> {
         self.commit(|| Ok(()))
     }
 
-    /// Commits the removal of these files, in their order.
+    /// Removes `files` in the given order, and makes the removal durable.
     pub(in crate::storage) fn remove(self, files: impl IntoIterator<Item = PathBuf>) -> Result<()> {
         self.commit(|| files.into_iter().try_for_each(|path| fs::remove_if_exists(&path)))
     }

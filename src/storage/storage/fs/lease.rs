@@ -2,7 +2,8 @@
 
 use std::fs::File;
 
-/// True if `file` is the only open description of its file. Until it is closed, other attempts to open the file wait.
+/// Takes a write lease on `file`. Returns true if the file is not open anywhere else; other attempts to open it then
+/// wait until `file` is closed.
 #[cfg(all(
     target_os = "linux",
     not(feature = "portable"),
@@ -17,7 +18,8 @@ pub(in super::super) fn take_lease(file: &File) -> bool {
     const F_SETSIG: c_int = 10;
     const F_SETLEASE: c_int = 1024;
     const F_WRLCK: c_int = 1;
-    /// An attempt to open the file signals the holder. This signal is ignored by default; SIGIO would end the process.
+    /// The signal that the lease holder gets when the file is opened elsewhere. SIGURG is ignored by default, whereas
+    /// the usual SIGIO would end the process.
     const SIGURG: c_int = 23;
     unsafe extern "C" {
         fn fcntl(fd: c_int, command: c_int, ...) -> c_int;

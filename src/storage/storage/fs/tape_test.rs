@@ -1,4 +1,4 @@
-//! The tape against crashes, kills and injected faults whose results are known.
+//! Tests of the file system recorder (`Tape`) against crashes, kills and injected faults with known results.
 
 use super::super::{Durable, remove_if_exists};
 use super::super::{create, create_dir, rename, replace, sync, sync_dir, truncate, write};

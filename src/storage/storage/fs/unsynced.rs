@@ -1,4 +1,4 @@
-//! Syncs many files: one by one, side by side, or with one sync of their file system where that can be trusted.
+//! Syncs many files: sequentially, in parallel, or with one `syncfs` of their file system where that is reliable.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -9,28 +9,29 @@ use std::thread;
 use crate::storage::log_dir::LogDir;
 use crate::storage::{Result, fs};
 
-/// With more files and directories than this, one sync of the file system is cheaper.
+/// Up to this many files and directories are synced one by one. For more, one sync of the file system is cheaper.
 const SINGLE_SYNCS_MAX: usize = 8;
-/// Threads that sync the files of one round.
+/// The maximum number of threads that sync one set of files in parallel.
 const THREADS_MAX: usize = 12;
 const STACK_SIZE: usize = 256 << 10;
 
-/// What a round has to make durable.
+/// The files and directories that one round of syncs has to make durable.
 #[derive(Default)]
 pub(in crate::storage) struct Unsynced {
     pub(in crate::storage) files: Vec<Arc<File>>,
-    /// Files that are not open.
+    /// The files to sync that are not open.
     pub(in crate::storage) paths: Vec<PathBuf>,
     pub(in crate::storage) dirs: Vec<PathBuf>,
 }
 
 impl Unsynced {
-    /// One by one or all together, whichever is cheaper. The latter also waits for other programs' writes.
+    /// Syncs the files one by one or with one `syncfs`, whichever is cheaper. `syncfs` also waits for other programs'
+    /// writes.
     pub(in crate::storage) fn sync(&self, dir: &LogDir) -> Result<()> {
         self.sync_through(dir, dir.opened.get())
     }
 
-    /// As [`Unsynced::sync`], with this descriptor of the directory.
+    /// Like [`Unsynced::sync`], but uses `opened` as the log directory's descriptor for `syncfs`.
     pub(in crate::storage) fn sync_through(
         &self,
         dir: &LogDir,
@@ -39,7 +40,8 @@ impl Unsynced {
         self.sync_in(&dir.path, opened.filter(|_| !dir.spans_devices.load(Ordering::Acquire)))
     }
 
-    /// As [`Unsynced::sync`]. `opened` is the log directory `dir`, if its file system holds all the files.
+    /// Like [`Unsynced::sync`], for the log directory at `dir`. `opened` is its descriptor for `syncfs`; pass `None`
+    /// unless its file system holds all the files.
     pub(in crate::storage) fn sync_in(&self, dir: &Path, opened: Option<&File>) -> Result<()> {
         if self.sync_together(dir, opened)? {
             return Ok(());
@@ -47,19 +49,20 @@ impl Unsynced {
         (0..self.count()).try_for_each(|index| self.sync_one(index, dir))
     }
 
-    /// As [`Unsynced::sync`], but with several threads where the files cannot be synced all together.
+    /// Like [`Unsynced::sync`], but syncs the files in parallel threads if `syncfs` is not used.
     pub(in crate::storage) fn sync_many(&self, dir: &LogDir) -> Result<()> {
         let opened = dir.opened.get().filter(|_| !dir.spans_devices.load(Ordering::Acquire));
         if self.sync_together(&dir.path, opened)? { Ok(()) } else { self.sync_each(dir) }
     }
 
-    /// Syncs the file system if that is possible and cheaper. False if it did not.
+    /// Syncs the whole file system if that is possible and cheaper than syncing each file. Returns true if it did.
     fn sync_together(&self, dir: &Path, opened: Option<&File>) -> Result<bool> {
         let opened = opened.filter(|_| self.count() > SINGLE_SYNCS_MAX);
         opened.map_or(Ok(false), |opened| fs::sync_file_system(opened, dir))
     }
 
-    /// Syncs these files and no others. Syncs that run side by side share the flushes of the disk's cache.
+    /// Syncs exactly these files, in parallel and without `syncfs`. Parallel syncs share the flushes of the disk's
+    /// cache.
     pub(in crate::storage) fn sync_each(&self, dir: &LogDir) -> Result<()> {
         if cfg!(feature = "simulation") {
             return self.sync_in(&dir.path, None);
@@ -94,7 +97,7 @@ impl Unsynced {
         self.files.len() + self.paths.len() + self.dirs.len()
     }
 
-    /// `index` counts through the files, the paths and the directories.
+    /// Syncs one item. `index` counts through `files`, then `paths`, then `dirs`.
     fn sync_one(&self, index: usize, dir: &Path) -> Result<()> {
         let Some(index) = index.checked_sub(self.files.len()) else {
             return fs::sync(&self.files[index], dir);

@@ -1,11 +1,13 @@
-//! When one `syncfs` is a safe and cheaper way to make a round of many files durable.
+//! Decides when one `syncfs` is a safe and cheaper way to make many files durable.
 //!
-//! It needs one flush of the disk's cache instead of one per few files, but it also waits for other programs' writes.
+//! `syncfs` needs one flush of the disk's cache instead of one for every few files, but it also waits for other
+//! programs' writes.
 
 use std::fs::File;
 use std::path::Path;
 
-/// Unwritten bytes of the whole machine that a round may wait for: for each of its files, and in all.
+/// How many dirty bytes of the whole machine a `syncfs` may have to wait for, per file to be synced. `UNWRITTEN_MAX`
+/// caps the total.
 const UNWRITTEN_PER_FILE: u64 = 256 << 10;
 const UNWRITTEN_MAX: u64 = 64 << 20;
 
@@ -20,7 +22,8 @@ pub(super) fn trusts_syncfs(dir: &File) -> bool {
         && rustix::fs::fstatfs(dir).is_ok_and(|it| matches!(it.f_type, EXT4 | XFS))
 }
 
-/// A descriptor for `syncfs`, if that is trusted. It is not shared, because a failed write is reported to it only once.
+/// Opens `dir` for `syncfs`. `None` if `syncfs` is not reliable there. The descriptor must not be shared, because a
+/// failed write is reported to it only once.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(in super::super) fn open_file_system(dir: &Path) -> Option<File> {
     File::open(dir).ok().filter(trusts_syncfs)
@@ -31,7 +34,8 @@ pub(in super::super) fn open_file_system(_dir: &Path) -> Option<File> {
     None
 }
 
-/// Whether little is waiting for the disk besides a round of so many files.
+/// Returns true if the machine has so few dirty pages that a `syncfs` is cheap compared with syncing `files` files one
+/// by one.
 pub(in super::super) fn is_little_unwritten(files: usize) -> bool {
     std::fs::read_to_string("/proc/meminfo").is_ok_and(|meminfo| is_little(&meminfo, files))
 }

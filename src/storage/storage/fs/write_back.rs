@@ -7,7 +7,8 @@ use std::path::Path;
 
 use super::super::{Error, Result};
 
-/// Has writes to `file` bypass the page cache, or not. False if the file system does not support that.
+/// Turns direct I/O, which bypasses the page cache, on or off for `file`. Returns false if the file system does not
+/// support it.
 #[cfg(all(target_os = "linux", not(feature = "portable"), not(feature = "simulation")))]
 pub(in super::super) fn set_direct(file: &File, is_direct: bool) -> bool {
     use rustix::fs::{OFlags, fcntl_setfl};
@@ -19,7 +20,8 @@ pub(in super::super) fn set_direct(_file: &File, _is_direct: bool) -> bool {
     false
 }
 
-/// Keeps reads from dirtying the inode. Even with `relatime`, the first read after each append would.
+/// Sets `O_NOATIME` on `file`, so that reads do not dirty its inode. Even with `relatime`, the first read after each
+/// append would.
 pub(in super::super) fn skip_access_times(file: File) -> File {
     // Only the file's owner may ask for this.
     #[cfg(all(target_os = "linux", not(feature = "portable")))]
@@ -27,12 +29,14 @@ pub(in super::super) fn skip_access_times(file: File) -> File {
     file
 }
 
-/// Begins to write the dirty pages in `range`, or all if it is empty. Errors are left for the sync that follows.
+/// Starts writing the dirty pages in `range`, or in the whole file if `range` is empty. Errors are left for the next
+/// sync to report.
 pub(in super::super) fn start_write_back(file: &File, range: Range<u64>) {
     let _ = sync_range(file, range, false);
 }
 
-/// Writes the dirty pages in `range` and waits for them. An error is a failed sync: no later one reports it again.
+/// Writes the dirty pages in `range` and waits for them. An error must be treated as a failed sync, because no later
+/// sync reports it again.
 pub(in super::super) fn write_back(file: &File, path: &Path, range: Range<u64>) -> Result<()> {
     use io::ErrorKind::{Interrupted, InvalidInput, PermissionDenied, Unsupported};
     match sync_range(file, range, true) {
@@ -49,7 +53,7 @@ pub(in super::super) fn write_back(file: &File, path: &Path, range: Range<u64>) 
     }
 }
 
-/// An empty range is the whole file.
+/// Calls `sync_file_range` on `range`, or on the whole file if `range` is empty.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[expect(unsafe_code, reason = "rustix has no sync_file_range")]
 fn sync_range(file: &File, range: Range<u64>, waits: bool) -> io::Result<()> {

@@ -1,7 +1,7 @@
-//! The journal file while a node writes it: a ring of frames in blocks that were written before.
+//! Writes the journal file, which is a ring buffer of frames in preallocated blocks.
 //!
-//! Invariant: a frame is written only after the one before it is synced, and never over a frame from the tail on. An
-//! invalid frame that a valid one follows is therefore corruption, and only the last one can be torn.
+//! Invariant: a frame is written only after the previous frame is synced, and never over a frame that a replay still
+//! needs. An invalid frame followed by a valid one is therefore corruption, and only the last frame can be torn.
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -13,12 +13,12 @@ use super::super::{Result, fs};
 use super::frame::{ALIGNMENT, AlignedBuffer, BLOCK_MAX, FrameBuilder, Header};
 use crate::types::Uuid;
 
-/// Zeros are written in pieces of this size, between which frames can be written.
+/// The size of the writes that fill the journal file with zeros. Frames can be written between two such writes.
 const ZEROS_SIZE: usize = 512 << 10;
-/// Blocks that entries may not use, so that a checkpoint can always record the new tail.
+/// The number of journal blocks that entries may not use, so that a checkpoint can always record the new tail.
 const RESERVED_BLOCKS: u64 = 3;
 
-/// A frame's place in the ring.
+/// The sequence number of a journal frame, and its byte position in the file.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Cursor {
     pub(super) sequence: u64,
@@ -29,19 +29,20 @@ pub(super) struct JournalFile {
     file: File,
     path: PathBuf,
     id: Uuid,
-    /// Frames are padded to a multiple of this.
+    /// The I/O block size. Frames are padded to a multiple of it.
     block: usize,
-    /// Bytes that were written and synced before.
+    /// The usable size of the file: the bytes that have been preallocated and synced.
     pub(super) size: u64,
-    /// Of the next frame.
+    /// The sequence number and position of the next frame to write.
     pub(super) head: Cursor,
-    /// Of the oldest frame that a replay needs.
+    /// The sequence number and position of the oldest frame that a replay needs.
     pub(super) tail: Cursor,
     pub(super) frame: FrameBuilder,
 }
 
 impl JournalFile {
-    /// A new file of `size` bytes with one empty frame, which has this sequence number. Its name is not synced.
+    /// Creates a journal file of `size` bytes that holds one empty frame numbered `sequence`. The directory entry is
+    /// not synced.
     pub(super) fn create(path: PathBuf, id: Uuid, size: u64, sequence: u64) -> Result<Self> {
         let file = fs::create(&path)?;
         let block = choose_block(&file, &path)?;
@@ -52,7 +53,7 @@ impl JournalFile {
         Ok(journal)
     }
 
-    /// Whether its name is gone, or leads to another file.
+    /// Returns true if the journal file has been removed, or its path leads to another file.
     pub(super) fn is_unlinked(&self) -> bool {
         match (self.path.metadata(), self.file.metadata()) {
             (Ok(named), Ok(open)) => named.ino() != open.ino(),
@@ -65,7 +66,7 @@ impl JournalFile {
         Self::create(self.path.clone(), self.id, size, self.head.sequence)
     }
 
-    /// Bytes from the tail to the head.
+    /// The bytes of the ring buffer that are in use, from the tail to the head.
     pub(super) fn used(&self) -> u64 {
         let (head, tail) = (self.head.position, self.tail.position);
         if head >= tail { head - tail } else { self.size - tail + head }
@@ -79,7 +80,7 @@ impl JournalFile {
         self.frame.clear(usize::try_from(room).unwrap_or(usize::MAX));
     }
 
-    /// Writes and syncs the frame, which records `tail` as the new tail. Returns its size.
+    /// Writes and syncs the current frame, which records `tail` as the new tail. Returns the frame's size in bytes.
     pub(super) fn write(&mut self, tail: Cursor) -> Result<u64> {
         let (sequence, file_size) = (self.head.sequence, self.size);
         let header = Header { journal_id: self.id, sequence, tail: tail.sequence, file_size };

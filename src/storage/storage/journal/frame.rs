@@ -19,11 +19,11 @@ const MAGIC: [u8; 4] = *b"KTj1";
 const CHECKSUMMED_FROM: usize = 8;
 pub(super) const HEADER_SIZE: usize = 52;
 pub(super) const ALIGNMENT: usize = 512;
-/// Direct I/O needs memory, positions and sizes aligned to at most this.
+/// The largest alignment that direct I/O may require of buffers, file positions and sizes.
 pub(super) const BLOCK_MAX: usize = 4096;
 pub(super) const FRAME_SIZE_MAX: usize = 1 << 20;
 pub(super) const VOID_SIZE: usize = 37;
-/// Of a records entry, without its topic name and its batches.
+/// The size in bytes of a records entry, without its topic name and its batches.
 const RECORDS_OVERHEAD: usize = 42;
 
 const RECORDS: u8 = 1;
@@ -39,17 +39,17 @@ pub(super) struct Header {
     pub(super) file_size: u64,
 }
 
-/// Where the batches of an entry belong.
+/// The segment and byte position at which the batches of a journal entry belong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Place {
     /// The base offset of the segment.
     pub segment: Offset,
     pub position: u64,
-    /// They are the first in a new partition directory, which a power loss may take.
+    /// True if the batches are the first in a new partition directory, which may itself be lost in a power loss.
     pub is_first: bool,
 }
 
-/// Cancels the earlier entries of a log, for the batches whose last offset is in `offsets`.
+/// A journal entry that cancels a log's earlier entries, for the batches whose last offset is in `offsets`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Void {
     pub log: TopicIdPartition,
@@ -81,7 +81,7 @@ impl AlignedBuffer {
     }
 }
 
-/// The frame that is being filled. Its memory is reused.
+/// The journal frame that is being filled with entries. Its buffer is reused for every frame.
 pub(in super::super) struct FrameBuilder {
     buffer: AlignedBuffer,
     size: usize,
@@ -141,7 +141,7 @@ impl FrameBuilder {
         Some(out)
     }
 
-    /// False if it does not fit.
+    /// Adds a void entry to the frame. Returns false if it does not fit.
     pub(super) fn push_void(&mut self, void: &Void) -> bool {
         let Some(mut out) = self.reserve(VOID_SIZE) else { return false };
         out.put_u8(VOID);
@@ -152,7 +152,7 @@ impl FrameBuilder {
         true
     }
 
-    /// The bytes to write, padded to a multiple of `block`.
+    /// Completes the frame with its header and checksum. Returns the bytes to write, padded to a multiple of `block`.
     pub(super) fn finish(&mut self, header: Header, block: usize) -> &[u8] {
         let (size, bytes) = (self.size, self.buffer.bytes());
         let mut out = &mut bytes[CHECKSUMMED_FROM..HEADER_SIZE];
@@ -199,7 +199,7 @@ impl<'a> Frame<'a> {
         crc32c(self.checksummed) == self.crc
     }
 
-    /// `None` if one is malformed.
+    /// Parses the frame's entries. `None` if any of them is malformed.
     pub(super) fn entries(&self) -> Option<Vec<Entry<'a>>> {
         let mut rest = &self.checksummed[HEADER_SIZE - CHECKSUMMED_FROM..];
         let mut entries = Vec::new();

@@ -27,7 +27,7 @@ use crate::types::random::Seeded;
 use crate::types::{BrokerEpoch, TopicId, Uuid};
 
 const SMALL: u64 = 32 << 10;
-/// No test fills it, so no checkpoint begins.
+/// A journal size that no test fills, so that no checkpoint begins.
 const AMPLE: u64 = 512 << 10;
 
 fn temp() -> TempDir {
@@ -50,12 +50,13 @@ fn reopen(root: &Path) -> (LogDirs, RecoveredLogs) {
     opened
 }
 
-/// Two log directories under a tape. New logs go to the first.
+/// A test node with two log directories, whose file operations are recorded on a `Tape`. New logs go to the first
+/// directory.
 struct Node {
     dirs: LogDirs,
     tape: Tape,
     temp: TempDir,
-    /// The syncer stops at its next report while this is locked for writing.
+    /// While this lock is held for writing, the syncer thread blocks at its next durability callback.
     gate: Arc<RwLock<()>>,
 }
 
@@ -92,7 +93,7 @@ impl Node {
         target
     }
 
-    /// After any crash now, the logs hold exactly this.
+    /// Asserts that the logs hold exactly `expected` after any kind of crash at this moment.
     fn assert_recovers(&self, expected: &[Vec<u8>]) {
         let reordered = (0..10).map(Crash::Reordered);
         for crash in [Crash::PowerLost, Crash::Killed].into_iter().chain(reordered) {
@@ -499,7 +500,7 @@ fn records_that_only_the_page_cache_has_are_synced_before_their_damaged_journal_
     assert!(contents(crashed.path()) == [records]);
 }
 
-/// The page cache still shows what a failed sync did not write.
+/// After a failed sync, the page cache still shows bytes that never reached the disk.
 #[test]
 fn a_restart_writes_journaled_records_again_after_a_failed_sync() {
     let Node { dirs, tape, temp: root, .. } = Node::new(AMPLE);
@@ -557,7 +558,7 @@ fn the_journal_is_kept_while_the_disk_of_a_linked_partition_is_not_mounted() {
     assert!(contents(crashed.path()) == [read_all(&log, 0)]);
 }
 
-/// Otherwise it would take that directory's write errors for its own.
+/// Otherwise the checkpoint would attribute the other directory's write errors to its own directory.
 #[test]
 fn a_checkpoint_writes_back_nothing_in_another_directory() {
     let node = Node::new(AMPLE);

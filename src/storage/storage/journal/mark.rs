@@ -1,6 +1,8 @@
-//! The two places that say that a log directory has a journal, and which one: `meta.properties` and `.lock`.
+//! The journal marks: the journal's id in a log directory's `meta.properties` and `.lock`, which says that the
+//! directory has a journal.
 //!
-//! While they name one, releases without a journal refuse the directory. Either file alone is enough for a replay.
+//! While a mark is present, releases without journal support refuse the directory. Either mark alone is enough for a
+//! replay.
 
 use std::fs::File;
 use std::path::Path;
@@ -11,14 +13,16 @@ use super::super::{Result, fs, identity, manifest};
 use super::JOURNAL;
 use crate::types::Uuid;
 
-/// The journals that the directory names; they differ only if one of the two files is a stale copy.
+/// Reads the journal ids from the directory's `.lock` and `meta.properties`. They differ only if one of the files is a
+/// stale copy.
 pub(super) fn read(dir: &Path, lock: Option<&File>) -> Result<Vec<JournalNote>> {
     let noted = lock.and_then(manifest::read_journal_note);
     let named = identity::read_journal_id(dir)?.map(|id| JournalNote { id, synced: 0 });
     Ok(noted.into_iter().chain(named).collect())
 }
 
-/// For a running node. `.lock` comes first and goes last, because a start restores `meta.properties` without the id.
+/// Writes the journal id to a running node's `.lock` and `meta.properties`, or removes it if `id` is `None`. `.lock` is
+/// set first and cleared last, because startup restores a lost `meta.properties` without the id.
 pub(super) fn set(dir: &LogDir, id: Option<Uuid>) -> Result<()> {
     let Some(manifest) = &mut *dir.manifest.lock() else { return Ok(()) };
     if id.is_none() {
@@ -31,13 +35,14 @@ pub(super) fn set(dir: &LogDir, id: Option<Uuid>) -> Result<()> {
     Ok(())
 }
 
-/// After a replay.
+/// Removes the journal id from `meta.properties` and `.lock` after the journal has been replayed.
 pub(super) fn clear(dir: &Path, lock: Option<&File>) -> Result<()> {
     identity::clear_journal_id(dir)?;
     lock.map_or(Ok(()), |lock| manifest::clear_journal_note(dir, lock))
 }
 
-/// Runs `clear`, when no record needs the journal any more. Where even an overwrite finds no room, the file goes first.
+/// Runs `clear` to remove the journal marks, once no record needs the journal. If the disk is too full even for that
+/// overwrite, removes the journal file and tries again.
 pub(super) fn clear_making_room(dir: &Path, clear: impl Fn() -> Result<()>) -> Result<()> {
     match clear() {
         Err(error) if error.is_full() => {

@@ -4,9 +4,11 @@
 //! append --> segment, unsynced --flusher: copies the new bytes--> frame, synced --> acknowledged
 //!                              --syncer: checkpoint--> segment, synced --> the tail moves on
 //! ```
-//! It is a physical redo log: an entry names a segment, a position and the bytes that belong there. The file is created by
-//! the first small append of a run and removed by a clean stop or a replay. When it is full, logs sync their own segments.
-//! So they do when the disk has no room for a frame, as on a copy-on-write file system: the file is then removed for a while.
+//!
+//! It is a physical redo log: an entry names a segment, a position and the bytes that belong there. The file is created
+//! by the first small append of a run and removed by a clean stop or a replay. When the journal is full, logs sync
+//! their own segments. They also do so when the disk has no room for a frame, as can happen on a copy-on-write file
+//! system; the file is then removed for a while.
 //!
 //! Invariant: before journaled bytes of a segment change or are replaced, a void entry for them is durable.
 //! Lock order: a log's `writer`, the journal's `state`, the manifest, a log's `flush`, `voids`.
@@ -53,14 +55,14 @@ pub const SIZE_MIN: u64 = 32 << 10;
 pub const SIZE_MAX: u64 = 1 << 30;
 
 const FIRST_SIZE: u64 = 512 << 10;
-/// Until it has its full size, the file is kept this many times as large as what was written to it.
+/// Until it reaches its full size, the journal file is grown to this multiple of the bytes written to it.
 const GROWTH_LEAD: u64 = 16;
 const GROWTH_STEP: u64 = 2 << 20;
-/// The journal takes at most this fraction of its file system.
+/// The journal takes at most 1/`DISK_SHARE` of its file system.
 const DISK_SHARE: u64 = 32;
-/// An entry is checkpointed after this long at the latest.
+/// The longest time that a journal entry waits for a checkpoint.
 const AGE_MAX: Duration = Duration::from_secs(30);
-/// Until the next attempt to create the file, when there was no room or no descriptor for it.
+/// The delay before the next attempt to create the journal file, after a lack of disk space or file descriptors.
 const CREATE_RETRY: Duration = Duration::from_secs(1);
 
 /// Counters and gauges of one journal.
@@ -69,7 +71,7 @@ pub struct JournalFigures {
     pub syncs: AtomicU64,
     pub written_bytes: AtomicU64,
     pub checkpoints: AtomicU64,
-    /// Flushes of a log that found the journal full.
+    /// How often a log's flush found the journal full.
     pub overflows: AtomicU64,
     pub used_bytes: AtomicU64,
     pub size_bytes: AtomicU64,
@@ -80,9 +82,9 @@ pub(super) struct Journal {
     /// `log.journal.bytes`; 0 turns the journal off.
     size_max: u64,
     state: Mutex<State>,
-    /// For the next frame.
+    /// The void entries that are queued for the next frame.
     voids: Mutex<VecDeque<Void>>,
-    /// Frames with a lower sequence number are never replayed.
+    /// The sequence number of the oldest frame that a replay needs. Earlier frames are never replayed.
     tail: AtomicU64,
     /// The sequence number of the last frame that was synced.
     synced: AtomicU64,
@@ -92,30 +94,34 @@ pub(super) struct Journal {
 #[derive(Default)]
 struct State {
     file: Option<JournalFile>,
-    /// The new file, until the directory names it. Half a mark may name it already, so it is not created again.
+    /// A new journal file whose id is not yet in both `.lock` and `meta.properties`. One of them may have the id
+    /// already, so a retry reuses this file.
     unmarked: Option<JournalFile>,
-    /// Set before the first attempt to create the file.
+    /// The journal's id, set before the first attempt to create the file.
     id: Option<Uuid>,
     next_attempt: Option<Instant>,
-    /// Of the first frame of the next file. Logs remember sequence numbers, so they never repeat.
+    /// The sequence number at which a new journal file starts. Logs remember sequence numbers, so these must never
+    /// repeat.
     first_sequence: u64,
-    /// The file was removed, and there was no room to note that.
+    /// True if the journal file was removed, but its id could not be cleared from `.lock` and `meta.properties` for
+    /// lack of space.
     is_mark_stale: bool,
     is_closed: bool,
     size_max: u64,
-    /// The logs with entries from the frame `listed_from` on.
+    /// The logs that have entries in the frames from sequence number `listed_from` on.
     logs: Vec<Arc<PartitionLog>>,
     listed_from: u64,
     is_checkpoint_requested: bool,
     is_growth_requested: bool,
 }
 
-/// The logs whose segments must be synced before the tail may move to `head`.
+/// A journal checkpoint in progress: the logs whose segments must be synced before the journal's tail may move to
+/// `head`.
 pub(super) struct Checkpoint {
     pub(super) logs: Vec<Arc<PartitionLog>>,
-    /// Its progress, in journaled bytes.
+    /// The journaled bytes that the checkpoint has dealt with so far.
     pub(super) done_bytes: u64,
-    /// Of the journal, when it began.
+    /// The bytes of the journal that were in use when the checkpoint began.
     used_bytes: u64,
     head: Cursor,
 }
@@ -138,7 +144,7 @@ impl Journal {
         self.synced.load(Ordering::Acquire)
     }
 
-    /// A checkpoint under way should not pause any more.
+    /// Returns true if the journal is at least 7/8 full. A running checkpoint should then no longer pause.
     pub(super) fn is_nearly_full(&self) -> bool {
         self.used_bytes() >= self.nearly_full_bytes()
     }
@@ -151,7 +157,8 @@ impl Journal {
         self.figures.size_bytes.load(Ordering::Relaxed) / 8 * 7
     }
 
-    /// How many times as long as its last step a checkpoint may pause, and still end before the journal is nearly full.
+    /// How long a checkpoint may pause and still end before the journal is nearly full, as a multiple of the duration
+    /// of its last step.
     pub(super) fn pause_factor(&self, checkpoint: &Checkpoint) -> u32 {
         if self.is_nearly_full() {
             return 0;
@@ -162,8 +169,8 @@ impl Journal {
         if is_ahead { 8 } else { 1 }
     }
 
-    /// Writes one frame with the new bytes of as many of `logs` as fit, and returns those that are durable now. The others
-    /// stay in `logs`, or go to the syncer.
+    /// Writes and syncs one frame with the new bytes of as many of `logs` as fit. Returns the logs that are durable as
+    /// a result. The others stay in `logs`, or are handed to the syncer thread.
     pub(super) fn commit(
         &self,
         dir: &LogDir,
@@ -221,7 +228,7 @@ impl Journal {
         Ok(flushed)
     }
 
-    /// Begins a frame with the pending void entries.
+    /// Begins a journal frame, and adds the queued void entries, which cancel earlier entries.
     fn begin_frame(&self, state: &mut State, dir: &LogDir) -> Result<()> {
         let voids = std::mem::take(&mut *self.voids.lock());
         let Some(file) = &mut state.file else { return Ok(()) };
@@ -241,7 +248,8 @@ impl Journal {
         Ok(())
     }
 
-    /// A whole checkpoint on this thread, for a void entry that finds no room: afterwards no entry needs it.
+    /// Empties the journal with a full checkpoint on this thread. Used when a void entry does not fit: afterwards no
+    /// entry is left for it to cancel.
     fn empty(&self, state: &mut State, dir: &LogDir) -> Result<()> {
         let Some(file) = &mut state.file else { return Ok(()) };
         sync_journaled_files(dir)?;
@@ -251,8 +259,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Goes on without the file if `error` says that a frame found no room. Its entries, and those before, are then durable in
-    /// their segments, and no void entry is needed any more.
+    /// If `error` says that the disk is full, syncs all journaled segments and continues without the journal file,
+    /// which makes pending void entries unnecessary. Any other error is returned.
     fn remove_if_full(&self, state: &mut State, dir: &LogDir, error: Error) -> Result<()> {
         let Some(file) = state.file.take_if(|_| error.is_full()) else { return Err(error) };
         warn!(%error, "no room for the journal; syncing segments until there is");
@@ -273,7 +281,8 @@ impl Journal {
         state.on_mark_cleared(dir, cleared)
     }
 
-    /// A failure takes the directory offline, unless it is for want of room: see [`Journal::remove_if_full`].
+    /// Writes and syncs the current frame. A failure takes the directory offline, unless the disk is full: see
+    /// [`Journal::remove_if_full`].
     fn write(&self, file: &mut JournalFile, tail: Cursor, dir: &LogDir) -> Result<()> {
         let _under_way = dir.syncs.begin();
         let size = file.write(tail).map_err(|it| if it.is_full() { it } else { fail(dir, &it) })?;
@@ -286,7 +295,8 @@ impl Journal {
         dir.check_online()
     }
 
-    /// Queues a void entry. It precedes every entry that is made from now on.
+    /// Queues a void entry, which cancels earlier entries of a log. It is written before every entry that is added
+    /// later.
     pub(super) fn push_void(&self, void: Void) {
         self.voids.lock().push_back(void);
     }
@@ -295,7 +305,7 @@ impl Journal {
         !self.voids.lock().is_empty()
     }
 
-    /// Returns when every queued void entry is durable.
+    /// Blocks until every queued void entry is durable.
     pub(super) fn commit_voids(&self, dir: &LogDir) -> Result<()> {
         if self.is_enabled() { self.commit(dir, &mut VecDeque::new()).map(drop) } else { Ok(()) }
     }
@@ -323,7 +333,7 @@ impl Journal {
         syncer::sync_patiently(dir, || fs::Change::of(&dir.path).sync())
     }
 
-    /// All logs of `checkpoint` are synced.
+    /// Ends a checkpoint by advancing the journal's tail. All logs of `checkpoint` must have been synced.
     pub(super) fn end_checkpoint(&self, dir: &LogDir, checkpoint: &Checkpoint) -> Result<()> {
         let state = &mut *self.state.lock();
         dir.check_online()?;
@@ -348,7 +358,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Extends the file by one step. If there is no room, the next attempt follows the next checkpoint.
+    /// Extends the journal file by one step. If the disk has no room, the next attempt comes after the next checkpoint.
     pub(super) fn grow(&self, dir: &LogDir) -> Result<()> {
         let (range, first_sequence) = {
             let state = self.state.lock();
@@ -388,7 +398,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Lets go of the file and of the logs, as a crash does.
+    /// Drops the journal file and the references to logs without syncing, as a crash would.
     pub(super) fn abandon(&self) {
         *self.state.lock() = State { is_closed: true, ..State::default() };
     }
@@ -427,7 +437,8 @@ impl State {
         Ok(())
     }
 
-    /// After a power loss, a mark without its file passes for a loss of records. So the syncer tries until it is gone.
+    /// Handles the result of clearing the journal's id from `.lock` and `meta.properties`. After a power loss, an id
+    /// without its file would be taken for lost records, so the syncer retries a transient failure.
     fn on_mark_cleared(&mut self, dir: &LogDir, cleared: Result<()>) -> Result<()> {
         self.is_mark_stale = cleared.is_err();
         match cleared {
@@ -468,7 +479,7 @@ fn sync_journaled_files(dir: &LogDir) -> Result<()> {
     dir.check_online()
 }
 
-/// Takes the directory offline, even for an error that would pass elsewhere.
+/// Takes the log directory offline, even for an error that is treated as transient elsewhere.
 fn fail(dir: &LogDir, error: &Error) -> Error {
     let reason = error.to_string();
     let error = match error.passes() {

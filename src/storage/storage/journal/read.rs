@@ -1,4 +1,5 @@
-//! Reads the journal that a crash has left: which frames count, and whether any of them is lost.
+//! Reads the journal that a crash has left, and determines which frames must be replayed and whether any of them is
+//! lost.
 //!
 //! The valid frame with the highest sequence number is the last one, and names the tail. Every frame from the tail to it
 //! was synced, so a missing one is corruption. One torn frame after it was never acknowledged, unless `.lock` or the header
@@ -23,11 +24,12 @@ const READ_SIZE: usize = 1 << 20;
 pub struct StoredJournal {
     pub path: PathBuf,
     bytes: Vec<u8>,
-    /// Sequence number to position, of the intact frames that a replay needs.
+    /// The file positions of the intact frames that a replay needs, by sequence number.
     frames: BTreeMap<u64, usize>,
-    /// Why entries that were synced may be missing.
+    /// If the journal is damaged, the reason why synced entries may be missing.
     pub damage: Option<String>,
-    /// The directory names it, so it belongs to the run that crashed.
+    /// True if the directory's `.lock` or `meta.properties` names a journal, which therefore belongs to the run that
+    /// crashed.
     pub(super) is_marked: bool,
 }
 
@@ -42,7 +44,7 @@ impl StoredJournal {
         Self::read(dir, File::open(dir.join(LOCK)).ok().as_ref())
     }
 
-    /// As [`StoredJournal::find`], given the lock file.
+    /// Like [`StoredJournal::find`], for a caller that has the directory's lock file open.
     pub fn read(dir: &Path, lock: Option<&File>) -> Result<Option<Self>> {
         let (marks, path) = (mark::read(dir, lock)?, dir.join(JOURNAL));
         if marks.is_empty() {
@@ -59,12 +61,13 @@ impl StoredJournal {
         Self::load_marked(path, &marks).map(Some)
     }
 
-    /// The file at `path`, with the frames of whichever journal it holds.
+    /// Reads the journal file at `path`, whichever journal id it has.
     pub fn load(path: PathBuf) -> Result<Self> {
         Self::load_marked(path, &[])
     }
 
-    /// With the frames of the journals that `marks` name, if there are any.
+    /// Reads the journal file at `path`. Unless `marks` is empty, only frames with a journal id from `marks` are
+    /// accepted.
     pub(super) fn load_marked(path: PathBuf, marks: &[JournalNote]) -> Result<Self> {
         let (bytes, frames, damage) = Default::default();
         let mut journal = Self { path, bytes, frames, damage, is_marked: !marks.is_empty() };

@@ -1,6 +1,7 @@
-//! Writes the entries of a journal back into their segments, before recovery reads those.
+//! Replays a journal: writes its entries back into their segments, before log recovery reads the segments.
 //!
-//! Bytes that seem to be there are written again: after a failed write-back the page cache still shows them.
+//! Bytes that appear to be present are written again, because after a failed write-back the page cache still shows
+//! them.
 //!
 //! Invariant: a replay never replaces a valid batch with another, leaves no hole in a file, and can be repeated.
 
@@ -28,7 +29,7 @@ use crate::types::{Offset, TopicId, TopicIdPartition, TopicPartition};
 struct Redo<'a> {
     name: TopicPartition,
     topic_id: TopicId,
-    /// Its directory may never have been synced.
+    /// True if the partition directory was newly created, and may never have been synced.
     is_new: bool,
     batches: Vec<Placed<'a>>,
 }
@@ -45,7 +46,7 @@ impl Placed<'_> {
     }
 }
 
-/// Records of a partition that only the journal has.
+/// The number of a partition's records that are in the journal but missing from its segments.
 #[derive(Debug)]
 pub struct Lack {
     /// The partition directory.
@@ -53,15 +54,15 @@ pub struct Lack {
     pub records: u64,
 }
 
-/// What a replay has done.
+/// The result of a journal replay.
 #[derive(Debug, Default)]
 pub struct Replayed {
     pub restored: Vec<Lack>,
-    /// Why acknowledged records may be lost.
+    /// The reason why acknowledged records may be lost. `None` if nothing is lost.
     pub loss: Option<String>,
 }
 
-/// The partitions in `dir` whose segments lack records of its journal. Writes nothing.
+/// The partitions whose segments lack records that `journal` holds. Writes nothing.
 pub fn find_lacks(journal: &StoredJournal, kept_page_cache: bool) -> Result<Vec<Lack>> {
     let dir = journal.path.parent().unwrap_or(Path::new(""));
     let expected = Expectation::read(dir, None, kept_page_cache)?;
@@ -130,7 +131,8 @@ fn sync_all_logs(dir: &Path, opened: &File) -> Result<()> {
 struct Replay<'a> {
     expected: &'a Expectation,
     writes: bool,
-    /// Other bytes in a segment may be newer than the journal's, so only zeros are overwritten.
+    /// If true, only zeros and missing bytes in a segment are overwritten, because other bytes may be newer than the
+    /// journal's.
     only_fills: bool,
     unsynced: Unsynced,
     spans_devices: bool,
@@ -219,7 +221,8 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// Whether the directory belongs to this log.
+    /// Returns true if the partition directory at `path` belongs to the log of `redo`. For a new log, recreates a lost
+    /// directory and its `partition.metadata`.
     fn restore_directory(&mut self, path: &Path, redo: &Redo<'_>, is_new: bool) -> Result<bool> {
         let topic_id = redo.topic_id;
         if path.is_symlink() && !self.expected.kept_page_cache {
@@ -254,7 +257,8 @@ impl<'a> Replay<'a> {
         Ok(true)
     }
 
-    /// Writes adjacent batches. Returns how many of their records the file lacked, or why they do not belong there.
+    /// Writes a run of adjacent batches into the segment file at `path`. Returns how many of their records the file
+    /// lacked, or why they do not belong there.
     fn restore_run(&mut self, path: &Path, run: &[Placed<'_>]) -> Result<Result<u64, String>> {
         let start = run[0].position;
         let file = match File::open(path).map_err(Error::io("open", path)) {

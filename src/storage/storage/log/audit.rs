@@ -21,18 +21,19 @@ use crate::types::Offset;
 use crate::types::log::warn;
 use crate::types::probes::mutated;
 
-/// The result of the checks.
+/// The findings from checking a log's segment files against the manifest and checkpoints.
 #[derive(Default)]
 pub(in super::super) struct Audit {
     /// The first place where records are missing or replaced.
     pub(in super::super) damage: Option<Damage>,
     /// Base offsets of segment files that are not part of the log.
     pub(in super::super) extra: Vec<Offset>,
-    /// `leader-epoch-checkpoint`, unless it is missing or contradicts the batches.
+    /// The content of `leader-epoch-checkpoint`. `None` if the file is missing or contradicts the batches.
     pub(super) epochs: Option<EpochCache>,
 }
 
-/// Also corrects offsets in `found` that the files disprove.
+/// Checks the segment files in `dir` against what `found` expects. Also corrects the offsets in `found` that the files
+/// disprove.
 pub(in super::super) fn audit(
     dir: &Path,
     found: &mut FoundLog,
@@ -52,8 +53,8 @@ pub(in super::super) fn audit(
     Ok(Audit { damage, ..auditor.result })
 }
 
-/// Whether offsets are missing between the end of a segment and the next one. A roll skips only a range that is too large
-/// for one segment.
+/// Returns true if offsets are missing between a segment that ends at `end` and the next one. A jump of more than
+/// `i32::MAX` offsets is no gap: a roll skips a range that is too large for one segment.
 pub(super) fn is_gap(end: Offset, next_base: Offset) -> bool {
     end < next_base && next_base - end <= i64::from(i32::MAX) && !mutated!(AcceptSegmentGap)
 }
@@ -62,7 +63,7 @@ struct Auditor<'a> {
     dir: &'a Path,
     found: &'a mut FoundLog,
     files: &'a PartitionFiles,
-    /// The segments, without the extra ones.
+    /// The base offsets of the log's segments, without the files that are not part of the log.
     bases: Vec<Offset>,
     result: Audit,
 }
@@ -71,7 +72,7 @@ fn damage_at(segment: Offset, reason: String) -> Damage {
     Damage { from: segment, segment, reason }
 }
 
-/// `None` for a sector that cannot be read: recovery, or the first fetch, reports that.
+/// Turns the error for an unreadable sector into `None`. Recovery or the first fetch reports that error later.
 fn readable<T>(read: Result<T>) -> Result<Option<T>> {
     match read {
         Err(error) if error.is_unreadable() => Ok(None),
@@ -99,7 +100,7 @@ impl Auditor<'_> {
         Ok(last.map(|last| last.map_or(base, |header| header.next_offset())))
     }
 
-    /// A clean shutdown leaves the log start here too.
+    /// The first offset in `leader-epoch-checkpoint`. After a clean shutdown it equals the log start offset.
     fn first_epoch_start(&self) -> Option<Offset> {
         Some(self.result.epochs.as_ref()?.entries().first()?.1)
     }
@@ -214,8 +215,8 @@ impl Auditor<'_> {
         Ok(end > base || (!is_rolled && end >= self.found.end_min() && is_gap(end, base)))
     }
 
-    /// A first segment above the log start is a loss if there was an earlier one. An import, or a follower that restarts
-    /// at its leader's log start, never had one.
+    /// Reports damage if the first segment begins above the log start offset and there is evidence of an earlier
+    /// segment. An imported log, or a follower that restarts at its leader's log start, never had one.
     fn check_start(&self) -> Result<Option<Damage>> {
         let (found, start) = (&*self.found, self.found.entry.offsets.log_start);
         let Some(&first) = self.bases.first().filter(|&&first| first > start) else {
@@ -236,7 +237,7 @@ impl Auditor<'_> {
         Ok((had_earlier && !mutated!(AcceptMissingFirstSegment)).then(|| damage_at(start, reason)))
     }
 
-    /// Checks the segments that neither the manifest lists nor recovery reads.
+    /// Looks for gaps and overlaps among the segments that the manifest does not list and that recovery will not read.
     fn check_unlisted(&mut self) -> Result<Option<Damage>> {
         let offsets = self.found.entry.offsets;
         for index in 0..self.bases.len() {
@@ -269,7 +270,8 @@ impl Auditor<'_> {
         Ok(None)
     }
 
-    /// A roll writes the indexes of the old segment and a snapshot before it creates the new segment.
+    /// Returns true if the segment at `next` cannot come from a roll of the segment at `base`. A roll writes the old
+    /// segment's indexes and a producer snapshot before it creates the new segment.
     fn was_never_rolled(&self, base: Offset, next: Offset) -> bool {
         self.found.kept_page_cache
             && self.found.is_manifested

@@ -1,11 +1,13 @@
-//! Where a log begins: which offsets were deleted, and which were only evicted.
+//! The start of a tiered log: which offsets were deleted, and which were only evicted from the local disk.
 //!
 //! ```text
 //! |  deleted  |  in the bucket  |  unlisted  |  local
 //!         first_offset                  start_offset
 //! ```
-//! The row in the metadata says what the bucket has. Metadata can go back, so each log also keeps the newest row that it has
-//! seen. Offsets that only this lists are *unlisted*: they cannot be read, and do not count as deleted.
+//!
+//! The partition's `Tier` row in the metadata says what the bucket holds. Metadata can be rolled back, so each log also
+//! keeps the newest row that it has seen. Offsets that only this kept row covers are *unlisted*: they cannot be read,
+//! and do not count as deleted.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,14 +19,16 @@ use crate::metadata::tier::Tier;
 use crate::types::Offset;
 use crate::types::probes::regressed;
 
-/// The part of a row that outlives the metadata. Frozen: it is stored, and sent to followers.
+/// The part of a partition's `Tier` row that a log keeps itself, in case the metadata is rolled back. Its layout must
+/// not change: it is stored, and sent to followers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownTier {
-    /// Of the root, or of the row if that has none.
+    /// The generation in which the partition's root list was written, or that of its `Tier` row if there is no live
+    /// root.
     pub generation: u64,
-    /// Records below are deleted.
+    /// The log start offset. Records below it are deleted.
     pub start: Offset,
-    /// Records from `start` to here are in the bucket.
+    /// The end of the tiered records: the offsets `start..end` are in the bucket.
     pub end: Offset,
 }
 
@@ -46,7 +50,8 @@ impl Base {
         self.state.map(|it| it.row).unwrap_or_default()
     }
 
-    /// A deletion holds for good. Of the rest, the row counts unless it is older.
+    /// Updates `known` from the metadata row, unless the row is older. The log start offset never decreases, because a
+    /// deletion is permanent.
     fn follow_row(&mut self) {
         let row = self.row();
         let start = row.start.max(self.known.start);
@@ -78,13 +83,15 @@ impl PartitionLog {
         });
     }
 
-    /// `None` until the partition has had a row.
+    /// What this log remembers about its records in tiered storage. `None` if it has never seen tiered state for the
+    /// partition.
     #[doc(hidden)]
     pub fn known_tier(&self) -> Option<KnownTier> {
         self.base.load().as_ref().map(|it| it.known).filter(|it| *it != KnownTier::default())
     }
 
-    /// Adds what the leader or an earlier process knew. It is stored soon.
+    /// Merges in the tiered state that the leader or an earlier run of this broker knew. A change is persisted in the
+    /// background.
     #[doc(hidden)]
     pub fn learn_tier(&self, other: KnownTier) {
         let before = self.known_tier();
@@ -97,19 +104,21 @@ impl PartitionLog {
         }
     }
 
-    /// The log was cut below its start, so other records may take the offsets from `start` on.
+    /// Lowers the remembered log start offset to `start` after the log was truncated below it, because new records may
+    /// reuse these offsets.
     pub(super) fn lower_base(&self, start: Offset) {
         self.change_base(|it| it.known.start = it.known.start.min(start));
     }
 
-    /// The evicted offsets that the metadata does not list, because it is older than this log.
+    /// The offsets that were evicted to tiered storage but that the metadata does not list, because it is older than
+    /// this log.
     #[doc(hidden)]
     pub fn unlisted(&self) -> Option<Range<Offset>> {
         let local = self.start_offset();
         self.base.load().as_ref()?.unlisted(local)
     }
 
-    /// The log start offset for clients and followers.
+    /// The log start offset that clients and followers see. It includes records that are only in tiered storage.
     #[inline]
     #[doc(hidden)]
     pub fn first_offset(&self) -> Offset {
@@ -117,7 +126,7 @@ impl PartitionLog {
         self.base.load().as_ref().map_or(local, |it| it.first(local))
     }
 
-    /// Offsets below are read from the bucket.
+    /// The first offset that is read from the local log. Lower offsets are read from tiered storage.
     #[doc(hidden)]
     pub fn local_offset(&self) -> Offset {
         let local = self.start_offset();

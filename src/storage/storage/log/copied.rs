@@ -1,5 +1,6 @@
-//! Producer state in a copy of a log. The batches do not say when their producers last wrote, and those below the log
-//! start are gone, so a follower takes both from its leader. An import goes by timestamps.
+//! Producer state in a log that is copied from another. The batches do not say when their producers last wrote, and the
+//! batches below the log start offset are gone, so a follower gets both pieces of information from its leader. An
+//! import uses record timestamps instead.
 //!
 //! Invariant: a producer that has expired stays expired in a copy and after a restart.
 
@@ -17,20 +18,21 @@ use crate::types::probes::regressed;
 use crate::types::time::{now, steady_ms};
 use crate::types::{Offset, ProducerId, TimestampMs};
 
-/// From the expiry of a producer to the snapshot without it. Expiries in between share that snapshot.
+/// The delay between the expiry of a producer and the snapshot that omits it. Producers that expire in between share
+/// that snapshot.
 const SNAPSHOT_DELAY: Duration = Duration::from_millis(200);
 
-/// When the producers of a leader's batches last wrote.
+/// The times at which the producers in a leader's log last wrote, as a follower has learnt them.
 #[derive(Debug)]
 pub struct ProducerAges {
-    /// Later batches are new.
+    /// The leader's log end offset when it reported the ages. Batches from this offset on count as just written.
     end_offset: Offset,
-    /// By this process's steady clock. A producer that is not listed has expired.
+    /// When each producer last wrote, by this process's monotonic clock. A producer that is not listed has expired.
     seen_ms: BTreeMap<ProducerId, TimestampMs>,
 }
 
 impl ProducerAges {
-    /// From the result of the leader's [`PartitionLog::idle_producers`].
+    /// Builds the ages from the result of the leader's [`PartitionLog::idle_producers`].
     pub fn new(end_offset: Offset, idle_ms: &[(ProducerId, i64)]) -> Self {
         let now_ms = steady_ms();
         let seen_ms = idle_ms.iter().map(|&(id, idle_ms)| (id, now_ms.saturating_sub(idle_ms)));
@@ -51,7 +53,7 @@ impl ProducerAges {
 }
 
 impl PartitionLog {
-    /// The age of a batch by its timestamp, if it has one.
+    /// The age of a batch by its largest timestamp. 0 if it has no timestamp.
     pub(super) fn age_ms(&self, header: &BatchHeader) -> i64 {
         match header.max_timestamp_ms {
             ..0 => 0,
@@ -59,7 +61,7 @@ impl PartitionLog {
         }
     }
 
-    /// Whether it holds no batch, not even below its start, and no open transaction.
+    /// Returns true if the log holds no batch, not even below its start offset, and has no open transaction.
     #[doc(hidden)]
     pub fn is_blank(&self) -> bool {
         self.size() == 0 && self.writer.lock().producers.first_open().is_none()
@@ -72,7 +74,8 @@ impl PartitionLog {
         (self.end_offset(), writer.producers.idle_ms(steady_ms()))
     }
 
-    /// A snapshot of the producer state that a copy from `start` on cannot learn from the batches.
+    /// An encoded snapshot of the producer state that a follower starting at offset `start` cannot rebuild from the
+    /// batches. `None` if there is no such state.
     #[doc(hidden)]
     pub fn producers_below(&self, start: Offset) -> Option<Vec<u8>> {
         let below = self.writer.lock().producers.below(start);
@@ -122,7 +125,8 @@ impl PartitionLog {
         self.snapshot_if_expired(&mut writer);
     }
 
-    /// After old batches were written: backdates their producers, and forgets those that have expired.
+    /// After old batches were appended: sets the last-write times of their producers back by `idle_ms`, and drops the
+    /// producers that have expired.
     pub(super) fn backdate_producers(
         &self,
         writer: &mut Writer,
@@ -144,7 +148,8 @@ impl PartitionLog {
         self.snapshot_if_expired(writer);
     }
 
-    /// When no more old batches are known to come, so that a crash from now on brings none of their producers back.
+    /// Rewrites the producer snapshot if it is outdated. Call it when no more old batches are expected, so that a later
+    /// crash does not bring back their expired producers.
     pub(super) fn end_backdating(&self, writer: &mut Writer) {
         if writer.is_snapshot_outdated {
             // The batches are written all the same, and the housekeeper tries again.
@@ -152,7 +157,7 @@ impl PartitionLog {
         }
     }
 
-    /// Has the housekeeper write a snapshot if producers have expired. A replay would bring them back.
+    /// Schedules a producer snapshot if producers have expired, because replaying the log would bring them back.
     pub(super) fn snapshot_if_expired(&self, writer: &mut Writer) {
         if writer.producers.take_has_expired() {
             self.snapshot_soon(writer);
@@ -165,7 +170,8 @@ impl PartitionLog {
         self.dir().chores.add(|chores| chores.snapshots.bring_forward(&self.name, due));
     }
 
-    /// Writes the producer state at the end offset, in place of an earlier snapshot within the active segment.
+    /// If the producer snapshot is outdated, writes a new one at the log end offset. It replaces earlier snapshots
+    /// within the active segment.
     pub(in super::super) fn write_present_snapshot(&self) -> Result<(), AppendError> {
         let mut writer = self.writer.lock();
         self.check_writable(&writer)?;
@@ -194,7 +200,8 @@ impl PartitionLog {
         store().map_err(|error| self.on_write_failed(error))
     }
 
-    /// Writes the snapshot at the end offset, whether or not there is one, and has the manifest list it.
+    /// Writes a producer snapshot at the log end offset, replacing any that exists there, and schedules a manifest
+    /// update that lists it.
     fn replace_last_snapshot(
         &self,
         writer: &mut Writer,

@@ -1,4 +1,4 @@
-//! Keeps a log's entry in the manifest true while the log changes.
+//! Keeps a log's entry in the manifest accurate while the log changes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,14 +9,15 @@ use super::super::{Result, fs};
 use super::PartitionLog;
 use crate::types::{LeaderEpoch, Offset};
 
-/// The parts of the entry that the log keeps nowhere else. No other lock is taken while this one is held.
+/// The parts of a log's manifest entry that the log keeps nowhere else. No other lock is taken while the lock on this
+/// state is held.
 #[derive(Debug, Default, Clone)]
 pub(super) struct EntryState {
-    /// While the log is damaged: the entry that restored files must match.
+    /// While the log is damaged: the fixed manifest entry that restored files must match.
     pub(super) frozen: Option<Box<LogEntry>>,
     /// The end offset of a log that was closed cleanly.
     pub(super) closed_at: Option<Offset>,
-    /// While the log stands for a deleted one: the last leader epoch and the end offset of that.
+    /// While this log is a placeholder for a deleted replica: that replica's last leader epoch and end offset.
     pub(super) deleted_at: Option<(LeaderEpoch, Offset)>,
     pub(super) is_repairing: bool,
     is_compacting: bool,
@@ -44,7 +45,8 @@ impl PartitionLog {
         }
     }
 
-    /// `offsets` come from [`PartitionLog::offsets_to_write`], so a truncation below them waits for another manifest.
+    /// Builds the log's manifest entry. `offsets` must come from [`PartitionLog::offsets_to_write`], so that a
+    /// truncation below them waits for a new manifest.
     pub(in super::super) fn manifest_entry(&self, offsets: Offsets) -> LogEntry {
         let state = self.entry_state.lock().clone();
         if let Some(frozen) = state.frozen {
@@ -72,7 +74,7 @@ impl PartitionLog {
         }
     }
 
-    /// Keeps the present entry in every manifest until [`PartitionLog::thaw_entry`].
+    /// Fixes the log's current manifest entry: every manifest repeats it until [`PartitionLog::thaw_entry`] is called.
     pub(super) fn freeze_entry(&self) -> LogEntry {
         let entry = LogEntry { is_frozen: true, ..self.manifest_entry(self.offsets_to_write()) };
         self.entry_state.lock().frozen = Some(Box::new(entry.clone()));
@@ -84,7 +86,7 @@ impl PartitionLog {
         (state.frozen, state.deleted_at, state.is_repairing) = (None, None, is_repairing);
     }
 
-    /// Takes the segments out of the manifest before the cleaner replaces one.
+    /// Removes the log's segments from the manifest. Call it before compaction replaces a segment.
     pub(super) fn begin_swaps(&self) -> Result<()> {
         if std::mem::replace(&mut self.entry_state.lock().is_compacting, true) {
             return Ok(());
@@ -92,7 +94,7 @@ impl PartitionLog {
         self.dir().write_checkpoints(&[])
     }
 
-    /// The pass of the cleaner has ended, in whatever way.
+    /// Lists the log's segments in the manifest again. Call it when a compaction pass has ended, successfully or not.
     pub(in super::super) fn end_swaps(&self) {
         if std::mem::take(&mut self.entry_state.lock().is_compacting) {
             self.dir().chores.add(|chores| chores.clean_ends = true);

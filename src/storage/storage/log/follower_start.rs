@@ -1,5 +1,6 @@
-//! A follower can have a later log start than its leader: an earlier leader deleted those records, or release 0.3.0 did on
-//! that follower. The leader's retention then checks whether the records have expired here too, and deletes those that have.
+//! Handles a follower whose log start offset is above its leader's. This happens if an earlier leader deleted those
+//! records, or if release 0.3.0 did so on the follower. The leader's retention then checks whether the records have
+//! expired in its own log too, and deletes those that have.
 
 use std::sync::atomic::Ordering;
 
@@ -12,14 +13,16 @@ use crate::types::time::now;
 use crate::types::{Offset, TimestampMs};
 
 impl PartitionLog {
-    /// In a broker, only a leader applies retention. Its followers adopt the log start.
+    /// Records whether this replica is the leader. In a broker, only the leader applies retention; followers adopt its
+    /// log start offset.
     #[doc(hidden)]
     pub fn set_leader(&self, is_leader: bool) {
         self.is_leader.store(is_leader, Ordering::Release);
         self.check_follower_start(0);
     }
 
-    /// Asks retention to delete the expired records below `start`, and returns whether it has done so. 0 withdraws the request.
+    /// Asks retention to delete the expired records below a follower's log start offset `start`. Returns true once
+    /// retention has checked that offset. A `start` of 0 withdraws the request.
     #[doc(hidden)]
     pub fn check_follower_start(&self, start: Offset) -> bool {
         if self.follower_start.swap(start, Ordering::AcqRel) != start {
@@ -55,8 +58,8 @@ impl PartitionLog {
         raised
     }
 
-    /// The first offset that retention keeps, at most `upper`. It goes by records, because replicas roll their segments at
-    /// different offsets.
+    /// The first offset that retention keeps, at most `upper`. It is determined per record, not per segment, because
+    /// replicas roll their segments at different offsets.
     fn first_retained(
         &self,
         config: &TopicSettings,

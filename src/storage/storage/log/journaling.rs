@@ -1,4 +1,4 @@
-//! A log's side of the journal: which of its bytes go there, and when its entries are cancelled.
+//! A log's use of the journal: which of its bytes are journaled, and when its journal entries are cancelled.
 
 use std::fs::File;
 use std::ops::Range;
@@ -14,18 +14,21 @@ use super::flush::Flushed;
 use super::{PARTITION_METADATA, PartitionLog};
 use crate::types::Offset;
 
-/// From this many new bytes in one round on, a log should sync its own segment, so that they are written only once.
+/// A log with at least this many new bytes in one flush prefers syncing its own segment to using the journal, so that
+/// the bytes are written only once.
 const LARGE_STEP: u64 = 32 << 10;
-/// From this many on, it always does.
+/// A log with at least this many new bytes in one flush always syncs its own segment instead of using the journal.
 const STEP_MAX: u64 = 512 << 10;
-/// Journaled bytes are written back once a log has so many. They stay behind its last page, which appends still change.
+/// Write-back of a segment starts once its log has this many journaled bytes that are not written back. It leaves out
+/// the last page, which appends still change.
 const WRITE_BEHIND: u64 = 64 << 10;
 const LAST_PAGE: u64 = 4 << 10;
 
-/// The end of the bytes that are durable: synced in their segments, or in the journal.
+/// The position up to which a log's bytes are durable, either synced in their segments or held in the journal.
 #[derive(Debug, Clone)]
 pub(super) struct Cover {
-    /// Compaction can put another segment under the same base offset.
+    /// The segment in which the durable bytes end. Its base offset would not identify it, because compaction can put
+    /// another segment there.
     segment: Weak<Segment>,
     place: Place,
 }
@@ -40,7 +43,8 @@ impl Cover {
         Self { segment: Arc::downgrade(segment), place }
     }
 
-    /// The segments from the covered one on, each with its bytes beyond the cover and the offset after them.
+    /// The bytes that are not durable yet: each segment from the covered one on, with its byte range beyond the cover
+    /// and its end offset. `None` if the covered segment is not in `segments`.
     fn rest<'a>(
         &self,
         segments: &'a [Arc<Segment>],
@@ -56,15 +60,17 @@ impl Cover {
 
 #[derive(Debug, Default)]
 pub(super) struct JournalState {
-    /// `None`: the files may hold bytes on disk that were cut off, so the next flush must sync them.
+    /// The position up to which the log is durable. `None` if the disk may still hold truncated bytes, so that the next
+    /// flush must sync the files.
     cover: Option<Cover>,
-    /// Grows when the cover is dropped, so that a sync that began before does not restore it.
+    /// Counts how often `cover` was cleared, so that a sync that began before a reset does not restore it.
     pub(super) resets: u64,
-    /// Of the last frame with an entry of this log.
+    /// The sequence number of the last journal frame with an entry of this log.
     sequence: Option<u64>,
-    /// No entry that counts has a record from here on.
+    /// The end of this log's journaled records. No entry that is still valid has a record at or above this offset.
     end_offset: Offset,
-    /// Bytes journaled since the last sync of the segments: all, those of large steps, and those written back already.
+    /// The bytes journaled since the last sync of the segments. Of these, `large_backlog` counts those from flushes of
+    /// at least `LARGE_STEP`, and `written_back` those whose write-back has started.
     backlog: u64,
     large_backlog: u64,
     written_back: u64,
@@ -87,7 +93,7 @@ impl JournalState {
         (self.backlog, self.large_backlog, self.written_back) = (0, 0, 0);
     }
 
-    /// Everything before `cover` is synced.
+    /// Records that all bytes before `cover` have been synced.
     pub(super) fn on_synced(&mut self, cover: Cover) {
         let key = |cover: &Cover| (cover.place.segment, cover.place.position);
         if self.cover.as_ref().is_none_or(|known| key(known) <= key(&cover)) {
@@ -104,13 +110,16 @@ impl JournalState {
         self.backlog.saturating_sub(self.written_back)
     }
 
-    /// A sync also writes the backlog. After a pause in a stream of small appends, that would delay them further.
+    /// Returns true if `step` new bytes should be synced in their segment instead of journaled. A sync also writes the
+    /// backlog, so a large backlog of small appends favours the journal: a sync would delay appends that queued up
+    /// during a pause.
     fn prefers_sync(&self, step: u64) -> bool {
         let small_backlog = self.backlog - self.large_backlog;
         step >= STEP_MAX || (step >= LARGE_STEP && self.large_backlog + step >= small_backlog)
     }
 
-    /// The cover, if the bytes beyond it should go to the journal.
+    /// The position up to which the log is durable, if the bytes beyond it should go to the journal. `None` if the
+    /// segments should be synced instead.
     fn choose(&self, segments: &[Arc<Segment>]) -> Option<&Cover> {
         let cover = self.cover.as_ref()?;
         let sizes = cover.rest(segments)?.map(|(_, bytes, _)| bytes.end.checked_sub(bytes.start));
@@ -120,21 +129,22 @@ impl JournalState {
 
 /// The outcome of [`PartitionLog::copy_to_journal`].
 pub(in super::super) enum Journaled {
-    /// `mark` holds once the frame is synced. `previous` is the frame with the log's entry before this one.
+    /// The log's new bytes were copied into the frame, and `mark` is durable once the frame is synced. `previous` is
+    /// the sequence number of the last earlier frame with an entry of this log.
     Done {
         mark: Flushed,
         previous: Option<u64>,
         /// The syncer should call [`PartitionLog::take_write_behind`].
         wants_write_behind: bool,
     },
-    /// All its bytes are durable already.
+    /// There was nothing to copy: all bytes of the log are durable already.
     Nothing(Flushed),
     NoRoom,
     NeedsSync,
 }
 
 impl PartitionLog {
-    /// Whether its next flush would use the journal.
+    /// Returns true if the log's next flush would use the journal.
     pub(in super::super) fn wants_journal(&self) -> bool {
         !self.is_page_cache() && self.flush.lock().journal.choose(&self.segments.load()).is_some()
     }
@@ -187,17 +197,18 @@ impl PartitionLog {
         Journaled::Done { mark, previous: state.sequence.replace(sequence), wants_write_behind }
     }
 
-    /// Bytes that only the journal has on disk.
+    /// The number of this log's bytes that are durable only in the journal, and not yet synced in their segments.
     pub(in super::super) fn journal_backlog(&self) -> u64 {
         self.flush.lock().journal.backlog
     }
 
-    /// Those of them whose write-back has not been started.
+    /// The number of this log's journaled bytes whose write-back to their segment has not been started.
     pub(in super::super) fn unwritten_backlog(&self) -> u64 {
         self.flush.lock().journal.unwritten_backlog()
     }
 
-    /// The next `size` bytes of the backlog in the active segment, for write-back; `None` when fewer are left.
+    /// Takes the next `size` journaled bytes of the active segment for write-back, as a file and a byte range. `None`
+    /// unless more than `size` bytes are left.
     pub(in super::super) fn next_write_back(
         &self,
         dir: &LogDir,
@@ -212,7 +223,8 @@ impl PartitionLog {
         Some((file, start..start + size))
     }
 
-    /// As [`PartitionLog::next_write_back`], for the complete pages of the backlog, up to `size_max` bytes.
+    /// Like [`PartitionLog::next_write_back`], but takes up to `size_max` bytes and leaves out the last page, which
+    /// appends still change.
     pub(in super::super) fn take_write_behind(
         &self,
         dir: &LogDir,
@@ -227,7 +239,8 @@ impl PartitionLog {
         self.next_write_back(dir, size.min(size_max))
     }
 
-    /// Adds every file that a replay might write, whatever a sync under way has taken on.
+    /// Adds to `unsynced` every file of this log that a journal replay might write, even if a sync in progress covers
+    /// it already.
     pub(in super::super) fn add_journaled_files(&self, unsynced: &mut Unsynced) {
         let (dir, flush) = (self.dir(), self.flush.lock());
         if flush.journal.has_entries_in(&dir.journal) {
@@ -239,7 +252,8 @@ impl PartitionLog {
         }
     }
 
-    /// Cancels the log's entries in `offsets` with the next frame. True if it may have any.
+    /// Queues a void entry that cancels the log's journal entries for `offsets` with the next frame. Returns true if
+    /// the journal may hold entries of this log.
     pub(super) fn void_soon(&self, offsets: Range<Offset>) -> bool {
         let dir = self.dir();
         let state = &mut self.flush.lock().journal;
@@ -256,7 +270,7 @@ impl PartitionLog {
         true
     }
 
-    /// As [`PartitionLog::void_soon`], and waits until that is durable.
+    /// Like [`PartitionLog::void_soon`], but waits until the void entry is durable.
     pub(super) fn void(&self, offsets: Range<Offset>) -> Result<()> {
         let dir = self.dir();
         if self.void_soon(offsets) { dir.journal.commit_voids(&dir) } else { Ok(()) }

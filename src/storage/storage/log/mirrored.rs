@@ -14,8 +14,8 @@ use crate::types::time::wall_ms;
 use crate::types::{LeaderEpoch, Offset, ProducerId};
 
 impl PartitionLog {
-    /// Appends checked batches at their offsets, if the log ends at `expected_end`. Only their leader epoch changes.
-    /// Unlike an import, it opens no batch.
+    /// Appends validated batches from a link's source at their original offsets. Fails unless the log ends at
+    /// `expected_end`. Only their leader epoch is changed; unlike an import, this does not decode their records.
     #[doc(hidden)]
     pub fn append_mirrored(
         &self,
@@ -54,7 +54,7 @@ impl PartitionLog {
         })
     }
 
-    /// Whether the log ends beyond `offset`, with a batch from before `leader_epoch`.
+    /// Returns true if the log extends beyond `offset` and its last batch has a leader epoch below `leader_epoch`.
     #[doc(hidden)]
     pub fn has_tail_before(&self, offset: Offset, leader_epoch: LeaderEpoch) -> bool {
         let end = self.end_offset();
@@ -67,8 +67,8 @@ impl PartitionLog {
         self.dir().check_online().is_ok() && !self.is_damaged()
     }
 
-    /// Saves the batches from `offset` on in a `-stray` directory, and then removes them, though they are committed.
-    /// The copy also has the earlier batches of transactions that span `offset`.
+    /// Saves the batches from `offset` on in a `-stray` directory, and then truncates them although they are committed.
+    /// The copy also has the earlier batches of transactions that span `offset`. Returns the directory's path.
     #[doc(hidden)]
     pub fn set_tail_aside(&self, offset: Offset) -> Result<PathBuf, AppendError> {
         let open = self.transactions_open_at(offset)?;
@@ -83,7 +83,7 @@ impl PartitionLog {
         Ok(saved)
     }
 
-    /// The first offset of each.
+    /// The transactions that are open at `offset`, as a map from producer id to the transaction's first offset.
     fn transactions_open_at(
         &self,
         offset: Offset,
@@ -98,16 +98,17 @@ impl PartitionLog {
         Ok(all.filter(|(_, first)| *first >= 0).collect())
     }
 
-    /// The producers of batches below `offset` belong to another cluster, which may have handed out the same ids. It is 0
-    /// before the cut-over, and `None` for a log that was never a mirror.
+    /// Sets the cut-over offset of a mirror. The producers of batches below it belong to the source cluster, which may
+    /// have handed out the same producer ids. Pass `Some(0)` before the cut-over, and `None` for a log that was never a
+    /// mirror.
     #[doc(hidden)]
     pub fn set_mirrored_end(&self, offset: Option<Offset>) {
         self.mirrored_end.store(offset.unwrap_or(0), Ordering::Relaxed);
         self.is_mirror.store(offset.is_some(), Ordering::Relaxed);
     }
 
-    /// Ends the mirrored transactions that have no record left. A leader that was reset to the log start does not know
-    /// them, so it would write no marker for them.
+    /// Closes the open mirrored transactions whose records have all been deleted. A leader that was reset to the log
+    /// start offset does not know them, so it would never write their markers.
     pub(super) fn end_deleted_transactions(&self, writer: &mut Writer) {
         if self.is_mirror.load(Ordering::Relaxed) {
             let (start, end) = (self.start_offset(), self.mirrored_end.load(Ordering::Relaxed));
@@ -116,7 +117,8 @@ impl PartitionLog {
         }
     }
 
-    /// Call it before a producer's state decides about a write.
+    /// Drops the state of `producer_id` if it stems from mirrored batches below the cut-over. Call it before that state
+    /// is used to validate a write.
     pub(super) fn forget_mirrored(&self, writer: &mut Writer, producer_id: ProducerId) {
         let end = self.mirrored_end.load(Ordering::Relaxed);
         if end > 0 && !regressed!(TrustMirroredProducers) {
@@ -127,7 +129,8 @@ impl PartitionLog {
         }
     }
 
-    /// Decides about a marker. The epoch of another cluster's coordinator does not fence it.
+    /// Validates a transaction marker against the producer's state. A coordinator epoch from before the cut-over
+    /// belongs to the source cluster, and does not fence the marker.
     pub(super) fn check_marker(
         &self,
         writer: &mut Writer,

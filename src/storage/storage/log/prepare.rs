@@ -17,7 +17,8 @@ use super::replace::Leftovers;
 use super::truncate::remove_segment;
 use crate::types::log::warn;
 
-/// Returns the files to open and the findings.
+/// Audits a partition directory and removes or sets aside the files that are not part of the log. Returns the files to
+/// open and the audit's findings.
 pub(super) fn prepare(dir: &Path, found: &mut FoundLog) -> Result<(PartitionFiles, Audit)> {
     let mut files = finish_swaps(dir, found)?;
     let listed = files.segments.len() + files.snapshots.len();
@@ -87,7 +88,8 @@ fn finish_swaps(dir: &Path, found: &FoundLog) -> Result<PartitionFiles> {
     PartitionFiles::list(dir)
 }
 
-/// A snapshot of another log, or of another offset, passes its own checksum.
+/// Removes the producer snapshots that do not match the manifest. A snapshot's own checksum cannot reveal that it
+/// belongs to another log or offset.
 fn drop_foreign_snapshots(dir: &Path, found: &FoundLog, files: &mut PartitionFiles) -> Result<()> {
     let Some(derived) = &found.entry.derived else { return Ok(()) };
     let recovery_point = found.entry.offsets.recovery_point;

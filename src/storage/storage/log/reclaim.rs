@@ -22,7 +22,8 @@ impl PartitionLog {
         oldest.is_some_and(|(size, end)| size > 0 && end <= self.start_offset())
     }
 
-    /// Call it after the segments before the active one were discarded.
+    /// Frees the active segment if it is the only one and all its records are below the durable log start offset. Call
+    /// it after the earlier segments were discarded.
     pub(super) fn reclaim_active(&self, writer: &mut Writer) -> Result<()> {
         let (segments, end) = (self.segments.load_full(), self.end_offset());
         let [active] = &segments[..] else { return Ok(()) };
@@ -43,7 +44,7 @@ impl PartitionLog {
         })
     }
 
-    /// Makes the file of `active` the empty segment at `end`.
+    /// Renames and empties the file of `active`, so that it becomes a new segment with base offset `end`.
     fn reuse(&self, writer: &mut Writer, active: &Arc<Segment>, end: Offset) -> Result<()> {
         self.void(active.base_offset..end)?;
         let old = std::slice::from_ref(active);

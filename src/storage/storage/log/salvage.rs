@@ -95,7 +95,8 @@ impl PartitionLog {
         self.dir().write_checkpoints(&Checkpoint::ALL)
     }
 
-    /// Takes back the segments that a start set aside because their `partition.metadata` was unreadable.
+    /// Moves back the segments that startup put into a `-stray` directory because their `partition.metadata` was
+    /// unreadable.
     fn take_back_stray(&self, entry: &LogEntry) -> Result<()> {
         let listed = entry.segments.last().filter(|it| it.first_crc.is_some());
         let Some(listed) = listed.filter(|_| !self.is_on_disk()) else { return Ok(()) };
@@ -117,7 +118,7 @@ impl PartitionLog {
     }
 }
 
-/// Whether the file begins with a valid batch other than the one that was written.
+/// Returns true if the segment file begins with a valid batch other than the one that the manifest `entry` records.
 fn is_replaced(path: &Path, entry: &LogEntry) -> bool {
     let compare = || {
         let written = entry.find_segment(base_offset(path)?)?.first_crc?;
@@ -129,7 +130,7 @@ fn is_replaced(path: &Path, entry: &LogEntry) -> bool {
     compare().unwrap_or(false)
 }
 
-/// A pass over the segments, in order.
+/// One pass over the segments of a damaged log, in order, that keeps every readable batch.
 struct Salvage<'a> {
     log: &'a PartitionLog,
     dir: &'a Path,
@@ -139,7 +140,8 @@ struct Salvage<'a> {
 }
 
 impl Salvage<'_> {
-    /// Keeps the segment that may hold `offsets` if it is whole; otherwise each run of good batches becomes a segment.
+    /// Salvages the segment that covers `offsets`. An intact segment is kept; otherwise each run of valid batches
+    /// becomes a segment of its own.
     fn segment(&mut self, offsets: Range<Offset>) -> Result<()> {
         let path = self.dir.join(file_name(offsets.start, "log"));
         let file = File::open(&path).map_err(Error::io("open", &path))?;
@@ -206,7 +208,8 @@ impl Salvage<'_> {
         copies.try_for_each(|copy| fs::rename(&copy, &copy.with_extension("")))
     }
 
-    /// The base offset and content of a segment that stands for the lost offsets below `next`, if there are any.
+    /// The base offset and content of a filler segment for the lost offsets below `next`. `None` if no offsets are
+    /// missing.
     fn fill_up_to(&mut self, next: Offset) -> Option<(Offset, Vec<u8>)> {
         let last = self.last.filter(|last| is_gap(last.next_offset(), next))?;
         let from = last.next_offset();

@@ -10,7 +10,7 @@ use super::PartitionLog;
 use crate::record::{BatchHeader, batches};
 use crate::types::{LeaderEpoch, Offset};
 
-/// Size of the files of a copy, each of which passes through memory.
+/// The target size of each file in a saved copy of truncated records. Each file is assembled in memory.
 const COPY_FILE_SIZE: usize = 16 << 20;
 
 impl PartitionLog {
@@ -59,7 +59,8 @@ impl PartitionLog {
         copied.map(|()| target)
     }
 
-    /// Fails like a full disk if `size` more bytes would get clients refused.
+    /// Fails with a disk-full error if writing `size` more bytes would leave so little space that produce requests are
+    /// refused.
     pub(super) fn check_room_for_copy(&self, target: &Path, size: u64) -> Result<()> {
         let dir = self.dir();
         if dir.room.has_spare(&dir.path, size) { Ok(()) } else { Err(no_room_for_copy(target)) }

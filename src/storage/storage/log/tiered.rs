@@ -4,8 +4,10 @@
 //! first_offset <= start_offset <= end of the tier <= end_offset
 //! |  only in the bucket  |       in both        |  only here  |
 //! ```
-//! The log's own start offset stays the start of its files, so recovery knows nothing of tiering. Each replica evicts by
-//! raising it. `base` has the offset that clients see.
+//!
+//! `start_offset` remains the start of the local files, so recovery does not need to know about tiering. Each replica
+//! evicts local segments by raising it. The `base` module computes `first_offset`, the log start offset that clients
+//! see.
 //!
 //! Invariant: the local cleaner of a tiered log removes no tombstone or marker, because older records may be in the bucket.
 
@@ -22,43 +24,46 @@ use crate::types::probes::regressed;
 use crate::types::time::now;
 use crate::types::{Offset, TimestampMs};
 
-/// What the metadata says of a partition that is tiered, or was.
+/// The metadata's tiered storage state of a partition that is or was tiered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TierState {
     pub is_enabled: bool,
     pub row: Tier,
 }
 
-/// A segment with batches.
+/// A summary of one non-empty local segment, for decisions about tiered storage.
 #[derive(Debug, Clone)]
 pub struct Span {
     pub offsets: Range<Offset>,
     pub size: u64,
-    /// -1 if no record has one.
+    /// The largest record timestamp in the segment, or -1 if no record has one.
     pub max_timestamp_ms: TimestampMs,
-    /// When this process created or opened it.
+    /// The time at which this process created or opened the segment.
     pub(crate) opened_ms: TimestampMs,
     pub is_active: bool,
 }
 
 impl Span {
-    /// For uploads and eviction, which a timestamp in the future must not hold up (KAFKA-20609).
+    /// The segment's age for upload and local eviction. A timestamp in the future must not delay these (KAFKA-20609),
+    /// so the age then counts from when the segment was opened.
     pub fn local_age_ms(&self, now_ms: TimestampMs) -> TimestampMs {
         let is_usable = (0..=now_ms).contains(&self.max_timestamp_ms);
         now_ms.saturating_sub(if is_usable { self.max_timestamp_ms } else { self.opened_ms })
     }
 
-    /// For closing the active segment. Old timestamps, as in a replay, must not make a tiny object each time.
+    /// The age that decides when the active segment is rolled for upload. It also depends on how long the segment has
+    /// been open, so that records with old timestamps do not produce a tiny object each.
     pub fn roll_age_ms(&self, now_ms: TimestampMs) -> TimestampMs {
         tiered_age_ms(self.local_age_ms(now_ms), now_ms.saturating_sub(self.opened_ms))
     }
 
-    /// For the deadline of compaction, which counts from the first record.
+    /// The segment's age for the compaction deadline, which counts from the first record: the greater of its local age
+    /// and the time since it was opened.
     pub fn longest_age_ms(&self, now_ms: TimestampMs) -> TimestampMs {
         self.local_age_ms(now_ms).max(now_ms.saturating_sub(self.opened_ms))
     }
 
-    /// For retention.
+    /// The segment's age for retention: by its largest timestamp, or by the time it was opened if it has none.
     pub fn age_ms(&self, now_ms: TimestampMs) -> TimestampMs {
         let is_usable = self.max_timestamp_ms >= 0;
         now_ms.saturating_sub(if is_usable { self.max_timestamp_ms } else { self.opened_ms })
@@ -66,7 +71,8 @@ impl Span {
 }
 
 impl PartitionLog {
-    /// Takes no lock of the log. A recovered log needs it before its configs, which start retention and compaction.
+    /// Sets the partition's tiered storage state from the metadata, without taking a lock of the log. Call it on a
+    /// recovered log before setting its configs, which start retention and compaction.
     #[doc(hidden)]
     pub fn set_tier(&self, state: Option<TierState>) {
         let (was_tiered, known) = (self.is_tiered(), self.known_tier());
@@ -90,14 +96,15 @@ impl PartitionLog {
         self.tier().is_some_and(|it| it.is_enabled)
     }
 
-    /// On a follower, whose metadata may not know yet that the topic is tiered.
+    /// Tells a follower whether its leader treats the topic as tiered. The follower's own metadata may not say so yet.
     #[doc(hidden)]
     pub fn set_leader_tiered(&self, is_tiered: bool) {
         let _no_swap = is_tiered.then(|| self.writer.lock());
         self.is_leader_tiered.store(is_tiered, Ordering::Release);
     }
 
-    /// For a limit of `age_ms`. As in [`Span::roll_age_ms`], old timestamps must not make tiny objects.
+    /// The earliest time at which `active` may be rolled for an age limit of `age_ms`. A tiered log keeps a segment
+    /// open for a minimum time so that, as in [`Span::roll_age_ms`], old timestamps do not produce tiny objects.
     pub(in super::super) fn earliest_roll_ms(
         &self,
         active: &Segment,
@@ -106,7 +113,7 @@ impl PartitionLog {
         active.created_ms() + if self.is_tiered() { age_ms.min(OPEN_MIN_MS) } else { 0 }
     }
 
-    /// Also if older metadata has forgotten them.
+    /// Returns true if the log has records in tiered storage, even if metadata that was rolled back does not list them.
     pub(super) fn has_uploads(&self) -> bool {
         self.known_tier().is_some_and(|it| it.start < it.end)
     }
@@ -126,14 +133,15 @@ impl PartitionLog {
         self.dir.load().offline().is_none()
     }
 
-    /// Whether its disk is close to `log.dirs.min.free`.
+    /// Returns true if the free space of the log's disk is close to `log.dirs.min.free`.
     #[doc(hidden)]
     pub fn is_short_of_space(&self) -> bool {
         let dir = self.dir();
         dir.room.is_short(&dir.path)
     }
 
-    /// The segments that end after `offset`. Reads an index only once after a start.
+    /// Summaries of the non-empty segments that end after `offset`. A segment's index is read only on the first call
+    /// after startup.
     #[doc(hidden)]
     pub fn spans(&self, offset: Offset) -> Result<Vec<Span>, ReadError> {
         self.with_segments(|segments| {
@@ -167,14 +175,15 @@ impl PartitionLog {
         })
     }
 
-    /// Ends the active segment, if it has records.
+    /// Rolls the active segment, if it has records.
     #[doc(hidden)]
     pub fn close_segment(&self) -> Result<(), AppendError> {
         self.check_writable(&self.writer.lock())?;
         Ok(self.roll_active()?)
     }
 
-    /// The next object, with the first batches of `offsets`. Their transactions must have ended.
+    /// Builds the next object to upload from the first batches of `offsets`. All transactions in `offsets` must have
+    /// ended.
     #[doc(hidden)]
     pub fn read_object(&self, offsets: Range<Offset>) -> Result<ObjectBuilder, ReadError> {
         let size = usize::try_from(self.size_from(offsets.start)?).unwrap_or(usize::MAX);

@@ -1,4 +1,4 @@
-//! What the broker's limits need to know of a log: its producers, and whether its directory blocks callers.
+//! Queries that the broker's limits make of a log: its producers, and whether I/O in its directory is blocked.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,7 +9,7 @@ use crate::types::ProducerId;
 use crate::types::time::steady_ms;
 
 impl PartitionLog {
-    /// Waits for a write that is in progress.
+    /// Returns true if the log has state for this producer. Blocks while a write is in progress.
     #[doc(hidden)]
     pub fn knows_producer(&self, producer_id: ProducerId) -> bool {
         self.writer.lock().producers.contains(producer_id)
@@ -25,13 +25,14 @@ impl PartitionLog {
         Some(writer.producers.count())
     }
 
-    /// Identifies its log directory within this process. Never 0.
+    /// A key that identifies the log's directory within this process. Never 0.
     #[doc(hidden)]
     pub fn dir_key(&self) -> usize {
         Arc::as_ptr(&self.dir.load()).addr()
     }
 
-    /// As last given to [`LogDirs::set_blocked`](crate::storage::LogDirs::set_blocked) for its directory.
+    /// How long I/O in the log's directory has been blocked, as last given to
+    /// [`LogDirs::set_blocked`](crate::storage::LogDirs::set_blocked).
     #[inline]
     #[doc(hidden)]
     pub fn blocked_for(&self) -> Duration {

@@ -1,4 +1,5 @@
-//! A block of a data object in the cache. It lies in a file without a name, so it is sent like a part of a segment.
+//! A cached block of a data object in tiered storage. It is held in an anonymous file, so that it can be sent like part
+//! of a segment.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -14,12 +15,13 @@ use crate::types::{Offset, TimestampMs};
 #[derive(Debug)]
 pub struct Block {
     file: Arc<File>,
-    /// The next offset and the next position after each batch.
+    /// For each batch, the offset and the byte position just after it.
     ends: Vec<(Offset, usize)>,
 }
 
 impl Block {
-    /// The outer error is this machine's.
+    /// Verifies the downloaded `bytes` of a block and stores them in an anonymous file. The outer error is a local I/O
+    /// failure; the inner error means that the object is corrupt.
     pub fn of(entry: &BlockEntry, bytes: &[u8]) -> io::Result<Result<Self, Corrupt>> {
         let find_ends = || {
             let bytes = entry.open(bytes)?;
@@ -40,12 +42,13 @@ impl Block {
         Ok(Ok(Self { file: Arc::new(file), ends }))
     }
 
-    /// Bytes of memory beside the file.
+    /// The bytes of memory that the block uses in addition to its file.
     pub fn overhead(&self) -> usize {
         self.ends.capacity() * size_of::<(Offset, usize)>()
     }
 
-    /// As [`PartitionLog::read`](crate::storage::PartitionLog::read).
+    /// Returns the batches in `offsets` as a slice, with the same limits as
+    /// [`PartitionLog::read`](crate::storage::PartitionLog::read).
     pub fn slice(&self, offsets: Range<Offset>, size_max: usize, at_least_one: bool) -> Slice {
         let first = self.ends.partition_point(|it| it.0 <= offsets.start);
         let position = first.checked_sub(1).map_or(0, |before| self.ends[before].1);
@@ -65,7 +68,7 @@ impl Block {
         }
     }
 
-    /// Shows the records within `offsets` whose timestamp is at least `from_ms`.
+    /// Calls `visit` for each record within `offsets` whose timestamp is at least `from_ms`.
     pub fn visit(
         &self,
         offsets: &Range<Offset>,
@@ -89,7 +92,8 @@ impl Block {
     }
 }
 
-/// In memory, so reads of the bucket work beside a full or failing disk.
+/// Creates an anonymous file in memory, so that reads from tiered storage work even if the local disk is full or
+/// failing.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 fn anonymous_file() -> io::Result<File> {
     Ok(rustix::fs::memfd_create("kontiki-tier", rustix::fs::MemfdFlags::CLOEXEC)?.into())

@@ -1,6 +1,7 @@
-//! Roots and pages: lists of parts in the order of their offsets.
+//! The list objects of tiered storage, in offset order: a page lists data objects, and a root lists pages and data
+//! objects.
 //!
-//! Invariant: each part begins where the one before ends. A page lists only data objects.
+//! Invariant: each listed part begins where the previous one ends.
 
 use std::ops::Range;
 
@@ -11,7 +12,7 @@ use crate::codec::Envelope;
 use crate::metadata::tier::{Kind, ObjectId, Part};
 use crate::types::{Offset, TimestampMs};
 
-/// Data objects of a full page.
+/// The number of data objects in a full page.
 pub const PAGE_PARTS: usize = if cfg!(feature = "simulation") { 3 } else { 256 };
 
 const ENVELOPE: Envelope =
@@ -19,30 +20,32 @@ const ENVELOPE: Envelope =
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct List {
-    /// For an operator who has only the bucket.
+    /// The topic's name, stored for an operator who has only the bucket.
     pub topic: String,
-    /// Of a root, the log start offset when it was written. Of a page, the base of its first part.
+    /// For a root, the log start offset when it was written. For a page, the base offset of its first part.
     pub start: Offset,
-    /// Of a root.
+    /// The progress of compaction and copying. Used only in a root list.
     pub progress: Progress,
     pub parts: Vec<Part>,
 }
 
-/// What the next leader needs in order to go on.
+/// The progress of a tiered partition's compaction and copying, stored in its root list so that the next leader can
+/// continue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// As in the row.
+    /// Below this offset, the bucket's copy may be compacted differently from a local log. The same as `Tier::cleaned`.
     pub cleaned: Offset,
-    /// The end of the last complete pass of compaction.
+    /// The offset at which the last complete compaction pass ended.
     pub compacted_end: Offset,
-    /// The earliest delete horizon that the pass left.
+    /// The earliest delete horizon of the tombstones and markers that the last compaction pass kept.
     pub horizon_ms: Option<TimestampMs>,
     /// These offsets may still be in the objects of another cluster.
     pub borrowed: Range<Offset>,
 }
 
 impl Progress {
-    /// As in the row.
+    /// The end of the offsets that may still be in another cluster's objects, or 0 if there are none. The same as
+    /// `Tier::borrowed_end`.
     pub fn borrowed_end(&self) -> Offset {
         if self.borrowed.is_empty() { 0 } else { self.borrowed.end }
     }
@@ -53,7 +56,7 @@ impl List {
         ENVELOPE.seal(self)
     }
 
-    /// Reads the list that `part` names.
+    /// Decodes the list object that `part` refers to, after verifying its size and checksum against `part`.
     pub fn of(part: &Part, bytes: &[u8]) -> Result<Self, Corrupt> {
         verify(bytes, part.index_size, part.index_crc)?;
         let mut list = Self::decode(bytes)?;
@@ -63,12 +66,12 @@ impl List {
         Ok(list)
     }
 
-    /// Reads a list that nothing names.
+    /// Decodes a list object without verifying it against a `Part` that refers to it.
     pub fn decode(bytes: &[u8]) -> Result<Self, Corrupt> {
         ENVELOPE.open(bytes).map_err(Corrupt::because)
     }
 
-    /// Names the list, whose encoding is `bytes`. `None` if it is empty.
+    /// Builds the `Part` that refers to this list, whose encoding is `bytes`. `None` if the list is empty.
     pub fn summary(&self, id: ObjectId, bytes: &[u8]) -> Option<Part> {
         let (first, last, all) = (self.parts.first()?, self.parts.last()?, || self.parts.iter());
         Some(Part {
@@ -100,7 +103,8 @@ impl List {
             && self.parts.windows(2).all(|pair| pair[0].end == pair[1].base)
     }
 
-    /// Data objects that are to become a page: `full` adjacent ones, or any between two pages.
+    /// The index range of the next data objects to combine into a page: `full` adjacent ones, or any run between two
+    /// pages.
     pub fn next_page(&self, full: usize) -> Option<Range<usize>> {
         let mut from = 0;
         for run in self.parts.chunk_by(|a, b| a.id.kind == b.id.kind) {

@@ -20,7 +20,7 @@ pub(crate) use self::object::AbortedRanges;
 pub use self::object::{BLOCK_SIZE, Index, OBJECT_SIZE, Object, ObjectBuilder};
 pub use self::pins::{NOTING_MAX, PINS, PinName, Pins};
 
-/// An object is not what was written.
+/// The error for an object in tiered storage whose content differs from what was written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Corrupt(String);
@@ -38,7 +38,7 @@ fn verify(bytes: &[u8], size: u32, crc: u32) -> Result<(), Corrupt> {
     if crc32c::crc32c(bytes) == crc { Ok(()) } else { Err(Corrupt::because("checksum mismatch")) }
 }
 
-/// Of a block, an index or a list.
+/// The length of a block, an index or a list as a `u32`.
 fn size_of_bytes(bytes: &[u8]) -> u32 {
     u32::try_from(bytes.len()).expect("a batch, and a list, is smaller than 4 GiB")
 }

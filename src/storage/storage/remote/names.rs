@@ -5,9 +5,11 @@ use std::fmt;
 use crate::metadata::tier::{Kind, ObjectId};
 use crate::types::{ClusterId, TopicId};
 
-/// Roots have their own folder, so that a new leader lists them with one request.
+/// The folder of a partition's root lists. They have their own folder, so that a new leader can list them with one
+/// request.
 pub const ROOTS: &str = "roots";
-/// Folders of a cluster, beside those of its topics.
+/// The folder with the bucket's identity marker. Like `BACKUPS`, it lies in the cluster's folder, beside the folders of
+/// topics.
 pub const IDENTITY: &str = "identity";
 pub const BACKUPS: &str = "backups";
 
@@ -50,8 +52,8 @@ impl Folder {
         (id.cluster_id, id.topic_id) == (self.cluster_id, self.topic_id)
     }
 
-    /// Reads a name below this folder. `None` unless tiered storage could have written it. The second value is false
-    /// for what an unfinished write has left in a directory.
+    /// Parses an object name relative to this folder. `None` if tiered storage cannot have written that name. The flag
+    /// is false for a temporary file that an unfinished write has left in a directory.
     pub fn identify(&self, name: &str) -> Option<(ObjectId, bool)> {
         let (name, is_whole) = name.split_once('#').map_or((name, true), |it| (it.0, false));
         let (generation, rest) = name.split_once('/')?.1.split_once('-')?;
@@ -61,7 +63,8 @@ impl Folder {
         ids.into_iter().find(|id| relative_name(id) == name).map(|id| (id, is_whole))
     }
 
-    /// Reads a name below the folder of a cluster: the partition, and the rest as [`Folder::identify`].
+    /// Parses an object name relative to a cluster's folder. Returns the partition number, followed by the result of
+    /// [`Folder::identify`].
     pub fn find(cluster_id: ClusterId, name: &str) -> Option<(i32, ObjectId, bool)> {
         let (topic, rest) = name.split_once('/')?;
         let (number, rest) = rest.split_once('/')?;

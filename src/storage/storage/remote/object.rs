@@ -13,17 +13,19 @@ use crate::record::{Batch, BatchHeader, assign_offset, batches, gap_batch, set_p
 use crate::storage::Aborted;
 use crate::types::{LeaderEpoch, Offset, ProducerId, RESTORED_PRODUCER, TimestampMs};
 
-/// Bytes of batches in an object and in a block, unless one batch is larger.
+/// The maximum bytes of batches in a data object, and in one of its blocks (`BLOCK_SIZE`), unless a single batch is
+/// larger.
 pub const OBJECT_SIZE: usize = if cfg!(feature = "simulation") { 1200 } else { 32 << 20 };
 pub const BLOCK_SIZE: usize = if cfg!(feature = "simulation") { 300 } else { 1 << 20 };
-/// A fetch returns the aborted transactions of one block, in memory that it has not reserved.
+/// The maximum number of aborted transactions in one block. A fetch returns those of one block, in memory that it has
+/// not reserved.
 const ABORTED_MAX: usize = 500;
 const FOOTER_SIZE: usize = size_of::<u32>();
 
 const ENVELOPE: Envelope =
     Envelope { what: "index of an object", magic: *b"KTti", version: 1, size_max: 1 << 28 };
 
-/// Aborted transactions as producer, offset of the marker, and first offset; sorted.
+/// A sorted list of aborted transactions, each as producer id, offset of the abort marker, and first offset.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AbortedRanges(Vec<(ProducerId, Offset, Offset)>);
 
@@ -40,7 +42,7 @@ impl AbortedRanges {
         }
     }
 
-    /// The transaction that the records of this batch belong to.
+    /// The aborted transaction to which the records of this batch belong, if any.
     fn find(&self, header: &BatchHeader) -> Option<(ProducerId, Offset, Offset)> {
         let (producer, offset) = (header.producer_id, header.base_offset);
         let has_records =
@@ -49,7 +51,7 @@ impl AbortedRanges {
         found.copied().filter(|it| has_records && it.0 == producer && it.2 <= offset)
     }
 
-    /// Those that overlap `offsets`.
+    /// The aborted transactions that overlap `offsets`.
     pub fn within(&self, offsets: Range<Offset>) -> Vec<Aborted> {
         let overlapping = self.0.iter().filter(|it| it.1 >= offsets.start && it.2 < offsets.end);
         let aborted = |&(producer_id, last_offset, first_offset)| Aborted {
@@ -64,26 +66,27 @@ impl AbortedRanges {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockEntry {
-    /// The end of its last batch.
+    /// The offset after the block's last batch.
     pub end: Offset,
     position: u32,
     pub size: u32,
     crc: u32,
     pub max_timestamp_ms: TimestampMs,
-    /// Of its batches, wherever their markers are.
+    /// The aborted transactions that have batches in this block, even if their markers are elsewhere.
     pub aborted: AbortedRanges,
-    /// As in the id by which the index was read.
+    /// A copy of `ObjectId::is_restored` from the id by which the index was read.
     #[serde(skip)]
     is_restored: bool,
 }
 
 impl BlockEntry {
-    /// Its bytes in the object.
+    /// The byte range of this block within its object.
     pub fn range(&self) -> Range<usize> {
         self.position as usize..self.position as usize + self.size as usize
     }
 
-    /// Verifies its bytes, and returns the batches as readers get them.
+    /// Verifies the block's `bytes` and returns its batches. For a restored partition, their leader epochs and producer
+    /// ids are rewritten.
     pub fn open<'a>(&self, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>, Corrupt> {
         verify(bytes, self.size, self.crc)?;
         if !self.is_restored {
@@ -109,7 +112,7 @@ pub struct Index {
 }
 
 impl Index {
-    /// Its bytes in the object that `part` names.
+    /// The byte range of the index within the data object that `part` refers to.
     pub fn range(part: &Part) -> Range<u64> {
         part.size..part.size + u64::from(part.index_size)
     }
@@ -126,7 +129,7 @@ impl Index {
         Ok(index)
     }
 
-    /// Reads the index at the end of an object that nothing names.
+    /// Decodes the index at the end of a data object, without verifying it against a `Part` that refers to the object.
     pub fn decode(object: &[u8]) -> Result<Self, Corrupt> {
         let sealed = object.split_last_chunk().and_then(|(rest, size)| {
             rest.get(rest.len().checked_sub(u32::from_be_bytes(*size) as usize)?..)
@@ -134,7 +137,8 @@ impl Index {
         ENVELOPE.open(sealed.unwrap_or_default()).map_err(Corrupt::because)
     }
 
-    /// Names the object whose index is encoded as `bytes`. `None` without a block.
+    /// Builds the `Part` that refers to the data object with this index, whose encoding is `bytes`. `None` if the index
+    /// has no blocks.
     pub fn summary(
         &self,
         id: ObjectId,
@@ -185,12 +189,12 @@ impl Object {
         Ok(Self { bytes: if part.id.is_restored { restored.into() } else { bytes }, index })
     }
 
-    /// All of them.
+    /// The bytes of all record batches of the object, without its index.
     pub fn batches(&self) -> Bytes {
         self.bytes.slice(..self.index.blocks.last().map_or(0, |last| last.range().end))
     }
 
-    /// Begins a new object at `base` with its batches that end up to `end`.
+    /// Starts a new object at offset `base`, with this object's batches that end at or before `end`.
     pub fn copy(&self, base: Offset, end: Offset) -> ObjectBuilder {
         let mut copy = ObjectBuilder::new(base, self.bytes.len());
         for (bytes, aborted) in self.blocks() {
@@ -215,7 +219,8 @@ pub struct ObjectBuilder {
 }
 
 impl ObjectBuilder {
-    /// The first batch may begin above `base` after compaction, and below it after a trim.
+    /// Starts an empty data object at offset `base`. Its first batch may begin above `base` after compaction, or below
+    /// it after a record deletion.
     pub fn new(base: Offset, size_hint: usize) -> Self {
         // glibc maps a buffer above 32 MiB by itself, and frees its pages. A smaller one stays in the arena of each thread.
         let size = if size_hint > BLOCK_SIZE { size_hint.max(OBJECT_SIZE) } else { size_hint };
@@ -231,7 +236,8 @@ impl ObjectBuilder {
         self.index.blocks.last().map_or(self.base, |last| last.end)
     }
 
-    /// `aborted` has the transaction of the batch, if that was aborted.
+    /// Appends a batch to the object. If the batch belongs to an aborted transaction, `aborted` must include that
+    /// transaction.
     pub fn push(&mut self, batch: &Batch<'_>, aborted: &AbortedRanges) {
         let (header, size, blocks) =
             (&batch.header, size_of_bytes(batch.bytes), &mut self.index.blocks);
@@ -267,7 +273,8 @@ impl ObjectBuilder {
         }
     }
 
-    /// `None` without a batch. Retention goes by `written_ms` if no record has a timestamp.
+    /// Appends the index, and returns the `Part` that refers to the object together with its bytes. `None` if it has no
+    /// batches. Retention uses `written_ms` if no record has a timestamp.
     pub fn finish(mut self, id: ObjectId, written_ms: TimestampMs) -> Option<(Part, Bytes)> {
         for block in &mut self.index.blocks {
             block.crc = crc32c::crc32c(&self.bytes[block.range()]);

@@ -1,7 +1,9 @@
-//! Pins: the roots that a generation of the scheduled backups refers to, in `CLUSTER_ID/backups/pins`.
+//! Pins, which keep the objects that a scheduled backup refers to from being deleted. They are stored in
+//! `CLUSTER_ID/backups/pins`.
 //!
-//! A backup writes `NAME.begun`, then reads the current rows, then writes them to `NAME.rows`. A deletion first fixes its
-//! row, and then lists the pins. So one whose row is newer than the backup's finds at least `NAME.begun`, and waits.
+//! A backup writes `NAME.begun`, then reads the current `Tier` rows, then writes them to `NAME.rows`. A deletion first
+//! fixes the row that it goes by, and then lists the pins. So a deletion whose row is newer than the backup's finds at
+//! least `NAME.begun`, and waits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,13 +16,14 @@ use crate::metadata::tier::Tier;
 use crate::types::{TopicId, TopicIdPartition};
 
 pub const PINS: &str = "pins";
-/// A backup that takes longer to write a pin fails. Deletions wait twice as long for one.
+/// The longest time that a backup may take to write its pin before it fails. Deletions wait twice as long for an
+/// unfinished pin.
 pub const NOTING_MAX: Duration = Duration::from_mins(5);
 const ENVELOPE: Envelope = Envelope { what: "pin", magic: *b"KTtp", version: 1, size_max: 1 << 28 };
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pins {
-    /// Each has a live root.
+    /// The pinned tiered state of each partition. Each row has a root list with records that are not deleted.
     pub rows: BTreeMap<TopicIdPartition, Tier>,
 }
 
@@ -33,16 +36,18 @@ impl Pins {
         ENVELOPE.open(bytes).map_err(Corrupt::because)
     }
 
-    /// A row that borrows does not say from which topic.
+    /// Returns true if the pinned partitions may refer to objects of this topic. A partition that borrows objects
+    /// counts for every topic, because its row does not name the lender.
     pub fn may_need(&self, topic_id: TopicId) -> bool {
         self.rows.iter().any(|(id, row)| id.topic_id == topic_id || row.is_borrowing())
     }
 }
 
-/// The random part keeps a late write of a failed backup from replacing the pin of the next.
+/// The name of a backup's pin. The random part keeps a late write of a failed backup from replacing the pin of the next
+/// backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PinName {
-    /// Of the backup.
+    /// The generation of the backup that wrote the pin.
     pub generation: u32,
     pub random: u64,
 }
@@ -56,7 +61,7 @@ impl PinName {
         format!("{}-{:016x}.rows", self.generation, self.random)
     }
 
-    /// Of either file.
+    /// Parses the name of a pin's `.begun` or `.rows` file.
     pub fn of(name: &str) -> Option<Self> {
         let (generation, rest) = name.split_once('-')?;
         let random = u64::from_str_radix(rest.split_once('.')?.0, 16).ok()?;

@@ -1,4 +1,4 @@
-//! The formats of objects.
+//! Tests of the object formats of tiered storage.
 
 use bytes::Bytes;
 
@@ -11,7 +11,8 @@ use crate::types::{LeaderEpoch, Offset, Uuid};
 
 const FOLDER: Folder = Folder { cluster_id: Uuid([1; 16]), topic_id: Uuid([2; 16]), partition: 3 };
 
-/// One record of the transactional producer 7 in each batch, with its offset as timestamp.
+/// Builds a data object with one batch for each offset. Each has one record of the transactional producer 7, with its
+/// offset as timestamp.
 fn object(
     offsets: std::ops::Range<Offset>,
     value_size: usize,

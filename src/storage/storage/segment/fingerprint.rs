@@ -12,8 +12,8 @@ use super::Segment;
 use crate::record::{BatchHeader, HEADER_SIZE};
 use crate::types::Offset;
 
-/// Bytes at the end of an offset or time index that the digest covers. Reading all would make a start as slow as the log
-/// is large. Retention relies on the last time entry, and each offset entry is verified when it is used.
+/// How many bytes at the end of an offset or time index the digest covers. Reading whole indexes would make startup
+/// time grow with the log. Retention relies on the last time entry, and each offset entry is verified when it is used.
 const INDEX_TAIL: u64 = 4096;
 
 /// Cached parts of a [`SegmentEntry`].
@@ -24,7 +24,7 @@ pub(super) struct Fingerprint {
 }
 
 impl Segment {
-    /// Its entry in the manifest. `is_sealed`: the index files are complete.
+    /// Builds the segment's entry for the manifest. `is_sealed` says that its index files are complete.
     pub(in super::super) fn entry(&self, recovery_point: Offset, is_sealed: bool) -> SegmentEntry {
         let (mut known, size, end, sizes) = {
             let state = self.state.lock();
@@ -52,7 +52,8 @@ impl Segment {
         }
     }
 
-    /// Whether the index files are those of `entry`. If so, the next manifest need not read them again.
+    /// Returns true if the segment's index files match the digest in `entry`. If so, the digest is cached for the next
+    /// manifest.
     pub(in super::super) fn verify_indexes(&self, entry: &SegmentEntry) -> bool {
         let indexes = index_digest(&self.path).map(|(digest, _)| digest);
         let matches = indexes.is_some() && indexes == entry.indexes;
@@ -62,7 +63,7 @@ impl Segment {
         matches
     }
 
-    /// Whether a file that reads depend on was removed.
+    /// Returns true if the segment file, or a transaction index that reads need, has been removed from the disk.
     pub(in super::super) fn lacks_file(&self) -> bool {
         let is_missing = |path: &Path| path.try_exists().is_ok_and(|exists| !exists);
         let has_aborted = self.state.lock().aborted.on_disk() > 0;

@@ -17,7 +17,7 @@ pub(in crate::storage) struct Steps {
 }
 
 impl Steps {
-    /// Returns whether another step must follow.
+    /// Runs the next step of the simulated syncer. Returns true if another step must follow.
     pub(in crate::storage) fn take(&mut self, dir: &LogDir, on_durable: &OnDurable) -> bool {
         if let Some(round) = self.begun.take() {
             let sync = if dir.journal.is_enabled() { Unsynced::sync_each } else { Unsynced::sync };

@@ -1,4 +1,5 @@
-//! Deleting records frees every segment below the log start, also where no file can be created.
+//! Tests that deleting records frees every segment below the log start offset, even on a disk where no file can be
+//! created.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ fn filled(disk: &Disk, count: usize) -> Arc<PartitionLog> {
     log
 }
 
-/// Of all segment files, including deleted ones.
+/// The total size in bytes of all segment files, including those that await deletion.
 fn segments_size(disk: &Disk) -> u64 {
     let names = disk.files("t").into_iter().filter(|name| name.contains(".log"));
     names

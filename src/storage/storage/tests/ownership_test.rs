@@ -1,4 +1,4 @@
-//! Log directories that also hold other people's files, links, or each other.
+//! Tests of log directories that also contain foreign files, links, or other log directories.
 
 use std::fs;
 use std::os::unix::fs::symlink;

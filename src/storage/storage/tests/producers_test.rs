@@ -1,4 +1,4 @@
-//! Producer state that a replay of the batches would get wrong, across kills.
+//! Tests that producer state survives a kill where replaying the batches would rebuild it wrongly.
 
 use std::sync::Arc;
 
@@ -101,7 +101,8 @@ fn a_kill_right_after_a_copy_brings_no_expired_producer_back() {
     assert_eq!(ids(&disk.open().remove(0)), [2]);
 }
 
-/// A start removes the segments below the log start without reading them.
+/// Startup removes the segments below the log start offset without reading them, so a snapshot must already hold their
+/// producers.
 #[test]
 fn the_producers_of_a_trimmed_segment_survive_a_power_loss_whichever_comes_first_of_trim_and_roll()
 {

@@ -1,4 +1,5 @@
-//! A checkpoint that is written while the logs are being closed, and a kill before the shutdown is complete.
+//! Tests of a checkpoint that is written while the logs are being closed, and of a kill before the shutdown is
+//! complete.
 
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ fn an_entry_is_closed_only_with_the_offsets_of_the_closed_log() {
     assert!(log.manifest_entry(log.offsets_to_write()).is_closed);
 }
 
-/// Earlier releases could write such an entry.
+/// Earlier releases could mark a manifest entry as closed with offsets from before the log's end.
 #[test]
 fn a_closed_entry_of_an_unfinished_shutdown_hides_no_records() {
     for synced in [0, 3, 15, BATCHES - 1] {

@@ -1,5 +1,6 @@
-//! Any one file of a log directory is missing, stale, truncated, foreign, extra or wrong. The log then opens exactly as
-//! it would have, or is damaged from the start. `SEED=n` runs one history; `CRASH_CASES=n` runs more.
+//! Tests in which any single file of a log directory is missing, stale, truncated, foreign, extra or wrong. The log
+//! must then open exactly as it would have, or be reported as damaged at once. `SEED=n` runs one history;
+//! `CRASH_CASES=n` runs more.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -51,7 +52,7 @@ fn dir_with(files: &Files) -> TempDir {
     temp
 }
 
-/// As a broker does after a clean stop or `kill -9`.
+/// Opens log directories as a broker does after a clean stop or `kill -9`, that is, with the page cache intact.
 pub(in crate::storage) fn try_open(
     dirs: &[&Path],
 ) -> crate::storage::Result<(LogDirs, RecoveredLogs)> {
@@ -75,7 +76,8 @@ fn stop(dirs: LogDirs, is_clean: bool) {
     }
 }
 
-/// Appends plain and transactional batches under rising epochs. Twins have the same offsets and sizes.
+/// Appends plain and transactional batches with rising leader epochs. With the same `seed`, different partitions get
+/// the same offsets and sizes but different content.
 fn grow(log: &Arc<PartitionLog>, seed: u64) {
     let (mut random, twin) = (Seeded(seed), i64::from(log.name().partition));
     for _ in 0..14 {
@@ -99,7 +101,8 @@ fn grow(log: &Arc<PartitionLog>, seed: u64) {
     settle(log);
 }
 
-/// The directory after an earlier clean stop, and after the last run.
+/// Runs a node twice. Returns the files of its log directory after the first run, which stops cleanly, and after the
+/// second.
 fn history(seed: u64, is_clean: bool) -> (Files, Files) {
     let temp = dir_with(&Files::new());
     let config = Arc::new(TopicConfig { retention_ms: -1, ..compacted(600) });
@@ -168,7 +171,7 @@ fn observe(log: &PartitionLog) -> Observed {
     }
 }
 
-/// A file, what happens to it, and its content afterwards.
+/// A fault in one file: its path, the kind of fault, and its content afterwards (`None` if it is missing).
 type Slip = (PathBuf, &'static str, Option<Vec<u8>>);
 
 fn slips(earlier: &Files, files: &Files, end: Offset, random: &mut Seeded) -> Vec<Slip> {
@@ -222,7 +225,7 @@ fn fsck_finds_loss(dir: &Path) -> bool {
     findings.iter().any(|finding| finding.fault == Fault::Records)
 }
 
-/// The undamaged state of one history.
+/// The undamaged files of one test history, and what the log shows when it is opened from them.
 struct Truth {
     files: Files,
     observed: Observed,
@@ -237,7 +240,8 @@ impl Truth {
         Self { files, observed: observe(&log), bytes: read_all(&log, log.start_offset()), is_clean }
     }
 
-    /// Returns whether `files` have lost records.
+    /// Opens the log from the faulty `files` and checks it against the undamaged state. Returns true if records were
+    /// lost.
     fn check(&self, files: &Files) -> bool {
         let is_segment = |path: &Path| path.starts_with("t-0") && has_extension(path, "log");
         let mut lost = self.files.clone();

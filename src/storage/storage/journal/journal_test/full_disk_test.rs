@@ -1,4 +1,5 @@
-//! A copy-on-write file system is full, so that even overwrites fail. The directory stays online and loses nothing.
+//! Tests of the journal on a full copy-on-write file system, where even overwrites fail. The log directory must stay
+//! online and lose nothing.
 
 use super::*;
 use crate::storage::syncer::checkpoint_by;

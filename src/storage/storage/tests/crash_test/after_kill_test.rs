@@ -1,4 +1,4 @@
-//! A power loss after a start: what the last process or recovery removed must not come back.
+//! Tests of a power loss soon after startup: files that the previous process or recovery removed must not come back.
 
 use proptest::prelude::*;
 
@@ -9,7 +9,8 @@ use crate::record::{Compression, assign_offset};
 use crate::storage::fs::tape::{Crash, Tape};
 use crate::types::LeaderEpoch;
 
-/// The start after a kill removes the snapshot of the last clean stop. It must not vouch for what replaces its records.
+/// Startup after a kill removes the producer snapshot of the last clean stop. If that snapshot came back, it would be
+/// applied to the different records that have since taken its offsets.
 #[test]
 fn a_snapshot_that_a_start_removed_does_not_come_back_after_a_truncation() {
     for durability in [Durability::Fsync, Durability::PageCache] {
@@ -25,7 +26,7 @@ fn a_snapshot_that_a_start_removed_does_not_come_back_after_a_truncation() {
     }
 }
 
-/// The next start finds nothing to remove, and must still keep those files from coming back.
+/// Startup after the killed truncation finds nothing left to remove, but must still make the removal durable.
 #[test]
 fn files_that_a_killed_truncation_removed_do_not_come_back() {
     for durability in [Durability::Fsync, Durability::PageCache] {
@@ -47,7 +48,7 @@ fn files_that_a_killed_truncation_removed_do_not_come_back() {
     }
 }
 
-/// Other records will take their offsets.
+/// Files beyond the log end must stay removed, because new records will reuse their offsets.
 #[test]
 fn files_that_a_start_finds_beyond_the_end_do_not_come_back() {
     let mut foreign = batch(Compression::None, &[(1, 10)]);
@@ -77,7 +78,7 @@ fn files_that_a_start_finds_beyond_the_end_do_not_come_back() {
     assert_eq!(revived, []);
 }
 
-/// A step of many operations.
+/// Generates a test step that consists of many file operations, so that a kill can interrupt it.
 fn long_step() -> impl Strategy<Value = Step> {
     let is_long = |step: &Step| {
         !matches!(step, Step::Append { .. } | Step::AppendIdempotent { .. } | Step::NextEpoch)
