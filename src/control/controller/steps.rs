@@ -38,7 +38,7 @@ pub(super) struct Steps {
 /// The partition changes that are committed before (or after) a decision's other records, grouped by priority, highest
 /// first.
 #[derive(Default)]
-struct Ranks {
+struct ChangesByPriority {
     /// Changes to partitions of internal topics, and to partitions that were written recently.
     urgent: Vec<PartitionChangeRecord>,
     new_leader: Vec<PartitionChangeRecord>,
@@ -48,7 +48,7 @@ struct Ranks {
     last: Vec<PartitionChangeRecord>,
 }
 
-impl Ranks {
+impl ChangesByPriority {
     fn into_queue(self) -> VecDeque<PartitionChangeRecord> {
         [self.urgent, self.new_leader, self.same_leader, self.last].into_iter().flatten().collect()
     }
@@ -73,7 +73,7 @@ impl Steps {
         }
         let recently_written = recently_written();
         let mut steps = Self::default();
-        let (mut before, mut after) = (Ranks::default(), Ranks::default());
+        let (mut before, mut after) = (ChangesByPriority::default(), ChangesByPriority::default());
         let (mut previous, mut may_repeat) = (None, false);
         for record in records {
             let change = match record {

@@ -39,7 +39,7 @@ pub(super) fn choose<'a>(
         (is_current && (log.is_lost || image.can_serve(*node, id))).then_some((*node, log))
     });
     let (lost, reported) = reported.partition(|(_, log)| log.is_lost);
-    let field = Field {
+    let election = Election {
         image,
         id,
         state,
@@ -48,20 +48,20 @@ pub(super) fn choose<'a>(
         lost,
         isr_at_outage: reports.isr_at_outage(image, id),
     };
-    let is_due = |wait: Duration| round.age >= wait || field.has_all_answers();
-    let unclean = || image.allows_unclean_election(&topic.name).then(|| field.among_all())?;
-    match field.among_eligible().or_else(|| field.among_last_known()) {
+    let is_due = |wait: Duration| round.age >= wait || election.has_all_answers();
+    let unclean = || image.allows_unclean_election(&topic.name).then(|| election.among_all())?;
+    match election.among_eligible().or_else(|| election.among_last_known()) {
         Some((choice, wait)) if is_due(wait) => Some(choice),
         Some((choice, _)) => unclean().filter(|_| is_due(GRACE)).and(Some(choice)),
-        None => unclean().filter(|_| is_due(GRACE) || field.has_live_answers()).or_else(|| {
-            let added = image.allows_unclean_election(&topic.name).then(|| field.among_added());
+        None => unclean().filter(|_| is_due(GRACE) || election.has_live_answers()).or_else(|| {
+            let added = image.allows_unclean_election(&topic.name).then(|| election.among_added());
             added.flatten().filter(|(_, wait)| round.age >= *wait).map(|(choice, _)| choice)
         }),
     }
 }
 
 /// The replicas of one leaderless partition, with the log positions that they have reported for the election.
-struct Field<'a> {
+struct Election<'a> {
     image: &'a MetadataImage,
     id: TopicIdPartition,
     state: &'a PartitionImage,
@@ -73,7 +73,7 @@ struct Field<'a> {
     isr_at_outage: &'a [NodeId],
 }
 
-impl<'a> Field<'a> {
+impl<'a> Election<'a> {
     fn is_tiered(&self) -> bool {
         self.image.rows::<crate::metadata::tier::Tier>().get(&self.id).is_some()
     }

@@ -48,7 +48,8 @@ pub(super) fn balance(layout: &mut Layout<'_>) -> Option<String> {
         }
         let other = even_topics_first(start);
         let spares = |measure, ignored| {
-            Spread::of(&other, measure, ignored).spares(&Spread::of(layout, measure, ignored))
+            Spread::of(&other, measure, ignored)
+                .is_no_worse_than(&Spread::of(layout, measure, ignored))
         };
         if TopicCounts::of(&other).excess() < excess
             && spares(BYTES, BYTES_MIN)
@@ -78,7 +79,7 @@ fn even_totals_first(layout: &mut Layout<'_>) {
         // Half the tolerance leaves room for growth during the moves.
         search.even_out(BYTES, (bytes.tolerated / 2).max(BYTES_MIN), Search::move_for_bytes);
         let new_bytes = Spread::of(&search.layout, BYTES, BYTES_MIN);
-        let spares_bytes = new_bytes.spares(&bytes);
+        let spares_bytes = new_bytes.is_no_worse_than(&bytes);
         if new_bytes.improves(&bytes)
             || (spares_bytes && Spread::of(&search.layout, REPLICAS, 1).improves(&replicas))
         {
@@ -131,7 +132,7 @@ impl Spread {
         }
     }
 
-    fn spares(&self, before: &Self) -> bool {
+    fn is_no_worse_than(&self, before: &Self) -> bool {
         !self.is_uneven || (before.is_uneven && self.variance <= before.variance)
     }
 
