@@ -126,9 +126,10 @@ impl GroupShard {
         let size_max = || self.settings.of(context.image, name).share.size_max;
         match group.and_then(|group| Some((group, group.members.get(id)?))) {
             Some((group, member))
-                if epoch > 0 && !(member.heard_epoch..=group.metadata.epoch).contains(&epoch) =>
+                if epoch > 0
+                    && !(member.received_epoch..=group.metadata.epoch).contains(&epoch) =>
             {
-                let current = member.told_epoch.unwrap_or(group.metadata.epoch);
+                let current = member.sent_epoch.unwrap_or(group.metadata.epoch);
                 let message = format!(
                     "member {id} sent epoch {epoch}, but has epoch {current}; it must rejoin"
                 );
@@ -178,13 +179,13 @@ impl GroupShard {
         };
         let member = group.members.entry(id.clone()).or_default();
         let is_news = request.member_epoch != assignment.epoch
-            || member.told_epoch != Some(assignment.epoch)
+            || member.sent_epoch != Some(assignment.epoch)
             || request.subscribed_topic_names.is_some();
         let told = is_news
             .then(|| ConsumerGroupAssignment { topic_partitions: assignment.of(id).to_vec() });
         let member_epoch = assignment.epoch;
-        (member.expires_ms, member.heard_epoch) = (expires_ms, request.member_epoch);
-        member.told_epoch = Some(member_epoch);
+        (member.expires_ms, member.received_epoch) = (expires_ms, request.member_epoch);
+        member.sent_epoch = Some(member_epoch);
         group.assignment = Some(assignment);
         self.share.wake_by(name, expires_ms);
         self.share.count_size(name);
@@ -286,7 +287,7 @@ impl GroupShard {
             DescribedShareMember {
                 member_id: id.clone().into(),
                 rack_id: stored.rack_id,
-                member_epoch: member.told_epoch.unwrap_or(assignment_epoch),
+                member_epoch: member.sent_epoch.unwrap_or(assignment_epoch),
                 client_id: stored.client_id,
                 client_host: stored.client_host,
                 subscribed_topic_names: stored.subscribed_topic_names,

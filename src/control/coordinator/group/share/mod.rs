@@ -77,9 +77,9 @@ struct Member {
     /// When the member's session expires. This field and those below are not persisted.
     expires_ms: TimestampMs,
     /// The epoch in the member's last heartbeat.
-    heard_epoch: i32,
+    received_epoch: i32,
     /// The member epoch in the last heartbeat response sent to the member.
-    told_epoch: Option<i32>,
+    sent_epoch: Option<i32>,
 }
 
 fn member_size(id: &str, member: &ShareGroupMemberMetadataValue) -> usize {

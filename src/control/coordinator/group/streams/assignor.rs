@@ -41,15 +41,15 @@ pub(super) fn assign(
     if members.is_empty() {
         return Vec::new();
     }
-    let mut board = Board::new(members);
-    board.place_active(stateful, stateful.len());
-    board.place_active(stateless, stateful.len() + stateless.len());
-    board.place_standby(stateful, standby_replicas.min(board.processes.len() - 1));
-    board.targets
+    let mut placement = Placement::new(members);
+    placement.place_active(stateful, stateful.len());
+    placement.place_active(stateless, stateful.len() + stateless.len());
+    placement.place_standby(stateful, standby_replicas.min(placement.processes.len() - 1));
+    placement.targets
 }
 
 /// The working state of one task assignment. Members and processes are identified by their indexes.
-struct Board<'a> {
+struct Placement<'a> {
     members: &'a [Candidate<'a>],
     process_of: Vec<usize>,
     processes: Vec<Process>,
@@ -74,7 +74,7 @@ struct Quota {
     spare_of_process: Vec<usize>,
 }
 
-impl<'a> Board<'a> {
+impl<'a> Placement<'a> {
     fn new(members: &'a [Candidate<'a>]) -> Self {
         let names: BTreeSet<&str> = members.iter().map(|member| member.process).gather();
         let positions: BTreeMap<&str, usize> = names.into_iter().zip(0..).gather();
