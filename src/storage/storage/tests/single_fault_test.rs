@@ -172,24 +172,24 @@ fn observe(log: &PartitionLog) -> Observed {
 }
 
 /// A fault in one file: its path, the kind of fault, and its content afterwards (`None` if it is missing).
-type Slip = (PathBuf, &'static str, Option<Vec<u8>>);
+type FileFault = (PathBuf, &'static str, Option<Vec<u8>>);
 
-fn slips(earlier: &Files, files: &Files, end: Offset, random: &mut Seeded) -> Vec<Slip> {
-    let mut slips: Vec<Slip> = Vec::new();
+fn file_faults(earlier: &Files, files: &Files, end: Offset, random: &mut Seeded) -> Vec<FileFault> {
+    let mut faults: Vec<FileFault> = Vec::new();
     for (path, content) in files {
         if let Ok(file) = path.strip_prefix("t-1") {
-            slips.push((Path::new("t-0").join(file), "foreign", Some(content.clone())));
+            faults.push((Path::new("t-0").join(file), "foreign", Some(content.clone())));
             continue;
         }
-        slips.push((path.clone(), "missing", None));
-        slips.push((path.clone(), "emptied", Some(Vec::new())));
+        faults.push((path.clone(), "missing", None));
+        faults.push((path.clone(), "emptied", Some(Vec::new())));
         let size = random.below(content.len().max(1));
-        slips.push((path.clone(), "truncated", Some(content[..size].to_vec())));
+        faults.push((path.clone(), "truncated", Some(content[..size].to_vec())));
     }
     let stale = earlier.iter().filter(|(path, _)| !path.starts_with("t-1"));
-    slips.extend(stale.map(|(path, content)| (path.clone(), "stale", Some(content.clone()))));
+    faults.extend(stale.map(|(path, content)| (path.clone(), "stale", Some(content.clone()))));
     let mut wrong =
-        |path: &str, text: String| slips.push((path.into(), "wrong", Some(text.into())));
+        |path: &str, text: String| faults.push((path.into(), "wrong", Some(text.into())));
     for offset in [1, end / 2, end, end + 50] {
         for checkpoint in Checkpoint::ALL {
             wrong(checkpoint.file_name(), format!("0\n1\nt 0 {offset}\n"));
@@ -204,15 +204,15 @@ fn slips(earlier: &Files, files: &Files, end: Offset, random: &mut Seeded) -> Ve
         let mut batch = batch_of(Compression::None, 5, None, &[(Some(&b"x"[..]), None)]);
         assign_offset(&mut batch, base, LeaderEpoch(99));
         for kind in ["log", "log.swap"] {
-            slips.push((
+            faults.push((
                 Path::new("t-0").join(file_name(base, kind)),
                 "extra",
                 Some(batch.clone()),
             ));
         }
     }
-    slips.retain(|(path, _, content)| files.get(path) != content.as_ref());
-    slips
+    faults.retain(|(path, _, content)| files.get(path) != content.as_ref());
+    faults
 }
 
 fn fsck_finds_loss(dir: &Path) -> bool {
@@ -322,10 +322,10 @@ fn any_one_wrong_file_is_corrected_or_marks_the_log_damaged() {
                 failed.push(seed);
             }
         };
-        for (path, slip, content) in
-            slips(&earlier, &files, truth.observed.offsets[3], &mut Seeded(seed))
+        for (path, fault, content) in
+            file_faults(&earlier, &files, truth.observed.offsets[3], &mut Seeded(seed))
         {
-            let (what, mut files) = (format!("{} is {slip}", path.display()), files.clone());
+            let (what, mut files) = (format!("{} is {fault}", path.display()), files.clone());
             files.remove(&path);
             files.extend(content.map(|content| (path, content)));
             check(what, &files);
