@@ -1,4 +1,4 @@
-//! The checks of `make fuzz-schemas` for the registry. The parts of an input are separated by lines `--`.
+//! The schema registry's fuzz checks, run by `make fuzz-schemas`. Lines of `--` split an input into parts.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -7,7 +7,8 @@ use crate::language::common::Source;
 use crate::language::{PROTOBUF, Parsed};
 use crate::registry::{Call, Context, Request, State};
 
-/// Each part is a schema that may refer to the one before it as `ref`. A Protobuf descriptor is the whole input.
+/// Fuzzes the parsing, printing and comparison of schemas. Each part of `input` is a schema that may refer to
+/// the previous one as `ref`. A binary Protobuf descriptor takes up the whole input.
 pub fn language(schema_type: &str, input: &[u8]) {
     let texts = match input {
         [0x0a, ..] if schema_type == PROTOBUF => STANDARD.encode(input),
@@ -37,7 +38,8 @@ pub fn language(schema_type: &str, input: &[u8]) {
     }
 }
 
-/// Each part is `METHOD TARGET BODY`, or `RECORD KEY VALUE` for what another registry has written.
+/// Fuzzes the REST API. Each part of `input` is a request, `METHOD TARGET BODY`, or a `_schemas` record that
+/// another registry wrote, `RECORD KEY VALUE`.
 pub fn api(input: &[u8]) {
     let context = Context {
         default_level: "FULL",

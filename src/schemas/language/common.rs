@@ -1,21 +1,22 @@
-//! What the three schema languages take and return.
+//! The input and result types that the Avro, Protobuf and JSON Schema modules share.
 
 use std::fmt::{self, Display};
 
-/// For a thread that parses, prints or compares schemas.
+/// The stack size, in bytes, that a thread needs to parse, print or compare schemas.
 pub const STACK_SIZE: usize = 16 << 20;
-/// A comparison stops when it has found this many.
+/// A comparison of two schemas stops after finding this number of incompatibilities.
 pub(super) const INCOMPATIBILITIES_MAX: usize = 20;
 
-/// The text of a schema, and of all that it refers to, directly or not.
+/// The text of a schema and the texts of all its direct and transitive references.
 #[derive(Debug, Clone, Copy)]
 pub struct Source<'a> {
     pub text: &'a str,
-    /// Names and texts, each after its own references.
+    /// The name and text of each referenced schema, in dependency order: a schema comes after those
+    /// it refers to.
     pub references: &'a [(String, String)],
 }
 
-/// Why a text is no schema. It may quote the text, so escape it for display.
+/// The reason why a text is not a valid schema. It may quote the text, so escape it for display.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Invalid(String);
@@ -26,12 +27,13 @@ impl Invalid {
     }
 }
 
-/// One reason why a reader cannot read what a writer wrote.
+/// One reason why a reader schema cannot read data written with a writer schema.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Incompatibility {
-    /// By field names, such as `Order.customer.email` or `#/properties/email`.
+    /// The location in the schema, as a path of field names such as `Order.customer.email` or
+    /// `#/properties/email`.
     pub path: String,
-    /// Such as `READER_FIELD_MISSING_DEFAULT_VALUE`.
+    /// The name of the violated rule, such as `READER_FIELD_MISSING_DEFAULT_VALUE`.
     pub rule: &'static str,
     pub description: String,
 }
@@ -52,7 +54,8 @@ impl Display for Incompatibility {
     }
 }
 
-/// Cuts the middle out of a long text, because the cause comes last.
+/// Shortens a long error message by cutting out its middle. The end is kept because it states the
+/// cause.
 pub fn shorten(text: String) -> String {
     const SIZE_MAX: usize = 600;
     if text.len() <= SIZE_MAX {

@@ -34,7 +34,8 @@ impl Parsed {
         })
     }
 
-    /// What the registry stores and serves.
+    /// The schema text that the registry stores and serves: normalized if `normalize` is set,
+    /// otherwise canonical.
     pub fn text(&self, normalize: bool) -> String {
         match (self, normalize) {
             (Self::Avro(it), false) => it.canonical(),
@@ -46,7 +47,7 @@ impl Parsed {
         }
     }
 
-    /// Equal for all spellings that share an id.
+    /// A text that is equal for all spellings of a schema that should get the same schema id.
     pub fn identity(&self, normalize: bool) -> String {
         match self {
             Self::Protobuf(it) if !normalize => it.identity(),
@@ -62,7 +63,7 @@ impl Parsed {
         }
     }
 
-    /// Why this schema cannot read all that `writer` writes.
+    /// The reasons why this schema cannot read all data written with `writer`. Empty if it can.
     pub fn incompatibilities(&self, writer: &Self) -> Vec<Incompatibility> {
         match (self, writer) {
             (Self::Avro(reader), Self::Avro(writer)) => reader.incompatibilities(writer),

@@ -7,17 +7,18 @@ use super::failure::unsupported;
 use super::version::parse_guid;
 use super::{Code, Result};
 
-/// Leaves room for the escapes in a schema of the largest size.
+/// The size limit of a request body. It leaves room for JSON escapes in a schema of the maximum size.
 pub const BODY_SIZE_MAX: usize = 2 << 20;
 const TARGET_SIZE_MAX: usize = 32 << 10;
 const SUBJECT_SIZE_MAX: usize = 1024;
 pub(super) const LATEST: i32 = -1;
 
-/// An HTTP request. Commands and brokers send it in this form too.
+/// An HTTP request to the schema registry. CLI commands and brokers also send their registry requests in
+/// this form.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Call {
     pub method: String,
-    /// The path and the query, escaped.
+    /// The path and the query string, percent-encoded.
     pub target: String,
     pub body: String,
 }
@@ -32,7 +33,7 @@ impl Call {
     }
 }
 
-/// A subject as one segment of a path, or as a value in a query.
+/// Percent-encodes a subject for use as one path segment or as a query value.
 pub fn escape(subject: &str) -> String {
     String::from_iter(form_urlencoded::byte_serialize(subject.as_bytes())).replace('+', "%20")
 }
@@ -43,7 +44,7 @@ pub(super) enum Id {
     Guid(u128),
 }
 
-/// What is shown of a schema.
+/// Which view of a schema a GET request asks for.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum View {
     Whole,
@@ -77,7 +78,8 @@ pub(super) enum Operation {
     DeleteMode,
 }
 
-/// On the request's subject. A change has its name in the audit log.
+/// The permission that a request needs on its subject. `Write` and `Alter` carry the operation's name
+/// for the audit log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Permission {
     Describe,
@@ -85,7 +87,7 @@ pub enum Permission {
     Alter(&'static str),
 }
 
-/// A call whose route is known. Its body is read when it is decided.
+/// A [`Call`] that has been matched to a route. Its body is parsed later, by `State::decide`.
 #[derive(Debug)]
 pub struct Request {
     pub call: Call,
@@ -137,7 +139,7 @@ impl Request {
         }
     }
 
-    /// It parses no schema and builds no long list.
+    /// Returns true if the request is cheap to answer: it parses no schema and builds no long list.
     pub fn is_quick(&self) -> bool {
         use Operation::*;
         matches!(
@@ -146,7 +148,8 @@ impl Request {
         ) && self.text("format").is_none()
     }
 
-    /// Any state that has an answer has the right one, because an id names one schema for ever.
+    /// Returns true if a successful answer is correct even from a stale state, because a schema id
+    /// always names the same schema.
     pub fn is_timeless(&self) -> bool {
         matches!(
             self.operation,
@@ -154,7 +157,8 @@ impl Request {
         )
     }
 
-    /// Only a deletion changes its answer, and serializers need it to go on during an outage.
+    /// Returns true if the request may be answered from a stale state during an outage. Only a deletion
+    /// changes the answer to such a lookup, and serializers need it to keep working.
     pub fn accepts_old_state(&self) -> bool {
         matches!(
             self.operation,
@@ -162,7 +166,8 @@ impl Request {
         )
     }
 
-    /// A second attempt gives the answer of the first, whether or not that made its change.
+    /// Returns true if the request is idempotent: a retry gives the same answer, whether or not the
+    /// first attempt made its change.
     pub fn is_repeatable(&self) -> bool {
         matches!(self.operation, Operation::Register | Operation::SetConfig | Operation::SetMode)
     }
@@ -180,7 +185,8 @@ impl Request {
         value.map_err(|_| Code::BadRequest.because(format!("{name} must be true or false")))
     }
 
-    /// `after=VERSION:SUBJECT`. Unlike `offset`, it skips nothing if the list changes between two pages.
+    /// Parses the pagination cursor `after=VERSION:SUBJECT` into (subject, version). Unlike `offset`,
+    /// the cursor skips no entry if the list changes between two pages.
     pub(super) fn after(&self) -> Result<(&str, i32)> {
         let parts = self.text("after").unwrap_or("0:").split_once(':');
         parts
@@ -188,7 +194,8 @@ impl Request {
             .ok_or_else(|| Code::BadRequest.because("after must be VERSION:SUBJECT"))
     }
 
-    /// Applies `offset` and `limit`. A negative one counts as absent.
+    /// Applies the query parameters `offset` and `limit` to `items`. A negative value is treated as
+    /// absent.
     pub(super) fn page<I: Iterator>(
         &self,
         items: I,
@@ -274,7 +281,8 @@ fn read_subject(segment: &str) -> Result<String> {
     Ok(name.to_owned())
 }
 
-/// Accepts the names of the default context and of all contexts.
+/// Strips the prefix of the default context (`:.:`) or the wildcard context (`:*:`) from a subject.
+/// Fails for any other context.
 pub(super) fn without_context(subject: &str) -> Result<&str> {
     let name = subject.strip_prefix(":.:").or(subject.strip_prefix(":*:")).unwrap_or(subject);
     if name.starts_with(":.") { Err(unsupported("contexts")) } else { Ok(name) }

@@ -1,4 +1,5 @@
-//! The schema in a request: its limits, its references, and the stored version that equals it.
+//! Handles the schema that a request submits: checks its size, resolves its references, and finds a stored version
+//! that equals it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,14 +12,15 @@ use crate::language::common::Source;
 use crate::language::{AVRO, Parsed};
 
 const TEXT_SIZE_MAX: usize = 1 << 20;
-/// With all references.
+/// The size limit for a schema's text together with the texts of all its references.
 const TOTAL_SIZE_MAX: usize = 4 << 20;
 const REFERENCES_MAX: usize = 100;
-/// Of the metadata and the references as JSON, which take far more in memory.
+/// The size limit for a schema's metadata and reference list, measured as JSON. They take far more space in memory.
 const ATTRIBUTES_SIZE_MAX: usize = 32 << 10;
 
 pub(super) struct Candidate {
-    /// With the text to store. Its id and number are 0 unless the request gave them.
+    /// The version to store, with its canonical or normalized text. Its id and version number are 0 unless the request
+    /// gave them.
     pub(super) version: Version,
     pub(super) parsed: Parsed,
     identities: [u128; 2],
@@ -37,7 +39,8 @@ impl State {
         .map_err(invalid_schema)
     }
 
-    /// `seen` has the names and the size so far.
+    /// Appends the name and text of each transitive reference of `version` to `texts`, dependencies first. `seen`
+    /// holds the names visited and the total size so far.
     fn gather<'a>(
         &'a self,
         version: &'a Version,
@@ -71,7 +74,7 @@ impl State {
         })
     }
 
-    /// Parses the schema, once.
+    /// Fills the `record_names` cache of `version`. Only the first call parses the schema.
     pub fn find_record_names(&self, version: &Version) {
         version
             .record_names
@@ -101,7 +104,8 @@ fn check_size(text: &str) -> Result<()> {
 }
 
 impl Turn<'_> {
-    /// As it was sent. A reference to the latest version gets that version's number.
+    /// Builds a `Version` from the request body, with the schema text exactly as sent. A reference to the latest
+    /// version is resolved to that version's number.
     pub(super) fn sent_version(&self, subject: &str, refers_to_deleted: bool) -> Result<Version> {
         let body: SchemaBody = self.request.body()?;
         if body.rule_set.is_some_and(|it| it.has_rules()) {
@@ -161,9 +165,10 @@ impl Turn<'_> {
         Ok(Candidate { version, parsed, identities, normalize })
     }
 
-    /// The first of `versions` that is the same schema, and that its id still names.
+    /// Returns the first of `versions` whose schema equals `candidate` and is still the schema served under its id.
     ///
-    /// Failing that, a version from another registry may differ in the order of its keys, because Karapace sorts them.
+    /// If there is none, falls back to a version written by another registry that is equal after normalization,
+    /// because Karapace sorts the keys of a schema.
     pub(super) fn find_equal<'v>(
         &self,
         candidate: &Candidate,
@@ -187,7 +192,8 @@ impl Turn<'_> {
         Ok(reordered)
     }
 
-    /// The version with exactly this text. It is found even if another registry stored it and we cannot parse it.
+    /// Finds the version of the subject that has exactly the text and attributes of `sent`. Nothing is parsed, so this
+    /// also finds a schema that another registry stored and Kontiki cannot parse.
     pub(super) fn find_verbatim(&self, sent: &Version, with_deleted: bool) -> Option<&Version> {
         let is_equal = |it: &Version| it.schema == sent.schema && it.digest("") == sent.digest("");
         let mut versions = self.state.of_subject(&sent.subject, with_deleted).rev();

@@ -1,4 +1,5 @@
-//! Which earlier versions a schema is compared with, and in which direction.
+//! Compatibility levels: which earlier versions a new schema is compared with, and in which
+//! direction.
 
 use serde_json::json;
 
@@ -8,7 +9,8 @@ use super::failure::no_version;
 use super::{Decision, Result, Turn, Version};
 
 impl Turn<'_> {
-    /// Without a number, the verdict is that of a registration.
+    /// Answers a compatibility check against version `number` of `subject`. If `number` is `None`,
+    /// runs the same check as a registration would.
     pub(super) fn check(&self, subject: &str, number: Option<i32>) -> Result<Decision> {
         let named = number.and_then(|it| self.state.version(subject, it, false));
         if let Some(number) = number.filter(|it| *it != LATEST && named.is_none()) {
@@ -32,7 +34,9 @@ impl Turn<'_> {
         Ok(verdict.into())
     }
 
-    /// Those of the newest version that has any.
+    /// Checks `candidate` against the versions that the subject's compatibility level covers,
+    /// newest first. Returns the messages for the first incompatible version, or none if all are
+    /// compatible.
     pub(super) fn objections(&self, candidate: &Candidate) -> Result<Vec<String>> {
         let subject = &candidate.version.subject;
         let count = if self.level(Some(subject)).ends_with("_TRANSITIVE") { usize::MAX } else { 1 };

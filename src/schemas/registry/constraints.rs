@@ -1,4 +1,5 @@
-//! What can refuse a change, but is shown by no route of Confluent's API. Dry runs need it.
+//! `GET /kontiki/constraints`: the conditions that can make the registry reject a change, but that
+//! no route of Confluent's API reports. Dry runs need them.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +13,12 @@ use super::{Decision, Result, State, Turn};
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Constraints {
-    /// Why the topic takes no changes.
+    /// The reason why `_schemas` accepts no writes. `None` if it is writable.
     pub read_only: Option<String>,
     pub size_max: usize,
     size: usize,
-    /// Only with `?import=true`.
+    /// The ids of permanently deleted schemas, each with the schema's digest. Empty unless the
+    /// request has `?import=true`.
     retired_ids: BTreeMap<i32, String>,
 }
 
@@ -35,7 +37,8 @@ impl Turn<'_> {
 }
 
 impl State {
-    /// Completes a state that was rebuilt from the API's answers.
+    /// Adds the size and the retired ids from `constraints` to a state that was rebuilt from REST
+    /// API responses, which lack both.
     pub fn adopt(&mut self, constraints: &Constraints) {
         self.size = self.size.max(constraints.size);
         self.retired.extend(

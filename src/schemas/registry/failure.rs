@@ -1,4 +1,5 @@
-//! Confluent's error codes. Clients match some messages too, so those keep its wording.
+//! Confluent's error codes. Clients also match on some error messages, so those messages keep
+//! Confluent's wording.
 
 use std::fmt::Display;
 
@@ -31,9 +32,9 @@ pub enum Code {
     NotPermitted = 42205,
     Referenced = 42206,
     InvalidSubject = 42208,
-    /// Nothing was changed.
+    /// The registry could not serve the request. Nothing was changed.
     Unavailable = 50001,
-    /// A change may have been made.
+    /// The request timed out. Its change may or may not have been made.
     TimedOut = 50002,
 }
 
@@ -43,7 +44,8 @@ impl Code {
     }
 }
 
-/// As JSON, the body of the response. The message may quote the request, so escape it for display.
+/// An error of the REST API; its JSON form is the response body. The message may quote the request,
+/// so escape it for display.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct Failure {

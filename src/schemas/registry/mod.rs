@@ -34,33 +34,40 @@ pub use self::version::Version;
 
 type Result<T, E = Failure> = std::result::Result<T, E>;
 
-/// A copy of `_schemas` can lack the last ids of its origin, which records and clients still hold.
+/// The number of schema ids that a new writer skips. A copy of `_schemas` can lack the last ids that its source
+/// assigned, while records and clients still use them.
 const IDS_SKIPPED: i32 = 10_000;
-/// 2027-01-01. Two copies of the same records know nothing of each other, so each also skips to the seconds since then.
+/// 2027-01-01. A new writer also raises the next schema id to at least the number of seconds since this date, so that
+/// two independent copies of `_schemas` are unlikely to assign the same ids.
 const CLOCK_START_MS: i64 = 1_798_761_600_000;
-/// A wrong clock must not use up the ids.
+/// The cap on a schema id derived from the clock, so that a wrong clock cannot exhaust the ids.
 const CLOCK_ID_MAX: i64 = 1 << 30;
 
-/// What a request depends on, besides the state.
+/// The inputs to a registry request other than the state: settings, the time and callbacks.
 pub struct Context<'a> {
-    /// `schema.compatibility.level`
+    /// The default compatibility level: the value of `schema.compatibility.level`.
     pub default_level: &'a str,
-    /// Differs after a restore, a cut-over or an unclean election.
+    /// Identifies the current writer of `_schemas`. The value changes after a restore, a cluster link cut-over or an
+    /// unclean leader election.
     pub writer: &'a str,
-    /// The topic has had one of the last two, or any record. It counts if no record names a writer.
+    /// True if `_schemas` may be missing schema ids that were assigned: it has any record, or may have lost records.
+    /// Consulted only if no record names a writer.
     pub may_lack_ids: bool,
     pub wall_ms: i64,
-    /// Of the state, in bytes.
+    /// The limit on the estimated memory of the registry's state, in bytes.
     pub size_max: usize,
-    /// Why the topic takes no changes. It is only reported; the writer enforces it.
+    /// Returns the reason why `_schemas` accepts no writes, if any. The reason is only reported here; the code that
+    /// appends the records enforces it.
     pub read_only: &'a dyn Fn() -> Option<String>,
     /// Whether the caller may see a subject in a list.
     pub is_visible: &'a dyn Fn(&str) -> bool,
-    /// Asked between schemas, so that long work ends with its request.
+    /// Returns true if the request was cancelled. It is polled between schemas, so that long work stops with its
+    /// request.
     pub is_cancelled: &'a dyn Fn() -> bool,
 }
 
-/// The body may be sent once the records are committed, as one batch directly after those of the state.
+/// The outcome of a request: a response body and the records to append. The body may be sent only after the records are
+/// committed, as one batch that directly follows the last record replayed into the state.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Decision {
     pub body: String,
@@ -73,7 +80,7 @@ impl From<Value> for Decision {
     }
 }
 
-/// One request on one state.
+/// The evaluation of one request against one registry state.
 struct Turn<'a> {
     state: &'a State,
     request: &'a Request,
@@ -81,7 +88,8 @@ struct Turn<'a> {
 }
 
 impl State {
-    /// Needs a stack of [`crate::language::common::STACK_SIZE`], unless the request [`Request::is_quick`].
+    /// Computes the response to `request` and the records to append, without changing the state. Needs a stack of
+    /// [`crate::language::common::STACK_SIZE`], unless [`Request::is_quick`] is true.
     pub fn decide(&self, request: &Request, context: &Context<'_>) -> Result<Decision> {
         let turn = Turn { state: self, request, context };
         let mut decision = turn.decide()?;
@@ -125,13 +133,14 @@ impl Turn<'_> {
         }
     }
 
-    /// Whether the last records are from another writer, which may have given ids that left no trace.
+    /// Returns true if the last records of `_schemas` are from another writer, which may have assigned schema ids that
+    /// are missing from this log.
     fn takes_over(&self) -> bool {
         self.state.has_foreign_end
             || self.state.writer().map_or(self.context.may_lack_ids, |it| it != self.context.writer)
     }
 
-    /// No id up to this one may be given to a new schema.
+    /// The highest schema id that may already be in use. A new schema must get a higher id.
     fn highest_id(&self) -> i32 {
         if !self.takes_over() {
             return self.state.highest_id;

@@ -1,4 +1,4 @@
-//! Lists and look-ups.
+//! The registry's read-only requests: lists of subjects, versions and schemas, and schema lookups.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,8 @@ impl Turn<'_> {
         self.list(versions.filter(|it| it.deleted || !only_deleted).map(|it| it.version))
     }
 
-    /// `subject` in the query only selects a context, so the schema need not be registered under it.
+    /// Answers a lookup by schema id or GUID. The query parameter `subject` only selects a context,
+    /// so the schema need not be registered under that subject.
     pub(super) fn by_id(&self, id: Id, view: View) -> Result<Decision> {
         without_context(self.request.text("subject").unwrap_or_default())?;
         let found = match id {
@@ -68,7 +69,8 @@ impl Turn<'_> {
         self.show(self.find_version(subject, number, with_deleted)?, view)
     }
 
-    /// The latest version whose metadata has each `key` with its `value`.
+    /// Returns the latest version of `subject` whose metadata properties contain every `key` and
+    /// `value` pair of the query.
     pub(super) fn by_metadata(&self, subject: &str) -> Result<Decision> {
         self.find_version(subject, LATEST, self.with_deleted()?)?;
         let found = self.state.of_subject(subject, self.with_deleted()?).rfind(|it| {

@@ -1,13 +1,15 @@
-//! The keys of `_schemas`, in Confluent's JSON.
+//! The record keys of the `_schemas` topic, in Confluent's JSON format.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-/// The subject of the `NOOP` record that keeps the highest id through deletions.
+/// The subject of the `NOOP` record that stores the highest assigned schema id, so that deleting
+/// schemas cannot lower it.
 const IDS: &str = "__kontiki_ids";
-/// With an id, the subject of the `NOOP` record that remembers a permanently deleted schema.
+/// The subject prefix of the `NOOP` records that remember permanently deleted schemas. The schema
+/// id follows the prefix.
 const RETIRED: &str = "__kontiki_id_";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,12 +24,12 @@ impl Record {
     }
 }
 
-/// An estimate, with the indexes.
+/// Estimates the bytes that a record occupies in the registry's state, including its index entries.
 pub(super) fn size_in_memory(key: &[u8], value: &[u8]) -> usize {
     1000 + 2 * key.len() + value.len()
 }
 
-/// A config or mode without a subject is the global one.
+/// The key of a `_schemas` record. `Config` and `Mode` without a subject are the global settings.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
     Schema(Arc<str>, i32),
@@ -47,7 +49,7 @@ struct Fields {
 }
 
 impl Key {
-    /// `None` for a record type that has no effect here.
+    /// Parses a record key. Returns `Ok(None)` for a record type that this registry ignores.
     pub(super) fn parse(bytes: &[u8]) -> Result<Option<Self>, &'static str> {
         let Fields { keytype, subject, version } =
             serde_json::from_slice(bytes).map_err(|_| "its key is malformed")?;
@@ -73,7 +75,8 @@ impl Key {
         }))
     }
 
-    /// The fields are in Confluent's order, because compaction compares bytes.
+    /// Builds the record with this key and `value`. The key's JSON fields are in Confluent's order,
+    /// because compaction compares keys as bytes.
     pub(super) fn record(&self, value: &impl Serialize) -> Record {
         let (keytype, subject) = match self {
             Self::Schema(subject, _) => ("SCHEMA", json!(subject)),

@@ -1,4 +1,5 @@
-//! New versions: registered with the next id, or imported with the id that they have.
+//! Adds schema versions: a registration assigns a schema id, and an import keeps the id given in
+//! the request.
 
 use super::call::LATEST;
 use super::failure::invalid_schema;
@@ -64,7 +65,8 @@ impl Turn<'_> {
         )
     }
 
-    /// Keeps the text as it is. With `force`, it need not be valid by our rules.
+    /// Imports a version with its given id, keeping its text unchanged. With `?force=true`, a
+    /// schema that fails validation is accepted too.
     fn import(&self, mut sent: Version) -> Result<Decision> {
         let parsed = self.state.parse(&sent);
         let parsed = if self.request.flag("force")? { parsed.ok() } else { Some(parsed?) };

@@ -1,4 +1,4 @@
-//! The REST API on a log in memory, with compaction and reloads.
+//! Tests of the registry's REST API on an in-memory log, including compaction and reloads.
 
 use super::*;
 
@@ -46,7 +46,8 @@ impl Log {
         log
     }
 
-    /// The body, also that of a failure.
+    /// Sends the request `METHOD TARGET` and returns the response body, whether it is a success or
+    /// an error.
     fn send(&mut self, line: &str, body: impl ToString) -> Value {
         let (method, target) = line.split_once(' ').unwrap();
         let context = Context {
@@ -70,7 +71,8 @@ impl Log {
         }
     }
 
-    /// Each answer is compared by its error code, its id, or as a whole.
+    /// Sends each (request line, body) and checks the expected value against the response's error
+    /// code, or else its id, or else the whole response.
     #[track_caller]
     fn expect(&mut self, steps: &[(&str, &str, &str)]) {
         for (line, body, expected) in steps {

@@ -1,5 +1,5 @@
-//! The ids of permanently deleted schemas. Records and clients may still hold them, so an import must not give one to
-//! another schema.
+//! Retired ids: the ids of permanently deleted schemas. Records and clients may still use such an id, so an import must not
+//! assign it to a different schema.
 
 use serde_json::json;
 
@@ -8,11 +8,13 @@ use super::version::format_guid;
 use super::{Code, Record, Result, Turn, Version};
 use crate::language::Parsed;
 
-/// An import raises the highest id by keeping a schema in this subject for a moment. That id stays free for the next import.
+/// The subject under which an import briefly registers a placeholder schema to raise the highest schema id. Deleting the
+/// placeholder does not retire its id, so a later import can still use that id.
 pub const RESERVATION: &str = "__kontiki_import_ids";
 
 impl Turn<'_> {
-    /// The records that go with the tombstones of `versions`, one for each id.
+    /// Returns the records that retire the ids of `versions`, one per id. They are appended together with the versions'
+    /// tombstones.
     pub(super) fn retire(&self, versions: &[&Version]) -> Vec<Record> {
         let is_served =
             |it: &Version| self.state.served(it.id).is_some_and(|last| last.offset == it.offset);
@@ -25,7 +27,8 @@ impl Turn<'_> {
             .collect()
     }
 
-    /// For an id that no version has.
+    /// Fails if the id of the imported version `sent` belonged to a different schema that was permanently deleted. Call it
+    /// only for an id that no stored version has.
     pub(super) fn check_not_retired(&self, sent: &Version, parsed: Option<&Parsed>) -> Result<()> {
         let Some(digest) = self.state.retired.get(&sent.id) else { return Ok(()) };
         let canonical =

@@ -1,4 +1,5 @@
-//! Configs and modes, of a subject or, with `None`, of the whole registry.
+//! The `/config` and `/mode` requests, for one subject or, if the subject is `None`, for the whole
+//! registry.
 
 use serde_json::{Map, Value, json};
 
@@ -17,7 +18,7 @@ pub const LEVELS: [&str; 7] = [
     "FULL_TRANSITIVE",
 ];
 pub(super) const IMPORT: &str = "IMPORT";
-/// As the global mode, it overrules those of subjects.
+/// A read-only mode that, when set globally, overrides the modes of all subjects.
 const OVERRIDE: &str = "READONLY_OVERRIDE";
 const MODES: [&str; 4] = ["READWRITE", "READONLY", OVERRIDE, IMPORT];
 const LEVEL: &str = "compatibilityLevel";
@@ -78,7 +79,8 @@ impl Turn<'_> {
         Ok(self.config_view(subject).into())
     }
 
-    /// The subject, if it has no such setting of its own.
+    /// Returns `subject` if it has no config or mode of its own; `key` selects which of the two.
+    /// Otherwise `None`.
     fn lacking<'s>(
         &self,
         subject: Option<&'s str>,
@@ -187,7 +189,8 @@ impl Turn<'_> {
         self.request.body()
     }
 
-    /// Keeps the other fields of the stored value.
+    /// Merges `changes` into the config or mode stored under `key`, keeping its other fields.
+    /// Writes no record if nothing changes.
     fn update(&self, key: &Key, changes: Map<String, Value>, answer: Value) -> Result<Decision> {
         let stored = self.state.settings.get(key);
         let mut value = stored.cloned().unwrap_or_default();

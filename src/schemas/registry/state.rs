@@ -1,4 +1,5 @@
-//! What the records of `_schemas` add up to. Replay parses no schema, and a clone is cheap.
+//! The registry's in-memory state, built by replaying the records of `_schemas`. Replay parses no schema,
+//! and a clone is cheap.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -11,13 +12,16 @@ use super::record::{Key, size_in_memory};
 use super::version::parse_guid;
 use super::{Record, Version};
 
-/// Keeps a batch within the default `max.message.bytes`.
+/// The most catch-up tombstones that one batch carries, so that the batch stays within the default
+/// `max.message.bytes`.
 const MISSING_TOMBSTONES_MAX: usize = 5000;
 
-/// Versions by a property, in the order of their offsets.
+/// An index of schema versions by the key `K`. Versions with the same key are ordered by their record's
+/// offset.
 type Index<K> = OrdMap<(K, i64), Arc<Version>>;
 
-/// The keys that compaction keeps for one [`Key`]: registries differ in the order of fields and in `magic`.
+/// The byte encodings under which one [`Key`] occurs in the log. Registries differ in field order and in
+/// `magic`, and compaction treats each encoding as a separate key.
 #[derive(Debug, Clone, Default)]
 struct Spellings {
     keys: Vec<Arc<[u8]>>,
@@ -31,18 +35,20 @@ pub struct State {
     by_guid: Index<u128>,
     by_family: Index<u64>,
     by_referenced_subject: Index<Arc<str>>,
-    /// The values of all other records.
+    /// The values of the records that are not schema versions or retired ids, such as configs and modes.
     pub(super) settings: OrdMap<Key, Map<String, Value>>,
     spellings: OrdMap<Key, Spellings>,
-    /// Ids that have had two texts.
+    /// The schema ids that have been stored with two different schema texts.
     doubtful_ids: OrdSet<i32>,
     pub(super) highest_id: i32,
-    /// The digest of the schema that each id had at its first permanent deletion.
+    /// For each permanently deleted schema id, the digest of the schema that it named when it was first
+    /// deleted.
     pub(super) retired: OrdMap<i32, u128>,
     pub(super) size: usize,
-    /// Each of our batches ends with [`Key::Ids`], so any other last record is from another registry.
+    /// True if the last record is from another registry. Every batch that Kontiki writes ends with a
+    /// [`Key::Ids`] record.
     pub(super) has_foreign_end: bool,
-    /// The offset of the first record that was skipped, and why.
+    /// The offset of the first record that replay had to skip, and the reason.
     pub skipped: Option<(i64, &'static str)>,
 }
 
@@ -162,12 +168,13 @@ impl State {
         }
     }
 
-    /// Of several schemas with one id, the latest.
+    /// The version that a lookup of the schema id returns. If several versions have the id, it is the one
+    /// written last.
     pub(super) fn served(&self, id: i32) -> Option<&Version> {
         self.with_id(id).next_back()
     }
 
-    /// The last is the one that is served.
+    /// The versions that have the schema id `id`, in offset order. A lookup by id returns the last one.
     pub fn with_id(&self, id: i32) -> impl DoubleEndedIterator<Item = &Version> {
         find(&self.by_id, id)
     }
@@ -192,7 +199,8 @@ impl State {
         })
     }
 
-    /// Oldest first.
+    /// The versions of `subject`, oldest first. Soft-deleted versions are included only if `with_deleted`
+    /// is set.
     pub(super) fn of_subject<'a>(
         &'a self,
         subject: &str,
@@ -203,7 +211,8 @@ impl State {
         all.map(|(_, it)| &**it).filter(move |it| with_deleted || !it.deleted)
     }
 
-    /// By subject and number, deleted ones included.
+    /// The versions of all subjects that start with `prefix`, including soft-deleted ones, ordered by
+    /// subject and version number.
     pub(super) fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Version> {
         self.with_prefix_after(prefix, ("", 0))
     }
@@ -234,24 +243,28 @@ impl State {
             .filter(|it| with_deleted || !it.deleted)
     }
 
-    /// One for each spelling, or compaction would bring back the value of another.
+    /// Returns the tombstones that delete `key`: one for each byte encoding of the key in the log.
+    /// Otherwise, compaction could bring back a value stored under another encoding.
     pub(super) fn tombstones(&self, key: &Key) -> Vec<Record> {
         let keys = self.spellings.get(key).into_iter().flat_map(|it| &it.keys);
         keys.map(|key| Record { key: key.to_vec(), value: None }).collect()
     }
 
-    /// For what another registry has cleared, or deleted under only one of its spellings.
+    /// Returns tombstones for the keys that another registry has cleared without a tombstone, or has
+    /// deleted under only one of their byte encodings.
     pub(super) fn missing_tombstones(&self) -> impl Iterator<Item = Record> {
         let deleted = self.spellings.iter().filter(|(_, it)| it.size == 0);
         deleted.flat_map(|(key, _)| self.tombstones(key)).take(MISSING_TOMBSTONES_MAX)
     }
 
-    /// `None` if only other registries have written.
+    /// The writer named in the last batch that Kontiki wrote to `_schemas`. `None` if only other registries
+    /// have written.
     pub fn writer(&self) -> Option<&str> {
         self.settings.get(&Key::Ids)?.get("writer")?.as_str()
     }
 
-    /// For each id with several schemas: one that is hidden, and the one that is served.
+    /// For each schema id that names several different schemas, yields a version that is shadowed and the
+    /// version that is served.
     pub fn id_conflicts(&self) -> impl Iterator<Item = [&Version; 2]> {
         self.doubtful_ids.iter().filter_map(|id| {
             let served = self.served(*id)?;
@@ -263,7 +276,7 @@ impl State {
         self.versions.len()
     }
 
-    /// An estimate of its memory.
+    /// The estimated memory of the state, in bytes.
     pub fn size(&self) -> usize {
         self.size
     }

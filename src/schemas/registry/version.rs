@@ -26,7 +26,7 @@ pub struct Version {
     #[serde(default)]
     pub version: i32,
     pub id: i32,
-    /// Only a schema from another registry can lack it.
+    /// The schema's GUID. Only a version written by another registry can lack one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) guid: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -38,15 +38,17 @@ pub struct Version {
     pub(super) schema: Arc<str>,
     #[serde(default)]
     pub deleted: bool,
-    /// The record names that the subject ends with, so that validation need not parse the schema.
+    /// The schema's record names that the subject name ends with. They are stored so that record validation need not
+    /// parse the schema.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) subject_record_names: Vec<String>,
-    /// Fields of other registries, which a soft deletion writes again.
+    /// Unknown fields written by other registries. They are kept so that a soft deletion writes them back.
     #[serde(flatten)]
     pub(super) others: Map<String, Value>,
     #[serde(skip)]
     pub(super) offset: i64,
-    /// Without and with normalization. Like the names, they are known once the schema has been parsed.
+    /// The schema's identity digests, without and with normalization. Like `record_names`, they are cached once the
+    /// schema has been parsed.
     #[serde(skip)]
     pub(super) identities: OnceLock<[u128; 2]>,
     #[serde(skip)]
@@ -54,7 +56,8 @@ pub struct Version {
 }
 
 impl Version {
-    /// At least those that the subject ends with. May be `None` before [`super::State::find_record_names`].
+    /// The schema's record names: at least those that the subject name ends with. May be `None` before
+    /// [`super::State::find_record_names`] is called.
     pub fn record_names(&self) -> Option<&[String]> {
         Some(&self.subject_record_names)
             .filter(|it| !it.is_empty())
@@ -78,7 +81,8 @@ impl Version {
         self.key().record(self)
     }
 
-    /// Of `text` with all else that decides an id. Records hold GUIDs that are derived from it, so it never changes.
+    /// Hashes `text` together with the other attributes that determine a schema id: type, references, metadata and
+    /// rule set. GUIDs in records are derived from this digest, so its definition must never change.
     pub(super) fn digest(&self, text: &str) -> u128 {
         let references = Vec::from_iter(std::collections::BTreeSet::from_iter(self.references()));
         let metadata = self.metadata.clone().and_then(Metadata::without_empty_parts);
@@ -91,7 +95,9 @@ impl Version {
         self.guid.as_deref().and_then(parse_guid).unwrap_or_else(|| self.digest(&self.schema))
     }
 
-    /// Equal for canonical texts of one identity, and found without parsing. Protobuf's may qualify type names or not.
+    /// A hash that is computed without parsing and is equal for canonical texts of the same schema, to narrow the
+    /// search for an equal schema. For Protobuf it covers only the `package` and top-level `message` lines, because
+    /// type names may or may not be qualified.
     pub(super) fn family(&self) -> u64 {
         use std::hash::{DefaultHasher, Hash, Hasher};
         let mut hasher = DefaultHasher::new();
@@ -107,7 +113,7 @@ impl Version {
         hasher.finish()
     }
 
-    /// As the API shows a schema, with `text` in the format that was asked for.
+    /// The schema as the REST API returns it. `text` is the schema text in the requested format.
     pub(super) fn schema_view(&self, text: &str) -> Value {
         let mut view = json!({ "schema": text, "guid": format_guid(self.guid()) });
         let optional = [

@@ -80,7 +80,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A repeated key has its first position and its last value.
+    /// Parses the members of an object. A repeated key keeps its first position and its last value.
     fn object(&mut self, depth: usize) -> Result<Json<'a>, Invalid> {
         let mut members = Vec::new();
         let mut positions = HashMap::new();
@@ -197,7 +197,8 @@ fn write_float(f: &mut fmt::Formatter<'_>, number: f64) -> fmt::Result {
     f.write_str(&if text.contains('.') { text } else { text.replace('E', ".0E") })
 }
 
-/// Unlike `serde_json`, Java writes hexadecimal digits in upper case.
+/// Displays a string as a JSON string literal. As in Java, and unlike in `serde_json`, `\u` escapes
+/// use upper-case hexadecimal digits.
 pub(super) struct Quoted<'a>(pub &'a str);
 
 impl Display for Quoted<'_> {

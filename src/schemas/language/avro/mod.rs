@@ -1,4 +1,4 @@
-//! Avro schemas, with the validity, text and resolution of Avro's Java library.
+//! Avro schemas: validation, printing and schema resolution that match Avro's Java library.
 //!
 //! As in Confluent's registry, a field's default is not checked against its type.
 
@@ -35,7 +35,8 @@ impl Schema {
         Ok(Self { model, canonical, normalized })
     }
 
-    /// The text of Java's `Schema.toString()`, with the types of references by name.
+    /// The text that Java's `Schema.toString()` prints. Types defined in referenced schemas appear
+    /// by name only.
     pub fn canonical(&self) -> String {
         self.canonical.clone()
     }
@@ -45,12 +46,12 @@ impl Schema {
         self.normalized.clone()
     }
 
-    /// The full name, if the outermost type has one.
+    /// The full name of the top-level type. Empty if that type has no name.
     pub fn record_names(&self) -> Vec<String> {
         self.model[self.model.root].named.iter().map(|it| it.name.to_string()).collect()
     }
 
-    /// Why this schema cannot read all that `writer` writes.
+    /// The reasons why this schema cannot read all data written with `writer`. Empty if it can.
     pub fn incompatibilities(&self, writer: &Self) -> Vec<Incompatibility> {
         // Even if it has ambiguous aliases, or is too complex to compare.
         if self.model == writer.model {

@@ -1,17 +1,20 @@
-//! The types of a schema and of its references, in one table, so that they can be recursive.
+//! A parsed Avro schema. Its types and those of its references are in one table and refer to each
+//! other by index, which allows recursive types.
 
 use std::collections::HashMap;
 use std::ops::Index;
 
 pub(super) type TypeId = usize;
-/// The keys that resolution ignores, `logicalType` too, with their values as JSON.
+/// The JSON attributes that schema resolution ignores, including `logicalType`: each key with its
+/// value as JSON text.
 pub(super) type Properties = Box<[(String, String)]>;
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Model {
     pub types: Vec<Type>,
     pub by_name: HashMap<String, TypeId>,
-    /// The types before it come from references.
+    /// The first type that the schema itself defines. Types with lower ids come from referenced
+    /// schemas.
     pub first_own: TypeId,
     pub root: TypeId,
 }
@@ -33,7 +36,7 @@ pub(super) struct Type {
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Named {
-    /// With its namespace, like the aliases.
+    /// The full name, including the namespace. The aliases are full names too.
     pub name: String,
     pub aliases: Vec<String>,
     pub doc: Option<String>,
@@ -41,7 +44,7 @@ pub(super) struct Named {
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) enum Shape {
-    /// While parsing, a name whose definition has not come yet.
+    /// A placeholder during parsing, for a name that is used before it is defined.
     #[default]
     Undefined,
     Primitive(&'static str),
@@ -64,9 +67,9 @@ pub(super) struct Field {
     pub name: String,
     pub type_id: TypeId,
     pub doc: Option<String>,
-    /// As JSON.
+    /// The field's default value, as JSON text.
     pub default: Option<String>,
-    /// Unless it is ascending.
+    /// The field's sort order. `None` for the default, `ascending`.
     pub order: Option<&'static str>,
     pub aliases: Vec<String>,
     pub properties: Properties,
@@ -87,7 +90,7 @@ impl Type {
         }
     }
 
-    /// The full name, or else the keyword.
+    /// The full name of a named type, or the keyword (such as `array`) of any other type.
     pub(super) fn name(&self) -> &str {
         self.named.as_ref().map_or(self.keyword(), |it| &it.name)
     }

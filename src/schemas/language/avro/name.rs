@@ -1,4 +1,4 @@
-//! Names and namespaces. The null namespace is the empty string.
+//! Avro names and namespaces. The null namespace is represented by the empty string.
 
 use std::sync::LazyLock;
 
@@ -17,7 +17,8 @@ pub(super) fn primitive(name: &str) -> Option<&'static str> {
     PRIMITIVES.into_iter().find(|it| *it == name)
 }
 
-/// Java allows the letters and digits of any script, if they fit its `char`.
+/// Checks that `name` is a valid Avro identifier. As in Java, letters and digits of any script are
+/// allowed if they fit in one UTF-16 code unit.
 pub(super) fn check(name: &str) -> Result<(), Invalid> {
     if IDENTIFIER.is_match(name) && name.chars().all(|it| it.len_utf16() == 1) {
         return Ok(());
@@ -27,7 +28,7 @@ pub(super) fn check(name: &str) -> Result<(), Invalid> {
     )))
 }
 
-/// The namespace and the simple name.
+/// Splits a full name into its namespace and its simple name.
 pub(super) fn split(full: &str) -> (&str, &str) {
     full.rsplit_once('.').unwrap_or(("", full))
 }
@@ -39,7 +40,8 @@ pub(super) fn qualify(name: &str, namespace: &str) -> String {
     }
 }
 
-/// How `full` is written inside `namespace`.
+/// Returns the name `full` as it is written inside `namespace`: the simple name if that is
+/// unambiguous, otherwise the full name.
 pub(super) fn relative<'a>(full: &'a str, namespace: &str) -> &'a str {
     let (own, simple) = split(full);
     let is_keyword = PRIMITIVES.contains(&simple) || COMPLEX.contains(&simple);

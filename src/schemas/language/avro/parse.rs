@@ -1,4 +1,5 @@
-//! From text to the model, refusing what Java's parser refuses.
+//! Parses the text of an Avro schema into a `Model`. Rejects the schemas that Avro's Java parser
+//! rejects.
 
 use std::collections::HashSet;
 
@@ -7,10 +8,11 @@ use super::model::{Field, Model, Named, Properties, Shape, Type, TypeId};
 use super::name;
 use crate::language::common::{Invalid, Source};
 
-/// The text's size is no bound, because every name repeats its namespace.
+/// The limit on the estimated memory of a parsed schema, in bytes. The size of the text does not
+/// bound that memory, because every parsed name repeats its namespace.
 const MODEL_SIZE_MAX: usize = 24 << 20;
 const ITEM_SIZE: usize = 80;
-/// Java's longest array.
+/// The largest size of a `fixed` type: the maximum length of a Java array.
 const FIXED_SIZE_MAX: u32 = (1 << 31) - 9;
 const TYPE_KEYS: [&str; 10] =
     ["type", "name", "namespace", "doc", "aliases", "fields", "symbols", "size", "items", "values"];
@@ -90,7 +92,8 @@ impl Parser {
         self.add(Type { shape: Shape::Union(ids), ..Type::default() })
     }
 
-    /// A simple name falls back to the null namespace, and then to a later definition.
+    /// Resolves a type that is referred to by name. A simple name is looked up in `namespace`, then
+    /// in the null namespace; if neither defines it, it is taken as a forward reference.
     fn mention(&mut self, written: &str, namespace: &str) -> Result<TypeId> {
         let full = name::qualify(written, namespace);
         self.spend(full.len())?;
@@ -237,7 +240,9 @@ impl Parser {
     }
 }
 
-/// Java compares a second definition before it has read its fields and properties.
+/// Returns true if `second` is an accepted redefinition of the named type `first`. Java compares
+/// the two before it has read the second's fields and properties, so only an identical enum or
+/// fixed type passes, and only if `first` has no properties.
 fn may_repeat(first: &Type, second: &Shape) -> bool {
     let is_same = match (&first.shape, second) {
         (Shape::Enum { symbols, .. }, Shape::Enum { symbols: again, .. }) => symbols == again,

@@ -1,4 +1,4 @@
-//! From the model to text. A type is defined where it is first used.
+//! Prints a parsed Avro schema as JSON text. A named type is defined where it is first used.
 
 use super::json::{self, Quoted, separator};
 use super::model::{Field, Model, Properties, Shape, Type, TypeId};

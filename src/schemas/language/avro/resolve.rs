@@ -9,7 +9,8 @@ use super::name;
 use crate::language::common::{INCOMPATIBILITIES_MAX, Incompatibility};
 
 const STEPS_MAX: usize = 2_000_000;
-/// For an entry that is kept to the end, so that the steps bound memory too.
+/// The steps charged for each cache entry. Entries live until the comparison ends, so this charge
+/// makes the step limit bound memory too.
 const ENTRY_STEPS: usize = 4;
 const BYTES_PER_STEP: usize = 32;
 const DEPTH_MAX: usize = 2000;
@@ -35,18 +36,20 @@ pub(super) fn incompatibilities(reader: &Model, writer: &Model) -> Vec<Incompati
     resolver.found
 }
 
-/// A limit was reached.
+/// Ends the comparison early because a limit was reached.
 struct Stop;
 type Verdict = Result<bool, Stop>;
 
 enum Pair {
-    /// Also while it is being compared, which ends a recursion.
+    /// The reader's type can read the writer's. Also assumed while the pair is being compared, so
+    /// that the comparison of recursive types terminates.
     Readable,
     FailedTrial,
     Reported,
 }
 
-/// What a writer's type must have for a branch to be worth a trial.
+/// The key by which the branches of a reader's union are indexed. Only branches whose key matches
+/// the writer's type are tried.
 #[derive(PartialEq, Eq, Hash)]
 enum Key<'a> {
     Unnamed,
@@ -64,10 +67,12 @@ struct Resolver<'a> {
     reader: &'a Model,
     writer: &'a Model,
     pairs: HashMap<(TypeId, TypeId), Pair>,
-    /// The branches of the reader's unions, so that two wide ones take linear time.
+    /// An index of the branches of each reader union, so that comparing two wide unions takes
+    /// linear time.
     unions: HashMap<TypeId, HashMap<Key<'a>, Vec<TypeId>>>,
     path: Vec<&'a str>,
-    /// Failures are not reported while another branch may still fit.
+    /// True while one branch of a union is being tried. Failures are then not reported, because
+    /// another branch may still match.
     is_trial: bool,
     depth: usize,
     steps: usize,

@@ -1,4 +1,4 @@
-//! The rules of resolution and its limits.
+//! Tests of the rules and the limits of Avro schema resolution.
 
 use super::text_test::{list, on_large_stack, parse, record};
 

@@ -1,4 +1,5 @@
-//! Parsing and printing. The schemas here have single quotes for double ones.
+//! Tests of parsing and printing Avro schemas. The test schemas use single quotes in place of
+//! double quotes.
 
 use super::Schema;
 use crate::language::common::{Invalid, STACK_SIZE, Source};

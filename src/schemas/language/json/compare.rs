@@ -1,6 +1,7 @@
-//! Shows that the reader accepts all that the writer does. What cannot be shown is incompatible.
+//! JSON Schema compatibility: tries to prove that the reader schema accepts every value that the
+//! writer schema accepts. Whatever cannot be proven is reported as incompatible.
 //!
-//! There is one exception: the alternatives of a `oneOf` are trusted to exclude each other.
+//! There is one exception: the alternatives of a `oneOf` are assumed to be mutually exclusive.
 //! Otherwise no event type could be added to a union of open objects.
 
 use std::borrow::Cow;
@@ -14,7 +15,7 @@ use super::graph::{ALL, ARRAY, Graph, Id, Node, OBJECT, TYPE_NAMES, Types};
 use super::text::path;
 use crate::language::common::{INCOMPATIBILITIES_MAX, Incompatibility};
 
-/// Enough to compare the largest valid schema with itself.
+/// The work limit of one comparison. It is enough to compare the largest valid schema with itself.
 const STEPS_MAX: usize = 1_700_000;
 pub(super) const PAIR_STEPS: usize = 10;
 const DEPTH_MAX: usize = 500;
@@ -30,13 +31,14 @@ pub(super) fn compare(reader: &Graph, writer: &Graph) -> Vec<Incompatibility> {
 }
 
 pub(super) enum Stop {
-    /// A trial has failed, or enough has been found.
+    /// A trial comparison has failed, or the maximum number of incompatibilities has been found.
     Refused,
     Exhausted,
 }
 
 pub(super) type Outcome = Result<(), Stop>;
-/// That a reader accepts a writer's values of some types.
+/// The claim that a reader subschema (first id) accepts all values of the given types that a writer
+/// subschema (second id) accepts.
 type Claim = (Id, Id, Types);
 
 #[derive(Default)]
@@ -45,9 +47,11 @@ pub(super) struct Comparison<'a> {
     pub writer: &'a [Node],
     pub same: BTreeMap<(Id, Id), bool>,
     pub patterns: BTreeMap<&'a str, Option<Regex>>,
-    /// Shown or being shown, which ends the recursion of recursive schemas.
+    /// The claims that are proven or being proven. Assuming the latter makes the comparison of
+    /// recursive schemas terminate.
     assumed: BTreeSet<Claim>,
-    /// The same in order. A failed trial takes its own back, as they may rest on what failed.
+    /// The assumed claims, in the order they were made. A failed trial retracts the claims that it
+    /// added, because they may depend on the one that failed.
     trail: Vec<Claim>,
     refuted: BTreeSet<Claim>,
     is_trial: bool,
@@ -84,7 +88,8 @@ impl<'a> Comparison<'a> {
         outcome
     }
 
-    /// Like `read`, but reports nothing.
+    /// Returns true if `reader` accepts all of `writer`'s values of `types`. Unlike `read`, it
+    /// records no incompatibility.
     pub(super) fn reads(&mut self, reader: Id, writer: Id, types: Types) -> Result<bool, Stop> {
         self.trial(|it| it.read(reader, writer, types))
     }
@@ -145,7 +150,9 @@ impl<'a> Comparison<'a> {
         outcome.map(|()| true)
     }
 
-    /// It is enough to read the writer's own keywords, one of its parts, or all its alternatives.
+    /// Proves a claim by decomposing the writer. It suffices that the reader accepts what the
+    /// writer's own keywords allow, or one of the writer's `allOf` parts, or all of its
+    /// alternatives.
     fn split_writer(&mut self, claim @ (reader_id, writer_id, types): Claim) -> Outcome {
         let (reader, writer) = self.nodes(reader_id, writer_id);
         self.spend(PAIR_STEPS + reader.weight + writer.weight)?;

@@ -1,4 +1,4 @@
-//! Verdicts on pairs of schemas.
+//! Tests of the compatibility verdicts for pairs of JSON schemas.
 
 use super::parse_test::{joined, parse};
 use crate::language::common::STACK_SIZE;

@@ -1,4 +1,4 @@
-//! Turns documents into a graph: finds their subschemas and identifiers, then follows each `$ref`.
+//! Compiles JSON Schema documents into a graph: finds their subschemas and identifiers, then resolves each `$ref`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,7 +12,8 @@ use super::text::{Json, path};
 use crate::language::common::Invalid;
 
 const NODE_COUNT_MAX: usize = 50_000;
-/// Addresses repeat their base, and a pointer can lead into an `enum`, so a graph can outgrow its text.
+/// The work limit for compiling a schema. A graph can be much larger than its text, because each resolved URI repeats its
+/// base and a JSON pointer can lead into an `enum`.
 const STEPS_MAX: usize = 600_000;
 
 pub(super) fn compile(root: &Json, references: &[(&str, Json)]) -> Result<Graph, Invalid> {
@@ -41,7 +42,7 @@ pub(super) struct Scope {
     resource: usize,
 }
 
-/// A document, or a subschema with an address of its own.
+/// A schema resource: a document, or a subschema with its own `$id` URI.
 struct Resource<'a> {
     address: Url,
     json: &'a Json,
@@ -49,15 +50,16 @@ struct Resource<'a> {
 
 #[derive(Default)]
 pub(super) struct Compiler<'a> {
-    /// Each `$ref` that is still to be followed, with the node that has it.
+    /// Each unresolved `$ref`: the node that contains it, its target and its scope.
     pub links: Vec<(Id, &'a str, Scope)>,
     pub path: Vec<Cow<'a, str>>,
-    /// The reference or `$ref` at which `path` starts.
+    /// The referenced document or `$ref` target to which `path` is relative, for error messages.
     origin: &'a str,
     nodes: Vec<Node>,
     compiled: BTreeMap<*const Json, Id>,
     resources: Vec<Resource<'a>>,
-    /// By address, and by the name of a reference. Generators repeat identifiers; the first counts.
+    /// The scope of each resource, by URI and by reference name. Schema generators emit duplicate identifiers; the first
+    /// one wins.
     scopes: BTreeMap<String, Scope>,
     anchors: BTreeMap<(usize, &'a str), Id>,
     dynamic_anchors: BTreeMap<&'a str, Vec<Id>>,
@@ -122,7 +124,7 @@ impl<'a> Compiler<'a> {
         scope
     }
 
-    /// Records the names of a subschema, and returns the scope inside it.
+    /// Registers the `$id` and the anchors of a subschema, and returns the scope that applies inside it.
     fn identify(&mut self, id: Id, json: &'a Json, mut scope: Scope) -> Result<Scope, Invalid> {
         let identifier = json.text_of(if scope.drafts == DRAFT_4 { "id" } else { "$id" });
         let (address, fragment) = split_fragment(identifier.unwrap_or_default());
@@ -188,7 +190,8 @@ fn percent_decode(text: &str) -> String {
     form_urlencoded::parse(field.as_bytes()).map(|(_, value)| value).collect()
 }
 
-/// An address only serves as a key. Its escapes get another mark, because `url` is built without international host names.
+/// Rewrites a URI to ASCII, with `~` in place of `%` as the escape character, because `url` is built without support for
+/// international host names. The result is only used as a lookup key.
 fn plain(address: &str) -> String {
     let escape = |byte: u8| match byte {
         b'%' => "~".to_owned(),

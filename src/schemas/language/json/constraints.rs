@@ -1,4 +1,5 @@
-//! Compares bounds, enumerations, and the keywords that may only stay as they are or go.
+//! Compares the bounds and enumerations of two JSON schemas, and the keywords (such as `not`) that
+//! a reader may only keep unchanged or drop.
 
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 
@@ -6,7 +7,8 @@ use super::compare::{Comparison, Outcome, Stop};
 use super::decimal::Decimal;
 use super::graph::{ALL, ANYTHING, ARRAY, FRACTION, NUMBER, Node, OBJECT, STRING, Types, Value};
 
-/// A keyword, the types that it limits, and the rules for adding and for tightening it.
+/// The keywords that limit a value. Each entry has the keyword, the types it applies to, and the
+/// rule names reported when the reader adds it and when the reader tightens it.
 #[rustfmt::skip]
 const LIMITS: [(&str, Types, &str, &str); 13] = [
     ("minimum", NUMBER, "MINIMUM_ADDED", "MINIMUM_INCREASED"),
@@ -24,7 +26,8 @@ const LIMITS: [(&str, Types, &str, &str); 13] = [
     ("maxProperties", OBJECT, "MAX_PROPERTIES_ADDED", "MAX_PROPERTIES_DECREASED"),
 ];
 
-/// Groups of keywords that must be unchanged if the reader has the first.
+/// Groups of keywords, with the types they apply to. If the reader has the first keyword of a
+/// group, the whole group must be the same in the reader and the writer.
 const FIXED: [(Types, &[&str]); 3] = [
     (ALL, &["not"]),
     (ALL, &["if", "then", "else"]),
@@ -89,7 +92,8 @@ impl Comparison<'_> {
     }
 }
 
-/// Whether the writer's values stay within a limit of the reader.
+/// Returns true if the writer's values all satisfy the reader's keyword `name`, whose value is
+/// `limit`.
 fn keeps(writer: &Node, types: Types, name: &str, limit: &Value) -> bool {
     let Value::Number(limit) = limit else { return writer.get(name) == Some(limit) };
     let is = |name, orders: &[Ordering]| {

@@ -1,7 +1,8 @@
-//! Compares the content models of objects and arrays.
+//! Compares the content models of objects and arrays in two JSON schemas.
 //!
-//! A model is open if it allows anything beside what it names, closed if it allows nothing, and
-//! partially open otherwise. What only one side names is compared with what the other allows there.
+//! A model is open if it allows any additional properties or items, closed if it allows none, and
+//! partially open otherwise. A property or item that only one schema declares is compared with what
+//! the other schema allows in its place.
 
 use regex::bytes::RegexBuilder;
 
@@ -12,7 +13,8 @@ const PROPERTIES: &str = "properties";
 const PATTERNS: &str = "patternProperties";
 const ADDITIONAL: &str = "additionalProperties";
 
-/// The rules for a place where the writer is open, and for one where the reader is closed.
+/// The rule names reported for an incompatible property or item: the first if the writer's content
+/// model is open, the second if the reader's is closed.
 type Rules = [&'static str; 2];
 const PROPERTY: Rules =
     ["PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL"];
@@ -100,7 +102,8 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    /// For properties that neither side names. Any two patterns may match the same name.
+    /// Compares `patternProperties`, for the properties that neither schema declares by name.
+    /// Assumes that any two patterns may match the same name.
     fn pattern_properties(&mut self, reader: &'a Node, writer: &'a Node) -> Outcome {
         for (pattern, demand) in reader.entries(PATTERNS) {
             self.at(pattern, |it| match writer.entry(PATTERNS, pattern) {
@@ -117,7 +120,8 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    /// The subschemas that surely apply to a property, and those that may.
+    /// Returns the subschemas of `node` that certainly apply to the property `name`, and those that
+    /// may apply.
     fn applicable(&mut self, name: &str, node: &'a Node) -> Result<(Vec<Id>, Vec<Id>), Stop> {
         let (mut sure, mut doubtful) = (Vec::from_iter(node.entry(PROPERTIES, name)), Vec::new());
         for (pattern, id) in node.entries(PATTERNS) {
@@ -134,7 +138,8 @@ impl<'a> Comparison<'a> {
         Ok((sure, doubtful))
     }
 
-    /// None for a large pattern, and where the dialects of regular expressions may disagree.
+    /// Returns whether `pattern` matches `name`. `None` (unknown) if the pattern is too large, or
+    /// if regular expression dialects may disagree.
     fn matches(&mut self, pattern: &'a str, name: &str) -> Result<Option<bool>, Stop> {
         const PATTERN_SIZE_MAX: usize = 256;
         const PROGRAM_SIZE_MAX: usize = 32 << 10;

@@ -1,9 +1,9 @@
-//! Exact JSON numbers. As floats, neighbouring 64-bit bounds would be equal.
+//! Exact decimal JSON numbers. Floats would make adjacent 64-bit integer bounds compare as equal.
 
 use std::cmp::Ordering;
 use std::fmt::{self, Display};
 
-/// `sign * 0.digits * 10^point`, without zeros at either end of the digits.
+/// The number `sign * 0.digits * 10^point`. `digits` has no leading or trailing zeros.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Decimal {
     pub sign: i8,
@@ -12,7 +12,8 @@ pub(super) struct Decimal {
 }
 
 impl Decimal {
-    /// Takes JSON's syntax. None if the length or the exponent is beyond 16 bits.
+    /// Parses a JSON number. `None` if the length of the text or the exponent does not fit in an
+    /// `i16`.
     pub(super) fn parse(text: &str) -> Option<Self> {
         i16::try_from(text.len()).ok()?;
         let (sign, text) = text.strip_prefix('-').map_or((1, text), |it| (-1, it));
@@ -42,7 +43,8 @@ impl Decimal {
         0 <= self.scale()
     }
 
-    /// Also false if the division needs more than 128 bits.
+    /// Returns true if this number is a multiple of `divisor`. Returns false if deciding that needs
+    /// more than 128 bits.
     pub(super) fn is_multiple_of(&self, divisor: &Self) -> bool {
         let remainder = || {
             let shift = u32::try_from(self.scale() - divisor.scale()).ok()?;

@@ -1,6 +1,7 @@
-//! Whether two subschemas make the same demands, through all their references.
+//! Decides whether two JSON subschemas impose the same constraints, following all their references.
 //!
-//! Each pair is visited once and without recursion, so unchanged parts pass at any depth.
+//! Each pair of nodes is visited once and without recursion, so unchanged parts of a schema are
+//! recognised at any depth.
 
 use std::collections::BTreeSet;
 use std::iter::zip;
@@ -62,7 +63,7 @@ fn pairs(readers: &[Id], writers: &[Id]) -> impl Iterator<Item = (Id, Id)> {
     zip(readers.iter().copied(), writers.iter().copied())
 }
 
-/// Equal but for the subschemas.
+/// Returns true if two keyword values are equal, ignoring the contents of their subschemas.
 fn is_alike(reader: Option<&Value>, writer: Option<&Value>) -> bool {
     match (reader, writer) {
         (Some(Value::Schemas(a)), Some(Value::Schemas(b))) => a.len() == b.len(),

@@ -1,11 +1,12 @@
-//! What a schema demands: its subschemas without annotations, in the keywords of draft 2020-12.
+//! The constraints of a JSON schema, as a graph of subschemas. Annotations are dropped, and
+//! keywords are translated to those of draft 2020-12.
 
 use super::decimal::Decimal;
 use crate::language::common::Invalid;
 
 /// An index into [`Graph::nodes`].
 pub(super) type Id = usize;
-/// The schemas `true` and `false`, in every graph.
+/// The node ids of the schemas `true` and `false`, which every graph contains.
 pub(super) const ANYTHING: Id = 0;
 pub(super) const NOTHING: Id = 1;
 
@@ -37,20 +38,22 @@ pub(super) const DEPENDENCIES: [&str; 3] =
 pub(super) struct Graph {
     pub nodes: Vec<Node>,
     pub root: Id,
-    /// Dynamic anchors that share a name. Which of them a reference means depends on the way to it.
+    /// The nodes whose dynamic anchors share a name. Which of them a `$dynamicRef` resolves to
+    /// depends on the evaluation path.
     pub rival_anchors: Vec<Id>,
 }
 
 #[derive(Debug)]
 pub(super) struct Node {
     pub types: Types,
-    /// A `$ref` is one more part of `allOf`.
+    /// The subschema's keywords with their values. A `$ref` is stored as an additional entry of
+    /// `allOf`.
     pub keywords: Vec<(&'static str, Value)>,
-    /// The steps that it takes to go through the names and values of the keywords.
+    /// The cost, in comparison steps, of visiting the names and values of this node's keywords.
     pub weight: usize,
 }
 
-/// Names, literals and maps are sorted.
+/// The value of a keyword. The entries of `Names`, `Literals` and `Map` are sorted.
 #[derive(Debug, PartialEq)]
 pub(super) enum Value {
     True,
@@ -63,8 +66,9 @@ pub(super) enum Value {
 }
 
 impl Graph {
-    /// Narrows each node's types to those that its parts allow. Refuses a schema that applies
-    /// itself to the same value: no validator ends on it, and a comparison could prove anything.
+    /// Narrows each node's types to those that its `allOf`, `anyOf` and `oneOf` subschemas allow.
+    /// Rejects a schema that applies itself recursively to the same value: validation would not
+    /// terminate, and a comparison could prove anything.
     pub(super) fn settle(&mut self) -> Result<(), Invalid> {
         let mut parents = vec![Vec::new(); self.nodes.len()];
         let mut waiting = vec![0_usize; self.nodes.len()];
@@ -136,7 +140,8 @@ impl Node {
         self.schemas(name).get(index).copied()
     }
 
-    /// Every valid value matches one of these, if there are any.
+    /// The subschemas of `oneOf`, or else of `anyOf`. Unless the list is empty, every valid value
+    /// matches one of them.
     pub(super) fn alternatives(&self) -> &[Id] {
         self.get("oneOf").or_else(|| self.get("anyOf")).map_or(&[], Value::schemas)
     }

@@ -1,4 +1,4 @@
-//! The keywords of each draft, and the form of their values.
+//! The keywords of each JSON Schema draft, and the form that their values must have.
 
 use std::slice;
 
@@ -10,7 +10,8 @@ use super::graph::{
 use super::text::{Json, Member, Style};
 use crate::language::common::Invalid;
 
-/// A set of drafts, as bits. Clients differ on a text that names none, so it has those of all.
+/// A set of JSON Schema drafts, as bits. Clients disagree about the draft of a schema that declares
+/// none, so such a schema gets the keywords of all drafts.
 pub(super) type Drafts = u8;
 pub(super) const DRAFT_4: Drafts = 0b00001;
 pub(super) const EVERY: Drafts = 0b11111;
@@ -216,10 +217,11 @@ impl<'a> Compiler<'a> {
     }
 }
 
-/// Stands for `items` with an array, until [`simplify`].
+/// A temporary keyword for `items` with an array value. [`simplify`] renames it to `prefixItems`.
 const TUPLE: &str = "tuple";
 
-/// Leaves one spelling for each demand.
+/// Normalizes a node's keywords, so that equivalent constraints from different drafts have one
+/// spelling. `refers` tells whether the node has a `$ref`.
 fn simplify(node: &mut Node, refers: bool) {
     fn rename(node: &mut Node, from: &str, to: &'static str) {
         node.keywords.retain(|it| it.0 != to);

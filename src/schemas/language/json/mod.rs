@@ -20,7 +20,7 @@ use crate::language::common::{Incompatibility, Invalid, Source};
 use graph::Graph;
 use text::{Json, Style};
 
-/// A valid JSON Schema, with all that it refers to.
+/// A valid JSON Schema, together with the schemas that it references.
 #[derive(Debug)]
 pub struct Schema {
     document: Json,
@@ -28,7 +28,8 @@ pub struct Schema {
 }
 
 impl Schema {
-    /// Checks the form of every keyword of the text's draft, and resolves every `$ref`.
+    /// Parses a schema: checks the value of every keyword that its draft defines, and resolves
+    /// every `$ref`.
     pub fn parse(source: Source<'_>) -> Result<Self, Invalid> {
         let mut value_count = 0;
         let document = Json::parse(source.text, &mut value_count)?;
@@ -42,7 +43,8 @@ impl Schema {
         Ok(Self { document, graph })
     }
 
-    /// The text without whitespace. Keys keep their order, and numbers their spelling.
+    /// The schema's JSON text without whitespace. Keys keep their order, and numbers keep their
+    /// spelling.
     pub fn canonical(&self) -> String {
         self.document.print(Style::Written)
     }
@@ -52,12 +54,13 @@ impl Schema {
         self.document.print(Style::Sorted)
     }
 
-    /// The title, if there is one.
+    /// The schema's `title`, which serves as its record name. Empty if it has none.
     pub fn record_names(&self) -> Vec<String> {
         self.document.text_of("title").map(str::to_owned).into_iter().collect()
     }
 
-    /// Why this schema may refuse a value that `writer` accepts.
+    /// The reasons why this schema may reject a value that `writer` accepts. Empty if the schemas
+    /// are compatible.
     pub fn incompatibilities(&self, writer: &Self) -> Vec<Incompatibility> {
         compare::compare(&self.graph, &writer.graph)
     }

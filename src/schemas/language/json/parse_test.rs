@@ -1,4 +1,5 @@
-//! Validity and texts. Schemas are written with single quotes.
+//! Tests of validating and printing JSON schemas. The test schemas use single quotes in place of
+//! double quotes.
 
 use super::Schema;
 use crate::language::common::Source;

@@ -17,7 +17,7 @@ pub(super) enum Json {
     Number(String),
     Text(String),
     Array(Box<[Json]>),
-    /// Sorted by key.
+    /// The members of an object, sorted by key.
     Object(Box<[Member]>),
 }
 
@@ -32,12 +32,13 @@ pub(super) struct Member {
 pub(super) enum Style {
     Written,
     Sorted,
-    /// Sorted, and with one spelling for each number: equal values have equal texts.
+    /// Prints sorted keys and one spelling for each number, so that equal values have equal texts.
     Value,
 }
 
 impl Json {
-    /// `value_count` runs over all texts of one schema.
+    /// Parses a JSON text. `value_count` accumulates the number of JSON values over a schema and
+    /// its references, so that one limit covers them all.
     pub(super) fn parse(text: &str, value_count: &mut usize) -> Result<Self, Invalid> {
         serde_json::from_str::<IgnoredAny>(text).map_err(not_json)?;
         Reader { rest: text, value_count }.value(0)
@@ -112,13 +113,15 @@ impl Json {
     }
 }
 
-/// A JSON pointer for a message, with long steps cut.
+/// Formats `steps` as a JSON pointer for an error message. Each step is truncated to 100
+/// characters.
 pub(super) fn path(steps: &[impl AsRef<str>]) -> String {
     let escape = |step: &str| format!("{step:.100}").replace('~', "~0").replace('/', "~1");
     steps.iter().fold("#".to_owned(), |path, step| path + "/" + &escape(step.as_ref()))
 }
 
-/// Reads a text whose syntax has been checked, so separators count as whitespace.
+/// Parses JSON text whose syntax has already been checked, so commas and colons are skipped like
+/// whitespace.
 struct Reader<'a> {
     rest: &'a str,
     value_count: &'a mut usize,
@@ -159,7 +162,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Of a repeated key the last value counts, as in the parsers of clients.
+    /// Parses the members of an object. For a repeated key the last value wins, as in the JSON
+    /// parsers of clients.
     fn object(&mut self, depth: usize) -> Result<Json, Invalid> {
         let mut members = BTreeMap::new();
         while !self.take('}') {

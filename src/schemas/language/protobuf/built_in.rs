@@ -1,4 +1,4 @@
-//! The files that can be imported without a reference.
+//! The well-known `.proto` files, which a schema can import without declaring a reference.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -12,12 +12,13 @@ use super::model::File;
 use super::pool::{EnumType, Messages, Pool};
 use super::read::read;
 
-/// All of `google/type`, as one file.
+/// The definitions of all `google/type/*.proto` files, combined in one file.
 pub const GOOGLE_TYPE: &str = include_str!("google_type.proto");
-/// All of `confluent/type`, as one file.
+/// The definitions of all `confluent/type/*.proto` files, combined in one file.
 pub const CONFLUENT_TYPE: &str = include_str!("confluent_type.proto");
 
-/// The types of `descriptor.proto`, which define the standard options even if it is not imported.
+/// The messages and enums of `descriptor.proto`. They define the standard options, which a schema
+/// can use without importing that file.
 pub(super) static STANDARD: LazyLock<(Messages, HashMap<String, EnumType>)> = LazyLock::new(|| {
     let mut pool = Pool::default();
     let file = find("google/protobuf/descriptor.proto").expect("the library has it");

@@ -9,7 +9,8 @@ use super::pool::Pool;
 use super::wire::Flag;
 use super::{Result, within};
 
-/// `file` has full type names.
+/// Checks `file` against the rules of `protoc`. The file must be linked, so that its type names are
+/// fully qualified.
 pub(super) fn check(pool: &Pool, file: &File) -> Result<()> {
     let checker = Checker { pool, is_proto3: file.is_proto3() };
     checker.scope(&join("", &file.package), &file.messages, &file.enums, &file.extensions)
@@ -199,7 +200,8 @@ impl Checker<'_> {
     }
 }
 
-/// The name that some code generators give an enum's value.
+/// The name that some code generators give an enum value: `name` without the enum's `prefix`, in
+/// PascalCase.
 fn stem(prefix: &str, name: &str) -> String {
     let name = name.to_ascii_lowercase();
     let rest =
@@ -208,13 +210,14 @@ fn stem(prefix: &str, name: &str) -> String {
 }
 
 struct Reserved<'a> {
-    /// First and last numbers, sorted.
+    /// The reserved ranges as inclusive (first, last) numbers, sorted.
     ranges: Vec<(i32, i32)>,
     names: HashSet<&'a str>,
 }
 
 impl<'a> Reserved<'a> {
-    /// `excess` is how far the end of a range lies past its last number.
+    /// Collects the reserved ranges and names, and rejects overlaps and duplicates. `excess` is 1
+    /// if the ends of the ranges are exclusive, and 0 if they are inclusive.
     fn new(
         ranges: impl Iterator<Item = &'a Range>,
         excess: i32,

@@ -1,6 +1,6 @@
-//! Whether one schema reads what another wrote.
+//! Protobuf compatibility: whether a reader schema can read data written with a writer schema.
 //!
-//! Messages are paired by name, and map entries by their field, so the work is linear.
+//! Messages are paired by name, and map entries by their map field, so the work is linear.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::fmt::Display;
@@ -40,7 +40,7 @@ pub(super) fn compare(reader: &Schema, writer: &Schema) -> Vec<Incompatibility> 
 struct Comparison<'a> {
     reader: &'a Schema,
     writer: &'a Schema,
-    /// The reader's and the writer's messages that are still to compare.
+    /// The names of the (reader, writer) message pairs that remain to be compared.
     pairs: VecDeque<(&'a str, &'a str)>,
     found: Vec<Incompatibility>,
 }
@@ -141,7 +141,8 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// Types of one family read each other's values.
+/// Maps a field type to one representative of its group of wire-compatible types. Types of the same
+/// group can read each other's values.
 fn family(kind: Type) -> Type {
     match kind {
         Type::Int32 | Type::Uint32 | Type::Uint64 | Type::Bool | Type::Enum => Type::Int64,

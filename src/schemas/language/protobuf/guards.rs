@@ -1,4 +1,5 @@
-//! Keeps `protox-parse` within its stack and memory, for the registry and for the decoder of records.
+//! Bounds the stack and memory that `protox-parse` uses on untrusted text. Both the schema registry and the record
+//! decoder use these guards.
 
 use std::fmt::Write;
 use std::sync::LazyLock;
@@ -16,13 +17,13 @@ const MEMORY_MAX: usize = 32 << 20;
 const TOKEN_SIZE: usize = 400;
 const RANGES_WITH_OPTIONS_MAX: usize = 4;
 
-/// A comment, a string, a word, or any other character.
+/// Matches one token of `.proto` text: a comment, a string, a word, or any other character.
 static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
     let pattern = r#"(//|#).*|/\*(?s:.*?)(\*/|$)|"([^"\\\n]|\\.)*"?|'([^'\\\n]|\\.)*'?|[[:word:]]+|[[:^space:]]"#;
     Regex::new(pattern).expect("the pattern is valid")
 });
 
-/// Without comments.
+/// Splits `.proto` text into tokens, skipping comments.
 pub fn tokens(text: &str) -> impl Iterator<Item = Match<'_>> {
     TOKEN.find_iter(text).filter(|it| !it.as_str().starts_with(['/', '#']))
 }
@@ -36,12 +37,13 @@ pub fn parse_checked(text: &str) -> Result<FileDescriptorProto> {
     })
 }
 
-/// A statement has punctuation that Base64 lacks.
+/// Decodes `text` as a Base64 descriptor. `None` for `.proto` text, whose punctuation is never valid Base64.
 pub fn descriptor_bytes(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text).ok()
 }
 
-/// The lexer takes stack for each character of a comment or string that is not ASCII. An escape means the same there.
+/// Replaces non-ASCII characters by `\U` escapes, which mean the same in a comment or string. The lexer would use
+/// stack for each such character.
 fn to_ascii(text: &str) -> String {
     let mut ascii = String::with_capacity(text.len());
     for character in text.chars() {
@@ -53,7 +55,8 @@ fn to_ascii(text: &str) -> String {
     ascii
 }
 
-/// The lexer goes on after an error, and keeps them all. This is how many one token can cause, besides the first.
+/// The maximum number of lexer errors, beyond the first, that `token` can cause. The lexer continues after an error
+/// and keeps all errors in memory.
 fn errors_max(token: &str) -> usize {
     match token.as_bytes() {
         [b'/', b'*', ..] => token.matches("/*").count(),
@@ -63,9 +66,11 @@ fn errors_max(token: &str) -> usize {
     }
 }
 
-/// The parser copies the name after `extend` for each field, and the options of `extensions` for each range.
+/// Rejects `.proto` text that would take too much memory to parse. Otherwise returns an estimate of that memory, in
+/// bytes.
 ///
-/// Returns an estimate of the memory that parsing takes.
+/// Also rejects long names and many ranges that share options, because the parser copies the name after `extend` for
+/// each field, and the options of `extensions` for each range.
 pub fn check_tokens(text: &str) -> Result<usize> {
     let mut memory = 0;
     let (mut name_size, mut commas) = (0, 0);

@@ -1,7 +1,8 @@
-//! The order of the declarations in a file or message.
+//! The order in which the declarations of a Protobuf file or message are printed.
 //!
-//! Fields come first, then messages, then extensions. But records name a message by its index, and
-//! a map or a group defines one where it stands. So the order of messages overrules the others.
+//! Fields come first, then nested messages, then extensions. However, serialized records identify
+//! their message by its index, and a map or group field implicitly defines a message at its own
+//! position. Preserving the order of messages therefore takes precedence.
 
 use std::collections::HashMap;
 
@@ -13,17 +14,18 @@ use super::wire::Flag;
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Style {
     Canonical,
-    /// Without what differs between the forms of one file: the order of imports and options, the
-    /// place of a oneof among the fields, and options with source retention.
+    /// The style for deciding whether two schemas are the same. It omits what differs between a
+    /// file's text and its descriptors: the order of imports and options, the position of a oneof
+    /// among the fields, and options with source retention.
     Identity,
     Normalized,
 }
 
-/// A field, with the message that it defines.
+/// A field, with the message that it implicitly defines if it is a map or a group.
 pub(super) type Entry<'a> = (&'a Field, Option<&'a Message>);
 
 pub(super) enum Declaration<'a> {
-    /// One field or extension, or all fields of a oneof.
+    /// A single field or extension, or all the fields of one oneof, which are printed together.
     Fields(Vec<Entry<'a>>),
     Message(&'a Message),
     ExtensionRanges,

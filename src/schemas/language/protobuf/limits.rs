@@ -1,4 +1,4 @@
-//! Bounds on one schema with its imports.
+//! Limits on the size and complexity of one Protobuf schema, including its imports.
 
 use std::cell::Cell;
 
@@ -10,7 +10,8 @@ const OUTPUT_SIZE_MAX: usize = 1 << 20;
 const DEPTH_MAX: usize = 40;
 const COST_MAX: usize = 96 << 20;
 
-/// An estimate of the bytes that are allocated or hashed. Nothing is given back, so it bounds time too.
+/// A running estimate of the bytes allocated or hashed for one schema. It never decreases, so its limit
+/// bounds CPU time as well as memory.
 #[derive(Default)]
 pub(super) struct Budget(Cell<usize>);
 

@@ -12,14 +12,16 @@ use super::{Invalid, Result, built_in, within};
 
 type References = [(String, String)];
 
-/// Returns the file with full type names. The pool then sees what that file sees.
+/// Adds `file` and its imports to `pool`, and returns the file with fully qualified type names.
+/// Later lookups in the pool see only the definitions that are visible from `file`.
 pub(super) fn link(pool: &mut Pool, file: &File, references: &References) -> Result<File> {
     let mut resolved = file.clone();
     add(pool, &mut resolved, references)?;
     Ok(resolved)
 }
 
-/// Returns the files that importing this one makes visible.
+/// Links `file` and its imports into `pool`. Returns the numbers of the files that importing `file`
+/// makes visible: itself and its public imports.
 fn add(pool: &mut Pool, file: &mut File, references: &References) -> Result<BTreeSet<usize>> {
     for indexes in [&file.public_imports, &file.weak_imports] {
         let count = file.imports.len().min(IMPORTS_MAX);

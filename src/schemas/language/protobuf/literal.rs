@@ -1,4 +1,4 @@
-//! The values of options, as text has them.
+//! The values of Protobuf options as they are written in `.proto` text.
 
 use std::fmt::Write;
 use std::iter::Peekable;
@@ -12,16 +12,17 @@ use super::limits::{Budget, deeper};
 use super::model::{is_identifier, plain};
 use super::{Invalid, Result};
 
-/// An estimate of the memory for a value, without its text.
+/// The estimated memory for one option value, in bytes, excluding its text.
 pub(super) const VALUE_SIZE: usize = 100;
 
-/// A string, a number, a word, or any other character.
+/// Matches one token of an option value: a string, a number, a word, or any other character.
 static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r#""([^"\\]|\\.)*"?|[0-9]([eE][+-]|[[:word:].])*|[[:word:]]+|[[:^space:]]"#)
         .expect("the pattern is valid")
 });
 
-/// The name of an extension is in parentheses or brackets.
+/// The name and value of an option or of one of its fields. The name of an extension includes its
+/// parentheses or brackets.
 pub(super) type Setting = (String, Literal);
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +34,7 @@ pub(super) enum Literal {
     List(Vec<Literal>),
 }
 
-/// The parts of the name and the value of an encoded `UninterpretedOption`.
+/// Decodes an `UninterpretedOption`, and returns the components of its name and its value.
 pub(super) fn written_option(bytes: &[u8], budget: &Budget) -> Result<(Vec<String>, Literal)> {
     let option = UninterpretedOption::decode(bytes).map_err(Invalid::new)?;
     ensure!(!option.name.is_empty(), "an option has no name");
@@ -58,14 +59,14 @@ pub(super) fn written_option(bytes: &[u8], budget: &Budget) -> Result<(Vec<Strin
     Ok((path, value.ok_or_else(|| Invalid::new("an option has no value"))?))
 }
 
-/// Of the text format, as `protox-parse` respells it.
+/// Parses an aggregate option value in the Protobuf text format, as `protox-parse` emits it.
 struct Parser<'a> {
     tokens: Peekable<Matches<'static, 'a>>,
     budget: &'a Budget,
 }
 
 impl<'a> Parser<'a> {
-    /// Empty at the end.
+    /// Returns the next token without consuming it, or an empty string at the end of the input.
     fn peek(&mut self) -> &'a str {
         self.tokens.peek().map_or("", |it| it.as_str())
     }
@@ -139,13 +140,14 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// `Debug` uses an exponent where `Display` gives an integer too long to parse.
+/// Formats a float for `.proto` text. Uses `Debug`, which prints an exponent where `Display` would
+/// print an integer too long to parse.
 pub(super) fn float(value: impl std::fmt::Debug) -> String {
     let text = format!("{value:?}").to_ascii_lowercase();
     if text == "-0.0" { text } else { text.trim_end_matches(".0").to_owned() }
 }
 
-/// Reads the escapes of C.
+/// Decodes the C-style escape sequences in `text`.
 pub(super) fn unescape(mut text: &str) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     while let Some((before, rest)) = text.split_once('\\') {

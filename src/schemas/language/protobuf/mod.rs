@@ -1,7 +1,8 @@
 //! Protobuf schemas, from `.proto` text or from a descriptor in Base64.
 //!
-//! A file is read, linked with its imports, checked and printed. What was printed is then read
-//! again. So a descriptor passes the checks of the grammar too, and what is stored is known to parse.
+//! A file is parsed, linked with its imports, checked and printed. The printed text is then parsed
+//! again, so that a descriptor must pass the grammar's checks too, and the stored text is known to
+//! parse.
 
 macro_rules! ensure {
     ($condition:expr, $($reason:tt)+) => {
@@ -39,13 +40,14 @@ use crate::language::common::{Incompatibility, Invalid, Source};
 
 type Result<T, E = Invalid> = std::result::Result<T, E>;
 
-/// A valid file. Its forms are made at once, because each can be too large.
+/// A valid Protobuf file. All its printed and serialized forms are computed during parsing, because
+/// any of them may exceed the size limit.
 #[derive(Debug)]
 pub struct Schema {
     package: String,
-    /// Of the file's own messages, in order.
+    /// The full names of the messages that the file itself defines, in declaration order.
     names: Vec<String>,
-    /// With those of the imports.
+    /// The message types of the file and of its imports.
     messages: Messages,
     canonical: String,
     normalized: String,
@@ -77,7 +79,7 @@ impl Schema {
         Ok(Self { package, names, messages, canonical, normalized, identity, serialized })
     }
 
-    /// Text without comments, with type names as they were written.
+    /// The schema as `.proto` text without comments, with type names as they were written.
     pub fn canonical(&self) -> String {
         self.canonical.clone()
     }
@@ -87,12 +89,13 @@ impl Schema {
         self.normalized.clone()
     }
 
-    /// The same for the text of a file and for each client's descriptor of it.
+    /// A text that is the same for a file's `.proto` source and for the descriptor that any client
+    /// generates from it.
     pub fn identity(&self) -> String {
         self.identity.clone()
     }
 
-    /// A `FileDescriptorProto` in Base64.
+    /// The schema as a `FileDescriptorProto`, encoded in Base64.
     pub fn serialized(&self) -> String {
         self.serialized.clone()
     }
@@ -101,7 +104,7 @@ impl Schema {
         self.records().map(|it| plain(it).to_owned()).collect()
     }
 
-    /// Why this schema cannot read all that `writer` writes.
+    /// The reasons why this schema cannot read all data written with `writer`. Empty if it can.
     pub fn incompatibilities(&self, writer: &Self) -> Vec<Incompatibility> {
         compare::compare(self, writer)
     }

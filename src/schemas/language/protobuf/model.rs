@@ -88,7 +88,8 @@ pub(super) struct Oneof {
     pub options: Vec<u8>,
 }
 
-/// It includes its end in an enum, and not in a message.
+/// A range of reserved or extension numbers. `end` is inclusive in an enum and exclusive in a
+/// message.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Range {
     #[prost(int32, required, tag = "1")]
@@ -162,7 +163,8 @@ impl Message {
 }
 
 impl Field {
-    /// Some clients fill in the default name and some do not.
+    /// The field's JSON name, if it differs from the default. Some clients fill in the default name
+    /// and others do not.
     pub(super) fn custom_json_name(&self) -> Option<&str> {
         self.json_name.as_deref().filter(|it| *it != camel_case(&self.name))
     }
@@ -181,17 +183,18 @@ pub(super) fn is_identifier(name: &str) -> bool {
         && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_')
 }
 
-/// Full names start with a dot, and the outermost scope is empty.
+/// Appends `name` to the full name `scope`. The outermost scope is the empty string, so full names
+/// start with a dot.
 pub(super) fn join(scope: &str, name: &str) -> String {
     if name.is_empty() { scope.to_owned() } else { [scope, name].join(".") }
 }
 
-/// A full name as users write it.
+/// Strips the leading dot from a full name, which gives the form that users write.
 pub(super) fn plain(name: &str) -> &str {
     name.strip_prefix('.').unwrap_or(name)
 }
 
-/// The scope and the last part of a full name.
+/// Splits a full name into its scope and its last component.
 pub(super) fn split(name: &str) -> (&str, &str) {
     name.rsplit_once('.').unwrap_or(("", name))
 }

@@ -1,4 +1,5 @@
-//! Turns options into what is printed: one spelling for each value, however it was written or encoded.
+//! Decodes Protobuf options for printing. Each value gets one spelling, however it was written or
+//! encoded.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,8 @@ use super::pool::{Member, Pool};
 use super::wire::{Item, UNINTERPRETED, items, wire_type};
 use super::{Invalid, Result};
 
-/// A number without a definition has no name in a text, so it is left out.
+/// Decodes the encoded `options` of one declaration into names and values. A field number without a
+/// definition has no name to print, so it is omitted.
 pub(super) fn decode(
     pool: &Pool,
     style: Style,
@@ -72,7 +74,8 @@ struct Decoder<'a> {
 }
 
 impl Decoder<'_> {
-    /// With the position where each number first occurs.
+    /// Groups the encoded fields in `bytes` by field number. Each group comes with the position of its
+    /// first occurrence.
     fn by_number<'a>(&self, bytes: &'a [u8]) -> Result<BTreeMap<u32, (usize, Vec<Item<'a>>)>> {
         let mut fields = BTreeMap::new();
         for (position, item) in items(bytes).enumerate() {

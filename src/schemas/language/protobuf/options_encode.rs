@@ -1,4 +1,5 @@
-//! Checks options as they were written against their definitions, and encodes them.
+//! Checks the options written in `.proto` text against their definitions, and encodes them in the
+//! wire format.
 
 use std::collections::HashSet;
 
@@ -9,7 +10,7 @@ use super::pool::{Member, Pool};
 use super::wire::{Item, UNINTERPRETED, items, wire_type};
 use super::{Invalid, Result, within};
 
-/// What has options.
+/// The kind of declaration that options are attached to.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Target {
     File,
@@ -29,8 +30,9 @@ impl Target {
     }
 }
 
-/// A custom option that no import defines stays as it is. `protoc` refuses it, but schemas that
-/// were written for other registries have them.
+/// Encodes the uninterpreted options in `options` as regular fields. A custom option that no import
+/// defines stays uninterpreted: `protoc` rejects such options, but schemas written for other
+/// registries contain them.
 pub(super) fn encode(pool: &Pool, scope: &str, target: Target, options: &[u8]) -> Result<Vec<u8>> {
     let mut encoder = Encoder { pool, scope, set: HashSet::new(), path: Vec::new() };
     let mut out = Vec::new();
@@ -63,7 +65,7 @@ fn bare(name: &str) -> &str {
 struct Encoder<'a> {
     pool: &'a Pool,
     scope: &'a str,
-    /// The paths of field numbers that have a value.
+    /// The option fields that already have a value, each as a path of field numbers.
     set: HashSet<Vec<u32>>,
     path: Vec<u32>,
 }
@@ -83,7 +85,8 @@ impl<'a> Encoder<'a> {
         found.ok_or_else(|| Invalid::new(format!("{} has no field {name}", plain(message))))
     }
 
-    /// Returns whether the member had no value yet.
+    /// Appends `member` to the current path, and marks that path as set. Returns true if it was not
+    /// set before.
     fn enter(&mut self, member: &Member) -> Result<bool> {
         self.pool.budget.spend(8 * deeper(self.path.len())?)?;
         self.path.push(member.number);

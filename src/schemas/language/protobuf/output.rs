@@ -1,10 +1,10 @@
-//! Indented text of a bounded size.
+//! An output buffer for printing indented `.proto` text, with a size limit.
 
 use super::Result;
 use super::limits::check_output_size;
 use super::literal::{Literal, Setting, quote};
 
-/// A blank line parts statements of different sections.
+/// The kind of a printed statement. A blank line separates statements of different sections.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Section {
     Header,
@@ -22,9 +22,9 @@ pub(super) enum Section {
 #[derive(Default)]
 pub(super) struct Output {
     pub text: String,
-    /// Of the last statement in the open block.
+    /// The section of the last statement in the innermost open block.
     section: Option<Section>,
-    /// The same for the blocks around it.
+    /// The section of the last statement in each enclosing block, outermost first.
     outer: Vec<Option<Section>>,
 }
 

@@ -1,4 +1,4 @@
-//! What the linked files define, and how a name is looked up in them.
+//! The symbol table of linked Protobuf files: their definitions, and name resolution.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -8,7 +8,8 @@ use super::limits::{Budget, check_name_size};
 use super::model::{Label, Type, is_identifier, join, keyword, plain, split};
 use super::{Invalid, Result};
 
-/// An estimate of the memory for a definition, without the copies of its name.
+/// The estimated memory, in bytes, for one Protobuf definition such as a message or field,
+/// excluding its name.
 const DEFINITION_SIZE: usize = 600;
 const NAME_COPIES: usize = 5;
 const LOOKUP_COST: usize = 30;
@@ -26,10 +27,10 @@ pub(super) enum Symbol {
 
 #[derive(Debug)]
 pub(super) struct MessageType {
-    /// Sorted by number.
+    /// The message's fields, sorted by field number.
     pub fields: Vec<Member>,
     pub numbers: HashMap<String, u32>,
-    /// Sorted.
+    /// The ranges of field numbers that are open to extensions, sorted.
     pub extension_ranges: Vec<std::ops::Range<i32>>,
     pub is_map_entry: bool,
 }
@@ -40,7 +41,7 @@ impl MessageType {
     }
 }
 
-/// A field, or an extension with its full name.
+/// A field or an extension. The `name` of an extension is fully qualified.
 #[derive(Debug)]
 pub(super) struct Member {
     pub name: String,
@@ -50,9 +51,10 @@ pub(super) struct Member {
     pub kind: Type,
     pub type_name: String,
     pub oneof: Option<Arc<str>>,
-    /// Zero and absence are the same.
+    /// True if the field has implicit presence: a zero value is the same as an absent one.
     pub is_implicit: bool,
-    /// As an option, generated code leaves it out.
+    /// True if the field is an option with source retention, which the descriptors in generated
+    /// code omit.
     pub is_source_only: bool,
 }
 
@@ -79,19 +81,24 @@ pub(super) struct Pool {
     pub messages: Messages,
     pub enums: HashMap<String, EnumType>,
     pub extensions: HashMap<String, Member>,
-    /// By extendee and number, which unrelated files may share.
+    /// The full names of extensions, by extendee and field number. Unrelated files may use the same
+    /// number.
     pub extension_names: HashMap<(String, u32), Vec<String>>,
-    /// By path, the files that an import makes visible. `None` while it is being linked.
+    /// For each import path, the numbers of the files that importing it makes visible. `None` while
+    /// that file is being linked.
     pub exports: HashMap<String, Option<BTreeSet<usize>>>,
-    /// The number of the last file, and of those that it sees.
+    /// The number of the most recently linked file. `visible` holds the numbers of the files whose
+    /// definitions it can use.
     pub current: usize,
     pub visible: BTreeSet<usize>,
-    /// With the files that define each: only a package has several.
+    /// The kind of each full name, and the numbers of the files that define it. Only a package can
+    /// be defined by several files.
     symbols: HashMap<String, (Symbol, Vec<usize>)>,
 }
 
 impl Pool {
-    /// Returns the full name.
+    /// Defines `name` in `scope` for the current file, and returns the full name. Fails if the name
+    /// is invalid or already defined.
     pub(super) fn declare(&mut self, scope: &str, name: &str, symbol: Symbol) -> Result<String> {
         ensure!(is_identifier(name), "{name:?} is not a valid name");
         let name = join(scope, name);
@@ -104,7 +111,7 @@ impl Pool {
         Ok(name)
     }
 
-    /// Frees the names of the last file, so that it can be linked again.
+    /// Removes the names that the current file defines, so that the file can be linked again.
     pub(super) fn remove_current(&mut self) {
         self.symbols.retain(|_, (_, files)| *files != [self.current]);
         for names in self.extension_names.values_mut() {
@@ -123,7 +130,8 @@ impl Pool {
         Ok(files.iter().rev().any(|it| self.visible.contains(it)).then_some(*symbol))
     }
 
-    /// The innermost scope that has the first part of the name decides.
+    /// Resolves `name` from within `scope` to a full name and its kind. The innermost scope that
+    /// defines the first component of the name is the one searched for the rest.
     pub(super) fn find(
         &self,
         mut scope: &str,

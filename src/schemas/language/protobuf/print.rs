@@ -54,7 +54,8 @@ impl Printer<'_> {
         self.out.push("\n")
     }
 
-    /// `name` is the full name of what has the options.
+    /// Decodes `options` for printing. `name` is the full name of the declaration that they are
+    /// attached to.
     fn settings(&self, name: &str, target: Target, options: &[u8]) -> Result<Vec<Setting>> {
         if options.is_empty() {
             return Ok(Vec::new());

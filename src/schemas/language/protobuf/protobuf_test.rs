@@ -1,4 +1,5 @@
-//! Forms, refusals, limits and verdicts. `tests/registry/printed_protobuf.py` compares with `protoc`.
+//! Tests of Protobuf schemas: printing, validation, limits and compatibility.
+//! `tests/registry/printed_protobuf.py` compares the output with `protoc`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -1,4 +1,5 @@
-//! Reads one file, from text or Base64, and evens out how their writers differ.
+//! Parses one Protobuf file, from `.proto` text or a Base64 descriptor, and normalizes the
+//! differences between the two forms.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -13,7 +14,8 @@ use super::wire::items;
 use super::{Invalid, Result, within};
 
 const NO_EDITIONS: &str = "Protobuf editions are not supported; use proto2 or proto3";
-/// `protox-parse` refuses a reserved name such as `_id`, so it gets each with this prefix.
+/// A prefix that is added to every reserved name before parsing and removed afterwards, because
+/// `protox-parse` rejects reserved names such as `_id`.
 const RESERVED_PREFIX: &str = "x";
 
 pub(super) fn read(text: &str, budget: &Budget) -> Result<File> {
@@ -37,7 +39,8 @@ fn from_descriptor(bytes: &[u8], budget: &Budget) -> Result<File> {
     Ok(file)
 }
 
-/// Two bytes can decode to a whole definition, which is then copied.
+/// Charges `budget` for the memory needed to decode the descriptor in `bytes`. Two bytes can decode
+/// to a whole definition, which is then copied.
 fn measure(message: &MessageDescriptor, bytes: &[u8], depth: usize, budget: &Budget) -> Result<()> {
     for item in items(bytes) {
         let item = item?;
@@ -61,7 +64,8 @@ fn from_text(text: &str, budget: &Budget) -> Result<File> {
     File::decode(&*parsed.encode_to_vec()).map_err(Invalid::new)
 }
 
-/// Respells what `protoc` accepts and `protox-parse` does not.
+/// Rewrites the constructs that `protoc` accepts and `protox-parse` rejects into forms that
+/// `protox-parse` accepts.
 fn adapt(text: &str) -> String {
     let (mut adapted, mut from, mut before, mut is_reserved) = (String::new(), 0, ["", ""], false);
     for token in tokens(text) {
@@ -95,7 +99,8 @@ fn tidy(messages: &mut [Message], enums: &mut [Enum], prefix: &str) -> Result<()
     })
 }
 
-/// A descriptor has a oneof for each `optional` field of proto3.
+/// Removes the synthetic oneof that a descriptor has for each proto3 `optional` field, and
+/// renumbers the other oneofs.
 fn remove_synthetic_oneofs(message: &mut Message) -> Result<()> {
     let optional = message.fields.iter_mut().filter(|it| it.proto3_optional);
     let synthetic: HashSet<_> = optional.filter_map(|it| it.oneof.take()).collect();

@@ -1,4 +1,4 @@
-//! Completes a resolved file to the descriptor that `protoc` would write.
+//! Serializes a linked Protobuf file as the descriptor that `protoc` would write, in Base64.
 
 use std::collections::HashSet;
 

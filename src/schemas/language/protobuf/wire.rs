@@ -1,4 +1,4 @@
-//! The wire format, for options.
+//! Reads and writes the Protobuf wire format, as far as options need it.
 
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
@@ -8,10 +8,12 @@ use super::limits::deeper;
 use super::model::Type;
 use super::{Invalid, Result};
 
-/// The field that holds options as they were written.
+/// The field number of `uninterpreted_option`, which holds options as they were written in the
+/// text.
 pub(super) const UNINTERPRETED: u32 = 999;
 
-/// One occurrence of a field. Its value is in `bits` or in `bytes`.
+/// One occurrence of a field in an encoded message. A numeric value is in `bits`; a
+/// length-delimited value or a group is in `bytes`.
 #[derive(Clone, Copy)]
 pub(super) struct Item<'a> {
     pub number: u32,
@@ -88,7 +90,8 @@ pub(super) fn wire_type(kind: Type) -> WireType {
     }
 }
 
-/// A standard option with one value: both by name, then both by number.
+/// A standard option set to a specific value: the option's name, the value's name, the option's
+/// field number and the value's number.
 pub(super) struct Flag(&'static str, &'static str, u32, u64);
 
 impl Flag {
