@@ -9,7 +9,7 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, MakeWriter};
 use tracing_subscriber::registry::LookupSpan;
 
-/// `logging.format`
+/// The format of log lines, as set by `logging.format`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Format {
     #[default]
@@ -50,11 +50,12 @@ impl Format {
     }
 }
 
-/// Prints errors of the `log` crate as warnings. ERROR means that an operator must act, which a library cannot know:
-/// the node reports the failures that matter itself.
+/// An event formatter that prints errors from the `log` crate as warnings. ERROR means that an operator must act,
+/// which a library cannot know; the node itself reports the failures that matter.
 struct Demoting<F> {
     inner: F,
-    /// The level as it is printed. Only the time precedes it.
+    /// The text of the ERROR level in a formatted line. Only the timestamp precedes it, so its first occurrence is
+    /// the level.
     error: &'static str,
     warning: &'static str,
 }

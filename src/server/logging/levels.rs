@@ -17,9 +17,11 @@ use crate::types::nearest;
 /// The logger that all others inherit from.
 pub(crate) const ROOT: &str = "root";
 
-/// Logs every peer that it cannot reach as an error, many times a second. `quorum` reports what matters of that.
+/// The Raft library's logger, off by default: it logs an error for every unreachable peer, many times a second.
+/// The `quorum` module reports the failures that matter.
 const RAFT: &str = "openraft";
-/// Its trace events hold stored values, which include credentials.
+/// The embedded database's logger. Its trace events contain stored values, including credentials, so the trace
+/// level is refused.
 const DATABASE: &str = "sled";
 
 const LOGGERS: [&str; 17] = [
@@ -83,7 +85,7 @@ impl Levels {
         Ok(())
     }
 
-    /// The levels after all of `changes`, or the first problem.
+    /// Returns the levels with all of `changes` applied, or the error for the first invalid change.
     pub(super) fn altered(
         &self,
         changes: &BTreeMap<String, Option<String>>,
@@ -123,7 +125,8 @@ impl Levels {
         self.selectors.iter().cloned().fold(filter, EnvFilter::add_directive)
     }
 
-    /// The loggers that can change: the built-in ones, and those below them that `RUST_LOG` names.
+    /// The names of the loggers whose level can change: the built-in loggers, and their descendants that
+    /// `RUST_LOG` names.
     fn names(&self) -> impl Iterator<Item = &str> {
         let named = self.at_start.keys().map(String::as_str).filter(|name| *name != AUDIT);
         named.chain(LOGGERS)
@@ -150,7 +153,8 @@ fn is_within(name: &str, logger: &str) -> bool {
     name.strip_prefix(logger).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-/// Whether `RUST_LOG` may name it. `hyper` logs nothing, but was in the documented default.
+/// Returns true if `RUST_LOG` may name the logger `name`. `hyper` logs nothing, but is accepted because it was
+/// in the documented default.
 fn is_known(name: &str) -> bool {
     let mut leaves = LOGGERS[2..].iter().chain(&["hyper"]);
     name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_'))
@@ -193,7 +197,7 @@ mod tests {
         levels
     }
 
-    /// Of the root, the broker, Raft, the database and audit, as the filter has them.
+    /// The levels that the filter gives the root, broker, Raft, database and audit loggers, separated by spaces.
     fn summary(levels: &Levels) -> String {
         let filter = levels.filter().to_string();
         let level = |prefix: &str| {

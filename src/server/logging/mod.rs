@@ -54,7 +54,8 @@ pub(crate) fn levels() -> Result<BTreeMap<String, String>, Error> {
     Ok(INSTALLED.lock().as_ref().ok_or(Error::NotInstalled)?.levels.describe())
 }
 
-/// Applies all changes or none. `None` restores the level that a logger had at start-up.
+/// Changes the levels of the named loggers, either all of them or none. A level of `None` restores the
+/// logger's level at start-up.
 pub(crate) fn alter(
     changes: &BTreeMap<String, Option<String>>,
     validate_only: bool,

@@ -1,4 +1,4 @@
-//! A schema of any format, from its text to the form that decodes records.
+//! Compiles the text of an Avro, Protobuf or JSON schema into the form that decodes records.
 
 use std::path::PathBuf;
 
@@ -11,13 +11,15 @@ use super::protobuf::{self, Protobuf};
 use super::wire::Payload;
 use super::{Error, Format, Result, json};
 
-/// The text of a schema, and of those that it refers to.
+/// The text of a schema and the texts of the schemas that it references.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Sources {
     pub(super) root: String,
-    /// Names and texts, each after its own references.
+    /// The name and text of each referenced schema, in dependency order: a schema comes after those
+    /// it refers to.
     pub(super) references: Vec<(String, String)>,
-    /// The absolute path of a local schema. Without it, no file is read.
+    /// The absolute path of the schema, if it is a local file. If `None`, imports are never read
+    /// from the file system.
     pub(super) path: Option<PathBuf>,
 }
 
@@ -25,7 +27,8 @@ pub(super) struct Sources {
 pub(super) enum Compiled {
     Avro(Avro),
     Protobuf(Protobuf),
-    /// Its records are JSON already, and only encoding reads the schema.
+    /// A JSON Schema. Records are already JSON, so the schema is needed only for validation when
+    /// encoding.
     Json,
 }
 
@@ -54,7 +57,8 @@ impl Compiled {
         }
     }
 
-    /// `message` overrides the message indexes.
+    /// Decodes `payload` to JSON. For Protobuf, `message` overrides the message type that the
+    /// payload's message indexes select.
     pub(super) fn decode(
         &self,
         payload: Payload<'_>,

@@ -14,7 +14,7 @@ pub enum Part {
 }
 
 impl Part {
-    /// The header that may hold this part's schema id.
+    /// The name of the record header that may hold the schema id of this part (key or value).
     pub fn header(self) -> &'static str {
         match self {
             Self::Key => "__key_schema_id",
@@ -28,7 +28,7 @@ pub struct RawRecord<'a> {
     pub topic: &'a str,
     pub key: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,
-    /// The last header that [`Part::header`] names.
+    /// The value of the record's last schema id header ([`Part::header`]) for the part being decoded.
     pub(crate) id_header: Option<&'a [u8]>,
 }
 
@@ -36,21 +36,23 @@ pub struct RawRecord<'a> {
 pub struct Decoded {
     pub format: Format,
     pub schema_id: Option<u32>,
-    /// On one line. As text, it keeps the order of fields and the digits of numbers.
+    /// The decoded key or value as one line of JSON. Keeping it as text preserves the order of fields and the
+    /// digits of numbers.
     pub json: String,
-    /// The bytes have another reading with a schema file.
+    /// Set if the bytes were decoded with a schema file and could also be decoded in another way.
     pub doubt: Option<Doubt>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Doubt {
-    /// They fit the schema both with and without a schema id.
+    /// The bytes decode successfully both with and without a schema id prefix.
     Framing,
-    /// They do not say which message of the file they are.
+    /// The Protobuf file has several messages, and the bytes do not say which one they encode.
     Message,
 }
 
-/// Registries count from 1, so a higher id is more likely the start of a record.
+/// The bound below which a schema id is plausible. Registries count ids from 1, so a higher number is more
+/// likely the start of a record without an id.
 const LIKELY_ID_MAX: u32 = 1 << 24;
 
 impl Decoded {
@@ -63,9 +65,10 @@ impl Decoded {
 #[derive(Debug, Clone, Default)]
 pub struct Decoder {
     registry: Option<Arc<Registry>>,
-    /// By [`Part`].
+    /// The schema files for keys and for values, indexed by [`Part`].
     files: [Option<SchemaFile>; 2],
-    /// Whether the records of schema files start with a schema id. `None` tries both.
+    /// Whether records that are decoded with a schema file start with a schema id. If `None`, both layouts are
+    /// tried.
     pub has_ids: Option<bool>,
     pub skips_keys: bool,
 }
@@ -75,7 +78,8 @@ impl Decoder {
         Self { registry, ..Self::default() }
     }
 
-    /// Decodes this part with the file instead of the registry, with or without a schema id.
+    /// Makes the decoder use `file` instead of the registry for `part` (keys or values), whether or not the
+    /// bytes have a schema id.
     pub fn with_file(mut self, part: Part, file: SchemaFile) -> Self {
         self.files[part as usize] = Some(file);
         self
@@ -112,7 +116,8 @@ impl Decoder {
         }
     }
 
-    /// `None` if the part is null or no schema applies. Waits only for a schema that is not cached. Cancel safe.
+    /// Decodes the key or value of `record` to JSON. `None` if that part is null or no schema applies to it.
+    /// Waits only if the schema is not cached. Cancel safe.
     pub async fn decode(&self, record: RawRecord<'_>, part: Part) -> Option<Result<Decoded>> {
         let bytes = match part {
             Part::Key => record.key.filter(|_| !self.skips_keys)?,

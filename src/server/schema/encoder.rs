@@ -19,7 +19,8 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    /// Writes Confluent's wire format. `message` defaults to the first one of a Protobuf schema.
+    /// Creates an encoder that writes Confluent's wire format with the selected registry schema.
+    /// `message` defaults to the first message of a Protobuf schema.
     pub async fn from_registry(
         registry: &Arc<Registry>,
         selector: &Selector,
@@ -28,7 +29,8 @@ impl Encoder {
         Self::selected(registry.select(selector).await, selector, message)
     }
 
-    /// As [`Self::from_registry`], but refuses JSON Schema, whose validation has no bound on its work.
+    /// Like [`Self::from_registry`], for use inside a node. Rejects JSON Schema, because the work of
+    /// its validation is unbounded.
     pub async fn for_node(
         registry: &Arc<Registry>,
         selector: &Selector,
@@ -59,12 +61,13 @@ impl Encoder {
         encoder.map_err(|error| error.within(selector))
     }
 
-    /// Writes no schema id.
+    /// Creates an encoder that writes the bare payload, without a schema id.
     pub fn from_file(file: SchemaFile) -> Self {
         Self { file, prefix: Vec::new(), is_avro_json: false }
     }
 
-    /// Reads Avro's own JSON encoding from now on. False if the schema is not Avro.
+    /// Makes the encoder expect its input in Avro's own JSON encoding. Returns false if the schema is
+    /// not Avro.
     pub fn read_avro_json(&mut self) -> bool {
         self.is_avro_json = true;
         self.file.schema.format() == Format::Avro

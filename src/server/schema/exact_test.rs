@@ -1,4 +1,4 @@
-//! Input with two readings, and schemas that other libraries write.
+//! Tests of ambiguous input, and of schemas as other libraries write them.
 
 use futures_util::FutureExt;
 

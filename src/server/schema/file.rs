@@ -1,4 +1,4 @@
-//! A schema that a user of a command chose, such as a local file.
+//! A schema that the user of a command supplies, such as a local file.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,25 +15,27 @@ use crate::types::text_file::read_text;
 #[derive(Debug, Clone)]
 pub struct SchemaFile {
     pub(super) schema: Arc<Compiled>,
-    /// The Protobuf message, if one was named.
+    /// The Protobuf message type, if the user named one.
     pub(super) message: Option<MessageDescriptor>,
-    /// Of a JSON Schema.
+    /// The validator for records. `None` unless the schema is a JSON Schema.
     pub(super) validator: Option<Arc<Validator>>,
 }
 
 impl SchemaFile {
-    /// Whether the name has the extension of a schema file.
+    /// Returns true if `name` ends in `.avsc`, `.proto` or `.json`.
     pub fn is_path(name: &str) -> bool {
         format_by_extension(name).is_some()
     }
 
-    /// Without one being named.
+    /// Returns true if the schema is a Protobuf file with several top-level messages and the user
+    /// named none of them.
     pub(super) fn has_several_messages(&self) -> bool {
         self.message.is_none()
             && matches!(&*self.schema, Compiled::Protobuf(it) if it.message_at(&[1]).is_ok())
     }
 
-    /// Also reads the files that the schema imports. Blocks.
+    /// Reads and compiles the schema at `path`, together with the files that it imports. Blocks on
+    /// file I/O.
     pub fn load(path: &Path, message: Option<&str>) -> Result<Self> {
         let root = read_schema(path)?;
         let loaded = format_of(path, &root).and_then(|format| {
@@ -51,7 +53,8 @@ impl SchemaFile {
     }
 }
 
-/// Normalizes line endings, because only a line feed ends a Protobuf comment.
+/// Reads a schema file and converts its line endings to line feeds, because only a line feed ends a
+/// Protobuf comment.
 pub fn read_schema(path: &Path) -> Result<String> {
     Ok(read_text(path).map_err(Error::invalid)?.replace("\r\n", "\n").replace('\r', "\n"))
 }
@@ -65,7 +68,8 @@ fn format_by_extension(name: &str) -> Option<Format> {
     }
 }
 
-/// By the extension. A `.json` file may hold Avro too.
+/// Determines a schema file's format from its extension. For a `.json` file, `text` decides between
+/// Avro and JSON Schema.
 pub fn format_of(path: &Path, text: &str) -> Result<Format> {
     match format_by_extension(&path.to_string_lossy()) {
         Some(Format::JsonSchema) => {

@@ -1,4 +1,4 @@
-//! Decoding and encoding, against the records of confluent-kafka's serializers.
+//! Tests decoding and encoding against records produced by confluent-kafka's serializers.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use super::compiled::Sources;
 use super::mock_registry::{MockRegistry, fixture, fixtures};
 use super::*;
 
-/// The keys are without `schema.registry.`.
+/// Builds registry settings for `url`. The keys in `more` omit the prefix `schema.registry.`.
 pub(super) fn settings(url: &str, more: &[(&str, &str)]) -> Result<RegistrySettings, String> {
     let pairs = [("url", url), ("timeout.ms", "60000")].into_iter().chain(more.iter().copied());
     let pairs = pairs.map(|(key, value)| (format!("schema.registry.{key}"), value.to_owned()));

@@ -1,4 +1,5 @@
-//! The checks of `make fuzz-schemas`. An input is a schema or a key, a line `--`, and a record or its JSON.
+//! The fuzz checks for decoding and encoding records, run by `make fuzz-schemas`. An input consists of a
+//! schema (or an internal topic's key), a line `--`, and a record in binary or JSON form.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -44,7 +45,8 @@ fn split(input: &[u8]) -> (&[u8], &[u8]) {
     }
 }
 
-/// Returns whether the record was decoded or encoded.
+/// Tries both to decode and to encode the record in `input` with the schema in `input`. Returns true if
+/// either succeeds.
 fn decode(format: Format, input: &[u8]) -> bool {
     let (schema, record) = split(input);
     let root = match schema {

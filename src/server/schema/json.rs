@@ -16,10 +16,11 @@ use super::output::Output;
 use super::{Error, Result};
 
 const DEPTH_MAX: usize = 100;
-/// The base of relative references in a registry's schema that has no `$id`.
+/// The base URI for relative references in a registry schema that has no `$id`.
 const REGISTRY_BASE: &str = "registry://references/.root";
 
-/// Checks the syntax, and removes the white space between tokens.
+/// Checks that `bytes` is valid JSON, and writes it to `output` without the white space between
+/// tokens.
 pub(super) fn compact(bytes: &[u8], output: &mut Output) -> Result<()> {
     let text = str::from_utf8(bytes).map_err(Error::invalid)?;
     serde_json::from_str::<IgnoredAny>(text).map_err(json_error)?;
@@ -43,14 +44,16 @@ pub(super) fn compact(bytes: &[u8], output: &mut Output) -> Result<()> {
     output.raw(&text[start..])
 }
 
-/// Leaves out line 1, because the caller names the line of its input.
+/// Converts a JSON parse error. Omits "line 1" from the message, because the caller reports the
+/// line number in its own input.
 pub(super) fn json_error(error: serde_json::Error) -> Error {
     Error::invalid(error.to_string().replace(" at line 1 column ", " at column "))
 }
 
 pub(super) struct Validator(jsonschema::Validator);
 
-/// The only source of other documents, with the number of those that were asked for.
+/// The validator's only source of referenced documents, and a count of the documents requested so
+/// far.
 struct References(Sources, AtomicUsize);
 
 impl Retrieve for References {

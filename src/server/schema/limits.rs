@@ -2,21 +2,24 @@
 
 use super::{Error, Result};
 
-/// For a schema with its references, and for a record's values.
+/// The memory limit, in bytes, for one schema with its references, and for the decoded values of
+/// one record.
 pub(super) const MEMORY_MAX: usize = 32 << 20;
 pub(super) const JSON_SIZE_MAX: usize = 8 << 20;
 pub(super) const REFERENCES_MAX: usize = 100;
-/// Of a name with its namespace.
+/// The size limit of a name, including its namespace, in bytes.
 pub(super) const NAME_SIZE_MAX: usize = 1024;
 
-/// An estimate of the memory that a library will allocate, made before it runs.
+/// A running estimate of the memory that a schema library will allocate. It is charged, and checked
+/// against the limit, before the library runs.
 #[derive(Debug, Default)]
 pub(super) struct Budget {
     pub(super) spent: usize,
 }
 
 impl Budget {
-    /// For parsing this text, in which objects, arrays and items cost far more than their bytes.
+    /// Charges the estimated memory for parsing the JSON `text`. Objects, arrays and items cost far
+    /// more than their size as text.
     pub(super) fn spend_on_json(&mut self, text: &[u8]) -> Result<()> {
         let size = |byte: &u8| match byte {
             b'{' | b'[' => 700,

@@ -1,4 +1,5 @@
-//! Schemas and records that would exhaust the stack or the memory, or make a library panic.
+//! Tests with schemas and records that would exhaust the stack or the memory, or make a library
+//! panic.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,7 +10,8 @@ use super::formats_test::{assert_refused, inline};
 use super::wire::Payload;
 use super::{Encoder, Format, Result, STACK_SIZE};
 
-/// On a quarter of the stack, which shows that there is room to spare.
+/// Decodes `bytes` on a thread with a quarter of the usual stack, to show that the stack size has a
+/// margin.
 fn decode(format: Format, schema: impl ToString, bytes: &[u8]) -> Result<String> {
     let (schema, bytes) = (inline(format, schema)?.schema, bytes.to_vec());
     let thread = std::thread::Builder::new().stack_size(STACK_SIZE / 4);

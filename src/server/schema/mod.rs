@@ -42,7 +42,8 @@ pub use self::file::{SchemaFile, format_of, read_schema};
 pub use self::registry::{Registry, RegistrySettings, RestReader, Selector};
 pub use self::wire::looks_framed;
 
-/// For a thread that compiles, decodes or encodes. In a debug build, the deepest Avro record takes 3.5 MiB.
+/// The stack size for a thread that compiles schemas or decodes or encodes records. In a debug build, the deepest
+/// Avro record takes 3.5 MiB.
 pub(crate) const STACK_SIZE: usize = kontiki_schemas::language::common::STACK_SIZE;
 
 type Result<T, E = Error> = std::result::Result<T, E>;
@@ -75,7 +76,8 @@ impl Display for Format {
     }
 }
 
-/// The text may quote a schema, a record or the registry, so escape it for display.
+/// A failure to load a schema, or to decode or encode a record. The text may quote a schema, a record or the
+/// registry, so escape it for display.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
 pub struct Error {
@@ -86,7 +88,8 @@ pub struct Error {
 impl Error {
     const SIZE_MAX: usize = 600;
 
-    /// Cuts the middle out of a long text, because the cause comes last.
+    /// Creates an error for invalid input. A long reason is shortened in the middle, because its end states the
+    /// cause.
     fn invalid(reason: impl Display) -> Self {
         let mut text = reason.to_string();
         if text.len() > Self::SIZE_MAX {
@@ -105,7 +108,8 @@ impl Error {
         Self { text: Self::invalid(format!("{context}: {self}")).text, ..self }
     }
 
-    /// Whether the registry is down, slow or refuses the login.
+    /// Returns true if the cause is a registry that is down, too slow or rejects the credentials, rather than
+    /// invalid input.
     pub fn is_unavailable(&self) -> bool {
         self.is_unavailable
     }

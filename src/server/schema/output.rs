@@ -25,7 +25,8 @@ impl Output {
         self.value(&STANDARD.encode(bytes))
     }
 
-    /// What JSON has no number for is a string, as in Protobuf's JSON mapping.
+    /// Writes a float. NaN and the infinities, which JSON has no numbers for, are written as
+    /// strings, as in Protobuf's JSON mapping.
     pub(super) fn float(&mut self, number: impl Serialize + Into<f64> + Copy) -> Result<()> {
         let wide: f64 = number.into();
         match wide {
@@ -36,14 +37,15 @@ impl Output {
         }
     }
 
-    /// Starts a member of the open object.
+    /// Writes `key` as the next member name of the JSON object being written, after a comma if
+    /// needed.
     pub(super) fn key(&mut self, key: &str) -> Result<&mut Self> {
         self.item()?.value(key)?;
         self.raw(":")?;
         Ok(self)
     }
 
-    /// Starts an item of the open array.
+    /// Starts the next item of the JSON array being written, by writing a comma if needed.
     pub(super) fn item(&mut self) -> Result<&mut Self> {
         if !matches!(self.0.last(), Some(b'[' | b'{')) {
             self.raw(",")?;
@@ -63,7 +65,7 @@ impl Output {
         self.0.truncate(size);
     }
 
-    /// Makes the value from `start` on the only member of an object.
+    /// Wraps the JSON written since byte `start` in an object: `{"key": value}`.
     pub(super) fn wrap(&mut self, start: usize, key: &str) -> Result<()> {
         let value = self.0.split_off(start);
         self.raw("{")?;

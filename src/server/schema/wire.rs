@@ -26,7 +26,8 @@ impl fmt::Display for SchemaId {
     }
 }
 
-/// A key or value, and what says where its message indexes are.
+/// The bytes of a key or value. The variant tells where its Protobuf message indexes are: absent, at the
+/// start of the bytes, or in a header.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Payload<'a> {
     Bare(&'a [u8]),
@@ -67,7 +68,8 @@ pub(super) fn find_frame<'a>(
     }
 }
 
-/// Ids are positive, so a small big-endian number is not mistaken for a frame.
+/// Splits off the magic byte 0 and a four-byte schema id. The id must be positive, so that a small
+/// big-endian number is not mistaken for this prefix.
 fn split_number(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
     let (id, rest) = bytes.strip_prefix(&[0])?.split_first_chunk()?;
     (i32::from_be_bytes(*id) > 0).then_some((SchemaId::Number(u32::from_be_bytes(*id)), rest))
@@ -78,7 +80,8 @@ fn split_guid(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
     Some((SchemaId::Guid(Uuid::from_bytes(*guid)), rest))
 }
 
-/// A count and that many indexes, as zigzag varints. A count of 0 stands for the first message.
+/// Reads Protobuf message indexes: a count and then the indexes, all as zigzag varints. A count of 0 means
+/// the file's first message.
 fn read_indexes(bytes: &mut &[u8]) -> Option<Vec<usize>> {
     let mut next = || {
         let zigzag = decode_varint(bytes).ok().filter(|it| it & 1 == 0)?;
@@ -91,7 +94,8 @@ fn read_indexes(bytes: &mut &[u8]) -> Option<Vec<usize>> {
     }
 }
 
-/// `indexes` is empty except for Protobuf.
+/// Builds the wire format prefix: byte 0, the schema id and the message indexes. `indexes` is empty except
+/// for Protobuf.
 pub(super) fn prefix(id: u32, indexes: &[usize]) -> Vec<u8> {
     let mut bytes = vec![0];
     bytes.extend(id.to_be_bytes());

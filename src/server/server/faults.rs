@@ -1,7 +1,8 @@
-//! The node's part of `kontiki dev fault`: it asks its supervisor what is to happen to a request.
+//! The node's side of `kontiki dev fault`: the node asks its supervisor process which fault, if any, to inject into a
+//! request.
 //!
-//! The supervisor holds the rules, so their counts are exact across nodes and survive a kill. A node that has none does
-//! nothing here, and one whose supervisor has no rule only reads the size of a file.
+//! The supervisor holds the fault rules, so their counts are exact across nodes and survive the kill of a node. A node
+//! without a supervisor does nothing here. While no rule is active, a node only checks the size of a flag file.
 
 use std::fs::File;
 use std::io;
@@ -17,21 +18,21 @@ use tokio::time::timeout;
 pub use super::kafka::faults::{GROUP_APIS, OTHER_FAILING_APIS, TOPIC_APIS};
 use crate::types::log::warn;
 
-/// A leader change happens before the answer.
+/// How long to wait for the supervisor's answer. A rule may make the supervisor change a leader before it answers.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 pub(super) const INJECTED: &str = "injected by `kontiki dev fault`";
 
-/// The supervisor's socket, and its flag file.
+/// The socket path and the open flag file of the `kontiki dev` supervisor. Unset if fault injection is not enabled.
 static SUPERVISOR: OnceLock<(PathBuf, File)> = OnceLock::new();
 
-/// What rules can select a request by.
+/// The attributes of a request that fault rules can match on.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Sighting {
     pub api: String,
     pub client_id: String,
     pub topics: Vec<String>,
     pub groups: Vec<String>,
-    /// An incremental fetch, which does not name all its topics.
+    /// True for an incremental fetch, which does not name all of its topics.
     pub is_partial: bool,
 }
 
@@ -41,16 +42,17 @@ pub enum Effect {
     Error(i16),
     Delay(Duration),
     Disconnect,
-    /// The member that sends a heartbeat is first removed from its group.
+    /// Removes the sender of a heartbeat from its group before the heartbeat is served.
     Evict,
 }
 
-/// It is empty while no rule is active.
+/// The path of the flag file that belongs to the supervisor's `socket`. The file is empty while no fault rule is
+/// active.
 pub fn flag_file(socket: &Path) -> PathBuf {
     socket.with_extension("active")
 }
 
-/// For the whole process.
+/// Enables fault injection for the whole process, with the supervisor that listens on `socket`. Fails if called twice.
 pub fn enable(socket: PathBuf) -> io::Result<()> {
     let flag = File::open(flag_file(&socket))?;
     SUPERVISOR.set((socket, flag)).map_err(|_| io::ErrorKind::AlreadyExists.into())

@@ -1,4 +1,4 @@
-//! Quotas over sockets, on a clock that stands still until a test moves it.
+//! Tests of client quotas over sockets, with a clock that advances only when a test moves it.
 
 use std::sync::Arc;
 use std::time::Duration;

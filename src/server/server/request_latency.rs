@@ -12,10 +12,10 @@ use crate::types::metrics::{Latency, Stopwatch, histograms};
 
 const NATIVE_APIS: [&str; 3] = ["Produce", "Fetch", "Other"];
 
-/// Cheap to clone: all clones count together.
+/// The request latency histograms of all APIs. Clones are cheap and share the same histograms.
 #[derive(Debug, Clone)]
 pub(super) struct RequestLatency {
-    /// In the order of [`Api::ALL`].
+    /// One histogram per Kafka API, in the order of [`Api::ALL`].
     kafka: Arc<[Arc<Latency>]>,
     native: Arc<[Arc<Latency>; NATIVE_APIS.len()]>,
 }

@@ -80,7 +80,7 @@ impl Client {
         self.0.write_all(&Vec::from_iter(sized)).await.unwrap();
     }
 
-    /// `None` if the connection was closed.
+    /// Reads the next response frame. `None` if the connection was closed.
     async fn frame(&mut self) -> Option<BytesMut> {
         let size = timeout(DEADLINE, self.0.read_u32()).await.unwrap().ok()?;
         let mut frame = BytesMut::zeroed(size as usize);

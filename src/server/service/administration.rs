@@ -44,7 +44,7 @@ impl AdminService {
         self.administered.identity()
     }
 
-    /// As [`Service::describe_configs`], with types and synonyms.
+    /// Like [`Service::describe_configs`], but each entry also has the config's type and synonyms.
     pub fn config_entries(
         &self,
         context: &RequestContext,
@@ -54,7 +54,9 @@ impl AdminService {
         self.administered.config_entries(resource)
     }
 
-    /// A controller without an authorizer must not be a way around the authorizer of the brokers.
+    /// Checks that this controller may serve admin clients. Fails if it has no authorizer while the
+    /// cluster has ACLs or a broker with an authorizer, because clients could then bypass
+    /// authorization.
     pub(crate) fn admit_to_controller(&self) -> Result<(), Refusal> {
         if self.policy.acl_guard.is_none() {
             return Ok(());

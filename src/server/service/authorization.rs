@@ -13,23 +13,24 @@ use crate::security::acl::operations_of;
 use crate::types::ConfigResource;
 use crate::types::log::debug;
 
-/// The object of an operation. It need not exist.
+/// The resource on which an operation is authorized. The resource need not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resource<'a> {
     Cluster,
     Topic(&'a str),
-    /// At least one topic name (Kafka's `authorizeByResourceType`).
+    /// Any topic: the operation must be allowed on at least one topic name (Kafka's
+    /// `authorizeByResourceType`).
     AnyTopic,
     Group(&'a str),
     TransactionalId(&'a str),
-    /// By token id.
+    /// A delegation token, identified by its token id.
     DelegationToken(&'a str),
     /// The owner of delegation tokens, as `User:name`.
     User(&'a str),
 }
 
 impl<'a> Resource<'a> {
-    /// The error code of a denial.
+    /// The error code that Kafka returns when access to this resource is denied.
     pub fn denial_code(self) -> ErrorCode {
         match self {
             Self::Cluster => ErrorCode::ClusterAuthorizationFailed,
@@ -42,7 +43,8 @@ impl<'a> Resource<'a> {
         }
     }
 
-    /// Without the name, which a caller that passed a topic id must not learn.
+    /// The resource's type, for error messages. The name is omitted, because a caller that passed only a
+    /// topic id must not learn it.
     fn kind(self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
@@ -54,7 +56,7 @@ impl<'a> Resource<'a> {
         }
     }
 
-    /// As ACLs name it. [`Resource::AnyTopic`] has no name.
+    /// The resource's type and name, as ACLs refer to it. [`Resource::AnyTopic`] has no name.
     pub(crate) fn type_and_name(self) -> (ResourceType, Option<&'a str>) {
         match self {
             Self::Cluster => (ResourceType::Cluster, Some(AclBinding::CLUSTER_NAME)),
@@ -70,7 +72,8 @@ impl<'a> Resource<'a> {
 
 /// Decides what a principal may do. Called on the data path, so it must not block.
 pub trait Authorizer: fmt::Debug + Send + Sync {
-    /// Implied operations (Read implies Describe, and so on) are the authorizer's concern.
+    /// Returns true if the caller may perform `operation` on `resource`. The implementation must handle
+    /// implied operations, such as Read implying Describe.
     fn allows(
         &self,
         context: &RequestContext,
@@ -78,7 +81,8 @@ pub trait Authorizer: fmt::Debug + Send + Sync {
         resource: Resource<'_>,
     ) -> bool;
 
-    /// False while the rules for this caller are not loaded.
+    /// Returns false while the authorizer cannot decide for this caller yet, because its ACLs are not
+    /// loaded.
     fn is_ready_for(&self, _context: &RequestContext) -> bool {
         true
     }
@@ -101,7 +105,8 @@ impl Policy {
         })
     }
 
-    /// Requires a permission. Every denial that a client sees as an error is logged here.
+    /// Fails with an error code unless the caller may perform `operation` on `resource`. Every denial that
+    /// a client sees as an error is logged here.
     pub(super) fn require(
         &self,
         context: &RequestContext,
@@ -127,7 +132,7 @@ impl Policy {
         })
     }
 
-    /// [`Policy::require`], with a message.
+    /// Like [`Policy::require`], but the error also has a message that names the missing permission.
     pub fn authorize(
         &self,
         context: &RequestContext,
@@ -153,14 +158,15 @@ impl Policy {
         allowed.fold(0, |bits, operation| bits | (1 << *operation as i32))
     }
 
-    /// Whether nothing can be denied, so that work which only prepares a decision can be skipped.
+    /// Returns true if the node has no authorizer, so that callers can skip work that only prepares an
+    /// authorization check.
     pub(crate) fn allows_all(&self) -> bool {
         self.authorizer.is_none()
     }
 }
 
 impl Service {
-    /// See [`Policy::authorize`].
+    /// Fails unless the caller may perform `operation` on `resource`. See [`Policy::authorize`].
     pub fn authorize(
         &self,
         context: &RequestContext,
@@ -170,7 +176,8 @@ impl Service {
         self.policy.authorize(context, operation, resource)
     }
 
-    /// See [`Policy::allows`].
+    /// Returns true if the caller may perform `operation` on `resource`, without logging a denial. See
+    /// [`Policy::allows`].
     pub fn allows(
         &self,
         context: &RequestContext,

@@ -1,7 +1,8 @@
-//! Whether a broker can call the other live brokers, as replication must, and whether they have space for writes.
+//! Probes whether this broker can reach the other live brokers, as replication requires, and whether they have
+//! disk space for writes.
 //!
-//! A heartbeat does not show that: a broker with a wrong address or login still reaches its controller. Nor does a
-//! client's connection, which may take another network and listener.
+//! A heartbeat does not prove reachability: a broker with a wrong address or login still reaches its controller.
+//! Nor does a client's connection, which may use another network and listener.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -23,9 +24,11 @@ use crate::protocol::native::{Kind, WhoAmI, WhoAmIReply};
 use crate::types::{HostPort, NodeId};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Larger than a jumbo frame, so that it takes packets of full size.
+/// The payload of the large probe. It exceeds a jumbo frame, so that the probe sends full-size packets and detects
+/// MTU problems.
 static PADDING: [u8; 16 << 10] = [0; 16 << 10];
-/// The frozen reply tells a full disk from a failed connection only by these words.
+/// The phrase that marks a probe failure as a full disk. The reply's layout is frozen, so only its text can
+/// distinguish a full disk from a failed connection.
 const OUT_OF_SPACE: &str = "is out of disk space";
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,17 +38,20 @@ impl Message for ProbeBrokers {
     const SCHEMA: Schema = Schema { name: "ProbeBrokers", number: 7, version: 1, level: 6 };
 }
 
-/// One sentence for each broker that did not answer or is out of space.
+/// The result of probing the brokers: one message for each broker that did not answer or is out of disk space.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct BrokerProbes {
-    /// Replication from these cannot work, or they refuse writes.
+    /// The brokers that certainly cannot be replicated from, or that refuse writes for lack of disk space, each
+    /// with the reason.
     pub failed: BTreeMap<NodeId, String>,
-    /// These may work, and only be slow or out of the caller's reach.
+    /// The brokers whose probe was inconclusive, each with the reason. They may work, and only be slow or
+    /// unreachable from the prober.
     pub silent: BTreeMap<NodeId, String>,
 }
 
 impl BrokerProbes {
-    /// Later sentences replace earlier ones.
+    /// Merges several probe results. For the same broker, a later message replaces an earlier one, and `failed`
+    /// takes precedence over `silent`.
     pub fn merged(parts: impl IntoIterator<Item = Self>) -> Self {
         let mut all = Self::default();
         for part in parts {
@@ -85,7 +91,7 @@ impl ClientCall for ProbeBrokers {
 }
 
 impl Service {
-    /// Checks no permission.
+    /// Probes the connectivity and the disk space of the live brokers. Does not authorize the caller.
     pub async fn probe_brokers(&self) -> BrokerProbes {
         let (space, connections) = join(self.probe_space(), self.probe_connections()).await;
         BrokerProbes::merged([space, connections])
@@ -106,7 +112,8 @@ impl Service {
         BrokerProbes { failed: failed.collect(), ..BrokerProbes::default() }
     }
 
-    /// Leaves out this broker, which need not have a route to its own advertised address.
+    /// Probes the connection to each other live broker. This broker is skipped, because it may have no route to
+    /// its own advertised address.
     async fn probe_connections(&self) -> BrokerProbes {
         let (Some(peers), Some(monitor)) = (&self.policy.broker_peers, &self.policy.monitor) else {
             return BrokerProbes::default();
@@ -139,8 +146,9 @@ fn out_of_space(id: NodeId, full: &[FullDirectory]) -> Option<String> {
     ))
 }
 
-/// The padded call takes the connection `aside`. If its packets are dropped, it blocks all that follows it.
-/// `fresh` opens a new connection, as the broker would after a restart.
+/// Probes broker `other` with a small call, a padded call and a new connection. The padded call uses the separate
+/// connection `aside`, because dropped packets would block all later calls on it. `fresh` opens a new connection,
+/// as the broker would after a restart.
 async fn probe(
     [main, aside]: [&Peers; 2],
     fresh: impl Future<Output = ProbeOutcome>,
@@ -201,7 +209,8 @@ mod tests {
     use crate::protocol::native::Frame;
     use crate::types::Uuid;
 
-    /// Broker 2, behind a path on which a connection breaks at its first frame above this size.
+    /// A fake network path to broker 2. A connection breaks at the first frame whose payload exceeds the given
+    /// size.
     #[derive(Debug)]
     struct Path(usize);
 

@@ -1,7 +1,7 @@
-//! Calls that tell an admin command whether a change would be allowed, and whether a result is complete.
+//! Native calls that tell an admin command whether a change would be allowed, and whether a result is complete.
 //!
-//! Kafka's `authorized_operations` cannot replace them: it lacks Delete on the cluster, which allows deleting any topic,
-//! and a command that it stopped would leave no denial in the audit log.
+//! Kafka's `authorized_operations` field cannot replace these calls. It lacks Delete on the cluster, which allows
+//! deleting any topic, and a command that stopped because of that field would leave no denial in the audit log.
 
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +40,7 @@ impl ClientCall for ListCoordinators {
     }
 }
 
-/// Requires one permission of the caller. The operation and the type have Kafka's names.
+/// A call that fails unless the caller has the given permission. `operation` and `resource_type` use Kafka's names.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CheckAccess {
     operation: String,
@@ -83,7 +83,7 @@ impl ClientCall for CheckAccess {
     }
 }
 
-/// The dry run of a topic's deletion.
+/// A call that checks whether the caller could delete a topic, without deleting it.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CheckDeletion {
     pub topic: String,
@@ -105,7 +105,8 @@ impl ClientCall for CheckDeletion {
     }
 }
 
-/// Counts the partitions that DescribeTransactions leaves out. Only the coordinator of the id answers it.
+/// A call that counts the partitions that DescribeTransactions omits because the caller may not describe their topics.
+/// It must be sent to the coordinator of the transactional id.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CountHiddenPartitions {
     pub id: String,

@@ -24,7 +24,8 @@ impl Service {
         self.node.describe_configs(resource)
     }
 
-    /// Extends a change so that it deletes every dynamic config that it does not name.
+    /// Turns `change` into a full replacement of the resource's configs, by adding a deletion for every dynamic config that
+    /// it does not name.
     pub(crate) fn replacement(
         &self,
         context: &RequestContext,
@@ -71,7 +72,8 @@ impl Service {
             .map_err(|invalid| Refusal::new(ErrorCode::InvalidConfig, invalid.0))
     }
 
-    /// The controller validates values too, but one of an older release calls every new key unknown.
+    /// Validates a change of broker configs on this node. The controller validates the values too, but a controller of an
+    /// older release would report every newer key as unknown.
     fn check_broker_change(
         &self,
         change: &ConfigChange,
@@ -113,7 +115,8 @@ fn find<'a>(configs: &'a [ConfigView], key: &str) -> Option<&'a ConfigView> {
     configs.iter().find(|config| config.name == key)
 }
 
-/// Kafka's rule, with the words that tools match on: one change may at most halve or double this broker's value.
+/// Enforces Kafka's rule that one change may at most halve or double this broker's `num.io.threads`. The error keeps
+/// Kafka's wording, which tools match on.
 fn check_thread_step(
     change: &ConfigChange,
     this_node: &ConfigResource,
@@ -141,7 +144,7 @@ fn check_thread_step(
     )))
 }
 
-/// Whether the operation gives a setting that needs a restart the value it has.
+/// Returns true if `operation` sets a config that needs a restart to the value that it already has.
 fn is_restated(in_force: &[ConfigView], key: &str, operation: &ConfigOperation) -> bool {
     let ConfigOperation::Set(value) = operation else { return false };
     let unprefixed = || find(in_force, settings::split_listener_prefix(key)?.1);
@@ -166,7 +169,8 @@ impl BrokerService {
         Ok(configured.cloned().chain(brokers).chain(topics).collect())
     }
 
-    /// The configs of a topic that the controller has accepted. It may have been only validated.
+    /// The effective configs of a new topic, for the CreateTopics response. `own` looks up the configs of the request,
+    /// because the topic does not exist if the request was only validated.
     pub(crate) fn new_topic_configs<'a>(
         &self,
         context: &RequestContext,
@@ -189,7 +193,8 @@ impl BrokerService {
         Ok(entries)
     }
 
-    /// Partition count and replication factor of an auto-created topic: this broker's if set, else -1 for the controller's.
+    /// The partition count and replication factor for an auto-created topic. Each is this broker's setting, or -1 to use
+    /// the controller's default.
     pub(crate) fn auto_create_defaults(&self) -> (i32, i16) {
         let settings = self.broker.settings();
         (settings.partition_count.unwrap_or(-1), settings.replication_factor.unwrap_or(-1))

@@ -1,7 +1,8 @@
-//! One broker's answers about the contents of topics, their groups and its disks. `cluster::contents` combines them.
+//! Native calls that ask one broker about the contents of topics, the groups that consume them, and its disks.
+//! `cluster::contents` combines the brokers' answers.
 //!
-//! Invariant: only the answer about groups waits for other nodes, and briefly: for its coordinators' commits, and for the
-//! leaders of partitions that a share group never fetched.
+//! Invariant: only the call about groups waits for other nodes, and only briefly: for the commits of its coordinators,
+//! and for the leaders of partitions that a share group has never fetched.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,10 +24,12 @@ use crate::types::gather::Gather;
 use crate::types::{ClusterId, NodeId, Offset, TopicId};
 
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(1);
-/// In addition. Both must end before the caller stops waiting.
+/// How long a group report waits for partition leaders, in addition to `COORDINATOR_TIMEOUT`. Together they must be
+/// shorter than the caller's timeout.
 const LEADERS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Names its sender, because an advertised address can lead to another broker.
+/// A broker's report, with the identity of the broker that sent it, because an advertised address can lead to a different
+/// broker.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct BrokerAnswer<T> {
     pub cluster_id: ClusterId,
@@ -41,10 +44,11 @@ impl<T> BrokerAnswer<T> {
     }
 }
 
-/// Covers only topics that the caller may describe.
+/// A call that asks a broker to report on its replicas of the given topics. Topics that the caller may not describe are
+/// omitted.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ReportTopics {
-    /// `None`: all.
+    /// The topics to report on. `None` means all topics.
     pub topics: Option<BTreeSet<TopicId>>,
 }
 
@@ -87,7 +91,7 @@ pub struct ReportGroups {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct GroupsReport {
-    /// The partitions of `__consumer_offsets`: how many exist, and those that this report covers.
+    /// The number of partitions of `__consumer_offsets`. `shards` lists those that this report covers.
     pub shard_count: i32,
     pub shards: Vec<i32>,
     pub groups: Vec<GroupReport>,

@@ -20,10 +20,11 @@ impl Principal {
         Self::user("ANONYMOUS")
     }
 
-    /// The task of scheduled backups, which may read everything.
+    /// The principal of the scheduled backup task, which may read and describe everything.
     pub(super) const BACKUP: &str = "backup";
 
-    /// For a task of the node itself. Every user's principal has a prefix, so none can be taken for it.
+    /// The principal of one of the node's own tasks. It lacks the `User:` prefix, so no user can have the
+    /// same principal.
     pub fn own(task: &str) -> Self {
         Self(task.into())
     }
@@ -43,9 +44,10 @@ pub enum Authentication {
     None,
     Certificate,
     Sasl(Mechanism),
-    /// A SCRAM credential in the metadata, with a password that is not in this node's settings.
+    /// A SASL login with a SCRAM credential from the cluster metadata, whose password is not in this node's
+    /// settings.
     StoredUser(Mechanism),
-    /// A delegation token, over this SCRAM mechanism.
+    /// A SASL login with a delegation token, over the given SCRAM mechanism.
     Token(Mechanism),
 }
 
@@ -74,11 +76,12 @@ struct Connection {
     socket: Option<Arc<ClientSocket>>,
 }
 
-/// What client metrics subscriptions can match of a Kafka connection. It outlives a login.
+/// The properties of a Kafka connection that client metrics subscriptions can match on. They are kept across
+/// SASL logins.
 #[derive(Debug)]
 pub(crate) struct ClientSocket {
     pub(super) port: u16,
-    /// Name and version, from ApiVersions.
+    /// The name and version of the client software, from its ApiVersions request.
     pub(super) software: OnceLock<(String, String)>,
 }
 
@@ -129,14 +132,16 @@ impl RequestContext {
         self.connection.socket.as_deref()
     }
 
-    /// Remembers the first software that the client names.
+    /// Records the client software's name and version from an ApiVersions request. Only the first non-empty
+    /// name is kept.
     pub(crate) fn note_software(&self, name: &str, version: &str) {
         if let Some(socket) = self.socket().filter(|_| !name.is_empty()) {
             socket.software.get_or_init(|| (shortened(name).into(), shortened(version).into()));
         }
     }
 
-    /// Carries a claim until the login, when `Service::apply_claim` judges it.
+    /// Attaches the connection's claim to act on behalf of another caller. `Service::apply_claim` checks the
+    /// claim after the login.
     pub(crate) fn claiming(mut self, claim: Claim) -> Self {
         Arc::make_mut(&mut self.connection).claim = Some(Arc::new(claim));
         self
@@ -146,7 +151,8 @@ impl RequestContext {
         self.connection.claim.clone()
     }
 
-    /// For a native client of format level 1, which cannot decode a reply with Kafka's authorization errors.
+    /// Marks the caller as a native client of format level 1, which cannot decode Kafka's authorization
+    /// errors. Its denials are reported as POLICY_VIOLATION.
     pub(crate) fn without_denial_codes(mut self) -> Self {
         Arc::make_mut(&mut self.connection).knows_denial_codes = false;
         self
@@ -176,12 +182,13 @@ impl RequestContext {
         self
     }
 
-    /// `None` if no quota applies to this request.
+    /// The meter that counts this request against its client quotas. `None` if no quota applies.
     pub(crate) fn meter(&self) -> Option<&Arc<Meter>> {
         self.throttling.meter.as_ref()
     }
 
-    /// A permissive request over `controller_mutation_rate` is delayed instead of refused.
+    /// Sets whether the request is delayed (permissive) or refused when it exceeds
+    /// `controller_mutation_rate`.
     pub(crate) fn permissive(mut self, is_permissive: bool) -> Self {
         self.throttling.is_permissive = is_permissive;
         self

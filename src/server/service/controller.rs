@@ -21,7 +21,8 @@ impl Policy {
         if self.delete_topic_enable { Ok(()) } else { Err(deletion_disabled()) }
     }
 
-    /// Checks a frame from another node. Kafka reads `delete.topic.enable` on the controller, so brokers may not have it.
+    /// Returns a refusal if `frame`, forwarded by another node, deletes topics while `delete.topic.enable` is false here.
+    /// Kafka reads that setting on the controller, so the forwarding broker may not have it.
     pub fn refuse_forwarded(&self, frame: &Frame) -> Option<Refusal> {
         if self.delete_topic_enable || frame.kind != Kind::Controller {
             return None;
@@ -42,8 +43,8 @@ pub(super) fn for_nodes_only() -> Refusal {
 }
 
 impl Service {
-    /// Has the active controller decide, and waits until every live broker serves the result. Denied items have their
-    /// errors among the results. REQUEST_TIMED_OUT means that the request may have been applied.
+    /// Authorizes `request`, submits it to the active controller, and waits until every live broker serves the result.
+    /// Denied items get their errors among the results. REQUEST_TIMED_OUT means that the request may have been applied.
     pub async fn submit(
         &self,
         context: &RequestContext,
@@ -104,7 +105,8 @@ impl Service {
         })
     }
 
-    /// Removes the denied items of a request, or refuses all of it. No wildcard arm: a new request needs a rule.
+    /// Authorizes a controller request: removes its denied items, or refuses it as a whole. The `match` has no wildcard
+    /// arm, so that every new request type must define its rule.
     fn admit(
         &self,
         context: &RequestContext,
@@ -173,7 +175,8 @@ impl Service {
         }
     }
 
-    /// The controller names the topic that a new name collides with, and does not know the caller's permissions.
+    /// Removes the existing topic's name from a name collision error if the caller may not describe that topic. The
+    /// controller, which wrote the message, does not know the caller's permissions.
     fn hide_colliding_topic(&self, context: &RequestContext, refusal: &mut Refusal) {
         if let Some((name, rest)) = refusal.message.split_once(" collides with existing topic ")
             && let Some((other, reason)) = rest.split_once(':')
@@ -183,7 +186,8 @@ impl Service {
         }
     }
 
-    /// A refused drain names a partition, whose topic the caller may not be allowed to describe.
+    /// Removes the partition's name from the error of a refused broker drain if the caller may not describe that
+    /// partition's topic.
     fn hide_last_replica(&self, context: &RequestContext, mut refusal: Refusal) -> Refusal {
         const WORDS: &str = " is the only in-sync replica of ";
         if let Some((node, rest)) = refusal.message.split_once(WORDS)
@@ -225,7 +229,8 @@ impl Service {
     }
 }
 
-/// The reply to a request that has no items left.
+/// Returns the empty reply for a per-item request that has no items, as when all were denied. `None` for any other
+/// request.
 fn reply_without_items(
     request: &ControllerRequest,
     index: MetadataIndex,

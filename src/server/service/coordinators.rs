@@ -9,7 +9,8 @@ use crate::protocol::ErrorCode;
 use crate::protocol::kafka::NodeEndpoint;
 
 impl BrokerService {
-    /// One result for each key. The first allowed look-up creates the internal topic.
+    /// FindCoordinator: returns the coordinator, or an error, for each group id or transactional id
+    /// in `keys`. The first authorized look-up creates the internal topic.
     pub(crate) async fn find_coordinators(
         &self,
         context: &RequestContext,
@@ -26,7 +27,8 @@ impl BrokerService {
         denied.merge(self.locate_coordinators(context, topic, &keys).await)
     }
 
-    /// For keys that have been authorized.
+    /// Finds the coordinator of each key on the caller's listener. The keys must already be
+    /// authorized.
     pub(super) async fn locate_coordinators(
         &self,
         context: &RequestContext,

@@ -1,4 +1,5 @@
-//! The counts in summaries of topics and brokers, from this node's metadata image or from a client's view.
+//! Counts partitions and replicas for the summaries of topics and brokers, from this node's metadata image
+//! or from a client's view.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use crate::metadata::PartitionImage;
 use crate::protocol::native::PartitionView;
 use crate::types::NodeId;
 
-/// What is counted of one partition.
+/// The leader and the replica lists of one partition, borrowed for counting.
 #[derive(Debug, Clone, Copy)]
 pub struct ReplicaSet<'a> {
     leader: NodeId,
@@ -18,7 +19,8 @@ pub struct ReplicaSet<'a> {
 }
 
 impl ReplicaSet<'_> {
-    /// A replica that a reassignment is adding is expected to be behind.
+    /// Returns true if a replica is outside the ISR. Replicas that a reassignment is adding are expected
+    /// to be behind, and do not count.
     pub fn is_under_replicated(self) -> bool {
         self.replicas.iter().any(|it| !self.isr.contains(it) && !self.adding.contains(it))
     }
@@ -41,7 +43,7 @@ impl<'a> From<&'a PartitionView> for ReplicaSet<'a> {
     }
 }
 
-/// The partitions of a topic or of the cluster.
+/// The total, leaderless and under-replicated partition counts of a topic or of the cluster.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct PartitionCounts {
     pub(super) total: usize,
@@ -62,7 +64,7 @@ impl PartitionCounts {
     }
 }
 
-/// The partitions that one broker leads, and those that it has a replica of.
+/// The number of partitions that one broker leads, and the number of replicas that it holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaCounts {
     pub leaders: usize,

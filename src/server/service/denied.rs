@@ -1,6 +1,7 @@
 //! Per-item denials: removes the denied items of a request, and puts their errors back among the results.
 
-/// The positions and errors of the removed items. Allocates only if there are any.
+/// The original positions and the errors of the items that were removed from a request. Allocates only if
+/// an item was removed.
 #[derive(Debug)]
 pub(super) struct Denied<E>(Vec<(usize, E)>);
 
@@ -31,12 +32,14 @@ impl<E> Denied<E> {
         self.0.is_empty()
     }
 
-    /// One result for each original item, given those of the remaining items.
+    /// Inserts the errors of the removed items into `results`, which covers the remaining items, to give
+    /// one result per original item.
     pub(super) fn merge<R>(self, results: Vec<Result<R, E>>) -> Vec<Result<R, E>> {
         self.merge_with(results, Err)
     }
 
-    /// As [`Denied::merge`], for rows that carry their own error code.
+    /// Like [`Denied::merge`], for response rows that carry their own error code. `row` builds the row of
+    /// a removed item.
     pub(super) fn merge_with<R>(self, rows: Vec<R>, row: impl Fn(E) -> R) -> Vec<R> {
         if self.is_empty() {
             return rows;

@@ -19,11 +19,12 @@ use crate::record::{BatchBuilder, Compression};
 use crate::storage::check_batch;
 use crate::types::time;
 
-/// An active controller answers within milliseconds, and an election takes less than this.
+/// How long a dry run waits for the active controller to confirm that the local metadata is current. A controller
+/// answers within milliseconds, and an election takes less than this.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Service {
-    /// Returns the user as the edit would leave it.
+    /// The dry run of an edit to a SCRAM user. Returns the user as the edit would leave it.
     pub async fn check_user_edit(
         &self,
         context: &RequestContext,
@@ -54,7 +55,8 @@ impl Service {
         Ok(after.into())
     }
 
-    /// Checks each record on its own. Returns its partition, or `None` if the producer is free to choose one.
+    /// The dry run of a produce. Returns, for each record, its error or its partition; the partition is `None` if
+    /// the producer is free to choose one.
     pub async fn check_produce(
         &self,
         context: &RequestContext,
@@ -97,7 +99,8 @@ impl Service {
         Ok(results)
     }
 
-    /// Why the record would be refused. Fails if that cannot be known.
+    /// Validates a record's schema ids against the registry. Returns the reason why the record would be refused, if
+    /// any, and fails if the check cannot be made.
     async fn check_schema_ids(
         &self,
         topic: &str,
@@ -125,8 +128,8 @@ impl Service {
     }
 }
 
-/// What the leader checks of a write with `acks=all`, except for the state of its disk. Returns the schema ids that
-/// remain to be validated.
+/// Runs the checks that the leader makes on a write with `acks=all`, except those of its disk. Returns the schema
+/// ids that remain to be validated.
 fn check_record(
     image: &MetadataImage,
     partition: &PartitionImage,

@@ -1,7 +1,8 @@
-//! Envelopes from clients: their permissions, and the place for new native calls.
+//! Authorizes and dispatches enveloped calls: the versioned native-protocol calls that clients send. New calls are
+//! registered here.
 //!
-//! A call is answered with `Result<Reply, Refusal>`. A change of this cluster is a controller request, which is audited
-//! as such. A call that acts on a link's source writes its own audit event.
+//! A call is answered with `Result<Reply, Refusal>`. A change to this cluster is a controller request, and is audited
+//! as such. A call that acts on a cluster link's source writes its own audit event.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -34,7 +35,7 @@ use crate::net::{BoxFuture, Reply};
 use crate::protocol::envelope::{Message, Registry, Schema, Sealed};
 use crate::protocol::native::Frame;
 
-/// Every version of every call.
+/// The dispatch table, with a handler for every version of every enveloped call.
 const CALLS: Registry<Handler> = Registry::new(&[
     call::<CountHiddenTopics>(),
     call::<CountHiddenOffsets>(),
@@ -74,12 +75,13 @@ const CALLS: Registry<Handler> = Registry::new(&[
 ]);
 
 pub trait ClientCall: Message {
-    /// Frozen with the version of the call.
+    /// The call's reply. Its encoding must never change for a given version of the call.
     type Reply: Serialize + DeserializeOwned;
 
     fn access(&self) -> Access;
 
-    /// Runs only if the caller has that access.
+    /// Handles the call. It is invoked only after the caller has been authorized for the permission that `access`
+    /// returns.
     fn serve(
         self,
         service: &BrokerService,
@@ -142,7 +144,7 @@ pub(crate) mod testing {
     use crate::protocol::envelope::testing::schema;
     use crate::service::AclOperation;
 
-    /// Names a topic.
+    /// A test call that returns the partition count of the named topic.
     #[derive(Serialize, Deserialize)]
     pub(crate) struct CountPartitions(pub(crate) String);
 

@@ -20,11 +20,13 @@ use crate::protocol::kafka::{
 };
 use crate::security::audit::Change;
 
-/// The answer of a group's coordinator, or the denial. It does not keep the request in memory.
+/// A future of the group coordinator's answer, or of an immediate authorization error. It does not keep the
+/// request in memory.
 pub(crate) type GroupAnswer<R> = Either<Pending<R>, Ready<Result<R, ErrorCode>>>;
 
 impl BrokerService {
-    /// Calls `ask` if the caller has the permission on the group.
+    /// Calls `ask` with the group coordinator's shards if the caller may perform `operation` on `group`.
+    /// Otherwise returns the denial.
     pub(super) fn on_group<R>(
         &self,
         context: &RequestContext,
@@ -38,7 +40,8 @@ impl BrokerService {
         }
     }
 
-    /// `reservation` accounts for the request's memory, and is dropped together with the request.
+    /// Handles JoinGroup. `reservation` accounts for the request's memory, and is dropped together with the
+    /// request.
     pub(crate) fn join_group(
         &self,
         context: &RequestContext,
@@ -55,7 +58,7 @@ impl BrokerService {
         })
     }
 
-    /// For `reservation`, see [`BrokerService::join_group`].
+    /// Handles SyncGroup. `reservation` accounts for the request's memory, as in [`BrokerService::join_group`].
     pub(crate) fn sync_group(
         &self,
         context: &RequestContext,
@@ -140,7 +143,7 @@ impl BrokerService {
         Ok(response)
     }
 
-    /// The refusal says that there is no classic group with this id.
+    /// Describes a group of the classic protocol. The inner `Refusal` means that no classic group has this id.
     pub(crate) fn describe_classic_group(
         &self,
         context: &RequestContext,
@@ -151,7 +154,8 @@ impl BrokerService {
         })
     }
 
-    /// As in Kafka, the caller must also be allowed to describe every assigned topic.
+    /// Describes a consumer group (KIP-848). As in Kafka, the caller must also be allowed to describe every
+    /// assigned topic.
     pub(crate) fn describe_consumer_group(
         &self,
         context: &RequestContext,
@@ -171,7 +175,8 @@ impl BrokerService {
         }
     }
 
-    /// The groups of each local coordinator: all with Describe on the cluster, else those that may be described.
+    /// Lists the groups of each coordinator shard that this broker leads. With Describe on the cluster, the
+    /// caller sees all groups; otherwise only those that it may describe.
     pub async fn list_groups(
         &self,
         context: &RequestContext,

@@ -12,7 +12,8 @@ use crate::controller::envelope::Access;
 use crate::protocol::envelope::{Message, Schema};
 use crate::security::audit::Change;
 
-/// What an abort needs. To see the transaction takes Describe on that resource and on the topic.
+/// The permission needed to abort a hanging transaction. Listing the transaction needs Describe on
+/// the same resource and on the topic.
 pub fn abort_permission(hanging: &HangingTransaction) -> (AclOperation, Resource<'_>) {
     match &hanging.transactional_id {
         Some(id) => (Write, Resource::TransactionalId(id)),
@@ -51,7 +52,8 @@ impl ClientCall for ListHanging {
     }
 }
 
-/// The broker checks every field, so a caller cannot claim another transactional id.
+/// A call that aborts a hanging transaction. The broker verifies every field, so a caller cannot
+/// gain access by naming a different transactional id.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct AbortHanging(pub HangingTransaction);
 

@@ -11,7 +11,8 @@ use crate::controller::envelope::Access;
 use crate::protocol::envelope::{Message, Schema};
 use crate::protocol::kafka::OffsetFetchGroup;
 
-/// Only the group's coordinator answers it.
+/// A call that counts a group's offsets in topics that the caller may not describe. It must be sent
+/// to the group's coordinator.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CountHiddenOffsets {
     pub group: String,

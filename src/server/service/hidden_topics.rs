@@ -1,6 +1,7 @@
-//! Counts of the topics that a caller may not describe, so that a verdict on the cluster can cover all of it.
+//! Counts the topics and partitions that a caller may not describe, so that a health check can still cover
+//! the whole cluster.
 //!
-//! Invariant: the counts name no topic, so Describe on the cluster covers them.
+//! Invariant: the counts name no topic, so Describe on the cluster is enough to read them.
 
 use std::collections::BTreeMap;
 
@@ -25,11 +26,12 @@ impl Message for CountHiddenTopics {
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HiddenTopics {
     pub topics: usize,
-    /// Those of them that are not internal.
+    /// The number of hidden topics that are not internal topics.
     pub user_topics: usize,
     pub partitions: usize,
     pub leaderless: usize,
-    /// This and the next count only partitions with a leader.
+    /// The number of under-replicated partitions. Like `under_min_isr`, it counts only partitions that have a
+    /// leader.
     pub out_of_sync: usize,
     pub under_min_isr: usize,
     /// Partitions that are being reassigned.
@@ -54,7 +56,8 @@ impl ClientCall for CountHiddenTopics {
 }
 
 impl Service {
-    /// Checks no permission on the cluster.
+    /// Counts the topics that the caller may not describe, and their partitions. Does not check the caller's
+    /// permission on the cluster.
     pub fn hidden_topics(&self, context: &RequestContext) -> HiddenTopics {
         let (image, mut hidden) = (self.node.image(), HiddenTopics::default());
         for topic in image.topics.values() {

@@ -1,4 +1,4 @@
-//! This node's copy of the metadata log in words: who changed what, when and why.
+//! Renders this node's copy of the metadata log as a readable history: which principal changed what, when and why.
 //!
 //! Each batch names the batch that it was decided on. Following those links skips the batches that were dropped.
 //!
@@ -17,14 +17,15 @@ use crate::protocol::native::{
 use crate::types::text::{count, nodes};
 use crate::types::{ConfigResource, MetadataIndex, TopicId, settings};
 
-/// A page ends after this many records, so that a search does not hold its thread for long.
+/// The number of metadata records after which a page ends, so that a search does not hold its thread for long.
 const RECORDS_MAX: usize = 20_000;
-/// Changes that an entry spells out.
+/// The most changes that one history entry lists. Further changes are only counted.
 const CHANGES_MAX: usize = 20;
 const VALUE_CHARS_MAX: usize = 200;
 
 impl Service {
-    /// Newest first. Entries name every topic, config and user, so they need the permission that can grant all others.
+    /// Returns a page of the metadata history, newest first. Entries name every topic, config and user, so the caller
+    /// needs Alter on the cluster, which can grant all other permissions.
     pub fn metadata_log(
         &self,
         context: &RequestContext,
@@ -84,7 +85,7 @@ fn entries_of(
     entries.collect()
 }
 
-/// `None` for bookkeeping.
+/// Describes a metadata record in one line. `None` for internal bookkeeping records.
 fn describe(image: &MetadataImage, record: &MetadataRecord) -> Option<String> {
     let name = |id: &TopicId| match image.topic_by_id(*id) {
         Some(topic) => topic.name.to_string(),

@@ -1,4 +1,4 @@
-//! The caller as this node sees it.
+//! Tells a caller the principal that this node knows it by, and its permissions on the cluster.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -21,6 +21,7 @@ pub struct Identity {
 }
 
 impl Service {
+    /// Returns the caller's principal and cluster permissions, and this node's id and release.
     /// Needs no permission.
     pub fn identity(&self, context: &RequestContext) -> Identity {
         Identity {

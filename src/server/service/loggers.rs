@@ -17,7 +17,8 @@ impl Service {
         logging::levels().map_err(refusal)
     }
 
-    /// Applies all changes or none. `None` restores the level that a logger had at start-up.
+    /// Changes this node's log levels, applying either all of `changes` or none. A level of `None`
+    /// restores the logger's level at start-up.
     pub fn alter_loggers(
         &self,
         context: &RequestContext,
@@ -59,7 +60,8 @@ mod tests {
     use crate::service::{Authorizer, Node, Policy};
     use crate::types::ConfigResource;
 
-    /// Denies one operation on the cluster. As a node, it must not be asked.
+    /// A test authorizer that denies one operation on the cluster. It is also a stub `Node` whose
+    /// methods must not be called.
     #[derive(Debug)]
     struct Deny(AclOperation);
 

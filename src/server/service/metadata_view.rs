@@ -25,7 +25,7 @@ pub struct MetadataView<'a> {
     pub(super) image: Arc<MetadataImage>,
     policy: &'a Policy,
     context: &'a RequestContext,
-    /// A permission on the cluster stands in for those on topics.
+    /// True if the caller was authorized on the cluster, so that the checks on individual topics are skipped.
     covers_all_topics: bool,
     /// Unfenced brokers that have the caller's listener.
     reachable: OnceLock<BTreeSet<NodeId>>,
@@ -36,7 +36,8 @@ impl Service {
         MetadataView::new(self.node.image(), &self.policy, context)
     }
 
-    /// For requests that name topics but need a permission on the cluster instead, such as leader elections.
+    /// Authorizes `operation` on the cluster and returns a view of all topics. It is for requests that name topics but
+    /// need a cluster permission, such as leader elections.
     pub(crate) fn cluster_wide_view<'a>(
         &'a self,
         context: &'a RequestContext,
@@ -48,12 +49,14 @@ impl Service {
 }
 
 impl BrokerService {
-    /// Not authorized: only the supervisor of `kontiki dev` gets the name.
+    /// Returns a topic's name without authorization. The name goes only to the fault injection supervisor of
+    /// `kontiki dev`.
     pub(crate) fn topic_name_for_faults(&self, id: TopicId) -> Option<String> {
         Some(self.node.image().topic_by_id(id)?.name.to_string())
     }
 
-    /// For a client that asks where to go. Waits briefly for metadata that is known to be imminent.
+    /// Returns a view for answering a client's metadata look-up. Waits briefly first if a metadata update is known to be
+    /// imminent.
     pub(crate) async fn settled_view<'a>(
         &'a self,
         context: &'a RequestContext,
@@ -81,7 +84,8 @@ impl<'a> MetadataView<'a> {
         Self { image, policy, context, covers_all_topics: false, reachable: OnceLock::new() }
     }
 
-    /// A denial comes before the look-up, so that it does not reveal whether the topic exists.
+    /// Authorizes `operation` on the topic, then looks it up. In this order, a denial does not reveal whether the topic
+    /// exists.
     pub fn topic(
         &self,
         operation: AclOperation,
@@ -150,7 +154,8 @@ impl<'a> MetadataView<'a> {
         })
     }
 
-    /// A reachable broker for admin requests: the active controller if it is one, else the lowest id. All of them forward.
+    /// The controller id to report to clients: the active controller if it is a reachable broker, otherwise the reachable
+    /// broker with the lowest id. Every broker forwards admin requests.
     pub(crate) fn controller_id(&self, active: Option<NodeId>) -> NodeId {
         let reachable = self.reachable();
         active
@@ -159,7 +164,8 @@ impl<'a> MetadataView<'a> {
             .unwrap_or(NodeId::NONE)
     }
 
-    /// The leader that the caller can go to, or why there is none.
+    /// The partition's leader, if the caller can reach it on its listener. Otherwise LISTENER_NOT_FOUND or
+    /// LEADER_NOT_AVAILABLE.
     pub fn leader(&self, partition: &PartitionImage) -> Result<NodeId, ErrorCode> {
         if self.reachable().contains(&partition.leader) {
             Ok(partition.leader)
@@ -170,7 +176,8 @@ impl<'a> MetadataView<'a> {
         }
     }
 
-    /// For a leader hint beside the error of an operation that was authorized.
+    /// The partition's current leader and leader epoch, for the leader hint in an error response. The operation must
+    /// already be authorized.
     pub(crate) fn leader_and_epoch(&self, id: TopicIdPartition) -> Option<(NodeId, LeaderEpoch)> {
         self.image.partition(id).map(|partition| (partition.leader, partition.leader_epoch))
     }
@@ -194,7 +201,7 @@ impl<'a> MetadataView<'a> {
         self.image.has_all_group_types()
     }
 
-    /// Grows whenever a feature level may have changed.
+    /// The epoch of the finalized features, for ApiVersions. It increases whenever a feature level may have changed.
     pub(crate) fn features_epoch(&self) -> i64 {
         i64::try_from(self.image.batch_index).unwrap_or(i64::MAX)
     }

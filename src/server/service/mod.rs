@@ -103,15 +103,16 @@ use crate::types::listener::ListenerName;
 /// The rules that a node applies to requests from every front end.
 #[derive(Debug, Clone)]
 pub struct Policy {
-    /// `None` allows everything.
+    /// The authorizer that checks every operation. If `None`, everything is allowed.
     pub authorizer: Option<Arc<dyn Authorizer>>,
-    /// Set on a node without an authorizer, unless `allow.unenforced.acls` is true.
+    /// Keeps a node without an authorizer from serving a cluster that has ACLs. `None` if the node has an authorizer,
+    /// or if `allow.unenforced.acls` is true.
     pub acl_guard: Option<Arc<AclGuard>>,
     pub audit: Audit,
     pub quotas: Arc<ClientQuotas>,
-    /// Without it, `controller_mutation_rate` is counted on this node.
+    /// Charges `controller_mutation_rate` on the active controller. If `None`, that quota is counted on this node.
     pub mutation_ledger: Option<Arc<dyn MutationLedger>>,
-    /// For reading the metadata log.
+    /// This node's handle to the metadata quorum, for reading the metadata log and the quorum's state.
     pub quorum: Option<Quorum>,
     /// A broker's connections to other nodes, for health checks.
     pub broker_peers: Option<Peers>,
@@ -120,14 +121,15 @@ pub struct Policy {
     pub space: Option<Arc<SpaceReader>>,
     /// The first of `controller.listener.names`.
     pub controller_listener: ListenerName,
-    /// `delete.topic.enable`
+    /// `delete.topic.enable`: whether topics may be deleted.
     pub delete_topic_enable: bool,
     pub tokens: TokenSettings,
     /// The node is not ready until these users can log in.
     pub awaited_users: InitialUsers,
-    /// `max.request.partition.size.limit`
+    /// `max.request.partition.size.limit`: the most partitions in one page of a DescribeTopicPartitions response.
     pub partitions_per_page_max: usize,
-    /// This node's SSL listeners, which must be able to load the stores that a request names.
+    /// The TLS state of this node's SSL listeners, used to check that the key and trust stores named in a config change
+    /// can be loaded.
     pub tls: Arc<[Arc<Tls>]>,
     pub schema_registry: Option<Arc<Registry>>,
     pub own_registry: Arc<schemas::OwnRegistry>,

@@ -1,6 +1,7 @@
 //! Applies `controller_mutation_rate` (KIP-599) to requests that create or delete partitions.
 //!
-//! The bucket is on the active controller, so a client gains nothing by asking other nodes.
+//! The token bucket is on the active controller, so a client cannot evade the quota by sending requests to other
+//! nodes.
 
 use std::fmt::Debug;
 use std::mem::take;
@@ -19,9 +20,10 @@ use crate::protocol::native::{ChargeMutationsReply, ChargeMutationsRequest};
 use crate::security::quota::{Meter, OWN_CLIENT_ID};
 use crate::types::time;
 
-/// Reaches the buckets of the active controller.
+/// Charges partition mutations to the `controller_mutation_rate` token buckets on the active controller.
 pub trait MutationLedger: Debug + Send + Sync {
-    /// `None` if this node is the active controller or cannot reach it.
+    /// Sends the charge to the active controller and returns its reply. `None` if this node is the active controller
+    /// or cannot reach it.
     fn charge<'a>(
         &'a self,
         request: &'a ChargeMutationsRequest,
@@ -85,12 +87,13 @@ impl Service {
         Ok(reply)
     }
 
-    /// The context of an HTTP request, with the quotas of its principal.
+    /// Returns the context of an HTTP request with the client quotas of its principal attached.
     pub(crate) fn metered(&self, context: &RequestContext) -> RequestContext {
         context.clone().with_meter(self.connection_meter(context).of_client(OWN_CLIENT_ID))
     }
 
-    /// Waits for earlier debt as a muted connection would, then charges all items.
+    /// Waits, as a muted connection would, until earlier excess of the mutation quota is paid off. Then charges all
+    /// of `partitions` at once.
     async fn charge_whole(&self, meter: &Meter, partitions: &[u32]) {
         let total = partitions.iter().copied().fold(0, u32::saturating_add);
         while total > 0
@@ -112,8 +115,8 @@ impl Service {
         reply
     }
 
-    /// For each item, the partitions that it would create or delete: 0 if it is invalid. A dry run on the controller
-    /// supplies its defaults and brings the local image up to date.
+    /// Counts, for each item of the request, the partitions that it would create or delete; 0 for an invalid item. A
+    /// dry run on the controller supplies the default partition count and brings the local image up to date.
     async fn count_partitions(
         &self,
         call: &ControllerCall,

@@ -11,13 +11,15 @@ use crate::types::{ConfigResource, Endpoints, NodeId};
 /// Which client address a reply gives for each broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Addresses {
-    /// That of the caller's listener. A broker without it is left out and leads nothing.
+    /// The broker's address on the caller's listener. A broker without that listener is omitted, and is not reported as a
+    /// leader.
     OfListener,
     Main,
 }
 
 impl BrokerService {
-    /// The named topics, or all. The reply has no error codes, so a topic that may not be described is marked among the unknown.
+    /// Answers a native metadata request for `topics`, or for all topics if `None`. The reply has no error codes, so a topic
+    /// that the caller may not describe is listed, with a mark, among the unknown topics.
     pub(crate) async fn settled_metadata(
         &self,
         context: &RequestContext,
@@ -28,7 +30,8 @@ impl BrokerService {
 }
 
 impl Service {
-    /// Every broker and every visible topic, for a caller that is not on a client listener.
+    /// The metadata of all brokers, with their main addresses, and of all topics that the caller may describe. It is for callers
+    /// that are not on a client listener.
     pub fn admin_metadata(&self, context: &RequestContext) -> MetadataReply {
         self.metadata_of(context, &self.view(context), None, Addresses::Main)
     }

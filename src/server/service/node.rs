@@ -12,10 +12,10 @@ use crate::types::ConfigResource;
 
 /// The node that serves requests: a broker, a dedicated controller, or a stand-in in tests.
 pub trait Node: Send + Sync + 'static {
-    /// The published image.
+    /// The latest metadata image that this node has published.
     fn image(&self) -> Arc<MetadataImage>;
     fn quorum_status(&self) -> QuorumStatus;
-    /// `Err` says why not.
+    /// Checks whether the node is ready to serve clients. The error is the reason why it is not.
     fn readiness(&self) -> Result<(), String>;
     fn describe_configs(&self, resource: &ConfigResource) -> Result<Vec<ConfigView>, Refusal>;
     /// Forwards to the active controller, wherever it is, and waits until every live broker serves the result.

@@ -29,8 +29,9 @@ pub struct OffsetTransaction {
 }
 
 impl BrokerService {
-    /// One row for each topic of the request. In a transaction, the offsets take effect when it commits.
-    /// `version` is that of an OffsetCommit request.
+    /// Commits a group's offsets and returns one row for each topic of the request. In a transaction, the
+    /// offsets take effect when the transaction commits. `version` is the API version of an OffsetCommit
+    /// request.
     pub async fn commit_offsets(
         &self,
         context: &RequestContext,
@@ -95,7 +96,8 @@ impl BrokerService {
             .await
     }
 
-    /// Queued before this returns. A request for all topics gets those that the caller may describe.
+    /// Fetches a group's committed offsets; the read is queued at the coordinator before this function returns.
+    /// A request for all topics gets only those that the caller may describe.
     pub(crate) fn fetch_offsets(
         &self,
         context: &RequestContext,
@@ -157,7 +159,8 @@ impl BrokerService {
         Ok(response)
     }
 
-    /// A request names a topic by id, or by name with a zero id.
+    /// Authorizes `operation` on a topic of an offset request. The topic is identified by `id`, or by `name` if
+    /// `id` is zero.
     fn authorize_offsets(
         &self,
         context: &RequestContext,
@@ -175,7 +178,7 @@ impl BrokerService {
     }
 }
 
-/// The result of a topic for the audit trail: no error if any partition was changed.
+/// Reduces a topic's partition error codes to one result for the audit log: success if any partition succeeded.
 fn overall(partitions: &[PartitionCode]) -> ErrorCode {
     let best = partitions.iter().map(|it| it.error_code).min_by_key(|code| *code != 0);
     best.map_or(ErrorCode::InvalidRequest, ErrorCode::from_code)
@@ -192,7 +195,7 @@ fn failed_commit(topic: &OffsetCommitTopic, code: ErrorCode) -> OffsetCommitTopi
     OffsetCommitTopicResponse { name: topic.name.clone(), topic_id: topic.topic_id, partitions }
 }
 
-/// The row of a topic whose offsets cannot be fetched.
+/// Builds a topic's entry in an OffsetFetch response, with the error `code` for every partition.
 pub(crate) fn failed_offset_fetch(
     topic: &OffsetFetchTopics,
     code: ErrorCode,

@@ -1,7 +1,9 @@
-//! Lets a node's client connection run as the HTTP caller that it was opened for.
+//! Lets a client connection that a node opens to serve an HTTP request act on behalf of that request's
+//! caller.
 //!
-//! Invariant: a claim takes effect only after the connection has authenticated with a node's principal.
-//! Stored users and delegation tokens never count, because clients can create them.
+//! Invariant: the connection's claim to be that caller takes effect only after the connection has
+//! authenticated with a node's principal. Stored users and delegation tokens never count as nodes,
+//! because clients can create them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,11 +13,12 @@ use crate::net::PeerGate;
 use crate::net::on_behalf::OnBehalf;
 use crate::security::audit::Actor;
 
-/// A listener's rule for which principals are nodes.
+/// A listener's rule for deciding whether a principal is a node of this cluster.
 #[derive(Clone)]
 pub struct NodeRule(pub Arc<dyn PeerGate>);
 
-/// The caller that a connection has named.
+/// A connection's unverified claim to act on behalf of `caller`, with the rule that decides whether the
+/// sender is a node.
 #[derive(Debug)]
 pub(crate) struct Claim {
     pub(crate) caller: OnBehalf,
@@ -29,7 +32,8 @@ impl fmt::Debug for NodeRule {
 }
 
 impl Service {
-    /// The context of a connection after its login. One that is not a node's keeps its own identity.
+    /// Returns the context to use after a connection's login: that of the claimed caller if the
+    /// connection authenticated as a node, otherwise the connection's `own` context.
     pub(crate) async fn apply_claim(
         &self,
         own: RequestContext,

@@ -12,7 +12,7 @@ use crate::types::listener::ListenerName;
 use crate::types::roles::Roles;
 use crate::types::{DirectoryId, HostPort, NodeId, TimestampMs, Uuid, time};
 
-/// After this wait for the active controller, the controllers are listed from local metadata.
+/// How long DescribeCluster waits for the active controller before it lists the controllers from local metadata.
 const CONTROLLERS_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
@@ -20,16 +20,17 @@ pub struct QuorumProgress {
     pub leader_id: Option<NodeId>,
     pub leader_epoch: u64,
     pub high_watermark: u64,
-    /// Ordered by node id, like the observers.
+    /// The voters, ordered by node id. The observers are ordered in the same way.
     pub voters: Vec<ReplicaProgress>,
     pub(crate) observers: Vec<ReplicaProgress>,
 }
 
-/// `None` is unknown.
+/// The replication progress of one voter or observer of the metadata log. A field is `None` if its value is unknown.
 #[derive(Debug)]
 pub struct ReplicaProgress {
     pub node_id: NodeId,
-    /// Of its metadata directory. The second half is zero if the active controller has never reached the node.
+    /// The id of the node's metadata directory. Its last 8 bytes are zero if the active controller has never reached the
+    /// node.
     pub directory_id: DirectoryId,
     pub is_controller: bool,
     pub listener: ListenerName,
@@ -40,7 +41,8 @@ pub struct ReplicaProgress {
 }
 
 impl QuorumProgress {
-    /// Each node once. While a new disk replaces a voter's, the node is both voter and observer.
+    /// The voters and observers, with each node listed once. A node is both voter and observer while a new disk replaces
+    /// its old one.
     pub fn nodes(&self) -> impl Iterator<Item = &ReplicaProgress> {
         let observers = self.observers.iter().filter(|it| self.voter(it.node_id).is_none());
         self.voters.iter().chain(observers)
@@ -66,7 +68,8 @@ impl Service {
         self.quorum_progress(context, timeout).await
     }
 
-    /// For DescribeCluster on a controller listener, which needs Alter in Kafka too. Works without an active controller.
+    /// Lists the controllers for DescribeCluster on a controller listener. As in Kafka, it needs Alter on the cluster.
+    /// Works without an active controller.
     pub(crate) async fn describe_controllers(
         &self,
         context: &RequestContext,
@@ -82,7 +85,7 @@ impl Service {
         Ok(QuorumProgress { leader_id: None, ..local })
     }
 
-    /// The caller has authorized the request.
+    /// Asks the active controller for the state of the quorum. The request must already be authorized.
     pub(super) async fn quorum_progress(
         &self,
         context: &RequestContext,

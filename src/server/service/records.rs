@@ -34,7 +34,8 @@ impl<F: Future<Output = Vec<Result<Produced, PartitionError>>> + Send + 'static>
 {
 }
 
-/// How far a transactional write got without waiting.
+/// The state of a transactional produce when the call returns: already appended, or waiting for the transaction
+/// coordinator.
 pub(crate) enum TransactionalWrite<A, E> {
     Appended(A),
     /// The transaction coordinator is asked first. The batches are appended when this future completes.
@@ -42,7 +43,8 @@ pub(crate) enum TransactionalWrite<A, E> {
 }
 
 impl BrokerService {
-    /// Appends the batches before it returns, so calls keep their order.
+    /// Authorizes and appends the batches, and returns a future of their acknowledgements. The append happens before
+    /// this function returns, so consecutive calls keep their order.
     pub fn produce(
         &self,
         context: &RequestContext,
@@ -115,7 +117,8 @@ impl BrokerService {
         })
     }
 
-    /// One result for each entry. A preferred read replica is one that has the caller's listener.
+    /// Reads records, and returns one result for each entry of `query`. Only a broker that has the caller's listener
+    /// is offered as a preferred read replica.
     pub async fn fetch(
         &self,
         context: &RequestContext,
@@ -140,13 +143,14 @@ impl BrokerService {
         denied.merge(results)
     }
 
-    /// Kafka requires ClusterAction of a fetch that claims to come from a replica.
+    /// Authorizes a fetch that claims to come from a follower replica. As in Kafka, it needs ClusterAction.
     pub(crate) fn authorize_follower(&self, context: &RequestContext) -> Result<(), ErrorCode> {
         let allowed = self.policy.require(context, ClusterAction, Resource::Cluster);
         allowed.map_err(|_| ErrorCode::TopicAuthorizationFailed)
     }
 
-    /// [`BrokerService::authorize_partition`] with one decision for consecutive partitions of an allowed topic.
+    /// Returns a check like [`BrokerService::authorize_partition`] that authorizes only once for consecutive
+    /// partitions of the same allowed topic.
     fn partition_check(
         &self,
         context: &RequestContext,
@@ -185,7 +189,8 @@ impl BrokerService {
         self.broker.tier_offset(id, query, leader_epoch)
     }
 
-    /// The end offset of the last leader epoch up to `asked`; `None` if the log has no such epoch.
+    /// OffsetForLeaderEpoch: the largest leader epoch that is at most `asked`, with its end offset. `None` if the log
+    /// has no such epoch.
     pub(crate) fn end_offset_for_epoch(
         &self,
         context: &RequestContext,
@@ -238,7 +243,8 @@ impl BrokerService {
         denied.merge(results)
     }
 
-    /// Requires a permission on the topic of a partition. An id without a name cannot be authorized, and is refused.
+    /// Authorizes `operation` on the topic of a partition. With an authorizer, an unknown topic id is refused, because
+    /// ACLs need the topic's name.
     pub(super) fn authorize_partition(
         &self,
         context: &RequestContext,

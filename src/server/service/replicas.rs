@@ -64,7 +64,8 @@ impl BrokerService {
         self.broker.replica_state(id)
     }
 
-    /// Appends batches with their own offsets. A producer cannot choose those, so it needs Alter as well as Write.
+    /// Appends batches at the offsets that they already carry. A normal producer cannot choose offsets, so the
+    /// caller needs Alter on the topic as well as Write.
     pub async fn import(
         &self,
         context: &RequestContext,
@@ -91,7 +92,8 @@ impl BrokerService {
         imported
     }
 
-    /// Reads the local replica, leader or not. Crosses segment ends, because replicas roll at different offsets.
+    /// Reads batches from the local replica, whether or not it is the leader. The read continues across segment
+    /// boundaries, because replicas roll their segments at different offsets.
     pub fn read_replica(
         &self,
         context: &RequestContext,

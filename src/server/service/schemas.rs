@@ -19,7 +19,7 @@ use crate::schema::Registry;
 use crate::security::audit::Change;
 use crate::types::ConfigResource;
 
-/// The registry of this node's broker, once that has started.
+/// A handle to the built-in schema registry of this node's broker. It is empty until the broker has started.
 #[derive(Debug, Default)]
 pub struct OwnRegistry(OnceLock<Weak<Broker>>, OnceLock<Arc<Registry>>);
 
@@ -32,7 +32,8 @@ impl OwnRegistry {
         self.0.get()?.upgrade()
     }
 
-    /// For decoding and encoding, while it is on. It checks no permission.
+    /// A client of the built-in registry, for decoding and encoding records. `None` while the registry is off.
+    /// The client checks no permissions.
     pub fn source(&self) -> Option<Arc<Registry>> {
         let broker = Arc::downgrade(&self.broker().filter(|it| schemas::is_on(&it.image()))?);
         let ask = move |call| {
@@ -45,14 +46,15 @@ impl OwnRegistry {
     }
 }
 
-/// `T-key` and `T-value` follow the ACLs of topic `T`. Any other subject counts as a topic of its own name.
+/// The topic whose ACLs govern `subject`: `T` for the subjects `T-key` and `T-value`, and otherwise the topic
+/// with the subject's own name.
 pub fn topic_of(subject: &str) -> Resource<'_> {
     Resource::Topic(
         subject.strip_suffix("-key").or(subject.strip_suffix("-value")).unwrap_or(subject),
     )
 }
 
-/// With the name that a change has in the audit log.
+/// The ACL operation that a registry request needs and, if the request is a change, its name in the audit log.
 pub fn operation_of(request: &Request) -> (AclOperation, Option<&'static str>) {
     match request.permission() {
         Permission::Describe => (Describe, None),
@@ -62,7 +64,7 @@ pub fn operation_of(request: &Request) -> (AclOperation, Option<&'static str>) {
 }
 
 impl Service {
-    /// One request of Confluent's REST API; returns the body of its answer.
+    /// Authorizes, audits and serves one request of Confluent's REST API. Returns the response body.
     pub async fn call_registry(
         &self,
         context: &RequestContext,
@@ -91,7 +93,8 @@ impl Service {
         answer
     }
 
-    /// Refuses to `act` on the registry's topic.
+    /// Fails if `topic` is the built-in schema registry's topic and is protected because the registry is on.
+    /// `act` names the refused action in the error, such as "delete".
     pub(super) fn spare_schemas(&self, topic: &str, act: &str) -> Result<(), Refusal> {
         let image = self.node.image();
         let is_protected = match self.policy.own_registry.broker() {
@@ -136,7 +139,8 @@ impl Service {
     }
 }
 
-/// A schema is left out: its metadata may be secret, and `_schemas` has it.
+/// Builds the audit event for a registry change. A schema in the request body is omitted, because its metadata
+/// may be secret and `_schemas` already stores it.
 fn change(event: &'static str, request: &Request) -> Change {
     let Call { method, target, body } = &request.call;
     let body = if method == "PUT" { json!(body) } else { Value::Null };
@@ -144,7 +148,8 @@ fn change(event: &'static str, request: &Request) -> Change {
         .with(json!({ "method": method, "path": target, "body": body }))
 }
 
-/// The REST API on a client listener, so that commands need no second address or login.
+/// A native call that carries a schema registry REST request over a client listener, so that commands need no
+/// second address or login.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CallRegistry(pub Call);
 

@@ -11,7 +11,8 @@ use crate::controller::{
 use crate::metadata::security::{AclBinding, AclFilter, QuotaEntity, QuotaValues, ScramUser};
 use crate::protocol::ErrorCode;
 
-/// Kafka's requests for these changes carry no timeout.
+/// The timeout for changes to ACLs, users, quotas and tokens. Kafka's requests for these changes carry no
+/// timeout.
 const TIMEOUT: Duration = Duration::from_secs(25);
 
 /// One result for each item, unless the whole request is refused.
@@ -76,7 +77,7 @@ impl Service {
         self.alter_security(context, SecurityRequest::AlterUsers(changes)).await
     }
 
-    /// Sorted by name.
+    /// Lists the SCRAM users, sorted by name.
     pub fn describe_users(&self, context: &RequestContext) -> Result<Vec<ScramUser>, Refusal> {
         self.authorize(context, Describe, Resource::Cluster)?;
         let stored = self.node.image().scram_users();
@@ -111,7 +112,8 @@ impl Service {
         }
     }
 
-    /// Answers a request that only reads from this node's image. `None` for any other request.
+    /// Answers a request to describe ACLs, users, quotas or tokens from this node's metadata image. `None`
+    /// for any other request.
     pub(super) async fn describe_security(
         &self,
         context: &RequestContext,
@@ -137,7 +139,8 @@ impl Service {
         Some(reply.map(|reply| ControllerReply::Security { reply, index }))
     }
 
-    /// Authorizes a change before it is forwarded. No wildcard arm: a new request needs a rule.
+    /// Authorizes a security change before it is forwarded to the controller. The `match` has no wildcard
+    /// arm, so that every new request type must define its rule.
     pub(super) fn admit_security(
         &self,
         context: &RequestContext,

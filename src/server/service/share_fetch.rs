@@ -21,7 +21,7 @@ use crate::protocol::native::PartitionError;
 use crate::types::TopicIdPartition;
 use crate::types::gather::Gather;
 
-/// Bytes. Clients send a UUID.
+/// The size limit of a share group member id, in bytes. Clients send a UUID.
 const MEMBER_ID_SIZE_MAX: usize = 255;
 
 /// What ShareFetch and ShareAcknowledge have in common.
@@ -37,7 +37,8 @@ pub(crate) struct ShareRequest {
 #[derive(Debug)]
 pub(crate) struct ShareOutcome {
     pub(crate) lock_ms: i32,
-    /// The partitions of the request, and those of the session that have records or an error.
+    /// The result for each partition in the request, and for each other partition in the share session that
+    /// has records or an error.
     pub(crate) partitions: BTreeMap<TopicIdPartition, PartitionOutcome>,
 }
 
@@ -75,7 +76,7 @@ impl ShareRequest {
     }
 }
 
-/// Waits for all receipts, and returns the errors.
+/// Waits until every acknowledgement in `receipts` is stored, and returns the partitions that failed.
 async fn failures(receipts: Receipts) -> Vec<(TopicIdPartition, PartitionError)> {
     let wait = |(id, receipt): (_, Result<Receipt, _>)| async move {
         match receipt {
@@ -158,7 +159,8 @@ impl BrokerService {
         }
     }
 
-    /// Also closes the session, if the request says so.
+    /// Applies the request's acknowledgements to each partition. Also closes the share session if the
+    /// request's epoch asks for that.
     fn acknowledge_all(
         &self,
         context: &RequestContext,

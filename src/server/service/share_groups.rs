@@ -43,7 +43,7 @@ impl BrokerService {
         answer.await.map_err(refusal)?.inspect_err(note)
     }
 
-    /// As in Kafka, the caller must also be allowed to describe every assigned topic.
+    /// Describes a share group. As in Kafka, the caller must also be allowed to describe every assigned topic.
     pub(crate) async fn describe_share_group(
         &self,
         context: &RequestContext,
@@ -59,7 +59,8 @@ impl BrokerService {
         Ok(group)
     }
 
-    /// Start offsets and lag; -1 where there is none. Without named topics, those that the caller may describe.
+    /// Returns a share group's start offset and lag per partition, with -1 where there is none. If the query names no
+    /// topics, covers the group's topics that the caller may describe.
     pub(crate) async fn describe_share_offsets(
         &self,
         context: &RequestContext,
@@ -175,7 +176,8 @@ impl BrokerService {
         self.change_share_offsets(context, (Delete, &group), topics, changes, delete).await
     }
 
-    /// Authorizes and audits a change with one item for each of `topics`. `decide` gets the allowed ones, by position.
+    /// Authorizes, audits and applies a change of a share group's offsets, with one item for each of `topics`.
+    /// `decide` receives the allowed topics as (position in `topics`, topic id).
     async fn change_share_offsets(
         &self,
         context: &RequestContext,
@@ -228,7 +230,8 @@ impl BrokerService {
         self.broker.image().topic(name).map(|topic| topic.topic_id).ok_or_else(unknown)
     }
 
-    /// The share coordinator of a key `group:topicId:partition` is the group's coordinator.
+    /// FindCoordinator for share-partition keys, `group:topicId:partition`. The share coordinator of a key is the
+    /// coordinator of its group.
     pub(crate) async fn find_share_coordinators(
         &self,
         context: &RequestContext,
@@ -254,7 +257,7 @@ impl BrokerService {
             .merge(self.locate_coordinators(context, InternalTopic::ConsumerOffsets, &keys).await))
     }
 
-    /// Reads stored state, for Kafka's inter-broker requests.
+    /// Reads the stored state of a share-partition, for Kafka's inter-broker share state APIs.
     pub(crate) async fn read_share_state(
         &self,
         context: &RequestContext,
@@ -269,7 +272,8 @@ impl BrokerService {
         answer.await.map_err(refusal)?
     }
 
-    /// Changes stored state, for Kafka's inter-broker requests. `operation` is the name in the audit log.
+    /// Changes the stored state of a share-partition, for Kafka's inter-broker share state APIs. `operation` is the
+    /// change's name in the audit log.
     pub(crate) async fn change_share_state(
         &self,
         context: &RequestContext,

@@ -1,4 +1,5 @@
-//! The lag of a share group in all its partitions. DescribeShareGroupOffsets has none for those without a start offset.
+//! Measures the lag of a share group in all its partitions. DescribeShareGroupOffsets reports no lag for partitions
+//! that have no start offset yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +13,14 @@ use crate::controller::envelope::Access;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::TopicIdPartition;
 
-/// Only the group's coordinator answers it.
+/// A call that measures a share group's lag in each partition. It must be sent to the group's coordinator.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct MeasureShareLag {
     pub group: String,
 }
 
-/// By topic and partition, where the caller may describe the topic and the leader has answered.
+/// A share group's lag by topic and partition. It omits topics that the caller may not describe, and partitions whose
+/// leader did not answer.
 pub type ShareLags = BTreeMap<String, BTreeMap<i32, i64>>;
 
 impl Message for MeasureShareLag {

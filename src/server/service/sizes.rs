@@ -1,4 +1,5 @@
-//! How much state a reply could list. Front ends reserve memory by these numbers, and never show them to a caller.
+//! Upper bounds on the amount of state that a reply could list. Front ends use these numbers to reserve memory,
+//! and never show them to a caller.
 
 use super::content_calls::{ReportGroups, ReportTopics};
 use super::link_calls::DescribeLinks;
@@ -10,14 +11,15 @@ use crate::protocol::native::Frame;
 use crate::types::TopicId;
 
 impl Service {
-    /// All topics and partitions.
+    /// The number of topics plus the number of partitions in the cluster.
     pub fn metadata_rows(&self) -> usize {
         self.node.image().topics.values().map(|topic| 1 + topic.partitions.len()).sum()
     }
 }
 
 impl BrokerService {
-    /// The given topics and their partitions. A topic with a zero id is found by its name.
+    /// The number of the given topics plus the number of their partitions. A topic with a zero id is looked up by
+    /// name.
     pub(crate) fn metadata_rows_of(
         &self,
         topics: &mut dyn Iterator<Item = (TopicId, &str)>,
@@ -30,7 +32,8 @@ impl BrokerService {
         topics.map(rows).sum()
     }
 
-    /// What the reply to an enveloped call may list. `None` if it does not grow with the cluster.
+    /// An upper bound on the rows in the reply to the enveloped call in `frame`. `None` if that reply does not
+    /// grow with the cluster.
     pub(crate) fn enveloped_rows(&self, frame: &Frame) -> Option<usize> {
         let number = Sealed::from_frame(frame).ok()?.number();
         if number == ReportTopics::SCHEMA.number {
@@ -43,17 +46,17 @@ impl BrokerService {
         of_groups.contains(&number).then(|| self.group_rows())
     }
 
-    /// The members of this broker's groups.
+    /// The bytes used by the members of the groups that this broker coordinates.
     pub(crate) fn member_bytes(&self) -> usize {
         self.used(|it| it.members.used())
     }
 
-    /// Groups and committed offsets.
+    /// The number of groups plus the number of committed offsets on this broker.
     pub(crate) fn group_rows(&self) -> usize {
         self.used(|it| it.groups.used() + it.offsets.used())
     }
 
-    /// Producer ids, transactional ids and the partitions of open transactions.
+    /// The total number of producer ids, transactional ids and partitions of open transactions on this broker.
     pub(crate) fn producer_rows(&self) -> usize {
         self.used(|it| {
             it.producer_ids.used() + it.transactional_ids.used() + it.transaction_partitions.used()

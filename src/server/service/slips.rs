@@ -1,6 +1,7 @@
 //! Warnings for values of configs and quotas that are legal, but almost surely not what was meant.
 //!
-//! Values are judged as they were typed: one with a unit is taken at its word.
+//! Values are checked as the user typed them. A value with an explicit unit is assumed to be
+//! intended, and gets no warning.
 
 use crate::metadata::config::{MIN_ISR, cluster_def};
 use crate::types::text::count;
@@ -11,7 +12,8 @@ const DAY_SECONDS: u64 = 86_400;
 const AGES: [&str; 4] =
     ["retention.ms", "segment.ms", "delete.retention.ms", "max.compaction.lag.ms"];
 
-/// `replicas` is the topic's replication factor, where there is one.
+/// Returns a warning if `value` is probably a mistake for the config or quota `key`. `replicas` is
+/// the topic's replication factor, if there is one.
 pub fn slip(key: &str, value: &str, replicas: Option<usize>) -> Option<String> {
     let number: u64 = value.trim().parse().ok()?;
     let name = cluster_def(key).map_or(key, |def| def.name);
@@ -41,7 +43,7 @@ pub fn slip(key: &str, value: &str, replicas: Option<usize>) -> Option<String> {
     Some(format!("{key}={number} {problem}"))
 }
 
-/// The warnings for the configs of a new topic.
+/// Returns a warning for each config of a new topic whose value is probably a mistake.
 pub fn of_new_topic(configs: &[(String, String)], replication_factor: i16) -> Vec<String> {
     let replicas = usize::try_from(replication_factor).ok();
     configs.iter().filter_map(|(key, value)| slip(key, value, replicas)).collect()

@@ -14,7 +14,8 @@ use crate::metadata::MetadataImage;
 use crate::protocol::ErrorCode;
 use crate::security::acl::{Access, AclFollower, AclSettings};
 
-/// How long a new client waits for a starting node, before it is sent to another.
+/// How long a new client connection waits for a starting node to load its ACLs, before it is refused so that the
+/// client tries another node.
 const LOAD_WAIT: Duration = Duration::from_secs(2);
 const LOAD_POLL: Duration = Duration::from_millis(20);
 
@@ -25,7 +26,7 @@ pub struct StandardAuthorizer {
 }
 
 impl StandardAuthorizer {
-    /// Allows only super users until [`StandardAuthorizer::follow`] is called.
+    /// Creates an authorizer that allows only super users until [`StandardAuthorizer::follow`] is called.
     pub fn new(settings: AclSettings) -> Arc<Self> {
         Arc::new(Self { settings, acls: OnceLock::new() })
     }
@@ -38,7 +39,8 @@ impl StandardAuthorizer {
         self.settings.is_super_user(context.principal().as_str())
     }
 
-    /// Call this once the images are known to be current.
+    /// Starts to enforce the ACLs in `images`. Call this only after the node's metadata has caught up with the
+    /// active controller.
     pub fn follow(&self, images: watch::Receiver<Arc<MetadataImage>>) {
         self.acls.get_or_init(|| AclFollower::new(images));
     }
@@ -67,8 +69,8 @@ impl Authorizer for StandardAuthorizer {
 }
 
 impl Service {
-    /// Front ends call this before a client's first request. Clients treat a denial as fatal, so a node that cannot
-    /// decide yet must not answer.
+    /// Waits briefly until this node can authorize the caller, and fails if it still cannot. Front ends call this
+    /// before a client's first request, because clients treat a denial as fatal.
     pub async fn wait_for_acls(&self, context: &RequestContext) -> Result<(), Refusal> {
         if let Some(guard) = self.policy.acl_guard.as_ref().filter(|it| it.admit().is_err()) {
             let _ = Box::pin(timeout(LOAD_WAIT, guard.stops_node())).await;

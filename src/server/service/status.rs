@@ -8,7 +8,7 @@ use crate::metadata::demotion::Symptom;
 use crate::protocol::native::QuorumStatus;
 use crate::types::{ClusterId, NodeId};
 
-/// The cause and the remedy, for an operation that failed without a quorum.
+/// The error message, with cause and remedy, for an operation that failed because there is no active controller.
 pub const NO_CONTROLLER: &str = "no active controller answers; start a majority of the voters, or check the network \
     between them (`kontiki quorum status` lists them)";
 
@@ -19,7 +19,8 @@ impl Service {
         readiness.is_some_and(|it| it.is_err_and(|why| why.contains("no active controller")))
     }
 
-    /// Whether clients can be sent here. Needs no permission, as probes have no credentials.
+    /// Checks whether this node is ready to serve clients; the error is the reason why not. Needs no permission, because
+    /// readiness probes have no credentials.
     pub fn readiness(&self) -> Result<(), String> {
         self.node.readiness()?;
         self.check_connected()?;
@@ -27,7 +28,8 @@ impl Service {
         self.policy.awaited_users.readiness(&self.node.image())
     }
 
-    /// A wrong inter-broker address or login lets a broker register. Only the active controller can tell whose fault it is.
+    /// Fails if the active controller has demoted this broker because its inter-broker connections fail. A broker with a
+    /// wrong address or login can still register, and only the controller can tell which broker is at fault.
     fn check_connected(&self) -> Result<(), String> {
         let mut demotions = self.node.image().demotions();
         match demotions.remove(&self.node.quorum_status().node_id) {
@@ -38,12 +40,12 @@ impl Service {
         }
     }
 
-    /// The permission for this node's metrics and diagnostics.
+    /// Checks the permission to read this node's metrics and diagnostics: Describe on the cluster.
     pub fn authorize_monitoring(&self, context: &RequestContext) -> Result<(), Refusal> {
         self.authorize(context, Describe, Resource::Cluster)
     }
 
-    /// For leaving a name out of a listing.
+    /// Returns true if the caller may describe `resource`. It logs no denial, so it suits filtering a listing.
     pub fn may_describe(&self, context: &RequestContext, resource: Resource<'_>) -> bool {
         self.allows(context, Describe, resource)
     }

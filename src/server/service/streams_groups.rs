@@ -14,7 +14,8 @@ use crate::protocol::kafka::{
 };
 use crate::types::random;
 
-/// How long a heartbeat waits for internal topics. The next heartbeat tries again.
+/// How long a heartbeat waits for the creation of the group's internal topics. After a timeout, the next heartbeat
+/// tries again.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl BrokerService {
@@ -50,7 +51,8 @@ impl BrokerService {
         Ok(response)
     }
 
-    /// Creates the topics as the member's principal. As in Kafka, none is created unless all are allowed.
+    /// Creates a streams group's missing internal topics as the member's principal. As in Kafka, none is created
+    /// unless all are allowed.
     async fn create_streams_topics(
         &self,
         context: &RequestContext,
@@ -83,7 +85,8 @@ impl BrokerService {
         if failures.is_empty() { Ok(()) } else { Err(format!("creation failed: {failures}")) }
     }
 
-    /// As in Kafka, the caller must also be allowed to describe every topic of the topology.
+    /// Describes a streams group. As in Kafka, the caller must also be allowed to describe every topic of the
+    /// topology.
     pub(crate) async fn describe_streams_group(
         &self,
         context: &RequestContext,
@@ -110,8 +113,8 @@ impl BrokerService {
         Ok(group)
     }
 
-    /// Kafka stores topology descriptions (KIP-1331) only through a Java plugin, and answers like this without one.
-    /// Clients send none, since no heartbeat response asks for it.
+    /// Rejects a topology description (KIP-1331) with UNSUPPORTED_VERSION, as Kafka does without the Java plugin
+    /// that stores them. Clients normally send none, because no heartbeat response asks for one.
     pub(crate) fn update_topology_description(
         &self,
         context: &RequestContext,

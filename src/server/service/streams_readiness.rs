@@ -10,7 +10,8 @@ use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::protocol::envelope::{Message, Schema};
 
-/// Only the group's coordinator answers it.
+/// A call that asks why a streams group is assigned no tasks. It must be sent to the group's
+/// coordinator.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ExplainStreamsGroup {
     pub group: String,

@@ -15,14 +15,16 @@ impl Service {
         ConnectionMeter::new(self.policy.quotas.clone(), user)
     }
 
-    /// Applies `connection_creation_rate`. The error names the quota.
+    /// Applies the `connection_creation_rate` quota to a new connection from `address`. The error names
+    /// the quota that was exceeded.
     pub(crate) async fn admit_connection(&self, address: IpAddr) -> Result<(), String> {
         self.policy.quotas.admit_connection(address).await
     }
 }
 
 impl BrokerService {
-    /// [`BrokerService::fetch`] for a client. Over its quota it gets offsets and errors, but no records.
+    /// Like [`BrokerService::fetch`], but applies `consumer_byte_rate`. A client over its quota gets
+    /// offsets and errors, but no records.
     pub(crate) async fn fetch_within_quota(
         &self,
         context: &RequestContext,

@@ -1,4 +1,5 @@
-//! What a client asks one broker about tiered storage. `cluster::tiers` builds the commands from these calls.
+//! The native calls with which a client asks one broker about tiered storage. `cluster::tiers` builds its
+//! commands from these calls.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -17,7 +18,8 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::security::audit::Change;
 use crate::types::{Offset, TopicId, TopicIdPartition};
 
-/// Covers one topic, or all that the caller may describe.
+/// A call that reports a broker's tiered storage state for one topic or, if `None`, for all topics that the
+/// caller may describe.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ReportTiers(pub Option<TopicId>);
 
@@ -51,11 +53,12 @@ fn topic_name(service: &BrokerService, id: TopicIdPartition) -> Result<String, R
     name.ok_or_else(|| Refusal::new(ErrorCode::UnknownTopicId, "the topic does not exist"))
 }
 
-/// To the leader.
+/// A call that verifies a partition's objects in tiered storage. It must be sent to the partition's leader.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CheckTier {
     pub partition: TopicIdPartition,
-    /// `None` compares the lists with a listing. Otherwise objects are read, from this offset on.
+    /// If `None`, the partition's object lists are only compared with a listing of the bucket. Otherwise the
+    /// objects are downloaded and verified, from this offset on.
     pub reads_from: Option<Offset>,
 }
 
@@ -85,7 +88,8 @@ impl ClientCall for CheckTier {
     }
 }
 
-/// To the leader. The reply says whether anything changed.
+/// A call that repairs a partition's tiered storage. It must be sent to the partition's leader. The reply is
+/// true if anything changed.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RepairTier {
     pub partition: TopicIdPartition,
@@ -123,7 +127,8 @@ impl ClientCall for RepairTier {
     }
 }
 
-/// To any broker. The reply says whether its bucket has the root of a partition with this number.
+/// A call that asks any broker whether its bucket contains the given root (a partition's list of objects) for
+/// the given partition number.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct FindRoot(pub Part, pub i32);
 
@@ -143,7 +148,8 @@ impl ClientCall for FindRoot {
     }
 }
 
-/// To the leader of an empty partition, which then has the root's records from `start` on.
+/// A call that restores an empty partition from tiered storage, so that it has the records that `root` lists
+/// from offset `start` on. It must be sent to the partition's leader.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RestoreTier {
     pub partition: TopicIdPartition,

@@ -1,6 +1,7 @@
 //! Checks a change of a listener's key store or trust store, on the broker that has the files.
 //!
-//! Invariant: callers have authorized AlterConfigs, and a restated password is never forwarded.
+//! Invariant: callers have already authorized AlterConfigs, and a password that only repeats the current one
+//! is never forwarded to the controller.
 
 use super::Service;
 use crate::controller::{ConfigChange, ConfigOperation};
@@ -13,7 +14,8 @@ fn store_operations(change: &ConfigChange) -> impl Iterator<Item = &(String, Con
 }
 
 impl Service {
-    /// Removes the current passwords of the listeners whose stores are changed. Scripts for Kafka send both.
+    /// Removes from `change` the operations that set a store password to its current value, for listeners
+    /// whose stores it changes. Scripts written for Kafka send the password along with the store.
     pub(super) fn drop_restated_passwords(&self, change: &mut ConfigChange) {
         for tls in self.policy.tls.iter() {
             if store_operations(change).any(|(key, _)| tls.owns(key)) {
@@ -24,7 +26,8 @@ impl Service {
         }
     }
 
-    /// Loads the stores as they will be after the change. Blocks.
+    /// Checks that the key and trust stores can be loaded with the settings that `change` would produce.
+    /// Blocks on file I/O.
     pub(super) fn check_stores(&self, change: &ConfigChange) -> Result<(), InvalidConfig> {
         let ConfigResource::Broker(id) = change.resource else { return Ok(()) };
         let (image, is_local) = (self.node.image(), id == self.node.quorum_status().node_id);

@@ -70,7 +70,7 @@ impl Service {
         tokens
     }
 
-    /// Authorizes a creation, and replaces the fields that a client must not choose.
+    /// Authorizes the creation of a delegation token, and overwrites the fields that a client must not choose.
     pub(super) fn admit_new_token(
         &self,
         context: &RequestContext,
@@ -101,7 +101,8 @@ impl Service {
         require_login(context).and_then(|()| self.require_secret_key())
     }
 
-    /// Adds the HMAC to a new token. A reused idempotency key returns a stored reply, which may be another caller's.
+    /// Adds the HMAC to a newly created token in `reply`. Drops tokens that another principal requested, because a
+    /// reused idempotency key can return another caller's stored reply.
     pub(super) fn sign_created(&self, context: &RequestContext, reply: &mut SecurityReply) {
         let SecurityReply::Tokens(tokens) = reply else { return };
         let is_logged_in = require_login(context).is_ok();
@@ -121,7 +122,8 @@ impl Service {
     }
 }
 
-/// A token that could create or renew tokens would never expire.
+/// Requires a SASL login or a client certificate for token requests. A login with a token is refused, because a
+/// token that could create or renew tokens would never expire.
 fn require_login(context: &RequestContext) -> Result<(), Refusal> {
     let is_allowed = match context.authentication() {
         Authentication::Sasl(_) | Authentication::StoredUser(_) => true,
@@ -136,7 +138,7 @@ fn require_login(context: &RequestContext) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::DelegationTokenRequestNotAllowed, message))
 }
 
-/// A value that is not positive asks for the maximum.
+/// Limits a requested duration to `max_ms`. A request of zero or less means the maximum.
 fn capped(asked_ms: i64, max_ms: i64) -> i64 {
     if asked_ms > 0 { asked_ms.min(max_ms) } else { max_ms }
 }

@@ -25,7 +25,7 @@ pub(crate) enum Enlistment {
 }
 
 impl BrokerService {
-    /// An id for an idempotent producer. Write on any topic is enough (KIP-679).
+    /// Allocates a producer id for an idempotent producer. Write on any topic is permission enough (KIP-679).
     pub(crate) async fn init_producer_id(
         &self,
         context: &RequestContext,
@@ -60,7 +60,8 @@ impl BrokerService {
         producer
     }
 
-    /// Adds all partitions or none, with one code for each. `Err` means that the caller may not ask at all.
+    /// Adds all of `partitions` to the transaction or none, and returns one error code per partition. `Err` means
+    /// that the request as a whole is not authorized.
     pub(crate) async fn add_partitions_to_transaction(
         &self,
         context: &RequestContext,
@@ -118,7 +119,8 @@ impl BrokerService {
         self.broker.add_to_transaction(id.into(), producer, vec![partition], 0).await
     }
 
-    /// Returns the producer's identity for its next transaction. `version` is the client's `transaction.version`.
+    /// Commits or aborts a transaction, and returns the producer id and epoch for the next one. `version` is the
+    /// client's `transaction.version`.
     pub async fn end_transaction(
         &self,
         context: &RequestContext,
@@ -131,7 +133,8 @@ impl BrokerService {
         self.broker.end_transaction(id.into(), producer, commit, version).await
     }
 
-    /// The view in which to look up topics for [`BrokerService::write_markers`].
+    /// Authorizes the caller to write transaction markers, and returns the metadata view in which to look up topics
+    /// for [`BrokerService::write_markers`].
     pub(crate) fn marker_view<'a>(
         &'a self,
         context: &'a RequestContext,
@@ -139,7 +142,7 @@ impl BrokerService {
         self.cluster_wide_view(context, self.marker_permission(context)).map_err(|it| it.code)
     }
 
-    /// Ends transactions in local partitions, with one code for each marker.
+    /// Writes commit or abort markers to local partitions, and returns one error code per marker.
     pub(crate) async fn write_markers(
         &self,
         context: &RequestContext,
@@ -163,12 +166,13 @@ impl BrokerService {
         codes
     }
 
-    /// Either permission on the cluster is enough.
+    /// The cluster operation to authorize for writing transaction markers: Alter if the caller has it, otherwise
+    /// ClusterAction. Either one is enough.
     pub(super) fn marker_permission(&self, context: &RequestContext) -> AclOperation {
         if self.allows(context, Alter, Resource::Cluster) { Alter } else { ClusterAction }
     }
 
-    /// Without the partitions of topics that the caller may not describe.
+    /// Describes a transaction, omitting the partitions of topics that the caller may not describe.
     pub async fn describe_transaction(
         &self,
         context: &RequestContext,

@@ -27,9 +27,11 @@ pub struct CredentialView {
 #[derive(Debug)]
 pub struct NewPassword {
     pub password: SecretBytes,
-    /// `None`: the mechanisms that the user has, or both for a new user.
+    /// The mechanism to set the password for. If `None`, all mechanisms that the user already has,
+    /// or both for a new user.
     pub mechanism: Option<ScramMechanism>,
-    /// `None` keeps the current count.
+    /// The SCRAM iteration count. If `None`, the current count is kept, or the default is used for
+    /// a new credential.
     pub iterations: Option<u32>,
 }
 
@@ -37,7 +39,7 @@ pub struct NewPassword {
 pub enum UserEdit<'a> {
     Create(&'a NewPassword),
     SetPassword(&'a NewPassword),
-    /// One credential, or all.
+    /// Deletes the user's credential for the given mechanism, or all credentials if `None`.
     Delete(Option<ScramMechanism>),
 }
 
@@ -65,7 +67,8 @@ pub fn check_new_name(text: &str) -> Result<(), &'static str> {
     }
 }
 
-/// The request for the controller, and the user after it.
+/// Computes the change to send to the controller for `edit`, and the user as it will be after that
+/// change.
 pub fn plan_change(mut user: ScramUser, edit: UserEdit<'_>) -> (UserChange, ScramUser) {
     let (mechanism, new) = match edit {
         UserEdit::Create(new) | UserEdit::SetPassword(new) => (new.mechanism, Some(new)),

@@ -8,7 +8,7 @@ use super::{RequestContext, Resource, Service};
 use crate::metadata::MetadataImage;
 use crate::types::{ConfigResource, TopicIdPartition};
 
-/// Partition health depends on this config, so it is visible without DescribeConfigs.
+/// The one config that stays visible without DescribeConfigs, because partition health depends on it.
 const MIN_ISR: &str = "min.insync.replicas";
 
 /// An image without the security metadata, and without the topics and configs that the caller may not describe.
@@ -24,7 +24,8 @@ impl Deref for VisibleImage {
 }
 
 impl Service {
-    /// With an authorizer this costs one decision per topic, so it is not for the data path.
+    /// Returns the metadata image reduced to what the caller may see. With an authorizer this costs one check
+    /// per topic, so do not use it on the data path.
     pub(crate) fn visible_image(&self, context: &RequestContext) -> VisibleImage {
         let full = Arc::new(self.node.image().without_security());
         if self.policy.allows_all() {

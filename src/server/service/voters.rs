@@ -1,6 +1,7 @@
-//! Kafka's changes of the quorum (KIP-853), which name a voter by node id and directory id.
+//! Kafka's quorum reconfiguration requests (KIP-853), which identify a voter by node id and directory id.
 //!
-//! Those ids are checked here. The change itself is that of `kontiki quorum`, with the active controller's safety checks.
+//! This module checks those ids. The change itself is the same as that of `kontiki quorum`, including the active
+//! controller's safety checks.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use crate::types::{DirectoryId, NodeId, TimestampMs, time};
 const SETTLING_MAX: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
 
-/// A voter as a request names it.
+/// The ids by which a request to add or remove a voter identifies that voter.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct VoterKey<'a> {
     pub(crate) cluster_id: Option<&'a str>,
@@ -40,7 +41,7 @@ impl Service {
         self.submit_checked(context, checked, request, timeout).await
     }
 
-    /// Makes a voter an observer. The active controller hands over first.
+    /// Makes a voter an observer. If that voter is the active controller, it first transfers leadership to another voter.
     pub(crate) async fn remove_voter(
         &self,
         context: &RequestContext,
@@ -75,7 +76,8 @@ impl Service {
         result
     }
 
-    /// A request that failed its checks is audited like one that the controller refused.
+    /// Submits `request` to the controller if `checked` is `Ok`. Otherwise audits and returns the refusal, as if the
+    /// controller had refused.
     async fn submit_checked(
         &self,
         context: &RequestContext,
@@ -209,7 +211,8 @@ impl Service {
         self.settled(context, view, has_moved, timeout).await.map(drop)
     }
 
-    /// The first view for which `holds` is true, or the last one after a bounded wait.
+    /// Polls the quorum's state until `holds` is true, and returns that state. After a bounded wait, returns the last
+    /// state seen.
     async fn settled(
         &self,
         context: &RequestContext,
@@ -225,7 +228,8 @@ impl Service {
         Ok(view)
     }
 
-    /// Kafka's tool reads the id from `meta.properties`, which on a combined node may be that of a log directory.
+    /// Returns true if `id` is the replica's metadata directory or one of its broker's log directories. Kafka's tool
+    /// reads the id from `meta.properties`, which on a combined node may be that of a log directory.
     fn has_directory(&self, replica: &ReplicaProgress, id: DirectoryId) -> bool {
         let image = self.node.image();
         let broker = image.broker(replica.node_id);
@@ -234,7 +238,7 @@ impl Service {
     }
 }
 
-/// The voters other than `leader` that have answered it since `since_ms`, by its clock.
+/// The voters other than `leader` that have responded to the leader since `since_ms`, a time on the leader's clock.
 fn answering(
     view: &QuorumProgress,
     leader: NodeId,

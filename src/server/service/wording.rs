@@ -1,9 +1,9 @@
-//! ACLs and states of operations in words, for messages and the history of the metadata.
+//! Formats ACLs and the states of operations as text, for messages and the metadata history.
 
 use crate::metadata::operations::OperationState;
 use crate::metadata::security::{AclBinding, PatternType, ResourceType};
 
-/// As in `topic prefix "orders-"`.
+/// Describes the resource pattern of an ACL, as in `topic prefix "orders-"`.
 pub fn pattern(acl: &AclBinding) -> String {
     let (kind, name) =
         (acl.resource_type.name().to_lowercase().replace('_', " "), &acl.resource_name);
@@ -15,7 +15,7 @@ pub fn pattern(acl: &AclBinding) -> String {
     }
 }
 
-/// As in `Allow User:alice Read on topic "orders" from 10.0.0.0/8`.
+/// Describes an ACL in one line, as in `Allow User:alice Read on topic "orders" from 10.0.0.0/8`.
 pub fn sentence(acl: &AclBinding) -> String {
     let AclBinding { permission, principal, operation, host, .. } = acl;
     let from = if host == AclBinding::WILDCARD { String::new() } else { format!(" from {host}") };

@@ -1,4 +1,4 @@
-//! Checks JSON against an Avro schema, and makes the value to encode.
+//! Validates JSON against an Avro schema, and converts it to an Avro value for encoding.
 
 use apache_avro::schema::{NamesRef, RecordField, RecordSchema};
 use apache_avro::types::Value;
@@ -18,14 +18,17 @@ const SYMBOLS_SHOWN: usize = 30;
 
 pub(super) struct Reader<'a> {
     pub(super) names: &'a NamesRef<'a>,
-    /// Nested defaults and unions can take exponential work.
+    /// Limits the work of a conversion, which nested defaults and unions can make exponential.
     pub(super) budget: Budget,
-    /// Avro's own JSON, as in a default, spells bytes and decimals as Latin-1.
+    /// True if the input is in Avro's own JSON encoding, which, like a default value, writes bytes
+    /// and decimals as Latin-1 strings.
     pub(super) is_avro_json: bool,
     pub(super) in_default: bool,
-    /// The numbers of the input that have lost digits when they were parsed.
+    /// The numbers in the input that lost digits when they were parsed as `f64`, in ascending
+    /// order.
     pub(super) shortened: Vec<f64>,
-    /// So far.
+    /// How much the values converted so far differ from their JSON. It is used to choose among the
+    /// branches of a union.
     pub(super) distance: Distance,
 }
 
@@ -170,7 +173,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Of memory and work for one value, without the values inside it.
+/// Estimates the memory and work to convert one value, excluding the values nested in it.
 fn cost(schema: &Schema, json: &Json) -> usize {
     let of_schema = match schema {
         Schema::Enum(schema) => schema.symbols.len(),
@@ -192,7 +195,8 @@ fn float_text(json: &Json) -> Option<String> {
     }
 }
 
-/// What names the type as a branch of a union.
+/// The name that identifies `schema` as a branch of a union, such as `long` or a record's full
+/// name.
 pub(super) fn type_name(schema: &Schema) -> &str {
     match schema {
         Schema::Null => "null",

@@ -4,13 +4,14 @@ use apache_avro::schema::DecimalSchema;
 use apache_avro::{BigDecimal, Decimal, Schema};
 use prost_reflect::prost_types::Timestamp;
 
-/// Converting a decimal takes quadratic time.
+/// The limit on the digits of a decimal, because converting a decimal takes quadratic time.
 pub(super) const DIGITS_MAX: u64 = 1000;
 const SECOND_NS: i128 = 1_000_000_000;
-/// The years 1 to 9999.
+/// The supported timestamps, in seconds since the Unix epoch: the years 1 to 9999.
 const SECONDS: std::ops::Range<i64> = -62_135_596_800..253_402_300_800;
 
-/// A date or time type, whose text is an RFC 3339 timestamp without `prefix` and `suffix`.
+/// An Avro date or time type. Its text form is an RFC 3339 timestamp with `prefix` and `suffix`
+/// removed.
 pub(super) struct TimeType {
     unit_ns: i128,
     prefix: &'static str,
@@ -34,7 +35,8 @@ impl TimeType {
         Some(Self { unit_ns, prefix, suffix })
     }
 
-    /// `None` if it is out of range.
+    /// Formats `count` units since the epoch as a date or time. `None` if the value is out of
+    /// range.
     pub(super) fn format(&self, count: i64) -> Option<String> {
         let ns = i128::from(count) * self.unit_ns;
         let seconds =
@@ -44,7 +46,8 @@ impl TimeType {
         Some(text.strip_prefix(self.prefix)?.strip_suffix(self.suffix)?.to_owned())
     }
 
-    /// `None` also if the text is more precise than the type.
+    /// Parses a date or time into units since the epoch. `None` if the text is invalid or more
+    /// precise than the type.
     pub(super) fn parse(&self, text: &str) -> Option<i64> {
         // A signed year can overflow in the parser.
         if text.starts_with(['+', '-']) {
@@ -56,14 +59,15 @@ impl TimeType {
     }
 }
 
-/// `None` if it has far more than [`DIGITS_MAX`] digits.
+/// Formats a decimal without an exponent. `None` if it has far more than [`DIGITS_MAX`] digits.
 pub(super) fn format_decimal(decimal: Decimal, schema: &DecimalSchema) -> Option<String> {
     let number = BigDecimal::new(decimal.into(), i64::try_from(schema.scale).ok()?);
     let bits = number.as_bigint_and_scale().0.bits();
     (bits <= 4 * DIGITS_MAX).then(|| number.to_plain_string())
 }
 
-/// Never rounds.
+/// Parses a decimal without rounding. `None` if the text is invalid or does not fit the schema's
+/// precision and scale.
 pub(super) fn parse_decimal(text: &str, schema: &DecimalSchema) -> Option<Decimal> {
     if text.len() as u64 > 2 * DIGITS_MAX {
         return None;

@@ -24,7 +24,7 @@ use super::limits::{Budget, MEMORY_MAX, too_deep, too_large};
 use super::output::Output;
 use super::{Error, Result};
 
-/// A record, a union and a use of a name each count as one level.
+/// The nesting limit for Avro values. A record, a union and a reference to a named type each count as one level.
 const DEPTH_MAX: usize = 100;
 
 struct Codec<'a> {
@@ -42,7 +42,8 @@ self_cell::self_cell! {
     }
 }
 
-/// The libraries of Java and Python take more names than the specification does.
+/// A validator that accepts every field name and enum symbol, because the Java and Python libraries accept more
+/// names than the specification does.
 struct AnyName;
 
 impl validator::RecordFieldNameValidator for AnyName {
@@ -81,7 +82,8 @@ impl Avro {
         to_json::write(&mut Reader::new(&codec.names), codec.root, value, output)
     }
 
-    /// `json` was parsed from `text`.
+    /// Encodes `json` as binary Avro. `text` is the source that `json` was parsed from; it reveals numbers that
+    /// lost digits in parsing.
     pub(super) fn encode(
         &self,
         text: &[u8],

@@ -1,8 +1,9 @@
-//! Reduces an Avro schema and its references to what the binary encoding depends on.
+//! Reduces an Avro schema and its references to the parts that the binary encoding depends on.
 //!
-//! The library's parser can panic when it reports an invalid default, expands nested defaults exponentially, and copies
-//! a type for each alias and each enclosing record. So it gets no aliases or properties, and a field's default only as
-//! the text of its `doc`. Named types are numbered, with their full name as `doc`.
+//! The parser of `apache-avro` can panic when it reports an invalid default, expands nested defaults exponentially, and
+//! copies a type for each alias and each enclosing record. The reduced schema therefore has no aliases or properties,
+//! and carries a field's default only as the text of its `doc`. Named types get numbered names, with their full name in
+//! `doc`.
 
 use std::collections::HashMap;
 
@@ -16,11 +17,12 @@ use crate::schema::{Error, Result};
 
 const PRIMITIVES: [&str; 8] =
     ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
-/// Estimates of the memory for a type or field, and for a symbol.
+/// The estimated memory, in bytes, for one type or field. `SYMBOL_SIZE` is the same for one enum symbol.
 const TYPE_SIZE: usize = 300;
 const SYMBOL_SIZE: usize = 40;
 
-/// A record with one field for each reference, and a last one for the schema itself.
+/// Combines the reduced schemas into one Avro record type, with a field for each reference and a last field for the
+/// root schema.
 pub(super) fn bundle(sources: &Sources, budget: &mut Budget) -> Result<Value> {
     let mut reducer = Reducer { names: HashMap::new(), copies: 2, budget };
     let mut fields = Vec::new();
@@ -35,15 +37,16 @@ pub(super) fn bundle(sources: &Sources, budget: &mut Budget) -> Result<Value> {
 }
 
 struct Reducer<'a> {
-    /// Numbered names by full name.
+    /// The numbered name that replaces each named type's full name.
     names: HashMap<String, String>,
-    /// How often the library will hold the current type.
+    /// The number of copies that `apache-avro` will keep of the type being reduced.
     copies: usize,
     budget: &'a mut Budget,
 }
 
 impl Reducer<'_> {
-    /// `serde_json` has bounded the depth.
+    /// Returns the reduced form of `schema`. The recursion is bounded by the depth limit of `serde_json`, which parsed
+    /// the schema.
     fn reduce(&mut self, schema: &Value, namespace: &str) -> Result<Value> {
         self.budget.spend(TYPE_SIZE * self.copies)?;
         match schema {
@@ -133,7 +136,8 @@ fn full_name(name: &str, namespace: &str) -> Result<String> {
     Ok(format!("{namespace}.{name}"))
 }
 
-/// As the specification requires, an unknown or invalid logical type is ignored.
+/// Returns the type `kind` with the logical type that `schema` declares. An unknown or invalid logical type is ignored,
+/// as the Avro specification requires.
 fn with_logical_type(kind: &str, schema: &Value) -> Value {
     let logical = schema["logicalType"].as_str().unwrap_or_default();
     let precision = schema["precision"].as_u64().unwrap_or_default();

@@ -1,4 +1,5 @@
-//! For generated schemas, a record that is decoded and encoded again has the same bytes.
+//! Tests on generated Avro schemas that decoding a record to JSON and encoding it again yields the
+//! same bytes.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,8 @@ use crate::schema::wire::Payload;
 use crate::schema::{Encoder, Format};
 use crate::types::random::Seeded;
 
-/// Few, and easy to take for another type or for the name of a branch.
+/// The strings for generated values: a small set that is easy to mistake for another type or for
+/// the name of a union branch.
 const WORDS: [&str; 10] =
     ["", "int", "map", "null", "value", "N1", "NaN", "YQ==", "1.50", "1970-01-02"];
 

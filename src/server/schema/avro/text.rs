@@ -1,4 +1,5 @@
-//! What a JSON parser refuses or forgets in the text of a schema or record.
+//! Scans the raw text of an Avro schema or record for what a JSON parser rejects (comments) or
+//! loses (the digits of long numbers).
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -6,13 +7,14 @@ use std::sync::LazyLock;
 use apache_avro::BigDecimal;
 use regex::{Captures, Regex};
 
-/// A string, a comment or a number.
+/// Matches a string, a comment or a number in JSON text.
 static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r#""(?:[^"\\]|\\.)*"?|//.*|/\*(?s:.*?)(?:\*/|$)|-?[0-9][0-9.eE+-]*"#)
         .expect("the pattern is valid")
 });
 
-/// Java's Avro allows comments. Errors keep their positions.
+/// Replaces the comments in a schema, which Java's Avro allows, with spaces, so that parse errors
+/// keep their positions.
 pub(super) fn without_comments(schema: &str) -> Cow<'_, str> {
     if !schema.contains('/') {
         return schema.into();
@@ -23,7 +25,7 @@ pub(super) fn without_comments(schema: &str) -> Cow<'_, str> {
     })
 }
 
-/// In ascending order, the numbers that a 64-bit float does not give back.
+/// Returns the numbers in `json` that may lose digits when parsed as `f64`, in ascending order.
 pub(super) fn shortened_numbers(json: &str) -> Vec<f64> {
     const SAFE_SIZE: usize = 15;
     const COMPARED_SIZE_MAX: usize = 100;

@@ -10,7 +10,8 @@ use super::union::{OWN_SPELLING, is_binary};
 use crate::schema::output::Output;
 use crate::schema::{Error, Result};
 
-/// `value` was read with `schema`. `reader` tells where a branch must be named.
+/// Writes `value`, which was decoded with `schema`, as JSON. A union value is wrapped in the name
+/// of its branch only if `reader` would not read the plain value back as that branch.
 pub(super) fn write<'a>(
     reader: &mut Reader<'a>,
     schema: &'a Schema,

@@ -1,4 +1,5 @@
-//! Which branch of a union a JSON value means, and how a value is written so that it means its own.
+//! Avro unions in JSON: chooses the branch that a JSON value belongs to, and decides when a value
+//! must name its branch to be unambiguous.
 
 use apache_avro::Schema;
 use apache_avro::types::Value;
@@ -9,14 +10,16 @@ use super::logical::{format_decimal, parse_decimal};
 use super::resolve;
 use crate::schema::{Error, Result};
 
-/// In a named branch, `{"bytes": {"value": "YQ=="}}` marks text that is not Avro's Latin-1.
+/// The key that marks a binary value in a named union branch as being in Kontiki's JSON form (such
+/// as Base64), not in Avro's Latin-1 form: `{"bytes": {"value": "YQ=="}}`.
 pub(super) const OWN_SPELLING: &str = "value";
 
-/// How far a value is from the JSON that it was read from. The nearest branch wins.
+/// How much a converted Avro value differs from its JSON input. Of the branches of a union, the one
+/// with the smallest distance is chosen.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Distance {
     rounded: usize,
-    /// Decimals that were given as floating-point numbers.
+    /// The number of decimals that were given as floating-point numbers.
     converted: usize,
     pub(super) defaults: usize,
 }
@@ -52,13 +55,14 @@ pub(super) fn is_binary(schema: &Schema) -> bool {
     matches!(schema, Schema::Bytes | Schema::Fixed(_) | Schema::Decimal(_) | Schema::Uuid(_))
 }
 
-/// Records, enums and fixed types. Their name is part of their meaning.
+/// Returns true for record, enum and fixed types, whose name is part of a value's meaning.
 fn is_named(schema: &Schema) -> bool {
     schema.doc().is_some()
 }
 
 impl<'a> Reader<'a> {
-    /// The branch that is named as in Avro's JSON encoding, `{"long": 1}`, or else the nearest one.
+    /// Converts `json` to a union value. Uses the branch that the JSON names, as in `{"long": 1}`,
+    /// or else the branch that fits most closely.
     pub(super) fn union(
         &mut self,
         branches: &'a [Schema],
@@ -160,7 +164,8 @@ impl<'a> Reader<'a> {
         value
     }
 
-    /// Whether the plain `text` of a value would be read as the branch at `index` again.
+    /// Returns true if the JSON `text`, without a branch name around it, would be read back as the
+    /// union branch at `index`.
     pub(super) fn selects(&mut self, branches: &'a [Schema], index: u32, text: &[u8]) -> bool {
         let resolved = branches.iter().map(|it| resolve(self.names, it));
         let is_object = |it: &&Schema| matches!(it, Schema::Record(_) | Schema::Map(_));

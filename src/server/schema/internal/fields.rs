@@ -9,7 +9,7 @@ use crate::schema::output::Output;
 use crate::types::Uuid;
 
 pub(super) trait Fields {
-    /// Into an open object.
+    /// Writes the struct's fields as members of the JSON object that is open in `output`.
     fn write_fields(&self, output: &mut Output) -> Result<()>;
 }
 
@@ -17,7 +17,8 @@ trait Show {
     fn show(&self, output: &mut Output) -> Result<()>;
 }
 
-/// A function in parentheses converts its field. A field that is not listed fails to compile.
+/// Implements `Fields` for each listed struct. `field(function)` converts the field before writing
+/// it. Omitting a field of a struct is a compile error.
 macro_rules! structs {
     ($($name:ident: $($field:ident $(($convert:ident))?)+;)+) => {$(
         impl Fields for kafka::$name {

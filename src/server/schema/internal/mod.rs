@@ -1,4 +1,5 @@
-//! The records of `__consumer_offsets` and `__transaction_state` as JSON. A key's version says what its record is.
+//! Decodes the records of `__consumer_offsets` and `__transaction_state` to JSON. The version in a record's key
+//! determines the record type.
 
 mod fields;
 
@@ -9,13 +10,15 @@ use crate::metadata::InternalTopic;
 use crate::protocol::kafka::{self, Wire, decode_stored};
 
 type Write = fn(&[u8], &mut Output) -> Result<()>;
-/// The name of a type of record, and the writers of its key's and its value's fields.
+/// A record type of an internal topic: its name, and the functions that write its key and its value as JSON
+/// fields.
 type RecordType = (&'static str, Write, Write);
 
 const TRANSACTION: RecordType =
     ("transaction", key::<kafka::TransactionLogKey>, value::<kafka::TransactionLogValue, 1>);
 
-/// `bytes` is the `part` of the record that has this `key`.
+/// Decodes `bytes`, the key or value (`part`) of an internal topic's record, to JSON. The record's `key`
+/// determines its type.
 pub(super) fn decode(topic: InternalTopic, key: &[u8], part: Part, bytes: &[u8]) -> Result<String> {
     let version = key.first_chunk().ok_or_else(|| Error::invalid("the key has no version"))?;
     let version = i16::from_be_bytes(*version);
@@ -105,7 +108,8 @@ fn key<T: Wire + Fields>(bytes: &[u8], output: &mut Output) -> Result<()> {
     decode_stored::<T>(bytes, |_| Some(false)).map_err(Error::invalid)?.write_fields(output)
 }
 
-/// Of every type, only the last version is flexible.
+/// Decodes a record value of version 0 to `LAST` and writes its fields. For every record type, only the last
+/// version is flexible (has tagged fields).
 fn value<T: Wire + Fields, const LAST: i16>(bytes: &[u8], output: &mut Output) -> Result<()> {
     let is_flexible = |version| (0..=LAST).contains(&version).then_some(version == LAST);
     decode_stored::<T>(bytes, is_flexible).map_err(Error::invalid)?.write_fields(output)

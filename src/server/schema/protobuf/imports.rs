@@ -13,7 +13,8 @@ use crate::schema::{Error, Result};
 
 const ROOT: &str = "the schema";
 
-/// By prefix, the imports that serializers do not register, besides `google/protobuf`.
+/// The imports that serializers do not register, apart from `google/protobuf`: each path prefix with the built-in
+/// text that stands in for it.
 const BUILT_IN: [(&str, &str); 3] = [
     ("google/type/", GOOGLE_TYPE),
     ("confluent/type", CONFLUENT_TYPE),
@@ -97,7 +98,8 @@ impl Linker<'_> {
     }
 }
 
-/// The library knows the types of `google/protobuf` by name, and can panic on other definitions even while it links.
+/// Rejects a file that redefines a `google/protobuf` message. `prost-reflect` recognises those types by name, and
+/// can panic on a different definition even while linking.
 fn check_well_known(file: &str, scope: &str, messages: &[DescriptorProto]) -> Result<()> {
     messages.iter().try_for_each(|message| {
         let name = format!("{scope}.{}", message.name());

@@ -18,14 +18,15 @@ use super::json::json_error;
 use super::limits::Budget;
 use super::{Error, Result};
 
-/// Of messages within messages.
+/// The limit on how deeply Protobuf messages may be nested.
 const DEPTH_MAX: usize = 50;
 const ONEOF_FIELDS_MAX: usize = 1000;
 
 #[derive(Debug)]
 pub(super) struct Protobuf {
     file: FileDescriptor,
-    /// Message indexes count the entry types of maps in a descriptor, and not in a text.
+    /// Whether message indexes count the implicit entry types of map fields. They do if the schema
+    /// is a descriptor, and not if it is `.proto` text.
     counts_entries: bool,
 }
 
@@ -51,7 +52,7 @@ impl Protobuf {
         found.ok_or_else(|| Error::invalid(format!("the schema has no message at {indexes:?}")))
     }
 
-    /// The inverse of [`Protobuf::message_at`].
+    /// The wire format's message indexes for `message`: the inverse of [`Protobuf::message_at`].
     pub(super) fn indexes(&self, message: &MessageDescriptor) -> Vec<usize> {
         let Some(parent) = message.parent_message() else {
             return Vec::from_iter(self.file.messages().position(|it| it == *message));
@@ -61,7 +62,7 @@ impl Protobuf {
         indexes
     }
 
-    /// The package may be left out.
+    /// Finds a message that the file defines by its full name, with or without the package.
     pub(super) fn message_named(&self, name: &str) -> Result<MessageDescriptor> {
         let own = self.file.parent_pool().all_messages();
         let own =
@@ -75,7 +76,8 @@ impl Protobuf {
     }
 }
 
-/// When it reads JSON, the library visits a whole oneof for each field.
+/// Rejects a message with an oversized oneof. When `prost-reflect` reads JSON, it visits the whole
+/// oneof for each field.
 fn check_oneofs(message: &MessageDescriptor) -> Result<()> {
     let name = message.full_name();
     if message.oneofs().any(|it| it.fields().len() > ONEOF_FIELDS_MAX) {
@@ -101,7 +103,8 @@ pub(super) fn encode(descriptor: MessageDescriptor, json: &[u8]) -> Result<Vec<u
     Ok(bytes)
 }
 
-/// The library would write a proto2 message that other readers refuse.
+/// Fails if a required proto2 field is missing. `prost-reflect` would encode such a message, but
+/// other readers reject it.
 fn check_required(value: &Value, budget: &mut Budget) -> Result<()> {
     match value {
         Value::List(items) => items.iter().try_for_each(|it| check_required(it, budget)),

@@ -21,7 +21,8 @@ pub(super) fn parse(text: &str) -> Result<FileDescriptorProto> {
     parse_checked(&without_reserved(text)).map_err(Error::invalid)
 }
 
-/// Karapace joins reserved numbers and names in one statement, which is invalid. Records do not depend on them.
+/// Removes the `reserved` statements from `.proto` text. Karapace joins reserved numbers and names in one
+/// statement, which is invalid, and decoding does not depend on them.
 fn without_reserved(text: &str) -> String {
     let mut tokens = tokens(text).peekable();
     let (mut kept, mut from) = (String::new(), 0);

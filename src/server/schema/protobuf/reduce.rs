@@ -1,7 +1,8 @@
 //! Reduces a Protobuf file to its messages and enums.
 //!
-//! The library trusts descriptors. It can panic on an unknown syntax, a malformed map entry or an escape in a default,
-//! and it reports every pair of a field and a reserved range. So it gets only the parts listed here, checked.
+//! `prost-reflect` trusts its descriptors. It can panic on an unknown syntax, a malformed map entry or an escape in a
+//! default, and it reports every pair of a field and a reserved range. It is therefore given only the parts that this
+//! module has checked.
 
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
@@ -12,7 +13,7 @@ use prost_reflect::prost_types::{
 use crate::schema::limits::{Budget, check_name_size};
 use crate::schema::{Error, Result};
 
-/// An estimate of the memory for a definition, without the copies of its name.
+/// The estimated memory, in bytes, for one Protobuf definition such as a message or field, excluding its name.
 const DEFINITION_SIZE: usize = 1500;
 const NAME_COPIES: usize = 6;
 
@@ -40,7 +41,8 @@ pub(super) fn reduce(
     })
 }
 
-/// `scope` and the result are lengths of full names.
+/// Validates the name of a definition and charges its memory to `budget`. `scope` is the length of the enclosing full
+/// name; returns the length of the new full name.
 fn define(name: &str, scope: usize, budget: &mut Budget) -> Result<usize> {
     if name.is_empty() || !name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_') {
         return Err(Error::invalid(format!("invalid name {name:?}")));
@@ -124,7 +126,7 @@ fn is_map_entry(fields: &[FieldDescriptorProto]) -> bool {
         && !matches!(key.r#type(), Bytes | Double | Enum | Float | Group | Message)
 }
 
-/// A boolean option, as the parser of text leaves it.
+/// Finds the boolean option `name` among the uninterpreted options, which is where the `.proto` parser leaves it.
 fn flag(options: &[UninterpretedOption], name: &str) -> Option<bool> {
     let is_named = |option: &&UninterpretedOption| matches!(&option.name[..], [part] if !part.is_extension && part.name_part == name);
     options.iter().find(is_named).map(|option| option.identifier_value() == "true")

@@ -9,11 +9,13 @@ use super::DEPTH_MAX;
 use crate::schema::limits::{Budget, too_deep};
 use crate::schema::{Error, Result};
 
-/// Estimates of the memory for a message, a value, and an unknown field.
+/// The estimated memory, in bytes, for one decoded message. The next two constants are for a value
+/// and for an unknown field.
 const MESSAGE_SIZE: usize = 700;
 const VALUE_SIZE: usize = 100;
 const UNKNOWN_SIZE: usize = 300;
-/// The library visits all fields of a oneof for each one that is set, and we visit all of a message.
+/// The budget charged for visiting one field. `prost-reflect` visits all fields of a oneof for each
+/// one that is set, and this crate visits all fields of a message.
 pub(super) const VISIT_COST: usize = 8;
 
 pub(super) fn scan(
@@ -26,7 +28,8 @@ pub(super) fn scan(
     fields(Some(message), &mut bytes, None, depth, budget)
 }
 
-/// Reads to the end of `group`, or else of the bytes.
+/// Scans the fields of one message and charges their cost to `budget`. Stops at the end tag of
+/// `group`, if given, or else at the end of `bytes`.
 fn fields(
     message: Option<&MessageDescriptor>,
     bytes: &mut &[u8],

@@ -1,7 +1,7 @@
 //! Decodes a Protobuf message to its JSON mapping, with the schema's field names and 64-bit integers as numbers.
 //!
-//! The library's serializer writes only the well-known types. It would unpack nested `Any` values without a bound, fail
-//! on one of an unknown type, and write maps in random order.
+//! The serializer of `prost-reflect` is used only for the well-known types. On whole messages, it would unpack nested
+//! `Any` values without a bound, fail on an `Any` of an unknown type, and write maps in random order.
 
 use prost_reflect::{
     DynamicMessage, Kind, MapKey, MessageDescriptor, ReflectMessage, SerializeOptions, Value,
@@ -92,7 +92,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// The value stays Base64 if the schema does not have its type.
+    /// Writes the members of a `google.protobuf.Any`. If the schema does not define the packed type, the value is
+    /// written as Base64.
     fn any(&mut self, any: &DynamicMessage, depth: usize) -> Result<()> {
         let (url, bytes) = (any.get_field_by_number(1), any.get_field_by_number(2));
         let url = url.as_deref().and_then(Value::as_str).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Recent schemas and failures by id, and the pause that follows slow or many failures.
+//! Caches recent schema lookups by id, both successes and failures, and pauses lookups after slow or repeated failures.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -10,13 +10,15 @@ use crate::schema::limits::MEMORY_MAX;
 use crate::schema::wire::SchemaId;
 use crate::schema::{Error, Part, Result};
 
-/// Ids are reused when a registry is set up anew, as in development.
+/// How long a schema stays cached. Entries must expire because ids are reused when a registry is recreated, as in
+/// development.
 const SCHEMA_LIFETIME: Duration = Duration::from_secs(300);
-/// Of a cached failure, and of a pause.
+/// How long a failed lookup stays cached, and how long lookups are paused after repeated failures.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(10);
-/// Failures that are further apart do not add up.
+/// The longest gap between two failed lookups that still count as consecutive.
 const FAILURE_GAP: Duration = Duration::from_secs(1);
-/// Binary records that start with byte 0 can name any number of ids.
+/// The number of consecutive failures that pauses lookups, however fast they fail. Binary records that happen to start
+/// with byte 0 can name any number of unknown ids.
 const FAILURES_MAX: u32 = 100;
 const ENTRIES_MAX: usize = 1000;
 
@@ -32,11 +34,13 @@ struct Entry {
 #[derive(Debug, Default)]
 pub(super) struct Cache {
     entries: HashMap<SchemaId, Entry>,
-    /// By who has asked, so that bytes which only look framed cost no other topic or part its schemas. `None` is for all.
+    /// The consecutive failures, tracked separately for the keys and the values of each topic, so that data which only
+    /// looks like it has a schema id does not pause lookups for other topics. The entry under `None` applies to all
+    /// lookups.
     streaks: HashMap<Option<Asker>, Streak>,
 }
 
-/// Failures in a row.
+/// A run of consecutive failed lookups.
 #[derive(Debug)]
 struct Streak {
     last: Instant,
@@ -44,7 +48,7 @@ struct Streak {
     pause: Option<Error>,
 }
 
-/// The keys or the values of one topic.
+/// Identifies the origin of a schema lookup: the keys or the values of one topic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(in crate::schema) struct Asker(u64);
 
@@ -55,7 +59,8 @@ impl Asker {
 }
 
 impl Cache {
-    /// `None` if the registry should be asked.
+    /// Returns the cached schema or error for `id`, or an error if lookups are paused for `asker`. `None` if the registry
+    /// should be asked.
     pub(super) fn find(&self, id: SchemaId, asker: Asker, now: Instant) -> Option<Outcome> {
         match self.entries.get(&id).filter(|entry| now < entry.expires) {
             Some(entry) => Some(entry.outcome.clone()),
@@ -70,7 +75,7 @@ impl Cache {
         }
     }
 
-    /// Evicts what expires first.
+    /// Caches the outcome of a lookup. If the cache is full, evicts the entries that expire first.
     pub(super) fn insert(&mut self, id: SchemaId, outcome: Outcome, size: usize, now: Instant) {
         let (size, lifetime) =
             if outcome.is_ok() { (size, SCHEMA_LIFETIME) } else { (0, FAILURE_LIFETIME) };
@@ -84,7 +89,7 @@ impl Cache {
         self.entries.insert(id, Entry { outcome, size, expires: now + lifetime });
     }
 
-    /// Pauses look-ups once failures in a row have cost one `timeout`.
+    /// Records a failed lookup. Pauses further lookups once consecutive failures have together cost one `timeout`.
     pub(super) fn on_failure(
         &mut self,
         asker: Asker,

@@ -18,7 +18,7 @@ use crate::schema::wire::SchemaId;
 use crate::schema::{Error, Format, Result};
 use crate::types::time;
 
-/// Of all responses for one schema.
+/// The limit on the total size of the responses for one schema and its references.
 const TOTAL_SIZE_MAX: usize = 4 << 20;
 
 pub(in crate::schema) struct Downloaded {
@@ -40,7 +40,7 @@ struct SchemaResponse {
 struct Reference {
     name: String,
     subject: String,
-    /// -1 is the latest.
+    /// The referenced version; -1 means the latest.
     version: i32,
 }
 
@@ -61,7 +61,8 @@ pub(super) fn subject_path(subject: &str, version: Option<u32>) -> Result<String
     Ok(format!("/subjects/{}/versions/{version}", subject.replace('+', "%20")))
 }
 
-/// Starts with the server at index `server`, and leaves there the one that answered.
+/// Downloads the schema at `path` with its references. Tries the server at index `server` first, and
+/// sets `server` to the one that answered.
 pub(super) fn download(origin: &Origin, server: &mut usize, path: &str) -> Result<Downloaded> {
     let mut download = Download {
         origin,
@@ -92,7 +93,7 @@ struct Download<'a> {
     deadline: Instant,
     tls: Option<Arc<Tls>>,
     size: usize,
-    /// Of the references requested so far.
+    /// The names of the references requested so far.
     names: Vec<String>,
     references: Vec<(String, String)>,
 }
@@ -136,7 +137,8 @@ impl Download<'_> {
         }
     }
 
-    /// Tries each server once, with an equal share of the time that is left.
+    /// Sends a GET request to an external registry. Tries each server once, giving it an equal share of
+    /// the remaining time.
     fn get_outside(&mut self, settings: &RegistrySettings, path: &str) -> Result<Bytes> {
         let count = settings.servers.len();
         let mut outcome = Err(self.origin.timed_out());

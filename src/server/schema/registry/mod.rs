@@ -31,13 +31,15 @@ use super::wire::SchemaId;
 use super::{Error, Result, STACK_SIZE};
 use crate::types::time;
 
-/// Without a further look-up, an outage is forgotten after this time.
+/// How long a registry outage is still reported if no further lookup takes place.
 const OUTAGE_LIFETIME: Duration = Duration::from_mins(5);
 
-/// For a schema of the built-in registry, with its references. It outlasts a failover.
+/// The timeout for loading one schema and its references from the built-in registry. It is long enough to outlast a
+/// failover.
 const BUILT_IN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Blocks, on a thread without a runtime.
+/// A function that sends a request to the built-in registry. It blocks, and is called on a thread without an async
+/// runtime.
 type Ask = Box<dyn Fn(Call) -> Result<String, Failure> + Send + Sync>;
 
 enum Origin {
@@ -73,7 +75,8 @@ pub struct Registry {
     origin: Origin,
     cache: Mutex<Cache>,
     outage: Mutex<Option<(Error, Instant)>>,
-    /// The index of the server to ask first. The thread holds this lock, so a cancelled caller cannot start another.
+    /// The index of the registry server to try first. The download thread holds this lock, so a second download
+    /// cannot start even if the first caller is cancelled.
     server: Arc<tokio::sync::Mutex<usize>>,
 }
 
@@ -95,7 +98,7 @@ impl Registry {
         })
     }
 
-    /// The error of the last look-up, if the registry did not serve it.
+    /// The error of the last lookup, if that lookup was recent and found the registry unavailable.
     pub fn outage(&self) -> Option<Error> {
         let (error, at) = self.outage.lock().clone()?;
         (time::now() < at + OUTAGE_LIFETIME).then_some(error)
@@ -111,7 +114,7 @@ impl Registry {
         Box::pin(self.in_turn(load)).await
     }
 
-    /// The id and text of a schema. Not cached.
+    /// Downloads the schema that `selector` names, bypassing the cache. Returns its id and its text.
     pub(super) async fn select(self: &Arc<Self>, selector: &Selector) -> Result<(u32, Downloaded)> {
         let (id, path) = match selector {
             Selector::Id(id) => (Some(*id), id_path(SchemaId::Number(*id))),

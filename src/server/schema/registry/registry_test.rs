@@ -1,4 +1,4 @@
-//! The client against registries on loopback.
+//! Tests of the schema registry client against mock registries on the loopback interface.
 
 use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};

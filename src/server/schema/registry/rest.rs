@@ -12,7 +12,7 @@ use crate::net::http::{Client, Deadline, Dialer, Encryption, address_to};
 use crate::schema::{Error, Result};
 use crate::types::HostPort;
 
-/// Of a list of subjects.
+/// The size limit of a response body, chosen to fit a long list of subjects.
 const BODY_SIZE_MAX: usize = 64 << 20;
 
 pub(super) fn request(
@@ -30,7 +30,8 @@ pub(super) fn request(
     request.body(Bytes::new()).map_err(Error::invalid)
 }
 
-/// `None` if it is not found. An error's body is not shown, because it may repeat the login.
+/// Returns the body of a successful response, or `None` for HTTP 404. Errors omit the response
+/// body, because it may echo the credentials.
 pub(super) fn body(
     address: &HostPort,
     response: Result<(StatusCode, Bytes), String>,
@@ -50,7 +51,7 @@ pub(super) fn body(
     Err(Error::unavailable(format!("schema registry {address}: {reason}")))
 }
 
-/// For many requests: it keeps its connections.
+/// A client for sending many GET requests to an external registry. It reuses its connections.
 pub struct RestReader {
     settings: RegistrySettings,
     client: Client,
@@ -75,7 +76,8 @@ impl RestReader {
         Ok(Self { settings, client, server: AtomicUsize::new(0) })
     }
 
-    /// `None` if the registry lacks the thing, or the route. Tries each server twice.
+    /// Sends `GET path` and parses the JSON response. `None` if the registry does not have the
+    /// resource or does not support the route. Tries each server up to twice.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>> {
         let (first, count) = (self.server.load(Ordering::Relaxed), self.settings.servers.len());
         let mut outcome = Ok(None);

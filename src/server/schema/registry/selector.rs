@@ -6,7 +6,7 @@ use std::str::FromStr;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Selector {
     Id(u32),
-    /// Without a version, the latest.
+    /// A version of a subject. If `version` is `None`, the latest version.
     Subject {
         name: String,
         version: Option<u32>,

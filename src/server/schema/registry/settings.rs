@@ -20,7 +20,8 @@ const URL: &str = "schema.registry.url";
 pub(super) const USER_INFO: &str = "schema.registry.basic.auth.user.info";
 pub(super) const TOKEN: &str = "schema.registry.bearer.auth.token";
 const TIMEOUT: &str = "schema.registry.timeout.ms";
-/// With those of the built-in registry, which are read elsewhere.
+/// The known `schema.registry.*` keys other than TLS and proxy keys. They include those of the built-in
+/// registry, which are read elsewhere.
 const KEYS: [&str; 7] =
     [URL, USER_INFO, TOKEN, TIMEOUT, REGISTRY_LISTENERS, REGISTRY_BYTES, REGISTRY_TAKEOVER];
 
@@ -32,14 +33,15 @@ pub struct RegistrySettings {
     /// The servers of one registry; at least one.
     pub(super) servers: Vec<(Uri, HostPort)>,
     pub(super) authorization: Option<HeaderValue>,
-    /// For one schema with its references.
+    /// The timeout for downloading one schema together with its references.
     pub(super) timeout: Duration,
     pub(super) proxy: Option<Proxy>,
     tls: Option<tls::Settings>,
 }
 
 impl RegistrySettings {
-    /// `None` without a URL. Reads the TLS stores, so it blocks. Errors leave out values that may be secret.
+    /// Parses the `schema.registry.*` properties. `None` if no URL is set. Blocks, because it reads the TLS
+    /// stores. Error messages omit values that may be secret.
     pub fn read(properties: &BTreeMap<String, String>) -> Result<Option<Self>, String> {
         let get = |key: &str| properties.get(key).map(|it| it.trim()).filter(|it| !it.is_empty());
         let timeout_ms = get(TIMEOUT).map_or(Some(TIMEOUT_MS), |text| text.parse().ok());
@@ -76,7 +78,8 @@ impl RegistrySettings {
         Ok(Some(settings))
     }
 
-    /// Blocks. Reads the stores again, so that replacing them needs no restart.
+    /// Reads the TLS key and trust stores from disk on every call, so that replacing them needs no restart.
+    /// Blocks.
     pub(super) fn load_tls(&self) -> Result<Option<Arc<Tls>>, String> {
         let tls = self.tls.clone().map(|it| Tls::load(it, tls::Metrics::default()));
         tls.transpose().map_err(tls_problem)
@@ -89,7 +92,7 @@ impl fmt::Debug for RegistrySettings {
     }
 }
 
-/// Also refuses unknown keys.
+/// Parses the `schema.registry.ssl.*` properties, and rejects unknown `schema.registry.*` keys.
 fn tls_settings(properties: &BTreeMap<String, String>) -> Result<tls::Settings, String> {
     let mut options = BTreeMap::new();
     for (key, value) in properties.iter().filter(|(key, _)| !KEYS.contains(&key.as_str())) {
@@ -107,7 +110,7 @@ fn tls_settings(properties: &BTreeMap<String, String>) -> Result<tls::Settings, 
     tls::Settings::of_client(&options).map_err(tls_problem)
 }
 
-/// Gives the keys in the text their prefix back.
+/// Adds the prefix `schema.registry.` to the `ssl.*` keys that a TLS error message mentions.
 pub(super) fn tls_problem(reason: String) -> String {
     format!(" {reason}").replace(" ssl.", &format!(" {PREFIX}ssl.")).split_off(1)
 }

@@ -1,4 +1,5 @@
-//! Client metrics subscriptions over a socket: they belong to the cluster, and select clients by their connection.
+//! Tests of client metrics subscriptions over a socket: a subscription is authorized as part of the cluster, and
+//! matches clients by the properties of their connection.
 
 use super::*;
 use crate::protocol::kafka::{RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC};

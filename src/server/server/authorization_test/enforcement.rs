@@ -1,4 +1,5 @@
-//! Revocation, start-up, and the ways around a permission that must stay closed.
+//! Tests that ACLs are enforced after a revocation and during start-up, and cannot be bypassed by
+//! indirect requests.
 
 use futures_util::FutureExt;
 

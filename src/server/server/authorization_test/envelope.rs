@@ -1,4 +1,5 @@
-//! Enveloped calls and controller requests of a client: permissions, errors and audit events.
+//! Tests the permissions, errors and audit events of the enveloped calls and controller requests
+//! that a client sends.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,5 @@
-//! Listings leave out what may not be described, and a denied item does not affect the rest of its request.
+//! Tests that listings omit the resources that the caller may not describe, and that a denied item does not
+//! affect the rest of its request.
 
 use super::*;
 use crate::protocol::kafka::Text;
@@ -7,7 +8,8 @@ use crate::service::AclOperation::*;
 
 const TOPICS: [&str; 2] = ["secret", "t"];
 
-/// Two topics, two groups with offsets of both, and two transactions over both. One of each is named `secret`.
+/// Starts a broker with two topics, two groups with offsets for both topics, and two transactions that span
+/// both topics. One topic, one group and one transactional id are named `secret`.
 async fn populated() -> Fixture {
     let fixture = Fixture::start().await;
     fixture.load_coordinators().await;
@@ -32,7 +34,8 @@ async fn commit(fixture: &Fixture, group: &'static str, offset: i64) -> Vec<i16>
     codes(fixture.kafka(8, &request).await)
 }
 
-/// Each listing as text, with a name that it shows to a caller who may describe `t`, `g` and `x`.
+/// Sends every listing request. Returns each response as text, with a name that it must contain for a caller
+/// who may describe topic `t`, group `g` and transactional id `x`.
 async fn listings(fixture: &Fixture) -> Vec<(String, &'static str)> {
     macro_rules! list {
         ($version:expr, $($fields:tt)*) => { format!("{:?}", fixture.kafka($version, &message!($($fields)*)).await) };

@@ -1,4 +1,5 @@
-//! The permissions of each Kafka API. Both matches are exhaustive, so a new API does not compile without a rule.
+//! Tests the permissions that each Kafka API requires. The `match` expressions over APIs are exhaustive, so a new
+//! API does not compile until it is covered here.
 
 use super::*;
 use crate::protocol::kafka::{Api, RESOURCE_BROKER, RESOURCE_GROUP, RESOURCE_TOPIC, Records, Text};
@@ -30,7 +31,7 @@ async fn every_api_needs_exactly_kafkas_permissions_in_every_version() {
     assert_eq!(callers, ["User:ANONYMOUS OUTSIDE 127.0.0.1 tester"]);
 }
 
-/// What the request of [`ask`] needs.
+/// The permissions required by the request that [`ask`] sends for `api` and `version`.
 pub(super) fn permissions(api: Api, version: i16) -> &'static [Permission] {
     match api {
         Api::SaslHandshake | Api::SaslAuthenticate => &[],

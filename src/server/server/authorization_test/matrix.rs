@@ -14,7 +14,7 @@ use crate::service::AclOperation::*;
 const OF_KAFKA: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/authorization/kafka-4.4.txt");
 
-/// By request, then by caller.
+/// The recorded answers, keyed by request and then by caller.
 type Answers = BTreeMap<String, BTreeMap<String, String>>;
 
 #[tokio::test]
@@ -109,7 +109,7 @@ async fn ask_all(fixture: &mut Fixture) -> Answers {
     answers
 }
 
-/// Requests whose answers are compared in full.
+/// Sends the special-case requests, whose answers are compared with Kafka's in full, and returns the answers.
 async fn special_cases(fixture: &mut Fixture) -> Answers {
     let mut answers = Answers::new();
     let mut note = |request: &str, case: &str, answer: String| {

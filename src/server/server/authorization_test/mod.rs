@@ -53,7 +53,7 @@ use message;
 
 #[derive(Debug, Default)]
 struct Grants {
-    /// `None` allows everything.
+    /// The permissions that are granted. `None` allows everything.
     granted: Mutex<Option<Vec<Permission>>>,
     callers: Mutex<BTreeSet<String>>,
 }
@@ -79,7 +79,8 @@ struct Fixture {
     service: Arc<BrokerService>,
     address: HostPort,
     peers: Peers,
-    /// Takes the Kafka requests instead of the listener with `grants`.
+    /// If set, Kafka requests go to this broker, with its real authorizer, instead of to the listener that checks
+    /// `grants`.
     site: Option<site::Site>,
     _stop: watch::Sender<bool>,
 }
@@ -178,7 +179,7 @@ fn server_config(address: &HostPort) -> ServerConfig {
     }
 }
 
-/// `None` if the broker closes the connection.
+/// Sends `request` and reads its response. `None` if the broker closes the connection instead.
 async fn exchange<Q: Request>(
     stream: &mut TcpStream,
     version: i16,

@@ -1,4 +1,5 @@
-//! A broker with the real authorizer and SASL users, managed only through Kafka's protocol, so that it can also be Kafka.
+//! A test broker with the real authorizer and SASL users. It is managed only through the Kafka protocol, so the same
+//! tests can run against Apache Kafka.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +25,7 @@ fn properties() -> BTreeMap<String, String> {
 pub(super) struct Site {
     plain: HostPort,
     sasl: HostPort,
-    /// The sender of [`Fixture::kafka`].
+    /// The user as whom [`Fixture::kafka`] sends its requests.
     user: &'static str,
     /// The id that the sample requests use for topic `t`.
     pub(super) topic_id: TopicId,
@@ -32,7 +33,7 @@ pub(super) struct Site {
 }
 
 impl Fixture {
-    /// Before its ACLs are loaded.
+    /// Starts a broker whose authorizer has not loaded its ACLs yet.
     pub(super) async fn starting() -> (Self, Arc<StandardAuthorizer>) {
         let (mut fixture, properties) = (Self::start().await, properties());
         let finalize =
@@ -87,7 +88,8 @@ impl Site {
         Self { plain, sasl, user: "admin", topic_id: TopicId::ZERO, was_closed: false.into() }
     }
 
-    /// A broker that was started with the properties file.
+    /// Addresses an external broker, such as Apache Kafka, that was started with
+    /// `tests/data/authorization/server.properties`.
     pub(super) fn external() -> Self {
         let listeners = properties().remove("advertised.listeners").unwrap();
         let addresses = Vec::from_iter(listeners.split(',').filter_map(|it| it.rsplit('/').next()));
@@ -110,7 +112,8 @@ impl Site {
         stream
     }
 
-    /// A closed connection gives an empty response; see [`Site::take_closed`].
+    /// Sends `request` as the current user. If the broker closes the connection, returns a default response; see
+    /// [`Site::take_closed`].
     pub(super) async fn send<Q: Request<Response: Default>>(
         &self,
         version: i16,
@@ -129,7 +132,8 @@ impl Site {
         exchange(&mut self.connect("admin").await, version, request).await.unwrap()
     }
 
-    /// Kafka answers a change before its brokers know it.
+    /// Repeats `request` as the admin user until `is_done` accepts the response. Kafka acknowledges a metadata change
+    /// before its brokers have applied it.
     async fn until<Q: Request>(
         &self,
         version: i16,
@@ -190,7 +194,7 @@ impl Site {
     }
 }
 
-/// Partition 0 of topic `t`, from its start.
+/// Builds a request that fetches partition 0 of topic `t` from offset 0.
 pub(super) fn fetch(id: TopicId) -> crate::protocol::kafka::FetchRequest {
     let partitions = vec![message!(FetchPartition, partition_max_bytes: 1000)];
     let topic = message!(FetchTopic, topic: "t".into(), topic_id: id, partitions: partitions);
@@ -218,10 +222,11 @@ pub(super) fn deny(user: &str, permission: Permission) -> AclCreation {
     AclCreation { permission_type: AclPermission::Deny.code(), ..allow(user, permission) }
 }
 
-/// User `deniedN` is denied the Nth permission that a request needs.
+/// The test users with a Deny ACL: `deniedN` is denied the Nth permission that a request needs.
 pub(super) const DENIED: [&str; 3] = ["denied0", "denied1", "denied2"];
 
-/// The ACLs of all users for a request. `viewer` may describe everything, and `stranger` has none.
+/// Builds the ACLs of all test users for a request that requires `needed`. `viewer` may describe everything, and
+/// `stranger` has no ACL.
 pub(super) fn acls_for(needed: &[Permission]) -> Vec<AclCreation> {
     let viewed = [CLUSTER, TOPIC, GROUP, TRANSACTION].map(|it| (AclOperation::Describe, it));
     let mut acls = viewed.map(|it| allow("viewer", it)).to_vec();

@@ -1,4 +1,4 @@
-//! What the requests of a Kafka connection reserve of `requests.memory.bytes`.
+//! Reserves memory from the `requests.memory.bytes` budget for the requests of a Kafka connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +9,11 @@ use super::Front;
 use crate::protocol::kafka::Api;
 use crate::server::memory::work::{LISTING_SIZE_MIN, Lane, ROW_SIZE, Reservation, WorkMemory};
 
-/// Bytes built for the configs of one resource.
+/// The estimated size, in bytes, of one resource's configs in a response.
 const CONFIGS_SIZE: usize = 8 << 10;
 
-/// The reservation of the one request that a connection serves alone. Its handler changes it, and its reply settles it.
+/// The memory reservation of a connection's current non-pipelined request. The handler may replace the reservation, and it
+/// is adjusted to the real size once the response is built.
 #[derive(Debug)]
 pub(super) struct Account {
     pub(super) memory: Arc<WorkMemory>,
@@ -32,24 +33,27 @@ impl Account {
         self.held.lock().is_empty()
     }
 
-    /// Waits for room to build about `size` bytes. At most once for each request.
+    /// Waits until `size` bytes can be reserved in `lane` for building the response. Call it at most once per request.
     pub(super) async fn reserve(&self, lane: Lane, size: usize) {
         self.replace(self.memory.reserve(lane, size).await);
     }
 
-    /// [`Self::reserve`] for a fetch. Returns how long it may wait for records.
+    /// Like [`Self::reserve`], for a fetch of `rows` partitions. Returns how long the fetch may wait for records, which is
+    /// at most `wait`.
     pub(super) async fn reserve_fetch(&self, rows: usize, mut wait: Duration) -> Duration {
         self.replace(self.memory.reserve_fetch(rows, &mut wait).await);
         wait
     }
 
-    /// The fetch would not have waited anyway, so its client need not pause.
+    /// Cancels the pause imposed on a fetch that had no room to wait. The fetch found enough records, so it would not have
+    /// waited anyway.
     pub(super) fn on_fetch_satisfied(&self) {
         self.held.lock().pause = Duration::ZERO;
     }
 }
 
-/// `None` for the requests that keep producers and members alive. They are bounded by `queued.max.request.bytes`.
+/// The lane of the memory budget that requests of `api` reserve from. `None` for the requests that keep producers and group
+/// members alive, which only `queued.max.request.bytes` bounds.
 pub(super) fn lane_of(api: Api) -> Option<Lane> {
     match api {
         Api::Produce
@@ -83,10 +87,11 @@ pub(super) fn lane_of(api: Api) -> Option<Lane> {
     }
 }
 
-/// What to reserve before the handler runs, for a frame of `size` bytes with so many array elements.
+/// Estimates the memory to reserve before the handler runs, for a request of `size` bytes that has `elements` array
+/// elements.
 ///
-/// `None` if the request has no lane, or its handler reserves for itself. The estimate bounds how many replies are built at
-/// once. Afterwards their real size counts.
+/// `None` if the API has no lane, or if its handler makes the reservation itself. The estimate limits how many responses
+/// are built at once; a built response is charged at its real size.
 pub(super) fn estimate(
     front: &Front,
     api: Api,

@@ -1,4 +1,5 @@
-//! Reads ACL bindings and filters from the numbers of Kafka's protocol.
+//! Converts the ACL bindings and filters in Kafka requests, with their numeric codes, to typed
+//! values.
 
 use crate::controller::Refusal;
 use crate::metadata::security::{
@@ -7,7 +8,7 @@ use crate::metadata::security::{
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{AclCreation, DescribeAclsRequest};
 
-/// In a filter, matches every value of its field.
+/// The code that, in an ACL filter, matches every value of its field.
 const ANY: i8 = 1;
 
 pub(super) fn binding(acl: &AclCreation) -> Result<AclBinding, Refusal> {

@@ -8,7 +8,8 @@ use crate::protocol::kafka::{AddRaftVoterRequest, AddRaftVoterResponse};
 use crate::service::VoterKey;
 use crate::types::NodeId;
 
-/// The response always waits for the commit, which also satisfies `ack_when_committed=false`.
+/// Handles AddRaftVoter. The response always waits for the voter change to commit, which also
+/// satisfies `ack_when_committed=false`.
 pub(super) async fn handle(
     call: AdminCall,
     request: AddRaftVoterRequest,

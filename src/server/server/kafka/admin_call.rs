@@ -1,6 +1,7 @@
-//! The circumstances of a request that controller listeners serve too.
+//! The handler context for the Kafka APIs that controller listeners serve as well as client listeners.
 //!
-//! The type that a handler takes decides where its API is served: [`Call`] needs a broker, and [`AdminCall`] does not.
+//! The type of a handler's first argument decides where its API is served: [`Call`] needs a broker, and [`AdminCall`]
+//! does not.
 
 use std::sync::Arc;
 
@@ -23,11 +24,11 @@ impl AdminCall {
         &self.front.admin_service
     }
 
-    /// `None` on a client listener.
     pub(super) fn memory(&self) -> &WorkMemory {
         &self.front.config.memory.work
     }
 
+    /// The controller listener that received the request. `None` on a client listener.
     pub(super) fn controller_listener(&self) -> Option<&ControllerListener> {
         self.front.controller.as_ref()
     }
@@ -37,7 +38,7 @@ impl AdminCall {
         Api::ALL.iter().copied().filter(|api| self.front.serves(*api))
     }
 
-    /// As [`Call::submit`].
+    /// Submits `request` to the active controller on behalf of the caller, like [`Call::submit`].
     pub(super) async fn submit(
         &self,
         request: ControllerRequest,
@@ -47,7 +48,7 @@ impl AdminCall {
     }
 }
 
-/// The first argument of a handler.
+/// The context that a request handler takes as its first argument: [`Call`] or [`AdminCall`].
 pub(super) trait HandlerCall {
     const NEEDS_BROKER: bool;
 

@@ -1,4 +1,4 @@
-//! AlterClientQuotas.
+//! AlterClientQuotas: sets or removes the quotas of users, client ids and IP addresses.
 
 use super::dispatch::{Call, Reply};
 use super::refusal::{each, filled_in, outcome};

@@ -33,7 +33,8 @@ pub(super) async fn handle(
     AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() }.into()
 }
 
-/// A mechanism, and its new credential unless it is deleted.
+/// One requested change: the code of a SCRAM mechanism and its new credential, or `None` to delete the
+/// credential.
 type Asked<'a> = (i8, Option<&'a ScramUpsertion>);
 
 async fn alter(

@@ -8,7 +8,7 @@ use crate::logging::ROOT;
 use crate::protocol::kafka::{AlterConfigsResource, DescribeConfigsResource, DescribedConfig};
 
 pub(super) const RESOURCE_BROKER_LOGGER: i8 = 8;
-/// DYNAMIC_BROKER_LOGGER_CONFIG
+/// Kafka's config source `DYNAMIC_BROKER_LOGGER_CONFIG`.
 const SOURCE: i8 = 6;
 const SET: i8 = 0;
 const DELETE: i8 = 1;

@@ -1,4 +1,5 @@
-//! DeleteShareGroupOffsets: a share group without members forgets topics.
+//! DeleteShareGroupOffsets: deletes the offsets that a share group without members has for the
+//! given topics.
 
 use super::dispatch::{Call, Reply};
 use super::refusal::{outcome, outcome_of};

@@ -1,4 +1,4 @@
-//! DescribeClientQuotas.
+//! DescribeClientQuotas: the quotas of the entities that match a filter.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::protocol::kafka::{
 
 #[derive(Clone, Copy, PartialEq)]
 enum Pattern<'a> {
-    /// `None` is the default entity.
+    /// Matches the entity with this name, or the default entity if `None`.
     Exactly(Option<&'a str>),
     Any,
 }
@@ -49,7 +49,7 @@ fn describe(
     Ok(quotas.into_iter().map(described).collect())
 }
 
-/// By entity type.
+/// Validates the request's filters and returns the name pattern for each entity type.
 fn patterns(filters: &[ClientQuotaFilter]) -> Result<BTreeMap<&str, Pattern<'_>>, Refusal> {
     let invalid = |message: String| Refusal::new(ErrorCode::InvalidRequest, message);
     let mut patterns = BTreeMap::new();

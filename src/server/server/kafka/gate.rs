@@ -14,10 +14,12 @@ use crate::protocol::kafka::Api;
 use crate::security::quota::ConnectionMeter;
 use crate::types::time;
 
-/// Longer than clients wait for a response. Unread bytes can hide that a client has closed its connection.
+/// The longest time that a request is held back by a quota. It exceeds the request timeouts of clients, and is needed
+/// because unread bytes can hide that a client has closed its connection.
 const QUOTA_WAIT_MAX: Duration = Duration::from_secs(300);
 
-/// The default gate is always open.
+/// Decides when the next request of a connection may be read, according to client quotas. The default gate has no
+/// quotas and is always open.
 #[derive(Default)]
 pub(super) struct Gate {
     meter: Option<Arc<ConnectionMeter>>,
@@ -33,9 +35,9 @@ enum State {
     Admitted,
 }
 
-/// The wait of one request.
+/// The state of a request that is being held back by a quota.
 pub(super) struct Hold {
-    /// Call [`Gate::admit`] when it completes.
+    /// Completes when the quotas admit the request. Then call [`Gate::admit`].
     pub(super) admission: BoxFuture<'static, ()>,
     pub(super) deadline: Instant,
     pub(super) saw_end_of_file: bool,
@@ -77,7 +79,8 @@ impl Gate {
         self.state = State::Undecided;
     }
 
-    /// `None` without quotas or without a request.
+    /// Checks the header of the next request against the quotas. `None` if no quota is active or no request has begun
+    /// to arrive.
     fn decide(&self, frames: &Frames) -> Option<State> {
         let meter = self.meter.as_ref().filter(|meter| meter.is_active())?;
         let (size, head) = frames.peek()?;
@@ -100,7 +103,8 @@ impl Gate {
     }
 }
 
-/// The API key and the client id, if both have arrived. A null client id is empty.
+/// Reads the API key and the client id from the start of a request. `None` until both have arrived. A null client id
+/// is returned as empty.
 fn peek_header(head: &[u8]) -> Option<(i16, &[u8])> {
     let (&[k0, k1, .., l0, l1], rest) = head.split_first_chunk::<10>()?;
     let length = usize::try_from(i16::from_be_bytes([l0, l1])).unwrap_or(0);

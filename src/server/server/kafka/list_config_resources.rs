@@ -9,7 +9,7 @@ use crate::protocol::kafka::{
 };
 use crate::types::ConfigResource;
 
-/// In the order of Kafka's response.
+/// The config resource types, in the order in which Kafka's response lists them.
 const TYPES: [i8; 5] = [
     RESOURCE_GROUP,
     RESOURCE_CLIENT_METRICS,
@@ -45,7 +45,7 @@ pub(super) async fn handle(
     response.into()
 }
 
-/// The name of the resource, if it is of this type.
+/// The name of `resource`, if it has the resource type `kind`.
 fn name(kind: i8, resource: &ConfigResource) -> Option<Text> {
     match (kind, resource) {
         (RESOURCE_CLIENT_METRICS, _) => Some(resource.subscription_name()?.to_owned().into()),

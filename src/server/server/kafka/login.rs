@@ -1,8 +1,9 @@
-//! A connection on a SASL listener until it has logged in.
+//! Serves a connection on a SASL listener until it has authenticated.
 //!
 //! Frames are read one at a time and never ahead, so requests that follow the login are still in the socket afterwards.
 //!
-//! Invariant: such a connection takes none of the memory for requests, and reaches no handler but that of ApiVersions.
+//! Invariant: an unauthenticated connection uses none of the shared request memory, and reaches no handler except that
+//! of ApiVersions.
 
 use std::sync::Arc;
 
@@ -19,11 +20,11 @@ use crate::net::Stream;
 use crate::protocol::kafka::Api;
 use crate::service::RequestContext;
 
-/// Clients repeat ApiVersions to find a version that is served.
+/// The number of ApiVersions requests allowed before the login. Clients repeat the request to find a supported version.
 const API_VERSIONS_MAX: usize = 8;
 
-/// `first` is the length of the first frame and any part of it that was read.
-/// Returns the context of the authenticated connection.
+/// Runs the SASL login and returns the context of the authenticated connection. `first` holds the bytes already read:
+/// the length prefix of the first frame, and possibly part of that frame.
 pub(super) async fn log_in(
     stream: &mut Stream,
     first: &[u8],

@@ -1,10 +1,11 @@
-//! Disconnects a client that keeps asking where to go while this broker's metadata may be outdated.
+//! Disconnects a client that keeps sending look-ups (Metadata or FindCoordinator) while this broker's metadata may be
+//! outdated.
 //!
-//! librdkafka asks a broker that it is connected to, and connects to another only when it has none. It would poll an
-//! isolated broker for as long as the isolation lasts.
+//! librdkafka sends look-ups to a broker that it is connected to, and connects to another broker only when it has no
+//! connection. It would poll an isolated broker for as long as the isolation lasts.
 //!
-//! Invariant: the look-up is answered first, and any other request starts the count again. Without a quorum every broker
-//! may be outdated, and they must keep serving.
+//! Invariant: the look-up is answered before the disconnect, and any other request resets the count. Without a quorum
+//! every broker may be outdated, and the brokers must keep serving.
 
 use std::time::{Duration, Instant};
 
@@ -12,12 +13,13 @@ use super::connection::{Answer, Started};
 use crate::protocol::kafka::Api;
 use crate::types::time;
 
-/// A client polls if it sends this many look-ups in a row, over at least [`POLLING_TIME`].
+/// A client counts as polling once it has sent this number of consecutive look-ups, over at least [`POLLING_TIME`].
 const POLLING_COUNT: u32 = 3;
-/// A starting client sends several look-ups at once.
+/// The minimum duration of a series of look-ups that counts as polling. A starting client sends several look-ups at
+/// once, which must not count.
 const POLLING_TIME: Duration = Duration::from_millis(250);
 
-/// The look-ups in a row that one connection sent to a possibly outdated broker.
+/// Counts the consecutive Metadata and FindCoordinator requests of one connection while this broker may be outdated.
 #[derive(Debug, Default)]
 pub(super) struct Lookups {
     count: u32,
@@ -25,7 +27,8 @@ pub(super) struct Lookups {
 }
 
 impl Lookups {
-    /// Makes the request the last of its connection if the client polls.
+    /// Counts the request. If the client is polling an outdated broker, marks the response so that the connection is
+    /// closed after it is sent.
     pub(super) fn on_request(
         &mut self,
         api: Api,

@@ -1,4 +1,4 @@
-//! PushTelemetry: a client's metrics.
+//! PushTelemetry: receives the metrics that a client pushes (KIP-714).
 
 use super::dispatch::{Call, Reply};
 use crate::protocol::ErrorCode;

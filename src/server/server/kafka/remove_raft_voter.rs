@@ -9,7 +9,8 @@ use crate::protocol::kafka::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use crate::service::VoterKey;
 use crate::types::NodeId;
 
-/// The request has no timeout of its own. Clients wait for 30 seconds.
+/// The timeout for removing a voter. The request carries none, and clients wait 30 seconds for the
+/// response.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) async fn handle(

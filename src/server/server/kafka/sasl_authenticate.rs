@@ -1,4 +1,5 @@
-//! SaslAuthenticate outside a login. `session` serves those that belong to one.
+//! Rejects a SaslAuthenticate request that arrives while no login is in progress. The `session`
+//! module handles those that are part of a login.
 
 use super::admin_call::AdminCall;
 use super::dispatch::Reply;

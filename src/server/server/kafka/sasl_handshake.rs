@@ -1,4 +1,5 @@
-//! SaslHandshake where no login is possible: the listener has no SASL, or the session never expires.
+//! Rejects a SaslHandshake request where no login is possible: the listener has no SASL, or the
+//! connection is authenticated and its session never expires.
 
 use super::admin_call::AdminCall;
 use super::dispatch::Reply;

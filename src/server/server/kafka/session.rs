@@ -27,15 +27,16 @@ pub(super) struct Session {
     pub(super) authenticator: Arc<Authenticator>,
     pub(super) from: SocketAddr,
     state: State,
-    /// The last successful login.
+    /// The identity established by the last successful login.
     pub(super) identity: Option<Authenticated>,
     expires_at: Option<Instant>,
 }
 
 enum State {
-    /// Before the first handshake, and after a successful login.
+    /// No login is in progress: before the first handshake, or after a successful login.
     Idle,
-    /// After SaslHandshake v0, the mechanism's messages have no headers.
+    /// A login is in progress. `is_raw` is set after SaslHandshake v0, when the mechanism's messages come without
+    /// Kafka request headers.
     Exchanging {
         login: Login,
         is_raw: bool,
@@ -142,7 +143,8 @@ impl Session {
         })
     }
 
-    /// Returns `session_lifetime_ms`.
+    /// Starts the authenticated session for `identity`. Returns the response's `session_lifetime_ms`, which is 0 if
+    /// the session never expires.
     fn open(&mut self, identity: Authenticated) -> i64 {
         let lifetime = self.authenticator.session_lifetime(&identity);
         self.expires_at = lifetime.map(|lifetime| time::now() + lifetime);
@@ -150,7 +152,7 @@ impl Session {
         i64::try_from(lifetime.unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
     }
 
-    /// The bodies of other requests are not parsed.
+    /// Decodes `frame` as a request of type `Q`. A request of any other API is rejected without parsing its body.
     fn decode<Q: Request>(&self, frame: BytesMut) -> Result<(RequestHeader, Q), String> {
         let (expected, size) = (Q::API.name(), frame.len());
         if api_of(&frame) != Some(Q::API) {
@@ -174,10 +176,12 @@ pub(super) fn api_of(frame: &[u8]) -> Option<Api> {
     Api::from_key(i16::from_be_bytes(*frame.first_chunk()?))
 }
 
-/// Passes requests on while the session is valid.
+/// Wraps a connection's request service: passes requests on while the SASL session is valid, and handles
+/// re-authentication and expiry.
 pub(super) struct Guarded<S> {
     service: S,
-    /// `None` without SASL, and if the session never expires. Locked while a step of a login is served.
+    /// The SASL session. `None` without SASL, or if the session never expires. It is locked while a
+    /// re-authentication request is served.
     session: Option<Arc<Mutex<Session>>>,
 }
 

@@ -10,7 +10,7 @@ use crate::protocol::kafka::{
 };
 use crate::service::Resource;
 
-/// Groups that are asked for at a time.
+/// The number of groups that are described concurrently.
 const AT_ONCE: usize = 256;
 
 pub(super) async fn handle(

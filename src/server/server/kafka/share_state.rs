@@ -1,4 +1,4 @@
-//! What the handlers of Kafka's share coordinator APIs, keys 83 to 87, have in common.
+//! Code shared by the handlers of Kafka's share coordinator APIs (API keys 83 to 87).
 
 use super::refusal::outcome;
 use crate::controller::Refusal;

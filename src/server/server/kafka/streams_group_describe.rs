@@ -10,7 +10,7 @@ use crate::protocol::kafka::{
 };
 use crate::service::Resource;
 
-/// A value of `topology_description_status`.
+/// The `topology_description_status` which says that no topology description is stored.
 const NOT_STORED: i8 = 1;
 
 pub(super) async fn handle(

@@ -10,12 +10,14 @@ use std::time::{Duration, Instant};
 use crate::protocol::kafka::Api;
 use crate::types::time;
 
-/// Applications commit right after they have sent their offsets.
+/// How long after AddOffsetsToTxn a silent producer counts as stuck. Applications normally commit right after they have
+/// sent their offsets.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// librdkafka sends no other version, and Java's client a later one.
+/// The AddOffsetsToTxn version that identifies librdkafka. It sends no other version, and the Java client sends a later
+/// one.
 const LIBRDKAFKA_VERSION: i16 = 0;
 
-/// Follows the requests of one connection.
+/// Watches the requests of one connection to detect a librdkafka producer that is stuck after AddOffsetsToTxn.
 #[derive(Debug, Default)]
 pub(super) struct CommitWatch {
     stuck_at: Option<Instant>,

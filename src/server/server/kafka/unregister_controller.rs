@@ -8,7 +8,8 @@ use super::refusal::outcome;
 use crate::protocol::kafka::{UnregisterControllerRequest, UnregisterControllerResponse};
 use crate::types::NodeId;
 
-/// The request has no timeout of its own. Clients wait for 30 seconds.
+/// The timeout for unregistering a controller. The request carries none, and clients wait 30
+/// seconds for the response.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) async fn handle(

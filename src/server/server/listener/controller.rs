@@ -1,6 +1,7 @@
-//! Kafka's admin clients on a controller listener (KIP-919).
+//! Serves Kafka admin clients on a controller listener (KIP-919).
 //!
-//! Invariant: they authenticate, and are authorized and limited, as on a client listener. No client becomes a node here.
+//! Invariant: these clients are authenticated, authorized and limited as on a client listener. A client connection is
+//! never treated as a node's connection.
 
 use std::sync::{Arc, OnceLock};
 
@@ -14,7 +15,7 @@ use crate::types::listener::ListenerName;
 use crate::types::log::{debug, info, warn};
 use crate::types::tasks::boxed;
 
-/// Serves the clients of one controller listener, away from the runtime of the quorum.
+/// Serves the Kafka clients of one controller listener, on a runtime separate from the quorum's.
 struct ControllerClients {
     server: Arc<ClientServer>,
     listener: ControllerListener,

@@ -1,8 +1,8 @@
-//! Ends the client connections of a broker that the cluster has left behind.
+//! Closes the client connections of a broker once the cluster has moved on without this process.
 //!
 //! A suspended broker may resume after another process has taken its host name and port. Its clients would keep their
-//! connections, because the metadata names the same address, and be refused on them for ever. A new connection reaches
-//! whichever process has the address now.
+//! connections, because the metadata names the same address, and their requests would be refused for ever. A new
+//! connection reaches whichever process currently has the address.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +15,12 @@ use crate::types::log::debug;
 use crate::types::tasks::boxed;
 use crate::types::time;
 
-/// If the address still leads here, clients reconnect at most this often, and are served in between.
+/// The minimum age of a connection before it is closed. If the address still leads to this broker, clients reconnect
+/// at most this often, and are served in between.
 const AGE_MIN: Duration = Duration::from_secs(5);
 
-/// For one connection: turns true with `shutdown`, or when the client should connect again.
+/// Returns the close signal for one client connection. It turns true on `shutdown`, or when this broker may have been
+/// replaced and the client should reconnect.
 pub(super) fn signal(
     service: Arc<BrokerService>,
     mut shutdown: watch::Receiver<bool>,

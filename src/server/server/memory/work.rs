@@ -1,4 +1,7 @@
-//! `requests.memory.bytes`: the memory that the node builds to wait for requests and to answer them.
+//! The `requests.memory.bytes` budget: the memory that a node uses to decode requests, park fetches and build replies.
+//!
+//! A request reserves *intake* for its frame and decoded form, *work* for its reply, and, if it is a fetch that waits for
+//! records, *parking*.
 //!
 //! ```text
 //! socket --intake--> decoded --work--> handled --> encoded (work is resized to the reply) --> written
@@ -27,35 +30,37 @@ use crate::net::pool::{self, Grant, Pool};
 use crate::types::log::warn;
 use crate::types::settings::keys::REQUESTS_MEMORY;
 
-/// Bytes built for one row of a request or reply, such as a topic or a partition.
+/// The estimated memory, in bytes, for one row of a request or reply, such as a topic or a partition.
 pub(in crate::server) const ROW_SIZE: usize = 256;
-/// The least that is reserved for a reply that lists stored state.
+/// The minimum reservation, in bytes, for a reply that lists stored state such as groups or ACLs.
 pub(in crate::server) const LISTING_SIZE_MIN: usize = 256 << 10;
 
-/// The setting is divided into this many parts. The admin listener has one of them.
+/// The number of equal parts into which `requests.memory.bytes` is divided among the pools. The admin listener gets one part.
 const PARTS: usize = 32;
-/// Smaller frames need no intake.
+/// Request frames up to this size are read without reserving memory from their lane.
 const FREE_FRAME_SIZE: usize = 1 << 10;
-/// Larger frames count against `queued.max.request.bytes`, which has room for them.
+/// The largest request frame that reserves memory from its lane. Larger frames count against `queued.max.request.bytes`, which
+/// has room for them.
 const FRAME_SIZE_MAX: usize = 8 << 20;
-/// Bytes for each topic and partition of a fetch: while it is answered, while it waits, and in a session.
+/// The estimated bytes per topic or partition of a fetch while its reply is built. `PARKED_SIZE` applies while the fetch waits
+/// for records, and `CACHED_SIZE` in a fetch session.
 const FETCHED_SIZE: usize = 640;
 const PARKED_SIZE: usize = 288;
 const CACHED_SIZE: usize = 384;
-/// A fetch that takes no more than this may always wait.
+/// A fetch that needs at most this many bytes while it waits for records may always wait, without a reservation.
 const FREE_PARKED_SIZE: usize = 8 << 10;
-/// A client whose fetch could not wait is polled at least this often.
+/// The longest pause before reading a client's next request, after its fetch had no memory to wait for records.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// What one connection uses to copy a reply to its socket at full speed.
+/// The buffer size that one connection needs to copy a reply to its socket at full speed.
 const SEND_BUFFER_SIZE: usize = 128 << 10;
-/// A client gets this long to accept a reply that no pool has room for.
+/// How long a client may take to read a reply that no pool has room for, before it is disconnected.
 const UNFUNDED_TIME: Duration = Duration::from_millis(250);
 
-/// A class of requests that wait only for each other.
+/// A class of requests with its own memory pools. A request waits for memory only behind requests of the same lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::server) enum Lane {
     Fetch,
-    /// What producers and consumers ask before they can work: metadata and offsets.
+    /// The metadata, coordinator and offset look-ups that producers and consumers need before they can work.
     Lookup,
     Admin,
     /// Writes to a coordinator that name many partitions, and hold their memory until they are replicated.
@@ -65,14 +70,14 @@ pub(in crate::server) enum Lane {
 #[derive(Debug)]
 pub(in crate::server) struct WorkMemory {
     total: usize,
-    /// By lane: ordinary sizes, then large ones.
+    /// The pools for incoming request frames, indexed by lane and then by size class (ordinary, large).
     intake: [[Arc<Pool>; 2]; 4],
     work: [[Arc<Pool>; 2]; 4],
     parking: Arc<Pool>,
     send_buffers: Arc<Pool>,
-    /// Large replies to requests that reserved nothing.
+    /// The pool for large replies to requests that reserved no memory beforehand.
     other_replies: Arc<Pool>,
-    /// The pools that a client holds on to by not reading.
+    /// The pools whose memory a client can tie up by not reading its replies.
     contended: Vec<Arc<Pool>>,
     warnings: LogLimit,
 }
@@ -80,17 +85,18 @@ pub(in crate::server) struct WorkMemory {
 // `SharedMemory` is public and must stay unwind safe. The lock in `warnings` guards only a time.
 impl RefUnwindSafe for WorkMemory {}
 
-/// What one request holds.
+/// The memory that one request has reserved.
 #[derive(Debug, Default)]
 pub(in crate::server) struct Reservation {
     intake: Share,
     work: Share,
     _parked: Share,
-    /// Not zero for a fetch that may not wait. If it finds too little, the next request is read this much later.
+    /// Non-zero for a fetch that had no memory to wait for records. If that fetch finds too few records, the connection's next
+    /// request is read after this delay.
     pub(in crate::server) pause: Duration,
 }
 
-/// What a reply holds until it is written.
+/// The memory held for an encoded reply until it is written to the socket.
 #[derive(Debug)]
 pub(in crate::server) enum Unsent {
     Free,
@@ -127,27 +133,28 @@ impl WorkMemory {
         }
     }
 
-    /// The partitions that all fetch sessions together may remember.
+    /// The limit on the total number of partitions cached in all fetch sessions.
     pub(in crate::server) fn session_partitions_max(&self) -> usize {
         self.total / PARTS * 3 / CACHED_SIZE
     }
 
-    /// The size at which a reply that can be partial is cut short.
+    /// The size at which a reply is truncated, for the APIs that allow a partial reply.
     pub(in crate::server) fn reply_size_max(&self) -> usize {
         self.total / 4
     }
 
-    /// The largest native message. Unlike Kafka's, these have no bound on their elements.
+    /// The size limit of a native-protocol message. Unlike Kafka requests, these messages have no limit on their number of
+    /// elements.
     pub(in crate::server) fn body_size_max(&self) -> usize {
         (self.total / 32).max(4 << 20)
     }
 
-    /// Says that `what` does not fit.
+    /// Builds the error message which says that `what` exceeds `requests.memory.bytes`.
     pub(in crate::server) fn exceeded(&self, what: &str) -> String {
         format!("{what} does not fit {REQUESTS_MEMORY}={}; ask for less at a time", self.total)
     }
 
-    /// Whether a frame of this size is admitted by its lane.
+    /// Returns true if a request frame of `size` bytes reserves memory from its lane. Smaller and larger frames do not.
     pub(in crate::server) fn admits_frame(size: usize) -> bool {
         (FREE_FRAME_SIZE + 1..=FRAME_SIZE_MAX).contains(&size)
     }
@@ -162,13 +169,14 @@ impl WorkMemory {
         self.take(pool, size).await
     }
 
-    /// The pool, and the size of the frame together with its decoded form.
+    /// Returns the intake pool for a frame of `size` bytes, and the bytes to reserve for the frame together with its decoded
+    /// form.
     fn intake_for(&self, lane: Lane, size: usize) -> (&Arc<Pool>, usize) {
         let size = size * if lane == Lane::Fetch { 2 } else { 8 };
         (&self.intake[lane as usize][usize::from(size > LARGE_SIZE)], size)
     }
 
-    /// Waits for room to build about `size` bytes.
+    /// Waits until `size` bytes can be reserved in `lane` for building a reply. Small sizes need no reservation.
     pub(in crate::server) async fn reserve(&self, lane: Lane, size: usize) -> Reservation {
         if size <= FREE_SIZE {
             return Reservation::default();
@@ -183,7 +191,8 @@ impl WorkMemory {
         Reservation { work, ..Reservation::default() }
     }
 
-    /// Waits for room to answer a fetch of so many topics and partitions. Clears `wait` if there is no room to park it.
+    /// Waits for the memory to answer a fetch of `rows` topics and partitions. Sets `wait` to zero if there is no memory for the
+    /// fetch to wait for records.
     pub(in crate::server) async fn reserve_fetch(
         &self,
         rows: usize,
@@ -207,7 +216,7 @@ impl WorkMemory {
         reservation
     }
 
-    /// Exchanges what a request holds for the `size` bytes of its encoded reply.
+    /// Converts a request's reservation into one for the `size` bytes of its encoded reply.
     pub(in crate::server) fn settle(&self, reservation: Reservation, size: usize) -> Unsent {
         if size <= FREE_SIZE {
             return Unsent::Free;
@@ -219,12 +228,12 @@ impl WorkMemory {
         Unsent::Funded { _grant: grant }
     }
 
-    /// Without one, a reply is copied in small pieces.
+    /// Reserves a send buffer if one is free. Without a send buffer, a reply is copied to the socket in small pieces.
     pub(in crate::server) fn try_take_send_buffer(&self) -> Option<Grant> {
         self.send_buffers.try_take(SEND_BUFFER_SIZE)
     }
 
-    /// Completes when the client of a reply must be disconnected for not reading its `size` bytes.
+    /// Completes when a client has taken too long to read a reply of `size` bytes, and must be disconnected.
     pub(in crate::server) async fn outwait(&self, unsent: &Unsent, size: usize) {
         match unsent {
             Unsent::Free => std::future::pending().await,
@@ -304,7 +313,8 @@ mod tests {
 
     const MINUTE: Duration = Duration::from_secs(60);
 
-    /// `None` if it waits for memory. A mere yield is passed.
+    /// Polls `reserving` and returns its result, or `None` if it has to wait for memory. A single yield does not count as
+    /// waiting.
     fn granted<T>(reserving: impl Future<Output = T>) -> Option<T> {
         let mut reserving = std::pin::pin!(reserving);
         let first = reserving.as_mut().now_or_never();

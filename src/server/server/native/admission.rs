@@ -1,4 +1,4 @@
-//! What the calls of a native connection reserve of the node's memory.
+//! Reserves node memory for the calls of a native-protocol connection.
 
 use std::collections::HashSet;
 use std::io;
@@ -19,16 +19,19 @@ use crate::server::memory::{FREE_SIZE, Share, SharedMemory};
 use crate::service::BrokerService;
 use crate::types::Uuid;
 
-/// A call that has begun to arrive, and for which there is memory, must be complete by then.
+/// The time within which a call's frame must arrive completely, once memory has been reserved for it.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
-/// A connection may have this many small calls in progress for free. Further ones reserve memory.
+/// The number of small calls that a connection may have in progress without reserving memory. Further calls must
+/// reserve.
 const FREE_CALLS_MAX: usize = 8;
-/// What such a call counts as at least: the bytes of its frame, and the partitions of a fetch.
+/// The minimum frame size charged for a call on a connection that already has `FREE_CALLS_MAX` calls in progress.
+/// `FETCH_ROWS_MIN` is the minimum number of partitions charged for such a fetch.
 const FRAME_SIZE_MIN: usize = 2 << 10;
 const FETCH_ROWS_MIN: usize = 32;
-/// Delays the fetch after one that could not wait. Short, because writes may be behind it on the connection.
+/// The delay before a connection's next fetch, after one that had no memory to wait for records. It is short, because
+/// produce calls may be queued behind that fetch.
 const FETCH_PAUSE: Duration = Duration::from_millis(100);
-/// Bytes built for each byte of a message.
+/// The estimated bytes of memory used for each byte of a call's message body.
 const EXPANSION: usize = 16;
 
 #[derive(Debug)]
@@ -57,12 +60,13 @@ impl Admission {
         self.pauses_fetch.store(true, Relaxed);
     }
 
-    /// Raises `amount` to `least` while the connection has many calls.
+    /// Returns the amount to charge: at least `least` if the connection has many calls in progress, otherwise
+    /// `amount`.
     fn counted(&self, amount: usize, least: usize) -> usize {
         if self.is_crowded.load(Relaxed) { amount.max(least) } else { amount }
     }
 
-    /// The next call, once there is memory for its frame.
+    /// Reads the next call, after waiting for memory for its frame. `None` at the end of the stream.
     pub(super) async fn next_call(
         &self,
         reader: &mut FrameReader,
@@ -84,7 +88,7 @@ impl Admission {
         Ok(frame.map(|frame| (frame, share)))
     }
 
-    /// Refuses a message that could not be decoded within the budget.
+    /// Rejects a call whose body is too large to decode within `requests.memory.bytes`.
     pub(super) fn check_size(&self, frame: &Frame) -> Result<(), WireError> {
         if frame.body.len() <= self.work().body_size_max() {
             return Ok(());
@@ -112,7 +116,8 @@ impl Admission {
     }
 }
 
-/// `None` for writes, which are bounded by `queued.max.request.bytes`.
+/// The lane of the memory budget that calls of `kind` reserve from. `None` for writes, which
+/// `queued.max.request.bytes` bounds.
 fn lane_of(kind: Kind) -> Option<Lane> {
     match kind {
         Kind::ClientProduce | Kind::ClientImport | Kind::ClientInitProducerId => None,
@@ -122,7 +127,8 @@ fn lane_of(kind: Kind) -> Option<Lane> {
     }
 }
 
-/// What to reserve before a call is decoded. `None` if it has no lane, or reserves for itself.
+/// Estimates the memory to reserve before a call is decoded. `None` if the call has no lane, or if its handler makes
+/// the reservation itself.
 pub(super) fn estimate(service: &BrokerService, frame: &Frame) -> Option<(Lane, usize)> {
     let reply = match frame.kind {
         Kind::ClientMetadata => return None,
@@ -137,7 +143,8 @@ pub(super) fn estimate(service: &BrokerService, frame: &Frame) -> Option<(Lane, 
     Some((lane_of(frame.kind)?, reply + EXPANSION * frame.body.len()))
 }
 
-/// The most topics and partitions in a metadata reply. Removes repeated names, which would multiply it.
+/// Returns an upper bound on the topics and partitions in a metadata reply. Also removes duplicates from `names`,
+/// because they would multiply the reply's size.
 pub(super) fn metadata_rows(service: &BrokerService, names: Option<&mut Vec<String>>) -> usize {
     let Some(names) = names else { return service.metadata_rows() };
     let mut seen = HashSet::new();

@@ -1,4 +1,5 @@
-//! The faults of `kontiki dev fault` for native writes and reads.
+//! Injects the faults of `kontiki dev fault` into the produce and fetch calls of the native
+//! protocol.
 
 use std::io;
 
@@ -19,7 +20,8 @@ use crate::server::memory::Share;
 use crate::server::memory::work::Reservation;
 use crate::types::TopicId;
 
-/// The API in Kafka's protocol, and the topic of each entry.
+/// For a native produce or fetch call, returns the equivalent Kafka API and the topic of each
+/// entry. `None` for other calls.
 fn probe(frame: &Frame) -> Option<(Api, Vec<TopicId>)> {
     Some(match frame.kind {
         Kind::ClientProduce => (
@@ -35,7 +37,8 @@ fn probe(frame: &Frame) -> Option<(Api, Vec<TopicId>)> {
 }
 
 impl Service {
-    /// An error ends the connection.
+    /// Starts a call and applies the fault that the supervisor selects for it, if any. An error
+    /// means that the connection must be closed.
     pub(super) async fn start_with_faults(
         self,
         frame: Frame,

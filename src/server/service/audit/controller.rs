@@ -20,7 +20,8 @@ use crate::types::text::nodes;
 use crate::types::{ConfigResource, NodeId, TopicIdPartition, settings};
 
 impl Service {
-    /// No wildcard arm: a new request needs its event.
+    /// Returns the audit events for `request`; none if it only validates. The `match` has no wildcard
+    /// arm, so that every new request type must define its event.
     pub(in crate::service) fn changes_of(&self, request: &ControllerRequest) -> Vec<Change> {
         use ControllerRequest as R;
         if request.is_validate_only() {
@@ -129,7 +130,8 @@ impl Service {
 }
 
 impl Trail<'_> {
-    /// Records what this node refused, and passes its decision on.
+    /// Audits the items that this node refused before forwarding the request, and returns `admitted`
+    /// unchanged.
     pub(in crate::service) fn admitted(
         &mut self,
         admitted: Result<Denied<Refusal>, Refusal>,
@@ -141,7 +143,7 @@ impl Trail<'_> {
         admitted
     }
 
-    /// Records the controller's answer to the remaining items, and passes it on.
+    /// Audits the controller's result for each remaining item, and returns `reply` unchanged.
     pub(in crate::service) fn decided(
         &mut self,
         reply: Result<ControllerReply, Refusal>,
@@ -228,7 +230,8 @@ fn config_change(change: &ConfigChange) -> Change {
     Change::new("AlterConfigs", resource_type, &name).with(json!({ "configs": configs }))
 }
 
-/// An unknown key may be a misspelt secret one.
+/// Returns a config value as the audit log may show it. Secret values are hidden, and so are those of
+/// unknown keys, which may be misspelt secret keys.
 fn shown<'a>(key: &str, value: &'a str) -> &'a str {
     let is_known = topic_def(key).is_some()
         || cluster_def(key).is_some()

@@ -40,7 +40,8 @@ impl Policy {
     }
 }
 
-/// The changes of a request that have no outcome yet. If the request is cancelled, they are recorded as unknown.
+/// The pending audit events of one request: the changes whose outcome is not known yet. If the request is
+/// cancelled, they are logged with an unknown outcome.
 pub(super) struct Trail<'a> {
     audit: &'a Audit,
     context: &'a RequestContext,
@@ -52,7 +53,7 @@ impl Service {
         self.policy.audit.login(context.actor(), "SSL", Ok(()));
     }
 
-    /// Calls `changes` only if audit is on.
+    /// Starts the audit trail of a request. `changes` is called only if auditing is enabled.
     pub(super) fn trail<'a, I: IntoIterator<Item = Change>>(
         &'a self,
         context: &'a RequestContext,
@@ -80,7 +81,8 @@ impl Service {
 }
 
 impl Trail<'_> {
-    /// Records the items that were removed from the request. The others keep their order.
+    /// Audits the items that were removed from the request as `denied`. The other items stay pending, in their
+    /// order.
     pub(super) fn refuse<E>(&mut self, denied: &Denied<E>, code: impl Fn(&E) -> ErrorCode) {
         let mut denied = denied.items().iter().peekable();
         for (position, change) in mem::take(&mut self.changes).into_iter().enumerate() {
@@ -91,12 +93,13 @@ impl Trail<'_> {
         }
     }
 
-    /// Records all remaining changes with one result.
+    /// Audits all pending changes with the same result: `error`, or success if it is `None`.
     pub(super) fn finish(&mut self, error: Option<ErrorCode>) {
         self.finish_each(iter::repeat(error));
     }
 
-    /// Records the remaining changes with one result each.
+    /// Audits the pending changes in order, with one result from `errors` each. A change without a result is
+    /// logged with an unknown outcome.
     pub(super) fn finish_each(&mut self, errors: impl IntoIterator<Item = Option<ErrorCode>>) {
         let mut errors = errors.into_iter();
         for change in mem::take(&mut self.changes) {

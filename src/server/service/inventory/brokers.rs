@@ -1,4 +1,4 @@
-//! The cluster summary, the quorum and the brokers. Their counts cover all topics, and they name none.
+//! Views of the cluster summary, the quorum and the brokers. Their counts cover all topics, but they name no topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -105,7 +105,8 @@ impl Service {
         self.policy.quorum.as_ref().is_some_and(|quorum| quorum.readiness().is_err())
     }
 
-    /// Raft still names a leader after it has died.
+    /// The quorum status, with no leader if this node has lost contact with the active controller. Raft itself keeps
+    /// naming a leader that has died.
     fn current_status(&self, context: &RequestContext) -> Result<QuorumStatus, Refusal> {
         let status = self.quorum_status(context)?;
         Ok(QuorumStatus { leader_id: status.leader_id.filter(|_| !self.is_stale()), ..status })
@@ -127,8 +128,8 @@ impl Service {
         Ok(view(&image, &image.brokers[&find_broker(&image, id)?], self.is_stale()))
     }
 
-    /// Changes the dynamic configs of one broker, or without `id` the defaults of all. Uses no client connection, so it
-    /// can undo a connection limit that refuses every client.
+    /// Changes the dynamic configs of broker `id`, or the defaults of all brokers if `id` is `None`. Uses no client
+    /// connection, so it can undo a connection limit that refuses every client.
     pub async fn alter_brokers(
         &self,
         context: &RequestContext,
@@ -144,7 +145,7 @@ impl Service {
         self.alter_resource(context, resource, operations, validate_only).await
     }
 
-    /// Applies all operations or none.
+    /// Alters the configs of one resource, applying either all of `operations` or none.
     pub async fn alter_resource(
         &self,
         context: &RequestContext,
@@ -222,7 +223,7 @@ fn quorum(status: &QuorumStatus) -> QuorumView {
     }
 }
 
-/// The broker that a path names.
+/// Parses a broker id from an HTTP path. Fails, listing the known ids, if no such broker is registered.
 fn find_broker(image: &MetadataImage, text: &str) -> Result<NodeId, Refusal> {
     let id = text.parse().ok().map(NodeId).filter(|id| image.brokers.contains_key(id));
     id.ok_or_else(|| {

@@ -1,4 +1,4 @@
-//! What topics and disks hold. `cluster::contents` fills these parts of the views in.
+//! The parts of the HTTP views that report sizes, record counts, consumers and disk use. `cluster::contents` fills them in.
 
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -1,4 +1,5 @@
-//! Brokers, topics and the quorum as this node's metadata has them, and changes to single ones.
+//! Views of the brokers, topics and quorum from this node's metadata, and operations that change a single broker
+//! or topic.
 //!
 //! Reads contact no other node, so they work without a quorum and may then be stale. The views are the bodies of
 //! `/v1/cluster`, `/v1/quorum`, `/v1/brokers` and `/v1/topics`.
@@ -20,5 +21,5 @@ pub use self::topics::{PartitionView, TopicDetail, TopicSummary, TopicView};
 /// How long a change may wait for a controller and for the other brokers.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Why a topic's description has no configs.
+/// The reason given in a topic's description when its configs are omitted.
 pub const CONFIGS_HIDDEN: &str = "this user lacks DescribeConfigs on the topic";

@@ -17,7 +17,8 @@ pub struct Permissions {
 }
 
 impl Service {
-    /// Needs no permission. The answer does not depend on whether the topic or group exists.
+    /// Lists the operations that the caller may perform on the cluster, `topic` and `group`. Needs
+    /// no permission, and the answer does not depend on whether the topic or group exists.
     pub fn permissions(
         &self,
         context: &RequestContext,

@@ -48,7 +48,8 @@ impl Service {
         })
     }
 
-    /// `None` if the caller may change the topic's configs, but not describe the topic.
+    /// Alters a topic's configs and returns its description. Returns `None` if the caller may alter the configs but not
+    /// describe the topic.
     pub async fn alter_topic(
         &self,
         context: &RequestContext,
@@ -77,7 +78,7 @@ impl Service {
         only(results).map(drop).map_err(|refusal| self.with_suggestion(context, name, refusal))
     }
 
-    /// The refusal that [`Service::delete_topic`] would get on this node.
+    /// The dry run of a topic's deletion: fails with the refusal that [`Service::delete_topic`] would get on this node.
     pub fn check_deletion(&self, context: &RequestContext, name: &str) -> Result<(), Refusal> {
         // The dry run of a trim asks for this too, so `delete.topic.enable` must not hide it.
         let spared = self.spare_schemas(name, "delete");
@@ -94,7 +95,8 @@ impl Service {
         }
     }
 
-    /// The controller decides whether a topic exists, as this node may lag. A name that neither knows gets a suggestion.
+    /// Adds a "did you mean" suggestion to the controller's unknown-topic error, if this node does not know the topic
+    /// either. The controller decides whether a topic exists, because this node may lag.
     fn with_suggestion(&self, context: &RequestContext, name: &str, refusal: Refusal) -> Refusal {
         match refusal.code {
             ErrorCode::UnknownTopicOrPartition => {
@@ -109,7 +111,8 @@ pub(super) fn only<T>(results: Vec<Result<T, Refusal>>) -> Result<T, Refusal> {
     results.into_iter().next().ok_or_else(unexpected_reply)?
 }
 
-/// The active controller may run another version, so this is an error and not a broken invariant.
+/// The error for a controller reply of the wrong type. It is not a panic, because the active controller may run another
+/// release.
 pub(super) fn unexpected_reply() -> Refusal {
     Refusal::new(ErrorCode::UnknownServerError, "unexpected reply from the active controller")
 }

@@ -1,4 +1,4 @@
-//! Topics and their partitions.
+//! The views of topics and their partitions that the HTTP API returns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -124,7 +124,7 @@ impl From<native::PartitionView> for PartitionView {
 }
 
 impl Service {
-    /// Sorted by name.
+    /// Summarizes the topics that the caller may describe, sorted by name.
     pub fn topics_view(&self, context: &RequestContext) -> Vec<TopicSummary> {
         let image = self.visible_image(context);
         let topics = image.topic_ids.values().filter_map(|id| image.topic_by_id(*id));
@@ -172,7 +172,8 @@ impl Service {
         detail
     }
 
-    /// For an unknown name, the error suggests the nearest that the caller may describe.
+    /// Looks up a topic that the caller may describe. If the name is unknown, the error suggests
+    /// the most similar visible topic.
     pub fn find_topic(
         &self,
         context: &RequestContext,

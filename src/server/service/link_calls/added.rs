@@ -1,4 +1,4 @@
-//! The calls that links have from format level 7 on.
+//! The native calls for cluster links that need format level 7 or later.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,8 @@ use crate::service::envelope::ClientCall;
 use crate::service::{BrokerService, RequestContext};
 use crate::types::TopicId;
 
-/// Also asks for what the frozen layouts lack.
+/// Version 2 of [`DescribeLinks`]. Its reply also has the link options and status fields that the
+/// frozen layout of version 1 lacks.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct DescribeLinksV2(pub DescribeLinks);
 
@@ -72,7 +73,7 @@ impl ClientCall for InspectSourceV2 {
     }
 }
 
-/// With the metadata of a commit's offsets.
+/// Version 2 of [`AskSource`]. It adds the metadata string of each offset in an offset commit.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AskSourceV2(pub AskSource, pub Vec<String>);
 
@@ -96,7 +97,8 @@ impl ClientCall for AskSourceV2 {
     }
 }
 
-/// Of mirror topics, at the source.
+/// A call that reads the rules that the link's source cluster imposes on writes to the given
+/// mirrored topics.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ReadWriteRules {
     pub link: String,
@@ -124,7 +126,8 @@ impl ClientCall for ReadWriteRules {
     }
 }
 
-/// Asks why a topic's end cannot be cut off, if so.
+/// A call that asks whether the last records of a topic can be truncated. The reply is the reason
+/// why not, or `None` if they can.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct CheckTruncation(pub TopicId);
 
@@ -148,7 +151,8 @@ impl ClientCall for CheckTruncation {
     }
 }
 
-/// Lets a link replace a group's own offsets in these topics.
+/// A call that allows a cluster link to overwrite the offsets that a group has committed on this
+/// cluster for `topics`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ReleaseGroup {
     pub link: String,
@@ -182,7 +186,8 @@ impl ClientCall for ReleaseGroup {
     }
 }
 
-/// With this permission, the caller could set every password anyway.
+/// Exporting SCRAM credentials needs Alter on the cluster, with which the caller could set every
+/// password anyway.
 impl ClientCall for ExportCredentials {
     type Reply = Credentials;
 

@@ -1,4 +1,5 @@
-//! What a client asks one broker about links. `cluster::links` builds the commands from these calls.
+//! The native calls with which a client asks one broker about cluster links. `cluster::links` builds
+//! its commands from these calls.
 
 pub mod added;
 
@@ -23,7 +24,7 @@ use crate::security::audit::Change;
 use crate::types::TopicId;
 use crate::types::gather::Gather;
 
-/// Names one link, or asks for all.
+/// A call that returns the status of the named cluster link, or of all links if the name is `None`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct DescribeLinks(pub Option<String>);
 
@@ -57,7 +58,7 @@ impl ClientCall for DescribeLinks {
     }
 }
 
-/// Asks for [`Service::mirror_topics`].
+/// A call that lists the mirror topics with their links; see [`Service::mirror_topics`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ListMirrorTopics;
 
@@ -82,7 +83,8 @@ impl ClientCall for ListMirrorTopics {
 }
 
 impl Service {
-    /// The link of each visible topic that follows one. Empty without Describe on the cluster.
+    /// Maps each mirror topic that the caller may describe to the cluster link that it follows.
+    /// Empty unless the caller has Describe on the cluster.
     pub fn mirror_topics(&self, context: &RequestContext) -> BTreeMap<TopicId, String> {
         if !self.allows(context, Describe, Resource::Cluster) {
             return BTreeMap::new();
@@ -140,7 +142,8 @@ impl Message for AskSource {
 }
 
 impl AskSource {
-    /// The audit event of a question that changes the source.
+    /// The audit event for this request, if it changes the link's source cluster. `None` if it only
+    /// reads.
     fn change(&self) -> Option<Change> {
         let (operation, mut details) = match &self.question {
             Question::Ends { .. }

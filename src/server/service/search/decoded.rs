@@ -4,7 +4,7 @@ use crate::client::ConsumedRecord;
 use crate::record::Record;
 use crate::schema::{self, Decoded, Decoder, Part, RawRecord};
 
-/// A part is `None` if it is null or no schema applies.
+/// The decoded key and value of a record. Each is `None` if it is null or no schema applies to it.
 #[derive(Debug, Default)]
 pub struct DecodedRecord {
     pub key: Option<Result<Decoded, schema::Error>>,

@@ -11,7 +11,7 @@ const PREFILTER_SIZE_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Field {
-    /// Names and array indexes. `None` is `*`.
+    /// The steps of the path: field names and array indexes. `None` is the wildcard `*`.
     path: Vec<Option<Literal>>,
     value: Literal,
     prefilter: Option<Prefilter>,
@@ -20,13 +20,15 @@ pub(super) struct Field {
 /// Rules out most documents by a search for text, which is far faster than parsing.
 #[derive(Debug)]
 struct Prefilter {
-    /// The start of the value. A number has many spellings, so for one it is the last name, in quotes.
+    /// The text that a matching document must contain: the start of the wanted value. For a numeric
+    /// value, which has many spellings, it is the last field name of the path, in quotes.
     text: Regex,
-    /// The escapes that could spell that text differently.
+    /// Matches the JSON escapes that could spell `text` differently. A document that contains one is
+    /// never ruled out.
     escape: Regex,
 }
 
-/// A text, and the number that it spells.
+/// A path step or wanted value as the user wrote it, with its numeric value if it is a number.
 #[derive(Debug)]
 struct Literal {
     text: String,
@@ -120,7 +122,8 @@ impl Field {
         Self { prefilter: Prefilter::new(&path, &value), path, value }
     }
 
-    /// False for bytes that are not JSON.
+    /// Returns true if the JSON document has the wanted value at the path. Returns false if `json` is
+    /// not valid JSON.
     pub(super) fn matches(&self, json: &[u8]) -> bool {
         if self.prefilter.as_ref().is_some_and(|it| it.rules_out(json, &self.value)) {
             return false;

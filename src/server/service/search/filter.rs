@@ -13,7 +13,8 @@ use crate::client::ConsumedRecord;
 use crate::record::Record;
 use crate::schema::Part;
 
-/// Each one parses the value again.
+/// The limit on the field conditions in one search, because each condition parses the record's
+/// value again.
 const FIELDS_MAX: usize = 16;
 
 /// A part of a record. Headers match by name or by value.
@@ -44,11 +45,12 @@ pub struct Criteria {
     pub grep: Option<String>,
     pub regex: bool,
     pub ignore_case: bool,
-    /// Where `grep` looks; empty for everywhere.
+    /// The parts of a record that `grep` searches. If empty, the key, the value and the headers are
+    /// all searched.
     pub scopes: Vec<Scope>,
-    /// `PATH=VALUE`, in the value's JSON.
+    /// Conditions of the form `PATH=VALUE` on the JSON of the record's value.
     pub fields: Vec<String>,
-    /// The stored bytes of the key.
+    /// If set, only records whose key has exactly these bytes match.
     pub key: Option<Bytes>,
 }
 
@@ -61,7 +63,7 @@ pub struct Filter {
 }
 
 impl Criteria {
-    /// Whether it looks into records, beyond comparing their keys.
+    /// Returns true if the criteria inspect the contents of records, beyond comparing their keys.
     pub fn is_search(&self) -> bool {
         self.grep.is_some() || !self.fields.is_empty()
     }
@@ -86,7 +88,8 @@ impl Filter {
         })
     }
 
-    /// A part that was decoded is searched as JSON, and any other as it is stored.
+    /// Returns true if the record meets all criteria. A key or value that was decoded is searched
+    /// as JSON, and any other as its raw bytes.
     pub fn matches(&self, record: &ConsumedRecord, decoded: &DecodedRecord) -> bool {
         self.matches_key(record.key.as_deref()) && self.matches_content(&record.borrowed(), decoded)
     }
@@ -132,7 +135,8 @@ impl Filter {
     }
 }
 
-/// JSON with the characters in place of its escapes. `None` for other bytes, or if it has none.
+/// Returns `json` with the escape sequences in its strings decoded. `None` if the bytes are not
+/// JSON or contain no escapes.
 fn unescaped(mut json: &[u8]) -> Option<Vec<u8>> {
     if !matches!(json.trim_ascii_start(), [b'{' | b'[' | b'"', ..]) || !json.contains(&b'\\') {
         return None;

@@ -16,9 +16,11 @@ use crate::types::{Offset, time};
 
 /// A page ends once its records have this many bytes.
 const SIZE_MAX: usize = 4 << 20;
-/// An empty header takes two bytes in a batch, and over a hundred in a response.
+/// The limit on the headers of one record in a search. An empty header takes two bytes in a batch, but over a
+/// hundred in a response.
 const HEADERS_MAX: usize = 50_000;
-/// Of [`Filter::work`] for one record: a second or two at worst, by which a page may overrun its deadline.
+/// The limit on [`Filter::work`] for one record. It equals a second or two at worst, which is how far a page
+/// may overrun its deadline.
 const WORK_MAX: usize = 64 << 20;
 const WARNINGS_MAX: usize = 20;
 const NO_REGISTRY: &str = "this looks like Confluent's wire format; set schema.registry.url";
@@ -41,20 +43,22 @@ pub struct ScanProgress {
 pub struct Found {
     pub partition: i32,
     pub record: ConsumedRecord,
-    /// The key and the value.
+    /// The key and the value, decoded with their schemas. Each is `None` if it was not decoded.
     pub decoded: [Option<Result<Decoded, String>>; 2],
 }
 
-/// What a page is filled with, and how far.
+/// The parameters for filling one page of results: the topic, the filter, the decoder and the limits.
 #[derive(Debug)]
 pub struct Scan<'a> {
     pub topic: &'a str,
     pub filter: Filter,
     pub decoder: Option<Decoder>,
     pub limit: usize,
-    /// Larger batches are skipped with a warning. `None` for a plain read, which returns every record or fails.
+    /// The limit on a batch's decompressed size; larger batches are skipped with a warning. `None` for a plain
+    /// read, which returns every record or fails.
     pub batch_size_max: Option<usize>,
-    /// Applies once the page has passed an offset, so that every page makes progress.
+    /// The time at which the page ends. It applies only after at least one offset was scanned, so that every
+    /// page makes progress.
     pub deadline: Instant,
 }
 
@@ -112,7 +116,8 @@ impl Page {
         self.progress.scanned_offsets = self.progress.scanned_offsets.saturating_add(passed);
     }
 
-    /// False if the page was complete before the end of the batch.
+    /// Scans the records of one batch that lie in `offsets`. Returns false if the page was complete before the
+    /// end of the batch.
     async fn scan_batch(
         &mut self,
         scan: &Scan<'_>,

@@ -11,7 +11,8 @@ const COMPILED_SIZE_MAX: usize = 4 << 20;
 #[derive(Debug)]
 pub(super) struct Pattern {
     pub(super) regex: Regex,
-    /// At worst, each element is tried at each byte.
+    /// The number of elements in the pattern, as a measure of its cost: at worst, each element is
+    /// tried at each byte of the input.
     pub(super) elements: usize,
 }
 
@@ -37,7 +38,8 @@ pub(super) fn compile(text: &str, is_regex: bool, ignore_case: bool) -> Result<P
     Ok(Pattern { regex: regex.map_err(invalid)?, elements })
 }
 
-/// The library draws the pattern over several lines, and gives the reason on the last.
+/// Reduces a regex syntax error to one line. The library prints the pattern over several lines, and
+/// the reason on the last.
 fn invalid(error: impl ToString) -> String {
     let text = error.to_string();
     let reason = text.lines().next_back().unwrap_or_default().trim_start_matches("error: ");

@@ -1,15 +1,19 @@
-//! Keeps a worker from delaying produce and fetch. Both steps apply to the calling thread until it ends.
+//! Lowers the CPU priority of a background thread, so that it does not delay produce and fetch. Both functions
+//! affect the calling thread until it ends.
 //!
-//! They do nothing outside Linux, where they would apply to the whole process. The work is the same if they fail.
+//! They do nothing outside Linux, where the priority would apply to the whole process. A failure to change the
+//! priority is ignored.
 
-/// The thread gets a tenth of the time of another, but may finish its time slice while that one waits.
+/// Raises the calling thread's nice value by 10. The thread then gets about a tenth of a normal thread's CPU
+/// time, but may finish its time slice while a normal thread waits.
 pub(super) fn lower() {
     if cfg!(target_os = "linux") {
         let _ = rustix::process::nice(10);
     }
 }
 
-/// Any other thread that wakes takes the core at once. On a busy machine, this one hardly runs.
+/// Moves the calling thread to `SCHED_IDLE`, so that any other thread that wakes preempts it at once. On a busy
+/// machine, the thread hardly runs.
 #[cfg(all(target_os = "linux", target_env = "gnu", not(feature = "portable")))]
 #[expect(unsafe_code, reason = "rustix has no sched_setscheduler")]
 pub fn use_only_idle_time() {

@@ -14,21 +14,22 @@ pub enum Start {
     Continued(Cursor),
 }
 
-/// As text, `TOPIC_ID.0-15.1-7` continues partition 0 at offset 15, and partition 1 at 7. `0-15-99` also ends at 99.
+/// The position of a paged read in each partition. As text, `TOPIC_ID.0-15.1-7` continues partition 0 at offset 15
+/// and partition 1 at offset 7. An entry such as `0-15-99` also sets the end offset 99.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Cursor {
     topic_id: TopicId,
     pub positions: BTreeMap<i32, Offset>,
-    /// Exclusive. Empty if the read follows the end of the topic.
+    /// The exclusive end offset of the read in each partition. Empty if the read follows the end of the topic.
     pub ends: BTreeMap<i32, Offset>,
 }
 
 #[derive(Debug)]
 pub struct Range {
     pub cursor: Cursor,
-    /// The end of each partition that has offsets left.
+    /// The end offset of each partition that still has offsets to read.
     pub unread: BTreeMap<i32, Offset>,
-    /// Offsets after the given cursor that are no longer in the log.
+    /// The number of offsets after the request's cursor that were deleted from the log before they could be read.
     pub deleted: Offset,
 }
 
@@ -80,7 +81,8 @@ impl Start {
 }
 
 impl Range {
-    /// Asks the leaders of the `chosen` partitions, or of all.
+    /// Determines the offsets to read by asking the leaders of the `chosen` partitions, or of all partitions if
+    /// `chosen` is empty.
     pub async fn resolve(
         admin: &Admin,
         topic: &str,
@@ -127,7 +129,8 @@ impl Range {
         Ok(range)
     }
 
-    /// Moves a partition's position. `end` applies unless the partition has unread offsets already.
+    /// Moves a partition's position to `offset`, and drops the partition from `unread` once it reaches its end.
+    /// `end` is used only if the partition is not in `unread` yet.
     pub fn advance(&mut self, partition: i32, offset: Offset, end: Offset) {
         self.cursor.positions.insert(partition, offset);
         if offset >= *self.unread.entry(partition).or_insert(end) {

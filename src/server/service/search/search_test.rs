@@ -1,4 +1,4 @@
-//! What matches, where pages end, and how a search is cancelled.
+//! Tests of record search: which records match, where pages end, and how a search is cancelled.
 
 use std::future::pending;
 use std::time::Duration;

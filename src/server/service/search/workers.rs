@@ -17,7 +17,8 @@ use crate::record::DECOMPRESSED_SIZE_MAX;
 use crate::schema::STACK_SIZE;
 use crate::types::tasks::boxed_local;
 
-/// Leaves one of the node's four broker connections to other operations.
+/// The limit on concurrent reads and searches. It leaves one of the node's four broker connections free for
+/// other operations.
 const READERS_MAX: usize = 3;
 const QUEUE_TIME_MAX: Duration = Duration::from_secs(10);
 const BATCH_LIMIT_MIN: usize = 16 << 20;
@@ -25,9 +26,10 @@ const BATCH_LIMIT_MIN: usize = 16 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Load {
     Read,
-    /// One at a time, at a lower priority.
+    /// A search of records. Only one runs at a time, at a lower CPU priority.
     Search,
-    /// The same. It needs no broker connection, so it waits for no read or search.
+    /// Encoding records with a schema. Only one runs at a time, at a lower CPU priority. It needs no broker
+    /// connection, so it does not wait for reads or searches.
     Encode,
 }
 
@@ -36,7 +38,7 @@ pub struct Workers {
     readers: Arc<Semaphore>,
     search: Arc<Semaphore>,
     encode: Arc<Semaphore>,
-    /// Of one batch, decompressed.
+    /// The limit on the decompressed size of one record batch, in bytes.
     pub batch_size_max: usize,
 }
 

@@ -15,7 +15,8 @@ use crate::protocol::kafka::{
 };
 use crate::server::faults::{Effect, INJECTED, Sighting, effect_on};
 
-/// `frame` is a copy of the request.
+/// Serves a request and applies the fault that the supervisor selects for it, if any. `frame` is a
+/// copy of the request, which is parsed to match the fault rules.
 pub(super) async fn serve(
     api: Api,
     call: Call,
@@ -89,7 +90,8 @@ async fn settled(mut answer: Answer) -> Answer {
     answer
 }
 
-/// If this is refused, so is the heartbeat that follows.
+/// Removes the member from its group, as if the member had asked to leave. Errors are ignored,
+/// because the heartbeat that follows is then refused too.
 async fn evict(api: Api, call: &Call, group_id: Text, member_id: Text) {
     let (service, context, member_epoch) = (call.service(), &call.context, -1);
     match api {

@@ -1,4 +1,5 @@
-//! What a request is about, and how its API answers with an error.
+//! For fault injection: extracts the topics and groups that a request names, and builds its API's
+//! error response.
 
 use bytes::BytesMut;
 
@@ -10,10 +11,10 @@ use crate::server::kafka::dispatch::encode;
 use crate::server::kafka::offset_fetch;
 use crate::types::Uuid;
 
-/// Faults can select these by topic, and make them fail.
+/// The APIs whose requests a fault rule can match by topic, and can fail with an error code.
 pub const TOPIC_APIS: &[Api] =
     &[Api::Produce, Api::Fetch, Api::ListOffsets, Api::OffsetCommit, Api::TxnOffsetCommit];
-/// The same by group.
+/// The APIs whose requests a fault rule can match by group, and can fail with an error code.
 pub const GROUP_APIS: &[Api] = &[
     Api::OffsetCommit,
     Api::TxnOffsetCommit,
@@ -32,7 +33,8 @@ pub const OTHER_FAILING_APIS: &[Api] =
 
 #[derive(Default)]
 pub(super) struct Probe {
-    /// By name or by id, as the version has them.
+    /// The (name, id) of each topic in the request. The request's version determines which of the
+    /// two is set.
     pub(super) topics: Vec<(Text, Uuid)>,
     pub(super) groups: Vec<Text>,
     pub(super) member: Text,
@@ -58,7 +60,8 @@ impl Header {
     }
 }
 
-/// `None` for a malformed request, and for an API that is selected only by its name.
+/// Parses a request's body for fault injection. `None` if the request is malformed, or if rules can
+/// match its API only by the API's name.
 pub(super) fn probe(call: Header, body: &mut Reader) -> Option<Probe> {
     if TOPIC_APIS.contains(&call.api) {
         of_partitions(call, body)
