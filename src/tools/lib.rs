@@ -1,4 +1,5 @@
-//! Kontiki's commands that work on every record, and the history checker.
+//! The commands that process every record (`bench`, `produce`, `consume`), and the checker for the
+//! histories of test runs.
 //!
 //! An internal crate without a stable interface: programs depend on `kontiki` or `kontiki-client`.
 

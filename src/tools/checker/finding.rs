@@ -1,4 +1,5 @@
-//! What a run found out itself, beside what its clients saw.
+//! Findings: problems that a test run observed itself, recorded in its history alongside the
+//! operations of its clients.
 //!
 //! ```text
 //! {"event":"finding","kind":"inconclusive","text":"kill node 3 was not observed: ..."}
@@ -13,7 +14,8 @@ use super::report::{Report, Verdict};
 pub enum FindingKind {
     /// A partition took no writes, or only slow ones, although enough healthy nodes were left.
     NoProgress,
-    /// The status did not name the faulty node, blamed a healthy one, or protected the faulty one.
+    /// The cluster's status did not name the faulty node, blamed a healthy one, or protected the
+    /// faulty one.
     WrongStatus,
     /// A fault did not happen or could not be undone, or the run ended early. Not a violation.
     Inconclusive,
@@ -25,7 +27,8 @@ pub struct Finding {
     pub text: String,
 }
 
-/// A report whose verdict takes the findings into account.
+/// The checker's report together with the run's own findings, and with a verdict that takes both
+/// into account.
 #[derive(Debug, Serialize)]
 pub struct Judgement {
     #[serde(flatten)]

@@ -1,4 +1,5 @@
-//! One share group (KIP-932): every acknowledged record is delivered, and none after its accept was confirmed.
+//! Checks the history of one share group (KIP-932): every record acknowledged to a producer is delivered, and no record is
+//! delivered again after its acceptance was confirmed.
 //!
 //! These lines stand in a history beside the [`Event`](super::Event)s, whose sends write the records.
 //!
@@ -17,11 +18,11 @@ use super::history::Outcome;
 use super::key::KeyHistory;
 use super::report::{AnomalyKind, Findings};
 
-/// One line. Their order does not matter.
+/// One share group line of a history file. The order of the lines does not matter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event")]
 pub enum ShareEvent {
-    /// The group must deliver every record of these keys.
+    /// The group subscribes to these keys (partitions), and must deliver all their records.
     #[serde(rename = "share-subscribe")]
     Subscribe { keys: Vec<u32> },
     #[serde(rename = "share-fetch")]
@@ -43,7 +44,7 @@ pub enum ShareEvent {
     Drained,
 }
 
-/// The part of a request that concerns one key.
+/// The part of a ShareFetch or ShareAcknowledge request that concerns one key (partition).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareCall {
     pub process: u32,
@@ -64,9 +65,9 @@ pub(super) struct ShareHistory {
 #[derive(Debug, Default)]
 struct SharePartition {
     values: HashSet<u64>,
-    /// By offset: the begin and the process of the last fetch that delivered it.
+    /// For each offset, the start time (µs) and the process of the last fetch that delivered it.
     delivered: BTreeMap<i64, (u64, u32)>,
-    /// By offset: the end and the process of its first confirmed accept.
+    /// For each offset, the end time (µs) and the process of the first confirmed acknowledgement that accepted it.
     accepted: BTreeMap<i64, (u64, u32)>,
 }
 
@@ -103,7 +104,8 @@ impl ShareHistory {
         self.is_drained || self.keys.is_empty()
     }
 
-    /// The contents of deliveries are judged in `logs`, with those of all other reads.
+    /// Reports records that were never delivered, or were delivered again after a confirmed accept. The contents of delivered
+    /// records are checked with those of all other reads, in `logs`.
     pub(super) fn judge(&self, logs: &BTreeMap<u32, KeyHistory>, findings: &mut Findings) {
         let kind = if self.is_drained { AnomalyKind::Lost } else { AnomalyKind::Unseen };
         for (key, partition) in &self.keys {

@@ -10,7 +10,7 @@ fn send(value: u64, outcome: &str, offset: Option<i64>) -> Value {
         "outcome": outcome, "offset": offset})
 }
 
-/// Each call takes 10 us.
+/// Builds a successful share fetch event that starts at `begin_us` and lasts 10 µs.
 fn fetch(begin_us: u64, records: &[(i64, Option<u64>)]) -> Value {
     let records: Vec<_> = records.iter().map(|(offset, value)| json!([offset, value, 1])).collect();
     json!({"event": "share-fetch", "process": 9, "key": 0, "begin_us": begin_us,
@@ -29,7 +29,8 @@ fn drained() -> Value {
 const FIRST: (i64, Option<u64>) = (0, Some(7));
 const SECOND: (i64, Option<u64>) = (1, Some(8));
 
-/// The log is intact: it holds `FIRST` and `SECOND`, and only the send of `FIRST` was acknowledged.
+/// Builds a history from `events` and an intact log that holds `FIRST` and `SECOND`. Only the send
+/// of `FIRST` was acknowledged.
 fn text(events: &[Value]) -> String {
     let log = [
         json!({"event": "begin", "version": 1, "target": "t", "workload": "share", "seed": 1,
@@ -44,7 +45,8 @@ fn text(events: &[Value]) -> String {
     log.iter().chain(events).map(|event| format!("{event}\n")).collect()
 }
 
-/// The order of the lines must not matter.
+/// Asserts the verdict and the anomaly kinds for `events`, and that reversing their order gives the
+/// same report.
 #[track_caller]
 fn expect(events: &[Value], verdict: Verdict, kinds: &[AnomalyKind]) -> Report {
     let report = check(text(events).as_bytes()).unwrap();

@@ -1,4 +1,5 @@
-//! The built-in registry as a command reaches it: over the connection to the cluster.
+//! The client with which commands reach the built-in schema registry, over their connection to the
+//! cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use crate::schema::Registry;
 use crate::service::schemas::CallRegistry;
 use crate::types::tasks::boxed;
 
-/// Longer than a broker works on a request, so that its own reason is heard.
+/// How long a command waits for the registry's answer. It exceeds the broker's own timeout, so that
+/// the user sees the broker's reason for a failure.
 const ANSWER_MAX: Duration = Duration::from_secs(12);
 
 #[derive(Debug, Clone)]
@@ -27,7 +29,8 @@ impl ClusterRegistry {
         Box::pin(self.0.call_one_broker(&sealed, ANSWER_MAX, is_repeatable)).await
     }
 
-    /// A registry that is on lists its types also during an outage.
+    /// Returns true if the cluster's built-in registry is enabled. It asks for the schema types,
+    /// which an enabled registry lists even during an outage.
     pub async fn is_on(&self) -> Result<bool, Error> {
         match self.call(Call::get("/schemas/types")).await {
             Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => Ok(false),
@@ -35,7 +38,8 @@ impl ClusterRegistry {
         }
     }
 
-    /// For decoding and encoding. `None` if the registry is off.
+    /// Converts this client into a source of schemas for decoding and encoding records. `None` if
+    /// the registry is off.
     pub async fn into_source(self) -> Result<Option<Arc<Registry>>, Error> {
         let (is_on, runtime) = (self.is_on().await?, Handle::current());
         let ask = move |call| {

@@ -1,6 +1,7 @@
 //! Escapes characters that a terminal would act on. Clients choose group, client and transactional ids freely.
 
-/// Control characters (C0, DEL, C1), line separators, and the marks that reorder text.
+/// Returns true for the characters that must be escaped: control characters (C0, DEL, C1), line separators,
+/// and the bidirectional marks that reorder text.
 fn is_special(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -18,17 +19,19 @@ fn replace_special(text: &str, replacement: impl Fn(char) -> String) -> String {
     escaped
 }
 
-/// For a value within a line. Escaping twice changes nothing more.
+/// Escapes control and other special characters, including line breaks, in a value that is printed within a
+/// line. It is idempotent.
 pub fn escape(text: &str) -> String {
     replace_special(text, |c| c.escape_default().to_string())
 }
 
-/// For finished output: keeps line breaks.
+/// Escapes control and other special characters in multi-line output, keeping its line feeds.
 pub(super) fn escape_lines(text: &str) -> String {
     text.split('\n').map(escape).collect::<Vec<_>>().join("\n")
 }
 
-/// For compact JSON, whose encoder escapes only C0. The decoded value stays the same.
+/// Escapes the special characters that remain in compact JSON, whose encoder escapes only C0 controls. The
+/// JSON still decodes to the same value.
 pub fn escape_json(json: &str) -> String {
     replace_special(json, |c| format!("\\u{:04x}", u32::from(c)))
 }

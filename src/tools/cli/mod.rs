@@ -1,4 +1,5 @@
-//! `bench`, `produce` and `consume`, whose loops must be optimised, and what they share with the other commands.
+//! The commands `bench`, `produce` and `consume`, whose per-record loops must be optimised, and the code that
+//! they share with the other commands.
 
 pub mod bench;
 pub mod cluster_registry;
@@ -16,7 +17,7 @@ pub use self::schemas::registry_settings;
 use crate::client::moment;
 use crate::types::tasks::boxed_local;
 
-/// Runs a command that is a client.
+/// Runs a client command to completion on a new async runtime.
 #[inline]
 pub fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()

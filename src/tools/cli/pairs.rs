@@ -9,7 +9,8 @@ pub fn parse_pair(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// A topic config in Kafka's syntax, from one that may have a unit.
+/// Parses a topic config `KEY=VALUE`, and converts a value with a unit, such as `7d`, to Kafka's
+/// plain number.
 pub fn parse_config(text: &str) -> Result<(String, String), String> {
     let (key, value) = parse_pair(text)?;
     without_unit(&key, &value).map(|value| (key, value))

@@ -14,7 +14,7 @@ use crate::schema::{
     self, Decoder, Encoder, Part, Registry, RegistrySettings, SchemaFile, Selector,
 };
 
-/// Of the keys in `--command-config` that describe the registry.
+/// The prefix of the keys in `--command-config` that configure the schema registry client.
 const REGISTRY_PREFIX: &str = "schema.registry.";
 pub(super) const NAME_A_REGISTRY: &str =
     "pass --schema-registry URL, or set schema.registry.url in --command-config";
@@ -85,7 +85,8 @@ pub(super) struct Encoders {
     value: Option<Encoder>,
 }
 
-/// Of the outside registry at `url`, or else at the URL in `--command-config`.
+/// The settings of the external schema registry at `url`, or else at the URL in `--command-config`. `None` if neither
+/// names one.
 pub fn registry_settings(
     url: Option<&str>,
     properties: &Properties,
@@ -146,7 +147,7 @@ impl Lookup {
 }
 
 impl DecodeArgs {
-    /// `None` unless decoding was asked for.
+    /// Builds the record decoder for `consume`. `None` unless `--decode`, `--schema` or `--key-schema` was given.
     pub(super) async fn decoder(
         &self,
         client: &Client,
@@ -168,7 +169,7 @@ impl DecodeArgs {
 }
 
 impl EncodeArgs {
-    /// Whether keys, and values, have a schema.
+    /// Returns whether keys and whether values, in that order, are encoded with a schema.
     pub(super) fn encodes(&self) -> [bool; 2] {
         [self.key_schema.is_some(), self.schema.is_some()]
     }
@@ -221,7 +222,8 @@ fn sentence(error: &schema::Error) -> String {
     escape(&error.to_string())
 }
 
-/// Confluent's names for the source of a login, with the one that is supported, and for the login itself.
+/// Confluent's registry login settings. Each entry has the key that selects the credentials source, the only
+/// supported value for it, and the key that holds the credentials.
 const LOGINS: [(&str, &str, &str); 2] = [
     ("basic.auth.credentials.source", "USER_INFO", "basic.auth.user.info"),
     ("bearer.auth.credentials.source", "STATIC_TOKEN", "bearer.auth.token"),

@@ -24,14 +24,16 @@ const LEDGER_BYTES_MAX: usize = 32 << 20;
 #[derive(Debug)]
 pub(super) struct Reader {
     pub(super) consumer: Consumer,
-    /// Which of the `--fanout` sets it belongs to.
+    /// The index of the `--fanout` consumer set that this consumer belongs to.
     pub(super) set: usize,
-    /// End offsets at the start of the run, of the partitions that have records before them.
+    /// The end offset, at the start of the run, of each assigned partition that is still being
+    /// read.
     pub(super) ends: BTreeMap<i32, Offset>,
 }
 
 impl Reader {
-    /// Counts records until the limit, or without one until [`Reader::ends`].
+    /// Reads and counts records until `limit` is reached or, without a limit, up to the offsets in
+    /// [`Reader::ends`].
     pub(super) async fn count(
         mut self,
         tally: Arc<Tally>,
@@ -91,7 +93,8 @@ impl Reader {
         end
     }
 
-    /// Matches records until the task is aborted or a fetch fails.
+    /// Reads the records of an end-to-end run into `receipts`, until the task is aborted or a fetch
+    /// fails.
     pub(super) async fn verify(mut self, tally: Arc<Tally>, receipts: Arc<Mutex<Receipts>>) {
         loop {
             match self.consumer.next().await {
@@ -110,13 +113,13 @@ fn size(record: &ConsumedRecord) -> u64 {
 #[derive(Debug)]
 pub(super) struct Receipts {
     run: u64,
-    /// By consumer set and producer.
+    /// The sequence numbers received so far, indexed by consumer set and then by producer.
     ledgers: Vec<Vec<Ledger>>,
     /// The next offset to read, by consumer set and partition.
     positions: Vec<BTreeMap<i32, Offset>>,
-    /// Second and later copies.
+    /// The number of duplicates: second and later copies of a record that a consumer set received.
     pub(super) duplicated: u64,
-    /// Records that this run did not write.
+    /// The number of received records that this run did not write.
     pub(super) foreign: u64,
 }
 
@@ -132,7 +135,8 @@ impl Receipts {
         Self { run, ledgers, positions: vec![positions; sets], duplicated: 0, foreign: 0 }
     }
 
-    /// Meters a set's first copy of each record of this run.
+    /// Processes records that consumer set `set` fetched. The first copy of each of this run's
+    /// records is measured; duplicates and foreign records are only counted.
     fn add(&mut self, set: usize, chunk: &FetchedChunk, tally: &Tally) {
         let now = tally.now();
         let mut meter = tally.consumed.lock();

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 /// A sliding bitmap that begins at the oldest sequence number not yet received.
 #[derive(Debug)]
 pub(super) struct Ledger {
-    /// Index of the first word in `words`.
+    /// The position of `words[0]` in the whole bitmap: its first sequence number divided by 64.
     first: u64,
     words: VecDeque<u64>,
     words_max: usize,
@@ -16,7 +16,8 @@ impl Ledger {
         Self { first: 0, words: VecDeque::new(), words_max: (bytes_max / 8).max(1) }
     }
 
-    /// True for the first copy. A number that has fallen out of a full window counts as seen.
+    /// Marks `sequence` as received, and returns true if it was not received before. A number that has
+    /// fallen out of a full window counts as already received.
     pub(super) fn insert(&mut self, sequence: u64) -> bool {
         let (word, bit) = (sequence / 64, 1 << (sequence % 64));
         let first_min = (word + 1).saturating_sub(self.words_max as u64);

@@ -5,9 +5,11 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-/// Longer latencies are recorded as this.
+/// The largest latency that the histogram records, in microseconds (one hour). Longer latencies are
+/// clamped to it.
 const LATENCY_US_MAX: u64 = 3_600_000_000;
-/// The points of the distribution, evenly spaced enough for a logarithmic tail axis.
+/// The percentiles that the latency distribution reports, spaced to suit a plot with a logarithmic
+/// tail axis.
 const PERCENTILES: [f64; 23] = [
     0.0, 10.0, 20.0, 30.0, 40.0, 50.0, 60.0, 70.0, 80.0, 90.0, 95.0, 98.0, 99.0, 99.5, 99.8, 99.9,
     99.95, 99.98, 99.99, 99.995, 99.998, 99.999, 100.0,
@@ -17,14 +19,15 @@ const PERCENTILES: [f64; 23] = [
 #[derive(Debug, Clone, Serialize)]
 pub(super) struct Figures {
     pub(super) records: u64,
-    /// Of values, before compression.
+    /// The total size of the record values, before compression.
     pub(super) bytes: u64,
     pub(super) seconds: f64,
     pub(super) records_per_second: f64,
-    /// 1 MB is 1,000,000 bytes.
+    /// The throughput in megabytes per second, where 1 MB is 1,000,000 bytes.
     pub(super) mb_per_second: f64,
     pub(super) latency_ms: Option<Latency>,
-    /// Only in a summary.
+    /// The latency at each of a fixed list of percentiles. Present only in the run's summary, not in
+    /// an interval.
     #[serde(skip_serializing_if = "Option::is_none")]
     distribution: Option<Vec<Point>>,
 }
@@ -45,13 +48,14 @@ struct Point {
     latency_ms: f64,
 }
 
-/// Times are offsets from the start of the run. A record belongs to the period in which it completes.
+/// Accumulates throughput and latency, for the current interval and for the whole run. Times are
+/// measured from the start of the run, and a record counts in the period in which it completes.
 #[derive(Debug)]
 pub(super) struct Meter {
     warmup: Duration,
     interval: Window,
     summary: Window,
-    /// Warm-up included.
+    /// The number of records completed so far, including those of the warm-up.
     all_records: u64,
     end: Duration,
 }
@@ -69,7 +73,8 @@ impl Meter {
         Self { warmup, interval, summary, all_records: 0, end: Duration::ZERO }
     }
 
-    /// Counts a record that completed at `now`. With `due`, also its latency.
+    /// Counts a record that completed at `now`. If `due` is given, also records the latency from that
+    /// scheduled send time.
     pub(super) fn add(&mut self, now: Duration, bytes: u64, due: Option<Duration>) {
         let latency_us = due.map(|due| {
             u64::try_from(now.saturating_sub(due).as_micros()).unwrap_or(LATENCY_US_MAX)

@@ -66,8 +66,8 @@ async fn bench(args: &BenchArgs, plan: &Plan) -> Result<(), Failure> {
     measured.and(deleted)
 }
 
-/// A signal does not cancel the request, because the topic might then be created without being deleted. It stays
-/// pending and ends the run in its set-up.
+/// Creates the temporary topic. A signal does not cancel the request, because the topic might then be created
+/// and never deleted. The signal stays pending, and ends the run during its set-up.
 async fn create(client: &Client, topic: &NewTopic) -> Result<(), Failure> {
     let created = client.admin().create_topic(topic.clone()).await;
     match &created {

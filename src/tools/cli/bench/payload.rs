@@ -22,15 +22,16 @@ pub(super) enum Content {
     Events,
 }
 
-/// The beginning of each value of an end-to-end run.
+/// The header at the start of each record value in an end-to-end run, which identifies the record
+/// and when it was due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Stamp {
-    /// Random; tells this run's records from all others.
+    /// A random id that distinguishes this run's records from all others.
     pub(super) run: u64,
     pub(super) producer: u16,
-    /// Counts the records of one producer; 48 bits.
+    /// The record's sequence number within its producer. It is stored in 48 bits.
     pub(super) sequence: u64,
-    /// Since the start of the run.
+    /// The record's scheduled send time, in nanoseconds since the start of the run.
     pub(super) due_ns: u64,
 }
 

@@ -11,11 +11,13 @@ use crate::client::{Acks, Compression, ConsumerConfig, NewTopic, ProducerConfig,
 use crate::types::random;
 
 const DURATION_DEFAULT: Duration = Duration::from_secs(10);
-/// An unthrottled end-to-end run would measure mostly the time in the producer's buffer.
+/// The default rate of an end-to-end run. An unthrottled run would measure mostly the time in the
+/// producer's buffer.
 const E2E_RATE_DEFAULT: Rate = Rate::RecordsPerSecond(1000);
-/// Schedules have a resolution of one nanosecond.
+/// The highest rate, in records per second, because schedules have a resolution of one nanosecond.
 const RATE_MAX: u64 = 1_000_000_000;
-/// A transaction is held in memory, and sent in one request per leader.
+/// The size limit of one transaction, because it is held in memory and sent in one request per
+/// leader.
 const TRANSACTION_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -31,9 +33,10 @@ pub(super) struct Plan {
     pub(super) mode: Mode,
     pub(super) topic: Topic,
     pub(super) warmup: Duration,
-    /// `None`: until the end offsets that the topic had at the start.
+    /// The length of the run. If `None`, consumers read up to the end offsets that the topic had at
+    /// the start.
     pub(super) limit: Option<Limit>,
-    /// How long to wait without progress.
+    /// How long the run waits without progress before it gives up.
     pub(super) timeout: Duration,
     pub(super) producers: Option<Producers>,
     pub(super) consumers: Option<Consumers>,
@@ -64,7 +67,7 @@ pub(super) struct Producers {
     pub(super) compression: String,
     pub(super) linger_ms: u32,
     pub(super) batch_size: u32,
-    /// One record in flight per producer.
+    /// If true, each producer has only one record in flight at a time.
     pub(super) sync: bool,
     pub(super) transaction_records: Option<u32>,
 }
@@ -73,14 +76,14 @@ pub(super) struct Producers {
 pub(super) struct Consumers {
     pub(super) count: u16,
     pub(super) fetch_size: u32,
-    /// Sets of `count` consumers; each set reads every record.
+    /// The number of consumer sets. Each set has `count` consumers and reads every record.
     pub(super) fanout: u16,
     #[serde(skip)]
     pub(super) from: StartAt,
 }
 
 impl Plan {
-    /// The error names the option that is wrong.
+    /// Validates the command line and applies the defaults. An error names the offending option.
     pub(super) fn new(args: &BenchArgs) -> Result<Self, String> {
         let timeout = args.connect.timeout();
         let (mode, topic, length, producers, consumers) = match &args.command {
@@ -106,7 +109,7 @@ impl Plan {
         Ok(Self { mode, topic, warmup: length.warmup, limit, timeout, producers, consumers })
     }
 
-    /// How often each record is read.
+    /// The number of times that each record is read: once per consumer set.
     pub(super) fn fanout(&self) -> u16 {
         self.consumers.map_or(1, |it| it.fanout)
     }

@@ -18,12 +18,14 @@ use super::transactions::Transactions;
 use crate::client::{Client, Error, Observer, Producer, Record};
 use crate::types::tasks::boxed_local;
 
-/// Limits the wake-ups at high rates. A record is sent up to this much after it is due.
+/// The shortest sleep of a producer, which limits its wake-ups at high rates. A record may be sent up to this long
+/// after it is due.
 const SLEEP_MIN: Duration = Duration::from_micros(200);
 /// How often a waiting producer checks the stop flag.
 const SLEEP_MAX: Duration = Duration::from_millis(50);
 
-/// A client with open connections and the payload for it.
+/// The resources of one benchmark producer: a connected client, its payload generator and, optionally, its
+/// transactions.
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) client: Client,
@@ -31,7 +33,8 @@ pub(super) struct Source {
     pub(super) transactions: Option<Box<Transactions>>,
 }
 
-/// Tags are due times in nanoseconds.
+/// Records the acknowledgements of pipelined producers in the tally. Each record's tag is its scheduled send time in
+/// nanoseconds.
 #[derive(Debug)]
 struct Acknowledgements {
     tally: Arc<Tally>,
@@ -51,7 +54,8 @@ impl Observer for Acknowledgements {
     }
 }
 
-/// Starts the plan's producers. Each ends when all its records have an outcome. With `run`, values carry a [`Stamp`].
+/// Starts the plan's producers. Each ends once all its records are acknowledged or have failed. If `run` is set, each
+/// value starts with a [`Stamp`] of that run.
 pub(super) fn start(
     plan: &Plan,
     sources: Vec<Source>,
@@ -84,7 +88,7 @@ pub(super) fn start(
 
 enum Writer {
     Pipelined(Producer),
-    /// One record in flight.
+    /// A producer that waits for each record's acknowledgement before it sends the next.
     Serial(Producer),
     Transactional(Box<Transactions>),
 }
@@ -94,13 +98,14 @@ struct Generator {
     topic: String,
     schedule: Schedule,
     payload: Payload,
-    /// Has the next sequence number.
+    /// The stamp for the next record, with its sequence number. `None` unless this is an end-to-end run.
     stamp: Option<Stamp>,
     tally: Arc<Tally>,
 }
 
 impl Generator {
-    /// Blocks its thread.
+    /// Sends records on schedule until the run ends, then flushes. It sleeps by blocking, so it needs a thread of its
+    /// own.
     async fn run(mut self) {
         while !self.tally.is_stopped() {
             match self.schedule.step(self.tally.now()) {

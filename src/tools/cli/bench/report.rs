@@ -10,7 +10,8 @@ use crate::cli::error::Failure;
 use crate::cli::output::{count, escape, table};
 use crate::client::Error;
 
-/// The share of the target rate that counts as reached. The rest allows for the latency of the last records.
+/// The fraction of the target rate that counts as reaching it. The margin allows for the latency of the last
+/// records.
 const RATE_SHARE_MIN: f64 = 0.95;
 
 #[derive(Debug, Serialize)]
@@ -20,7 +21,8 @@ pub(super) struct Report {
     pub(super) settings: Settings,
     pub(super) interrupted: bool,
     pub(super) produce: Option<Figures>,
-    /// In an end-to-end run, with the latency from due time to receipt.
+    /// The consumers' figures. In an end-to-end run, their latency is from a record's scheduled send time to
+    /// its receipt.
     pub(super) consume: Option<Figures>,
     pub(super) transactions: Option<Commits>,
     pub(super) rate: Option<RateCheck>,
@@ -50,9 +52,9 @@ pub(super) struct Settings {
 
 #[derive(Debug, Serialize)]
 pub(super) struct RateCheck {
-    /// Records per second.
+    /// The target rate, in records per second.
     target: u64,
-    /// `None` if the run ended within its warm-up.
+    /// Whether the producers reached the target rate. `None` if the run ended within its warm-up.
     reached: Option<bool>,
     /// Records that were due but never sent. They have no latency.
     unsent: u64,
@@ -72,7 +74,8 @@ pub(super) struct Delivery {
     pub(super) sent: u64,
     pub(super) acknowledged: u64,
     pub(super) received: Option<u64>,
-    /// Acknowledged but not received. `None` unless the consumers have read to the end without errors.
+    /// The number of records that were acknowledged but not received. `None` unless the consumers read to
+    /// the end without errors.
     pub(super) missing: Option<u64>,
     pub(super) duplicated: Option<u64>,
     pub(super) foreign: Option<u64>,
@@ -120,7 +123,7 @@ impl RateCheck {
     }
 }
 
-/// The figures that exist, with their labels.
+/// Pairs the produce and consume figures that are present with their labels in the text report.
 fn labelled<'a>(
     produce: Option<&'a Figures>,
     consume: Option<&'a Figures>,
@@ -132,7 +135,7 @@ fn labelled<'a>(
 }
 
 impl Interval {
-    /// One line of progress.
+    /// Formats the interval as one line of progress output.
     pub(super) fn text(&self) -> String {
         let part = |(label, it): (&str, &Figures)| {
             let latency =
@@ -252,7 +255,7 @@ impl Report {
         warnings
     }
 
-    /// Missing and duplicated records, if there are any.
+    /// The counts of missing and of duplicated records. `None` if there are neither.
     fn anomalies(&self) -> Option<(u64, u64)> {
         let delivery = self.delivery.as_ref()?;
         let counts = (delivery.missing.unwrap_or(0), delivery.duplicated.unwrap_or(0));
@@ -275,7 +278,7 @@ mod tests {
     use super::*;
     use crate::cli::bench::meter::Meter;
 
-    /// A run of one second with a target of 100 records.
+    /// Builds the report of a one-second end-to-end run with a target rate of 100 records per second.
     fn report(records: u64, unsent: u64, missing: u64, duplicated: u64) -> Report {
         let mut meter = Meter::new(Duration::ZERO);
         (0..records).for_each(|_| meter.add(Duration::from_secs(1), 10, Some(Duration::ZERO)));

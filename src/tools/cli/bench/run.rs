@@ -26,16 +26,16 @@ use crate::types::tasks::boxed;
 use crate::types::{Offset, random};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The report keeps the last two hours.
+/// The number of one-second intervals that the report keeps: the last two hours.
 const INTERVALS_MAX: usize = 7200;
-/// How long records in flight may take after a signal.
+/// How long the run waits for records in flight after a stop signal.
 const INTERRUPT_GRACE: Duration = Duration::from_secs(2);
 const DRAIN_POLL: Duration = Duration::from_millis(10);
 
 /// The cluster under test.
 #[derive(Debug)]
 pub(super) struct Target {
-    /// For metadata, offsets and the temporary topic.
+    /// The client for metadata, offset look-ups, and creating and deleting the temporary topic.
     pub(super) client: Client,
     pub(super) config: ClientConfig,
     pub(super) security: Security,
@@ -55,7 +55,7 @@ struct Prepared {
     layout: TopicLayout,
     sources: Vec<Source>,
     readers: Vec<Reader>,
-    /// Where the consumers start.
+    /// The offset at which the consumers start, by partition.
     positions: BTreeMap<i32, Offset>,
 }
 
@@ -117,7 +117,8 @@ async fn prepare(target: &Target, plan: &Plan) -> Result<Prepared, Failure> {
     Ok(Prepared { layout, sources, readers, positions })
 }
 
-/// Fails only before the clock starts. Later errors are in the report.
+/// Runs the benchmark and returns its report. Fails only during set-up; errors after the measurement starts are in
+/// the report.
 pub(super) async fn run(
     target: &Target,
     plan: &Plan,
@@ -263,7 +264,7 @@ async fn watch(
 #[derive(Default)]
 struct Timeline {
     intervals: VecDeque<Interval>,
-    /// Of the current interval.
+    /// The start of the current interval, measured from the start of the run.
     start: Duration,
 }
 

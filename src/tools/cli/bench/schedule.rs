@@ -16,30 +16,34 @@ pub(super) enum Step {
         due: Duration,
     },
     Wait(Duration),
-    /// `unsent` records were due but never sent.
+    /// The producer has finished. `unsent` is the number of records that were due but never sent.
     Done {
         unsent: u64,
     },
 }
 
-/// Producer `p` of `n` sends records `p`, `p + n`, `p + 2n` and so on of the run.
+/// The send schedule of one producer. Producer `p` of `n` sends the run's records `p`, `p + n`, `p + 2n` and so
+/// on.
 #[derive(Debug)]
 pub(super) struct Schedule {
     rate: Option<u64>,
     index: u64,
     producers: u64,
     warmup: Duration,
-    /// A number of records is what this producer has left to send.
+    /// When the producer stops. For `Limit::Records`, the count is the number of records that this producer has
+    /// left to send.
     limit: Limit,
 }
 
-/// When record `index` of a run at this total rate is due.
+/// The scheduled send time of record number `index`, measured from the start of a run at `rate` records per
+/// second.
 pub(super) fn due(index: u64, rate: u64) -> Duration {
     Duration::from_secs(index / rate) + Duration::from_nanos(index % rate * 1_000_000_000 / rate)
 }
 
 impl Schedule {
-    /// `warmup` and a duration in `limit` are whole seconds.
+    /// Creates the schedule of producer number `producer` out of `producers`. `warmup` and a duration in
+    /// `limit` must be whole seconds.
     pub(super) fn new(
         rate: Option<u64>,
         warmup: Duration,

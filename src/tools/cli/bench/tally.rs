@@ -18,7 +18,7 @@ pub(super) struct Tally {
     /// Records that were due before the end of the run but never sent.
     pub(super) unsent: AtomicU64,
     pub(super) produced: Mutex<Meter>,
-    /// Counts each transaction as one record.
+    /// Measures the committed transactions, counting each transaction as one record.
     pub(super) committed: Mutex<Meter>,
     pub(super) consumed: Mutex<Meter>,
     pub(super) errors: Mutex<Errors>,
@@ -26,13 +26,14 @@ pub(super) struct Tally {
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Errors {
-    /// Failed records and failed requests of consumers.
+    /// The number of records that failed to be produced, plus the number of failed consumer
+    /// requests.
     pub(super) count: u64,
     pub(super) first: Option<Error>,
 }
 
 impl Tally {
-    /// Starts the clock.
+    /// Creates the tally and starts the run's clock.
     pub(super) fn start(warmup: Duration) -> Self {
         Self {
             produced: Mutex::new(Meter::new(warmup)),

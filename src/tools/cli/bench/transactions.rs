@@ -20,7 +20,7 @@ pub(super) struct Transactions {
 }
 
 impl Transactions {
-    /// Takes a new transactional id.
+    /// Initializes a transactional producer with a new, random transactional id.
     pub(super) async fn start(
         client: &Client,
         (topic, partition_count): (&str, usize),
@@ -38,7 +38,7 @@ impl Transactions {
         })
     }
 
-    /// Commits if this record completes a transaction.
+    /// Adds a record to the pending transaction, and commits the transaction once it is full.
     pub(super) async fn add(&mut self, record: Record, due: Duration, tally: &Tally) {
         self.pending.push(record, due);
         if self.pending.records.len() == self.records_per_transaction {
@@ -46,7 +46,8 @@ impl Transactions {
         }
     }
 
-    /// Commits the pending records, if any. A transaction is due when its last record is.
+    /// Commits the pending records, if any. The transaction's latency is measured from the
+    /// scheduled send time of its last record.
     pub(super) async fn commit(&mut self, tally: &Tally) {
         let Pending { batches, records, .. } = &self.pending;
         let Some(&(last_due, _)) = records.last() else { return };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::cli::moment::age_ms;
 use crate::types::units::{Unit, parse_bytes};
 
-/// Half of the producer's buffer.
+/// The largest value that a size option accepts: half of the producer's buffer.
 const SIZE_MAX: u64 = 16 << 20;
 const DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -41,7 +41,8 @@ pub(super) fn parse_rate(text: &str) -> Result<Rate, String> {
     }
 }
 
-/// Whole seconds, zero included.
+/// Parses a duration such as `30s` or `10m`. The result is a whole number of seconds, and may be
+/// zero.
 pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
     let length_ms = age_ms(text).and_then(|length| u64::try_from(length).ok());
     let length = length_ms.map(Duration::from_millis).filter(|length| *length <= DURATION_MAX);

@@ -18,18 +18,20 @@ use crate::client::subscriber::{Polled, Subscriber};
 use crate::node::StopSignals;
 use crate::types::Offset;
 
-/// Lines are written in pieces of at most this size, which a pipe on Linux takes whole or not at all.
+/// The largest single write to standard output. On Linux, a pipe accepts a write of this size either
+/// whole or not at all.
 const PIECE_SIZE_MAX: usize = 4096;
-/// How long a stop waits for a write that is blocked.
+/// How long the command waits for a blocked write to standard output after a stop signal.
 const STOP_GRACE: Duration = Duration::from_secs(1);
 
 struct Session<S> {
     member: S,
-    /// The signal that asked for a stop.
+    /// The name of the signal that asked the command to stop, once one has arrived.
     signal: watch::Receiver<Option<&'static str>>,
 }
 
-/// The first signal commits and leaves the group. A second one ends the command at once.
+/// Prints records as a group member. The first stop signal commits the progress and leaves the group; a
+/// second one ends the command at once.
 pub(super) async fn run(member: impl Subscriber, printer: &mut Printer) -> Result<(), Failure> {
     let mut signals = StopSignals::new()
         .map_err(|error| Failure::refused(format!("cannot handle signals: {error}")))?;
@@ -103,7 +105,8 @@ impl<S: Subscriber> Session<S> {
         self.write(printer, piece, (partition, polled.next_offset)).await.map(drop)
     }
 
-    /// Writes the lines of the records before `next_offset`. Returns whether later ones may follow.
+    /// Writes `piece`, the lines of the records before `next_offset`, and then advances the member's
+    /// position. Returns true if printing may continue with later records.
     async fn write(
         &mut self,
         printer: &Printer,

@@ -16,7 +16,7 @@ use crate::client::ConsumedRecord;
 use crate::schema::{self, Decoded, Decoder, Doubt, looks_framed};
 use crate::service::search::{DecodedRecord, Filter};
 
-/// Later records that cannot be decoded are only counted.
+/// The number of warnings printed about records that cannot be decoded. Further such records are only counted.
 const WARNINGS_MAX: usize = 10;
 
 pub(super) fn stdout(output: Output) -> Box<dyn Write> {
@@ -24,7 +24,8 @@ pub(super) fn stdout(output: Output) -> Box<dyn Write> {
     if out.is_terminal() { Box::new(Terminal { out, output }) } else { Box::new(out) }
 }
 
-/// Escapes control characters other than tab and line feed. No write may end inside a character.
+/// A writer for a terminal that escapes control characters other than tab and line feed. A write must not end in the
+/// middle of a UTF-8 character.
 struct Terminal<W> {
     out: W,
     output: Output,
@@ -52,14 +53,14 @@ pub(super) struct Printer {
     pub(super) key_separator: Option<String>,
     pub(super) null_marker: Option<String>,
     pub(super) deadline: Option<Instant>,
-    /// The warnings that were given, and are not repeated.
+    /// The hints that were already printed, so that each appears only once.
     pub(super) hints: Vec<&'static str>,
     pub(super) filter: Filter,
     pub(super) decoder: Option<Decoder>,
     /// Lines still to print.
     pub(super) left: u64,
     pub(super) undecoded: usize,
-    /// Whether a search by field has met a JSON object or array. `None` before its first value.
+    /// Whether a `--field` search has seen any value that is a JSON object or array. `None` until it has seen a value.
     pub(super) has_json: Option<bool>,
 }
 
@@ -69,13 +70,13 @@ struct Field<'a> {
     raw: Option<&'a Bytes>,
     decoded: Option<&'a Decoded>,
     error: Option<String>,
-    /// The error is about the registry, not about the record.
+    /// True if `error` is caused by an unavailable or unconfigured schema registry, and not by the record.
     lacks_registry: bool,
 }
 
 impl Printer {
-    /// Appends the record's line, if it matches. What cannot be decoded appears raw. If that is for want of a registry,
-    /// the failure is also returned.
+    /// Appends the record's line to `out` if the record matches the filter. A key or value that cannot be decoded is
+    /// printed raw. Returns a failure if the cause was an unavailable or unconfigured registry.
     pub(super) async fn render(
         &mut self,
         partition: i32,
@@ -186,7 +187,7 @@ impl Field<'_> {
         decoded.or(self.raw.map(|raw| &raw[..])).unwrap_or_default()
     }
 
-    /// Under the names that the HTTP API has.
+    /// Adds this key or value to a record's JSON `object`, under the same field names as in the HTTP API.
     fn insert_into(&self, object: &mut Map<String, Value>) {
         insert_bytes(object, self.name, self.raw);
         if let Some(it) = self.decoded {
@@ -220,7 +221,7 @@ fn to_json(topic: &str, partition: i32, record: &ConsumedRecord, fields: [&Field
     Value::Object(json)
 }
 
-/// As text under `name`; bytes that are none, in base64 under `name_base64`.
+/// Inserts `bytes` as a string under `name` if they are UTF-8, and otherwise in Base64 under `<name>_base64`.
 fn insert_bytes(json: &mut Map<String, Value>, name: &str, bytes: Option<&Bytes>) {
     match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes)) {
         None => json.insert(name.to_owned(), Value::Null),

@@ -10,7 +10,7 @@ use crate::client::group_consumer::Bounds;
 use crate::client::{Client, FetchedChunk, StartAt};
 use crate::types::Offset;
 
-/// Lines are gathered up to this many bytes.
+/// The number of bytes of output lines that are buffered before a write.
 const WRITE_SIZE: usize = 64 << 10;
 
 pub(super) async fn run(
@@ -69,7 +69,7 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// Prints the records before `end`.
+/// Prints the records of `chunk` whose offsets are below `end`.
 pub(super) async fn print(
     printer: &mut Printer,
     chunk: &FetchedChunk,

@@ -1,4 +1,5 @@
-//! Records as `kontiki consume --output json` prints them.
+//! Parses the JSON input of `kontiki produce`: one record per line, as
+//! `kontiki consume --output json` prints them.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,25 +11,29 @@ use crate::cli::output::warn;
 use crate::client::{Client, Record};
 use crate::types::{ConfigResource, TimestampMs, time};
 
-/// They describe the record that was read, and not the new one.
+/// The input fields that are ignored, because they describe the record that was consumed and not
+/// the one to produce.
 const DESCRIPTIVE: [&str; 4] = ["topic", "offset", "key_error", "value_error"];
 
 #[derive(Debug)]
 pub(super) struct JsonLines {
     pub(super) keeps_partitions: bool,
     pub(super) keeps_timestamps: bool,
-    /// Whether a schema encodes the key, and the value. It then gets their decoded forms.
+    /// Whether a schema encodes the key and the value, in that order. If so, `key_decoded` or
+    /// `value_decoded` is preferred to the raw bytes.
     pub(super) encodes: [bool; 2],
-    /// Of the topic.
+    /// The topic's partition count.
     pub(super) partitions: usize,
-    /// Older records are past its retention. `None` after the warning.
+    /// The oldest timestamp within the topic's retention; an older record causes one warning.
+    /// `None` once that warning is given, or if no retention time is known to apply.
     pub(super) kept_from_ms: Option<TimestampMs>,
     pub(super) has_warned_of_decoded: bool,
 }
 
 struct Fields(Map<String, Value>);
 
-/// A `Value` would keep only the last of two fields with one name.
+/// Collects an object's fields and rejects duplicate names. A `serde_json::Value` would silently
+/// keep only the last duplicate.
 impl<'a> Visitor<'a> for Fields {
     type Value = Self;
 
@@ -54,7 +59,8 @@ impl<'a> Deserialize<'a> for Fields {
 }
 
 impl Fields {
-    /// `None` if it is missing or null.
+    /// Removes the field `name` and converts it with `read`. `None` if it is missing or null.
+    /// `kind` names the expected type in the error.
     fn take<T>(
         &mut self,
         name: &str,
@@ -94,7 +100,8 @@ impl Fields {
 }
 
 impl JsonLines {
-    /// Fills in `record`, whose headers follow those of the line.
+    /// Parses one JSON line into a record. `record` supplies the topic, an overriding partition,
+    /// and headers to append after those of the line.
     pub(super) fn read(&mut self, line: &[u8], record: Record) -> Result<Record, String> {
         let mut fields: Fields = serde_json::from_slice(line)
             .map_err(|it| it.to_string().replace("line 1 column", "column"))?;
@@ -155,7 +162,8 @@ impl JsonLines {
     }
 }
 
-/// `None` if retention goes by no timestamp of a producer, or the user may not read the configs.
+/// The oldest record timestamp that is still within the topic's `retention.ms`. `None` if retention
+/// does not depend on producer timestamps, or if the user may not read the topic's configs.
 pub(super) async fn kept_from_ms(client: &Client, topic: &str) -> Option<TimestampMs> {
     let configs =
         client.admin().describe_configs(ConfigResource::Topic(topic.into())).await.ok()?;

@@ -5,7 +5,8 @@ use crate::protocol::ErrorCode::{
     InvalidProducerEpoch, OutOfOrderSequenceNumber, UnknownProducerId, UnknownServerError,
 };
 
-/// Lines are kept as ranges: first and last.
+/// The input lines that failed, may have failed or were never sent. Each range holds its first and
+/// last line number.
 #[derive(Debug, Default)]
 pub(super) struct Missing {
     pub(super) failed_lines: Vec<(u64, u64)>,
@@ -14,7 +15,7 @@ pub(super) struct Missing {
 }
 
 impl Missing {
-    /// Lines must be added in ascending order.
+    /// Records that input line `line` ended with `error`. Lines must be added in ascending order.
     pub(super) fn add(&mut self, line: u64, error: &Error) {
         let ranges = match error.code() {
             // No answer, or one that does not rule out that an earlier attempt was appended.

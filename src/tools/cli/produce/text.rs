@@ -18,7 +18,8 @@ pub(super) fn parse_encoding(name: &str) -> Result<&'static Encoding, &'static s
         .ok_or("unknown encoding; examples are utf-8, utf-16le, windows-1252 and shift_jis")
 }
 
-/// Concatenated files have a byte order mark at the start of later lines too.
+/// Removes a UTF-8 byte order mark from the start of `line`. Concatenated files have such marks on later lines
+/// too.
 pub(super) fn strip_byte_order_mark(line: &mut Bytes) {
     const MARK: &[u8] = "\u{feff}".as_bytes();
     if line.starts_with(MARK) {
@@ -36,7 +37,7 @@ pub(super) fn is_text(line: &[u8]) -> bool {
 
 pub(super) struct TextReader<R> {
     input: R,
-    /// From `--encoding`; a byte order mark overrides it.
+    /// The encoding named by `--encoding`. A byte order mark in the input overrides it.
     encoding: Option<&'static Encoding>,
     decoder: Option<Decoder>,
     state: State,
@@ -48,7 +49,8 @@ enum State {
     Start,
     Reading,
     Ended,
-    /// Reported after the text that precedes the invalid bytes.
+    /// The input is invalid in this encoding. The error is reported after the text that precedes the invalid bytes
+    /// has been read.
     Malformed(&'static Encoding),
 }
 
@@ -138,7 +140,8 @@ impl<R: Read> Read for TextReader<R> {
     }
 }
 
-/// The encoding to decode from, if any, and the size of the byte order mark.
+/// Detects the input's encoding from its first bytes. Returns the encoding to decode from, if any, and the size of
+/// the byte order mark.
 fn detect(
     prefix: &[u8],
     named: Option<&'static Encoding>,
@@ -164,7 +167,8 @@ fn detect(
     Err(invalid(&format!("{problem}; pass --encoding {guess}")))
 }
 
-/// The format with this magic number, and a command that decompresses it.
+/// Recognises compressed input by its magic number. Returns the name of the format and a command that decompresses
+/// it.
 fn compression(prefix: &[u8]) -> Option<(&'static str, &'static str)> {
     match prefix {
         [0x1f, 0x8b, 8, ..] => Some(("gzip", "gzip -dc")),
@@ -188,7 +192,7 @@ fn invalid(problem: &str) -> io::Error {
 mod tests {
     use super::*;
 
-    /// Returns one piece per read.
+    /// A test reader that returns one of the iterator's byte slices per `read` call.
     struct Pieces<I>(I);
 
     impl<'a, I: Iterator<Item = &'a [u8]>> Read for Pieces<I> {
