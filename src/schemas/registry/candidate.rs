@@ -7,7 +7,7 @@ use super::body::{Metadata, SchemaBody};
 use super::call::without_context;
 use super::failure::{invalid_schema, unsupported};
 use super::version::Reference;
-use super::{Code, Result, State, Turn, Version};
+use super::{Code, Evaluation, Result, State, Version};
 use crate::language::common::Source;
 use crate::language::{AVRO, Parsed};
 
@@ -103,7 +103,7 @@ fn check_size(text: &str) -> Result<()> {
     Ok(())
 }
 
-impl Turn<'_> {
+impl Evaluation<'_> {
     /// Builds a `Version` from the request body, with the schema text exactly as sent. A reference to the latest
     /// version is resolved to that version's number.
     pub(super) fn sent_version(&self, subject: &str, refers_to_deleted: bool) -> Result<Version> {
@@ -176,7 +176,7 @@ impl Turn<'_> {
     ) -> Result<Option<&'v Version>> {
         let mut reordered = None;
         for version in versions {
-            self.go_on()?;
+            self.check_not_cancelled()?;
             let matches = |normalize: bool| {
                 let identity = candidate.identities[usize::from(normalize)];
                 let is_equal = |it: &Version| self.state.identity(it, normalize) == Some(identity);

@@ -6,9 +6,9 @@ use serde_json::json;
 use super::call::LATEST;
 use super::candidate::Candidate;
 use super::failure::no_version;
-use super::{Decision, Result, Turn, Version};
+use super::{Decision, Evaluation, Result, Version};
 
-impl Turn<'_> {
+impl Evaluation<'_> {
     /// Answers a compatibility check against version `number` of `subject`. If `number` is `None`,
     /// runs the same check as a registration would.
     pub(super) fn check(&self, subject: &str, number: Option<i32>) -> Result<Decision> {
@@ -41,7 +41,7 @@ impl Turn<'_> {
         let subject = &candidate.version.subject;
         let count = if self.level(Some(subject)).ends_with("_TRANSITIVE") { usize::MAX } else { 1 };
         for version in self.state.of_subject(subject, false).rev().take(count) {
-            self.go_on()?;
+            self.check_not_cancelled()?;
             let objections = self.objections_of(candidate, version);
             if !objections.is_empty() {
                 return Ok(objections);

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::version::{format_guid, parse_guid};
-use super::{Decision, Result, State, Turn};
+use super::{Decision, Evaluation, Result, State};
 
 /// The answer to `GET /kontiki/constraints`.
 #[derive(Debug, Serialize, Deserialize)]
@@ -22,7 +22,7 @@ pub struct Constraints {
     retired_ids: BTreeMap<i32, String>,
 }
 
-impl Turn<'_> {
+impl Evaluation<'_> {
     pub(super) fn constraints(&self) -> Result<Decision> {
         let retired =
             self.request.flag("import")?.then_some(&self.state.retired).into_iter().flatten();

@@ -5,9 +5,9 @@ use serde_json::json;
 use super::call::LATEST;
 use super::failure::no_subject;
 use super::record::Key;
-use super::{Code, Decision, Result, Turn, Version};
+use super::{Code, Decision, Evaluation, Result, Version};
 
-impl Turn<'_> {
+impl Evaluation<'_> {
     pub(super) fn delete_subject(&self, subject: &str) -> Result<Decision> {
         let is_permanent = self.request.flag("permanent")?;
         let last = self.state.version(subject, LATEST, true).ok_or_else(|| no_subject(subject))?;

@@ -81,7 +81,7 @@ impl From<Value> for Decision {
 }
 
 /// The evaluation of one request against one registry state.
-struct Turn<'a> {
+struct Evaluation<'a> {
     state: &'a State,
     request: &'a Request,
     context: &'a Context<'a>,
@@ -91,21 +91,21 @@ impl State {
     /// Computes the response to `request` and the records to append, without changing the state. Needs a stack of
     /// [`crate::language::common::STACK_SIZE`], unless [`Request::is_quick`] is true.
     pub fn decide(&self, request: &Request, context: &Context<'_>) -> Result<Decision> {
-        let turn = Turn { state: self, request, context };
-        let mut decision = turn.decide()?;
+        let evaluation = Evaluation { state: self, request, context };
+        let mut decision = evaluation.decide()?;
         if decision.records.is_empty() {
             return Ok(decision);
         }
-        if turn.takes_over() {
+        if evaluation.takes_over() {
             decision.records.splice(0..0, self.missing_tombstones());
         }
-        let mark = json!({ "highestId": turn.highest_id(), "writer": context.writer });
+        let mark = json!({ "highestId": evaluation.highest_id(), "writer": context.writer });
         decision.records.push(Key::Ids.record(&mark));
         Ok(decision)
     }
 }
 
-impl Turn<'_> {
+impl Evaluation<'_> {
     fn decide(&self) -> Result<Decision> {
         let subject = self.request.subject();
         let name = subject.unwrap_or_default();
@@ -149,7 +149,7 @@ impl Turn<'_> {
         self.state.highest_id.saturating_add(IDS_SKIPPED).max(seconds.try_into().unwrap_or(0))
     }
 
-    fn go_on(&self) -> Result<()> {
+    fn check_not_cancelled(&self) -> Result<()> {
         if (self.context.is_cancelled)() {
             Err(Code::TimedOut.because("The request timed out"))
         } else {

@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 use super::call::{Id, LATEST, View, without_context};
 use super::failure::{no_subject, no_version, unsupported};
 use super::version::format_guid;
-use super::{Code, Decision, Result, Turn, Version};
+use super::{Code, Decision, Evaluation, Result, Version};
 use crate::language::{PROTOBUF, Parsed};
 
 const LIST_SIZE_MAX: usize = 32 << 20;
 
-impl Turn<'_> {
+impl Evaluation<'_> {
     pub(super) fn list_subjects(&self) -> Result<Decision> {
         let only_deleted = self.request.flag("deletedOnly")?;
         let subjects = BTreeSet::from_iter(self.selected()?.map(|it| &*it.subject)).into_iter();

@@ -5,10 +5,10 @@ use super::call::LATEST;
 use super::failure::invalid_schema;
 use super::settings::IMPORT;
 use super::version::{format_guid, parse_guid};
-use super::{Code, Decision, Failure, Result, Turn, Version};
+use super::{Code, Decision, Evaluation, Failure, Result, Version};
 use crate::language::Parsed;
 
-impl Turn<'_> {
+impl Evaluation<'_> {
     pub(super) fn register(&self, subject: &str) -> Result<Decision> {
         let is_import = self.mode(Some(subject)) == IMPORT;
         let sent = self.sent_version(subject, is_import)?;

@@ -5,14 +5,14 @@ use serde_json::json;
 
 use super::record::Key;
 use super::version::format_guid;
-use super::{Code, Record, Result, Turn, Version};
+use super::{Code, Evaluation, Record, Result, Version};
 use crate::language::Parsed;
 
 /// The subject under which an import briefly registers a placeholder schema to raise the highest schema id. Deleting the
 /// placeholder does not retire its id, so a later import can still use that id.
 pub const RESERVATION: &str = "__kontiki_import_ids";
 
-impl Turn<'_> {
+impl Evaluation<'_> {
     /// Returns the records that retire the ids of `versions`, one per id. They are appended together with the versions'
     /// tombstones.
     pub(super) fn retire(&self, versions: &[&Version]) -> Vec<Record> {

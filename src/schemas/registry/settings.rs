@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use super::call::LATEST;
 use super::failure::{no_subject, unsupported};
 use super::record::Key;
-use super::{Code, Decision, Result, Turn};
+use super::{Code, Decision, Evaluation, Result};
 
 pub const LEVELS: [&str; 7] = [
     "NONE",
@@ -37,7 +37,7 @@ fn choice(choices: &[&'static str], value: Option<&Value>) -> Option<&'static st
     choices.iter().copied().find(|it| it.eq_ignore_ascii_case(value))
 }
 
-impl Turn<'_> {
+impl Evaluation<'_> {
     fn field(&self, key: &Key, name: &str) -> Option<&Value> {
         self.state.settings.get(key)?.get(name).filter(|it| !it.is_null())
     }
@@ -69,7 +69,7 @@ impl Turn<'_> {
     }
 
     pub(super) fn get_config(&self, subject: Option<&str>) -> Result<Decision> {
-        if let Some(name) = self.lacking(subject, config_key)
+        if let Some(name) = self.subject_without_setting(subject, config_key)
             && !self.request.flag("defaultToGlobal")?
         {
             return Err(Code::NoConfig.because(format!(
@@ -81,7 +81,7 @@ impl Turn<'_> {
 
     /// Returns `subject` if it has no config or mode of its own; `key` selects which of the two.
     /// Otherwise `None`.
-    fn lacking<'s>(
+    fn subject_without_setting<'s>(
         &self,
         subject: Option<&'s str>,
         key: fn(Option<&str>) -> Key,
@@ -130,7 +130,7 @@ impl Turn<'_> {
     }
 
     pub(super) fn delete_config(&self, subject: Option<&str>) -> Result<Decision> {
-        if let Some(name) = self.lacking(subject, config_key) {
+        if let Some(name) = self.subject_without_setting(subject, config_key) {
             return Err(no_subject(name));
         }
         self.check_writable(subject)?;
@@ -141,7 +141,7 @@ impl Turn<'_> {
     }
 
     pub(super) fn get_mode(&self, subject: Option<&str>) -> Result<Decision> {
-        if let Some(name) = self.lacking(subject, mode_key)
+        if let Some(name) = self.subject_without_setting(subject, mode_key)
             && !self.request.flag("defaultToGlobal")?
         {
             return Err(Code::NoMode
@@ -172,7 +172,7 @@ impl Turn<'_> {
     }
 
     pub(super) fn delete_mode(&self, subject: Option<&str>) -> Result<Decision> {
-        if let Some(name) = self.lacking(subject, mode_key) {
+        if let Some(name) = self.subject_without_setting(subject, mode_key) {
             return Err(no_subject(name));
         }
         Ok(Decision {

@@ -39,7 +39,7 @@ pub struct State {
     pub(super) settings: OrdMap<Key, Map<String, Value>>,
     spellings: OrdMap<Key, Spellings>,
     /// The schema ids that have been stored with two different schema texts.
-    doubtful_ids: OrdSet<i32>,
+    conflicting_ids: OrdSet<i32>,
     pub(super) highest_id: i32,
     /// For each permanently deleted schema id, the digest of the schema that it named when it was first
     /// deleted.
@@ -146,7 +146,7 @@ impl State {
     fn insert(&mut self, version: Version) {
         let (offset, it) = (version.offset, Arc::new(version));
         if self.served(it.id).is_some_and(|other| other.schema != it.schema) {
-            self.doubtful_ids.insert(it.id);
+            self.conflicting_ids.insert(it.id);
         }
         self.highest_id = self.highest_id.max(it.id);
         self.by_id.insert((it.id, offset), it.clone());
@@ -266,7 +266,7 @@ impl State {
     /// For each schema id that names several different schemas, yields a version that is shadowed and the
     /// version that is served.
     pub fn id_conflicts(&self) -> impl Iterator<Item = [&Version; 2]> {
-        self.doubtful_ids.iter().filter_map(|id| {
+        self.conflicting_ids.iter().filter_map(|id| {
             let served = self.served(*id)?;
             Some([self.with_id(*id).find(|it| it.schema != served.schema)?, served])
         })

@@ -38,7 +38,7 @@ impl Comparison<'_> {
     pub(super) fn constraints(&mut self, reader: &Node, writer: &Node, types: Types) -> Outcome {
         for (name, limited, added, tightened) in LIMITS {
             if types & limited != 0
-                && reader.get(name).is_some_and(|it| !keeps(writer, types, name, it))
+                && reader.get(name).is_some_and(|it| !satisfies_limit(writer, types, name, it))
             {
                 let rule = if writer.has(name) { tightened } else { added };
                 let description =
@@ -94,7 +94,7 @@ impl Comparison<'_> {
 
 /// Returns true if the writer's values all satisfy the reader's keyword `name`, whose value is
 /// `limit`.
-fn keeps(writer: &Node, types: Types, name: &str, limit: &Value) -> bool {
+fn satisfies_limit(writer: &Node, types: Types, name: &str, limit: &Value) -> bool {
     let Value::Number(limit) = limit else { return writer.get(name) == Some(limit) };
     let is = |name, orders: &[Ordering]| {
         writer.number(name).is_some_and(|it| orders.contains(&it.compare(limit)))
