@@ -61,7 +61,7 @@ impl BrokerService {
                 .and_then(|()| self.authorize_offsets(context, Read, &topic.name, topic.topic_id))
                 .map_err(|code| failed_commit(topic, code))
         });
-        trail.refuse(&denied, |row| overall(&row.partitions));
+        trail.refuse(&denied, |row| topic_outcome(&row.partitions));
         if admitted.is_err() || (request.topics.is_empty() && !denied.is_empty()) {
             return denied.merge_with(Vec::new(), identity);
         }
@@ -69,7 +69,7 @@ impl BrokerService {
             Ok(response) => response.topics,
             Err(code) => request.topics.iter().map(|topic| failed_commit(topic, code)).collect(),
         };
-        trail.finish_each(rows.iter().map(|row| Some(overall(&row.partitions))));
+        trail.finish_each(rows.iter().map(|row| Some(topic_outcome(&row.partitions))));
         denied.merge_with(rows, identity)
     }
 
@@ -148,10 +148,12 @@ impl BrokerService {
             });
             shards.run(group, move |shard, turn| shard.delete_offsets(&request, turn))
         });
-        trail.refuse(&denied, |row| overall(&row.partitions));
+        trail.refuse(&denied, |row| topic_outcome(&row.partitions));
         let mut response = answer.await.inspect_err(|code| trail.finish(Some(*code)))?;
         if response.error_code == 0 {
-            trail.finish_each(response.topics.iter().map(|row| Some(overall(&row.partitions))));
+            trail.finish_each(
+                response.topics.iter().map(|row| Some(topic_outcome(&row.partitions))),
+            );
             response.topics = denied.merge_with(response.topics, identity);
         } else {
             trail.finish(Some(ErrorCode::from_code(response.error_code)));
@@ -179,7 +181,7 @@ impl BrokerService {
 }
 
 /// Reduces a topic's partition error codes to one result for the audit log: success if any partition succeeded.
-fn overall(partitions: &[PartitionCode]) -> ErrorCode {
+fn topic_outcome(partitions: &[PartitionCode]) -> ErrorCode {
     let best = partitions.iter().map(|it| it.error_code).min_by_key(|code| *code != 0);
     best.map_or(ErrorCode::InvalidRequest, ErrorCode::from_code)
 }

@@ -11,7 +11,7 @@ use crate::protocol::kafka::{
 use crate::service::Resource;
 
 /// The number of groups that are described concurrently.
-const AT_ONCE: usize = 256;
+const CONCURRENT_GROUPS_MAX: usize = 256;
 
 pub(super) async fn handle(
     call: Call,
@@ -19,7 +19,7 @@ pub(super) async fn handle(
 ) -> Reply<ShareGroupDescribeResponse> {
     view::name_once(&mut request.group_ids, |id| id.as_str());
     let mut groups = Vec::new();
-    for ids in request.group_ids.chunks(AT_ONCE) {
+    for ids in request.group_ids.chunks(CONCURRENT_GROUPS_MAX) {
         let asked: Vec<_> = ids
             .iter()
             .map(|id| describe(&call, id.clone(), request.include_authorized_operations))

@@ -12,7 +12,7 @@ use crate::types::time;
 
 /// How long after AddOffsetsToTxn a silent producer counts as stuck. Applications normally commit right after they have
 /// sent their offsets.
-const PATIENCE: Duration = Duration::from_secs(3);
+const STUCK_AFTER: Duration = Duration::from_secs(3);
 /// The AddOffsetsToTxn version that identifies librdkafka. It sends no other version, and the Java client sends a later
 /// one.
 const LIBRDKAFKA_VERSION: i16 = 0;
@@ -26,7 +26,7 @@ pub(super) struct CommitWatch {
 impl CommitWatch {
     pub(super) fn on_request(&mut self, api: Api, version: i16) {
         self.stuck_at = match (api, version) {
-            (Api::AddOffsetsToTxn, LIBRDKAFKA_VERSION) => Some(time::now() + PATIENCE),
+            (Api::AddOffsetsToTxn, LIBRDKAFKA_VERSION) => Some(time::now() + STUCK_AFTER),
             // A stuck producer still sends these.
             (Api::Metadata | Api::FindCoordinator, _) => self.stuck_at,
             _ => None,

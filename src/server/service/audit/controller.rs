@@ -197,7 +197,7 @@ fn enveloped_change(opened: Result<Opened, Refusal>) -> Change {
 
 fn topic_creation(topic: &CreatableTopic) -> Change {
     let configs: Map<_, _> = (topic.configs.iter())
-        .map(|(key, value)| (key.clone(), json!(value.as_ref().map(|it| shown(key, it)))))
+        .map(|(key, value)| (key.clone(), json!(value.as_ref().map(|it| redacted_value(key, it)))))
         .collect();
     Change::new("CreateTopic", "Topic", &topic.name).with(json!({
         "partitions": topic.partition_count,
@@ -210,10 +210,10 @@ fn config_change(change: &ConfigChange) -> Change {
     let asked = change.operations.iter().filter(|(key, _)| key != KEEP_THROTTLE);
     let described = asked.map(|(key, operation)| {
         let value = match operation {
-            ConfigOperation::Set(value) => json!(shown(key, value)),
+            ConfigOperation::Set(value) => json!(redacted_value(key, value)),
             ConfigOperation::Delete => Value::Null,
-            ConfigOperation::Append(value) => json!({ "append": shown(key, value) }),
-            ConfigOperation::Subtract(value) => json!({ "subtract": shown(key, value) }),
+            ConfigOperation::Append(value) => json!({ "append": redacted_value(key, value) }),
+            ConfigOperation::Subtract(value) => json!({ "subtract": redacted_value(key, value) }),
         };
         (key.clone(), value)
     });
@@ -232,7 +232,7 @@ fn config_change(change: &ConfigChange) -> Change {
 
 /// Returns a config value as the audit log may show it. Secret values are hidden, and so are those of
 /// unknown keys, which may be misspelt secret keys.
-fn shown<'a>(key: &str, value: &'a str) -> &'a str {
+fn redacted_value<'a>(key: &str, value: &'a str) -> &'a str {
     let is_known = topic_def(key).is_some()
         || cluster_def(key).is_some()
         || settings::find_for_key(key).is_some()
