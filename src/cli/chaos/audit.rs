@@ -1,4 +1,5 @@
-//! Makes a node that was damaged lead, and reads its logs from the start. The workload's consumers read only the tail.
+//! Makes a previously damaged node the leader and reads its logs from the start, because the workload's consumers read
+//! only the tail.
 
 use std::time::Duration;
 
@@ -13,12 +14,13 @@ const RETRY: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(super) struct Audit<'a> {
     pub(super) client: &'a Client,
-    /// For each step.
+    /// The time limit for each step of the audit.
     pub(super) within: Duration,
 }
 
 impl Audit<'_> {
-    /// `Err` is a violation. Topics with a key in the history have a record at every offset.
+    /// Makes `node` lead each topic in turn, and checks the topics that have a history key for missing offsets. `Err`
+    /// describes a violation.
     pub(super) async fn run(
         &self,
         node: NodeId,
@@ -60,7 +62,8 @@ impl Audit<'_> {
         Err(format!("{problem} within {:?}{cause}", self.within))
     }
 
-    /// Assigns the replicas of `topic`, with `first` in front where it is one. `Some` once the first replicas lead.
+    /// Moves `first` to the front of each replica list that contains it and elects the preferred leaders. Returns
+    /// `None` if an election was refused.
     async fn lead(&self, topic: &TopicView, first: Option<NodeId>) -> Result<Option<()>, Error> {
         let admin = self.client.admin();
         let reorder = |view: &PartitionView| {

@@ -8,20 +8,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::codec;
 use crate::protocol::native::{FRAME_HEADER_SIZE, FrameHeader, Hello, Kind, Purpose};
 
-/// The most bytes that pass [`Rule::DropLarge`] at once.
+/// The largest write, in bytes, that [`Rule::DropLarge`] lets through.
 const PACKET_MAX: usize = 1500;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rule {
-    /// Connections to the node.
+    /// Blocks connections to the node: rejects them if `refuses`, and otherwise stalls them.
     Inbound { refuses: bool },
-    /// Connections that the node opens.
+    /// Blocks connections that the node opens: rejects them if `refuses`, and otherwise stalls them.
     Outbound { refuses: bool },
-    /// Replica streams that followers open to the node.
+    /// Stalls the replica streams that followers open to the node.
     Replication,
-    /// Raft's appends and snapshots to the node.
+    /// Stalls Raft appends and snapshots that are sent to the node.
     Metadata,
-    /// Large writes from and to the node. As in TCP, all later bytes wait behind them.
+    /// Stalls large writes from and to the node. As in TCP, all later bytes wait behind them.
     DropLarge,
 }
 
@@ -41,7 +41,7 @@ impl Barrier {
         self.has_matched.load(Ordering::Relaxed)
     }
 
-    /// Whether the node's port refuses connections.
+    /// Returns true if this rule makes the peer port of `node` refuse connections.
     pub(super) fn closes_port_of(&self, node: i32) -> bool {
         self.node == node && self.rule == Rule::Inbound { refuses: true }
     }
@@ -51,7 +51,7 @@ impl Barrier {
             && self.holds(flow, 0)
     }
 
-    /// Whether a chunk of this size must wait.
+    /// Returns true if the rule holds back a chunk of `size` bytes on this connection.
     pub(super) fn holds(&self, flow: &Flow, size: usize) -> bool {
         let matches = match self.rule {
             Rule::Inbound { .. } => flow.listener == self.node,
@@ -67,17 +67,18 @@ impl Barrier {
     }
 }
 
-/// What is known of one connection.
+/// What the proxy knows about one connection between two nodes.
 #[derive(Debug)]
 pub(super) struct Flow {
     dialler: i32,
     listener: i32,
     is_replica: OnceLock<bool>,
-    /// The receiver of the first append. It is the dialler if a broker has offered the connection.
+    /// The node that received the first Raft append. This is the dialler if a broker opened the connection and
+    /// offered it to the leader.
     raft_follower: OnceLock<i32>,
 }
 
-/// Where one direction of a connection is within its frames.
+/// The proxy's position in the frame stream of one direction of a connection.
 #[derive(Debug, Default)]
 pub(super) struct Position {
     frame_left: usize,
@@ -89,7 +90,8 @@ impl Flow {
         Self { dialler, listener, is_replica: OnceLock::new(), raft_follower: OnceLock::new() }
     }
 
-    /// Looks at the frames that begin in the next chunk. If it missed an append, it would take the reply for one.
+    /// Parses the frame headers in the next chunk to classify the connection. Must see every chunk: after a
+    /// missed Raft append, it would mistake the reply for an append.
     pub(super) fn inspect(&self, receiver: i32, position: &mut Position, mut chunk: &[u8]) {
         loop {
             let skipped = position.frame_left.min(chunk.len());

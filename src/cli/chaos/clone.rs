@@ -1,4 +1,5 @@
-//! A second process on a copy of a node's data, with the same ports on another loopback address.
+//! The clone fault: a second process that runs on a copy of a node's data, with the same ports on another loopback
+//! address.
 
 use std::fs::File;
 use std::net::Ipv4Addr;
@@ -23,7 +24,7 @@ use crate::protocol::native::Kind;
 use crate::types::{ConfigResource, HostPort};
 
 const HOST: Ipv4Addr = apart::CLONE;
-/// Distances of the ports from the clients port, as `kontiki dev` has them.
+/// Offsets of the peer and admin ports from the client port, as in `kontiki dev`.
 const PEER: u16 = 100;
 const ADMIN: u16 = 200;
 const POLL: Duration = Duration::from_millis(100);
@@ -36,7 +37,7 @@ pub(super) struct NodeClone<'a> {
     data: PathBuf,
 }
 
-/// Killed when dropped.
+/// The clone's process, which is killed when this value is dropped.
 #[derive(Debug)]
 pub(super) struct CloneProcess(Child);
 
@@ -49,7 +50,7 @@ impl<'a> NodeClone<'a> {
         HostPort { host: HOST.to_string(), port: self.args.base_port + distance + self.id }
     }
 
-    /// Returns when other nodes can connect to the original.
+    /// Waits until other nodes can connect to the original node.
     pub(super) async fn original_listens(&self) {
         for host in [Ipv4Addr::LOCALHOST, apart::seen_at(self.id)] {
             while TcpStream::connect((host, self.address(PEER).port)).await.is_err() {
@@ -58,7 +59,7 @@ impl<'a> NodeClone<'a> {
         }
     }
 
-    /// It logs to `clone.log`, beside the logs of the nodes.
+    /// Starts the clone's process. It logs to `clone.log`, next to the logs of the nodes.
     pub(super) fn start(&self) -> Result<CloneProcess, Failure> {
         let cannot = |error| Failure::refused(format!("cannot start a clone: {error}"));
         let voter = |id: u16| {
@@ -94,7 +95,8 @@ impl<'a> NodeClone<'a> {
         command.spawn().map(CloneProcess).map_err(cannot)
     }
 
-    /// Completes only if the clone changes the live cluster, and says how.
+    /// Waits until the clone changes the live cluster, and returns a description of the change. Otherwise never
+    /// completes.
     pub(super) async fn takeover(&self, live: &Client, security: &Security) -> String {
         let (admin, peers) =
             (live.admin(), Peers::over(security.connector(), None, Limits::DEFAULT));
@@ -117,7 +119,8 @@ impl<'a> NodeClone<'a> {
         }
     }
 
-    /// The clone is no majority, so only the live quorum can commit. The change concerns a group that is never used.
+    /// Returns true if a config change sent to the clone is committed, which only the live quorum can do. The change
+    /// affects an unused group.
     async fn commits_a_change(&self, peers: &Peers) -> bool {
         let set = ConfigOperation::Set("50000".to_owned());
         let changes = vec![ConfigChange {

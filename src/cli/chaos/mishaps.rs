@@ -32,7 +32,7 @@ use crate::types::{ConfigResource, NodeId};
 
 /// The workload's segments roll at this age.
 const SEGMENT_AGE: Duration = Duration::from_secs(2);
-/// The load runs this long before the first damage, so that there are middle segments and checkpoints.
+/// How long the load runs before the first damage, so that the logs have several segments and checkpoints.
 const WARM_UP: Duration = Duration::from_secs(6);
 const START_DELAY_MS_MAX: u64 = 3000;
 /// A clone runs at least this long beside its original.
@@ -49,7 +49,8 @@ pub(super) enum Mishap {
 #[derive(Debug)]
 pub(super) struct Mishaps<'a> {
     args: &'a ChaosArgs,
-    /// Checked over the native protocol, whichever the workload uses.
+    /// The cluster under test. Its health is checked over the native protocol, whichever protocol the workload
+    /// uses.
     victim: Victim,
     client: Client,
     own: Own,
@@ -59,7 +60,8 @@ pub(super) struct Mishaps<'a> {
 }
 
 impl<'a> Mishaps<'a> {
-    /// Makes the workload's topics roll their segments often. `None` for a foreign cluster.
+    /// Makes the workload's topics roll their segments often. Returns `None` for an external cluster
+    /// (`--bootstrap`).
     pub(super) async fn prepare(
         args: &'a ChaosArgs,
         seed: u64,
@@ -82,7 +84,8 @@ impl<'a> Mishaps<'a> {
         Ok(Some(Self { args, victim, client, own, plan, recorder, random: Seeded(seed) }))
     }
 
-    /// Returns when the cluster is healthy again and the damaged node has served its logs.
+    /// Damages one node's data, then waits until the cluster is healthy again and that node has served its logs
+    /// as the leader.
     pub(super) async fn inflict(&mut self, mishap: Mishap, drawn: &Drawn) -> Result<(), Failure> {
         let (id, kills_all) = (drawn.targets[0], drawn.kind.is_with_kill_all());
         sleep(WARM_UP.saturating_sub(Duration::from_micros(self.recorder.now_us()))).await;
@@ -141,7 +144,7 @@ impl<'a> Mishaps<'a> {
         self.own.data.join("copy")
     }
 
-    /// As a snapshot of a virtual machine would.
+    /// Copies a node's data directory while the node is paused, like a snapshot of a virtual machine.
     async fn take_copy(&self, id: i32) -> Result<(), Failure> {
         let (node, copy) = (self.node_path(id), self.copy_path());
         self.victim.act_on_all(Act::Pause, &[id], &self.client).await?;
@@ -151,7 +154,8 @@ impl<'a> Mishaps<'a> {
         wait_for_all_copies(&self.client.admin(), &self.victim, None).await
     }
 
-    /// The nodes that were ended, each with the delay of its start.
+    /// Stops or kills the nodes that the fault requires. Returns their ids, each with a random delay before its
+    /// restart.
     async fn end_nodes(
         &mut self,
         mishap: Mishap,
@@ -171,7 +175,7 @@ impl<'a> Mishaps<'a> {
         Duration::from_millis(self.random.number() % (START_DELAY_MS_MAX + 1))
     }
 
-    /// Each task ends when its node is ready.
+    /// Spawns one task per node that starts the node after its delay and ends when the node is ready.
     fn start(&self, starts: &[(i32, Duration)]) -> JoinSet<Result<(), Failure>> {
         let start = |&(id, delay): &(i32, Duration)| {
             let (victim, client) = (self.victim.clone(), self.client.clone());
@@ -193,7 +197,8 @@ impl<'a> Mishaps<'a> {
         in_sync.map_err(|_| late("a replica or a voter is missing"))?
     }
 
-    /// What the clone changed in the live cluster, if anything.
+    /// Runs a clone of node `id` for a while. Returns the violation, if any, such as a change that the clone
+    /// made to the live cluster.
     async fn run_clone(
         &mut self,
         id: i32,
@@ -226,7 +231,7 @@ async fn on_files<T: Send + 'static>(
     blocking(move || work().map_err(failed)).await
 }
 
-/// Changes the files of a node that does not run, and says how.
+/// Damages the files of a stopped node, and returns a description of the damage.
 fn damage(
     mishap: Mishap,
     node: &Path,
@@ -256,7 +261,7 @@ fn restore(node: &Path, copy: &Path, draw: tamper::Draw<'_>) -> io::Result<Strin
     Ok(format!("restored {}", if part.is_empty() { "the data directory" } else { part }))
 }
 
-/// Every other time a segment of the workload, otherwise any file.
+/// Deletes one of the node's files: in half of the cases a segment of the workload's topics, otherwise any file.
 fn lose_file(node: &Path, topics: &[String], draw: tamper::Draw<'_>) -> io::Result<String> {
     let mut files = tamper::list(node)?;
     files.retain(|path| node.join(path).is_file());

@@ -1,4 +1,5 @@
-//! Test writes to one partition at one broker. They follow no metadata, so they measure the broker and not a client.
+//! Probe writes to one partition at one broker. They never follow a leader change, so they measure the broker and
+//! not a client.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::protocol::kafka::{
 use crate::record::{BatchBuilder, Compression};
 use crate::types::{HostPort, Uuid, time};
 
-/// Larger than a network packet.
+/// The value of each probe record, which is larger than a network packet.
 const VALUE: [u8; 2048] = [b'.'; 2048];
 const BROKER_WAIT_MS: i32 = 2000;
 const ANSWER_MAX: Duration = Duration::from_secs(3);
@@ -37,7 +38,7 @@ pub(super) struct Probe {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Written {
     pub(super) latency: Duration,
-    /// The broker's clock, if the topic has `LogAppendTime`.
+    /// The broker's clock at the append, if the topic uses `LogAppendTime`.
     pub(super) append_time_ms: i64,
 }
 
@@ -58,7 +59,7 @@ impl Probe {
         }
     }
 
-    /// One attempt with `acks=all`. Cancel safe.
+    /// Writes one record with `acks=all`, without retries. Cancel safe.
     pub(super) async fn write(&mut self) -> Result<Written, ErrorCode> {
         let lost = |_| ErrorCode::NetworkException;
         let mut connection = match self.connection.take() {

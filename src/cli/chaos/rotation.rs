@@ -28,7 +28,8 @@ pub(super) async fn rotate(data: &Path, id: i32) -> Result<(), Failure> {
     .await
 }
 
-/// `status` is the supervisor's, with the addresses of the listeners.
+/// Waits until every listener of node `id` serves the new certificate. `status` is the supervisor's
+/// status, which lists their addresses.
 pub(super) async fn check(data: &Path, id: i32, status: &Value) -> Result<(), Failure> {
     let probe = Probe::new(&Secrets::of(data), local_id(id))
         .map_err(|error| Failure::refused(error.to_string()))?;

@@ -5,7 +5,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Draws a number below its argument.
+/// A random source that returns a number below its argument.
 pub(super) type Draw<'a> = &'a mut dyn FnMut(usize) -> usize;
 
 /// Copies a file, or a directory with its content. Skips what does not exist.
@@ -51,7 +51,8 @@ pub(super) fn kind_of(path: &Path) -> String {
     name.chars().filter(|it| !it.is_ascii_digit() && !it.is_ascii_uppercase()).collect()
 }
 
-/// Draws a kind first and then one of its paths, so that the many segments do not crowd out single files.
+/// Picks a random path: first a kind of file, then a path of that kind, so that the many segments do not crowd
+/// out unique files.
 pub(super) fn pick(paths: impl IntoIterator<Item = PathBuf>, draw: Draw<'_>) -> Option<PathBuf> {
     let mut kinds: BTreeMap<String, Vec<PathBuf>> = BTreeMap::new();
     for path in paths {
@@ -67,7 +68,8 @@ pub(super) fn is_checkpoint(path: &Path) -> bool {
     kind.ends_with("-offset-checkpoint") || kind == "leader-epoch-checkpoint"
 }
 
-/// Gives a checkpoint wrong values and keeps it well-formed. Says how, or `None` when the draw changed nothing.
+/// Writes wrong values into a checkpoint file and keeps it well-formed. Returns a description, or `None` if
+/// nothing changed.
 pub(super) fn falsify_checkpoint(path: &Path, draw: Draw<'_>) -> io::Result<Option<String>> {
     type Change = fn(u64) -> u64;
     const CHANGES: [(&str, Change); 6] = [

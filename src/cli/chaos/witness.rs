@@ -1,4 +1,5 @@
-//! Confirms that a `--command` has changed its node, and that the next one has undone that. An exit code proves neither.
+//! Confirms that a fault run through `--command` has affected its node, and that the undoing command has restored the
+//! node. An exit code proves neither.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,14 +16,14 @@ use crate::protocol::kafka::MetadataRequest;
 use crate::types::{HostPort, NodeId, random, time};
 
 const PAUSE: Duration = Duration::from_millis(50);
-/// How long after its command an effect may appear.
+/// How long the effect of a kill or pause command may take to appear.
 const SIGNAL_EFFECT_MAX: Duration = Duration::from_secs(10);
 const EFFECT_MAX: Duration = Duration::from_secs(30);
-/// A node that is silent for so long counts as paused, or as gone.
+/// A node counts as paused after `PAUSED_AFTER` without a response, and as down after `GONE_AFTER`.
 const PAUSED_AFTER: Duration = Duration::from_secs(1);
 const GONE_AFTER: Duration = Duration::from_secs(5);
 const SAMPLE_WRITES: u32 = 8;
-/// Writes are slow when they take three times as long as before, and this much more.
+/// Writes count as slow if their latency reaches three times the usual latency plus this margin.
 const SLOW_MARGIN: Duration = Duration::from_millis(20);
 const CLOCK_SHIFT_MS_MIN: u64 = 10_000;
 
@@ -46,7 +47,7 @@ impl Witness {
         Ok(Self { admin, security, brokers, voters, heal_timeout })
     }
 
-    /// What will show the act on this node, which is one of `targets`.
+    /// Chooses and prepares the observation that will show the effect of `act` on node `id`, which is one of `targets`.
     async fn sign(&self, act: Act, id: i32, targets: &[i32]) -> Result<Sign, Failure> {
         let Some(address) = self.brokers.get(&id).cloned() else {
             return self.voters.contains(&NodeId(id)).then_some(Sign::Contact).ok_or_else(|| {
@@ -74,16 +75,17 @@ impl Witness {
 
 #[derive(Debug)]
 enum Sign {
-    /// One connection keeps working. So a node that is restarted at once is still seen to go.
+    /// The node keeps answering on one long-lived connection, so that even an immediate restart is noticed.
     Answers { address: HostPort, patience: Duration, connection: Option<Box<KafkaConnection>> },
-    /// Writes to a partition that the node leads keep their latency and clock offset.
+    /// Probe writes to a partition that the node leads keep their usual latency, or the node's clock keeps its usual
+    /// offset.
     Writes { topic: String, probe: Box<Probe>, is_of_clock: bool, usual: Option<(Duration, i64)> },
-    /// A dedicated controller is in contact with the active one.
+    /// The node, a dedicated controller, stays in contact with the active controller.
     Contact,
 }
 
 impl Sign {
-    /// Whether the node works as usual. `None` if it takes no write.
+    /// Returns whether the node behaves as it did before the fault, or `None` if a probe write fails.
     async fn is_usual(&mut self, witness: &Witness, id: i32) -> Option<bool> {
         match self {
             Self::Answers { address, patience, connection } => {
@@ -147,7 +149,8 @@ impl Sign {
     }
 }
 
-/// Of one fault. Without a witness it confirms everything: the acts on a local cluster report their own failure.
+/// Observes the effect of one fault. Without a witness, every check passes, because faults on a local cluster report
+/// their own failure.
 #[derive(Debug)]
 pub(super) struct Observation<'a> {
     witness: Option<&'a Witness>,
@@ -156,7 +159,7 @@ pub(super) struct Observation<'a> {
 }
 
 impl<'a> Observation<'a> {
-    /// Returns when the targets work, so that a change can be seen.
+    /// Waits until the target nodes work normally, so that the fault's effect can be observed.
     pub(super) async fn prepare(
         witness: Option<&'a Witness>,
         act: Act,
@@ -184,7 +187,7 @@ impl<'a> Observation<'a> {
         Ok(observation)
     }
 
-    /// Runs `acting`, and waits for its effect on each target.
+    /// Runs `acting`, which injects the fault, and waits until its effect is observed on each target node.
     pub(super) async fn confirm(
         &mut self,
         acting: impl Future<Output = Result<(), Failure>>,
@@ -217,7 +220,7 @@ impl<'a> Observation<'a> {
         seen.into_iter().fold(acted, Result::and)
     }
 
-    /// Waits until the targets work again.
+    /// Waits until the target nodes work normally again after the fault is undone.
     pub(super) async fn confirm_undone(self) -> Result<(), Failure> {
         let Some(witness) = self.witness else { return Ok(()) };
         let within = witness.heal_timeout;

@@ -1,4 +1,5 @@
-//! Requests to the admin ports, and the facts that they tell.
+//! HTTP requests to the nodes' admin ports, and the cluster metadata that the mixed workload reads
+//! from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,18 +16,19 @@ use crate::net::fetch::Fetch;
 use crate::types::{HostPort, NodeId, Uuid};
 
 const LOOK_MAX: Duration = Duration::from_millis(700);
-/// Of a change, and of a health check, which waits for nodes that lag.
+/// The timeout of a request that changes the cluster, and of a health check, which waits for
+/// lagging nodes.
 const CHANGE_MAX: Duration = Duration::from_secs(3);
 
-/// The cluster as last seen.
+/// The metadata of the cluster under test, as last read from an admin port.
 #[derive(Debug, Default)]
 pub(super) struct Metadata {
     pub(super) facts: Facts,
     /// The last id that each topic was seen with, unless that topic was deleted.
     pub(super) topic_ids: BTreeMap<String, Uuid>,
-    /// A node that lags may still list them.
+    /// The ids of deleted topics, which a lagging node may still list.
     pub(super) deleted: BTreeSet<Uuid>,
-    /// The id of the running operation.
+    /// The id of the long-running operation in progress, such as a decommission, if any.
     pub(super) operation: Option<u64>,
     /// The brokers that have a replication throttle.
     pub(super) throttled: BTreeSet<NodeId>,
@@ -88,7 +90,8 @@ impl Metadata {
 }
 
 impl Trial {
-    /// The active controller if it is sound: it has the latest metadata.
+    /// Chooses the node to read metadata from: the active controller if it is unaffected by faults,
+    /// else the next unaffected node.
     fn informant(&mut self) -> Option<NodeId> {
         let sound = self.site.sound_nodes();
         let controller = self
@@ -104,7 +107,8 @@ impl Trial {
         nodes.get(self.turn % nodes.len().max(1)).copied()
     }
 
-    /// Looks at the cluster. If it does not answer, the facts stay and are marked as stale.
+    /// Reads the cluster's metadata again. If no answer arrives, keeps the old facts and marks them
+    /// as stale.
     pub(super) async fn refresh(&mut self) {
         let informant = self.informant();
         self.metadata.facts.is_stale = true;
@@ -129,7 +133,7 @@ impl Trial {
         self.http(node, "GET", path, Value::Null, LOOK_MAX).await
     }
 
-    /// One attempt, at any sound node.
+    /// Sends one admin request, without retries, to a running node that is unaffected by faults.
     pub(super) async fn change(&mut self, method: &str, path: &str, body: Value) -> Done<Value> {
         self.change_within(method, path, body, CHANGE_MAX).await
     }

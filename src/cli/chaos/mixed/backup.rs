@@ -16,14 +16,15 @@ use crate::model::{
 };
 use crate::types::NodeId;
 
-/// The second cluster's ports lie so far above those of the first.
+/// The offset of the restore cluster's ports from the ports of the cluster under test.
 const TARGET_PORTS: u16 = 7;
 const TARGET_NODE: NodeId = NodeId(1);
-/// A few of the brokers' checks of retention.
+/// Long enough for the brokers to run a few retention checks.
 const RETENTION_CHECKS: Duration = Duration::from_millis(700);
 
 impl Trial {
-    /// No other step runs meanwhile, so the backup must hold what the model has now.
+    /// Takes a backup and saves a copy of the model. No other step runs meanwhile, so the backup
+    /// must match that copy.
     pub(super) async fn back_up(&mut self) -> Done {
         self.backed_up = None;
         let directory = self.backup_directory();
@@ -93,7 +94,8 @@ impl Trial {
         restored
     }
 
-    /// Gives the cluster a default retention, and a topic with old records that depend on it.
+    /// Sets a cluster-wide default retention, and creates a topic that inherits it and holds old
+    /// records.
     async fn put_to_use(&mut self, retention: Retention) -> Done {
         let spec = TopicSpec {
             name: "ledger".to_owned(),
@@ -139,12 +141,12 @@ impl Trial {
         }
     }
 
-    /// Runs a command of this program against the cluster.
+    /// Runs a `kontiki` subcommand against the cluster.
     pub(super) async fn command(&mut self, arguments: &[&str]) -> Done {
         self.output_of(arguments).await.map(drop)
     }
 
-    /// Likewise, and returns what it prints.
+    /// Runs a `kontiki` subcommand against the cluster, and returns its standard output.
     pub(super) async fn output_of(&mut self, arguments: &[&str]) -> Done<Vec<u8>> {
         let brokers = self
             .site

@@ -1,4 +1,5 @@
-//! Reads the offsets and record counts of a topic over HTTP, between two looks at a partition's leader.
+//! Checks the offsets and record counts that the HTTP API reports for a topic against reads from the
+//! partition leader before and after.
 
 use serde_json::Value;
 

@@ -1,4 +1,5 @@
-//! The end of a seed with a link: a promotion that a kill interrupts, or a failover with open transactions.
+//! The cut-over that ends a `--link` run of one seed: a promotion interrupted by a kill, or a failover with
+//! open transactions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,17 +15,20 @@ use crate::model::{
 };
 use crate::types::{Offset, time};
 
-/// Commits just before the cut-over.
+/// The consumer group that commits offsets just before the cut-over.
 pub(super) const GROUP: &str = "cut-over";
-/// Beyond the generator's transactional ids.
+/// The number of the cut-over's transactional producer, above all numbers that the step generator uses.
 const PRODUCER: u32 = 9;
-/// The source must not abort the transaction that the failover is to find open.
+/// Long enough that the source cluster does not abort the transaction that must still be open at the
+/// failover.
 const TRANSACTION_TIMEOUT_MS: i32 = 600_000;
-/// While the command waits for a quiet source, during its last sync, or as soon as a mirror stops.
+/// Delays of the kill during a cut-over command: while the command waits for a quiet source, during its
+/// last sync, or (the long delays) as soon as a mirror stops.
 const KILL_AFTER_MS: [u64; 4] = [300, 2100, 10_000, 10_000];
 
 impl Link {
-    /// The mirrors have passed the last round.
+    /// Promotes or fails over the mirrors, then rolls back or reverses the link. Call it after the mirrors
+    /// have passed the last round's checks.
     pub(super) async fn cut_over(&mut self, source: &mut Trial) {
         source.setup.transaction_timeout_ms = TRANSACTION_TIMEOUT_MS;
         self.target.setup.transaction_timeout_ms = TRANSACTION_TIMEOUT_MS;
@@ -47,7 +51,8 @@ impl Link {
         self.collect(source).await;
     }
 
-    /// Returns what the second cluster must hold from now on.
+    /// Promotes the mirrors. Returns the model that the mirror cluster must match afterwards, or `None` if
+    /// a check failed.
     async fn promote(&mut self, source: &mut Trial) -> Option<Model> {
         for ending in [Ending::Abort, Ending::Commit] {
             let steps = self.transaction(&source.model.partitions(), ending);
@@ -118,7 +123,8 @@ impl Link {
         Some(model)
     }
 
-    /// No group has gone back, or passed the cut-over.
+    /// Checks that no group's committed offset in the mirror cluster has moved backwards or passed the
+    /// cut-over offset `end`.
     async fn judge_offsets_after_failover(&mut self, source: &Trial, of: &Partition, end: Offset) {
         for key in source.group_partitions().into_iter().filter(|(_, it)| it == of) {
             let (group, earlier) = (&key.0, self.synced.get(&key).copied().flatten());
@@ -136,7 +142,8 @@ impl Link {
         }
     }
 
-    /// Kills nodes during the command, and repeats it until it succeeds. Returns its report.
+    /// Runs the link command `verb` while nodes are killed, and repeats it until it succeeds. Returns the
+    /// command's report.
     pub(super) async fn stop_mirrors(&mut self, source: &mut Trial, verb: &str) -> Option<Value> {
         let server = self.pick(&self.target.site.sound_nodes())?;
         let kind = if self.one_in(4) { FaultKind::KillAll } else { FaultKind::Kill };
@@ -178,7 +185,7 @@ impl Link {
         }
     }
 
-    /// The former mirrors must take writes and transactions, and keep what they had.
+    /// Checks that the former mirror topics accept writes and transactions, and keep their earlier records.
     async fn put_to_use(&mut self, source: &mut Trial, model: Model) {
         let partitions = model.partitions();
         // Before a transaction of the second cluster could end one that was left open.
@@ -211,7 +218,8 @@ impl Link {
         self.judge_by(self.target.model.clone()).await;
     }
 
-    /// Writes to each partition of the source, and commits its end.
+    /// Writes to each partition of the source cluster, and commits the partition's end offset for the
+    /// cut-over group.
     pub(super) async fn write_and_commit(&mut self, source: &mut Trial) {
         for partition in source.model.partitions() {
             let write = self.write(&partition, Producer::ShortLived);
@@ -223,7 +231,7 @@ impl Link {
         }
     }
 
-    /// A write to each partition, and the end.
+    /// Returns the steps of one transaction: a write to each partition, followed by `ending`.
     fn transaction(&mut self, partitions: &[Partition], ending: Ending) -> Vec<Step> {
         let transaction = Transaction { producer: PRODUCER, number: self.number().into() };
         let writes =
@@ -240,7 +248,8 @@ impl Trial {
         Ok(())
     }
 
-    /// Returns whether the transaction ended as its last step says. Otherwise it is fenced.
+    /// Runs the steps of a transaction. Returns true if all succeeded; otherwise fences the producer to
+    /// abort the transaction.
     async fn transact(&mut self, steps: &[Step]) -> bool {
         let has_ended = self.take_all(steps).await.is_ok();
         if let Some(end) = steps.last().filter(|_| !has_ended) {
@@ -249,7 +258,7 @@ impl Trial {
         has_ended
     }
 
-    /// Aborts the transaction that `end` would end.
+    /// Aborts the transaction of the `EndTransaction` step `end` by fencing its producer.
     async fn fence(&mut self, end: &Step) {
         if let Step::Do(Op::EndTransaction { transaction, .. }) = *end {
             let fence = Op::EndTransaction { transaction, ending: Ending::Fence };

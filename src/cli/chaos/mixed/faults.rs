@@ -1,4 +1,4 @@
-//! Carries out the generator's faults on processes, links, clocks and disks.
+//! Injects and heals the mixed workload's faults of processes, network links, clocks and disks.
 
 use std::fs::{self, File};
 use std::io;
@@ -19,21 +19,24 @@ use crate::cli::chaos::victim::disturb;
 use crate::model::{Anomaly, Fault, FaultKind, Finding, Partition};
 use crate::types::{NodeId, time};
 
-/// A node that starts is waited for so long. Another fault may keep it from getting ready.
+/// How long to wait for a restarted node to become ready. Another fault may keep it from becoming ready at
+/// all.
 const READY_MAX: Duration = Duration::from_millis(1500);
-/// What a full disk has left: room for followers but not for clients, hardly any, or none.
+/// The free bytes that a full-disk fault leaves: enough for followers but not for clients, almost none, or
+/// none.
 const FULL_LEFT: [u64; 3] = [RESERVE / 2, 256 << 10, 0];
-/// What a small disk has beyond its reserve.
+/// The free bytes that a small-disk fault leaves beyond `log.dirs.min.free`.
 const SMALL_ROOM: u64 = 512 << 10;
-/// Indexes, markers and internal topics may take so much of a small disk.
+/// The bytes of a small disk that indexes, transaction markers and internal topics may use.
 const SMALL_SLACK: u64 = 512 << 10;
 const FILLER: &str = "../squeeze";
 const METADATA_COPY: &str = "metadata-copy";
 
-/// The account of a small disk.
+/// Tracks the expected disk usage of a broker during a small-disk fault.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Squeeze {
-    /// What its logs may hold without a move: what they held, and what clients have written to them since.
+    /// The bytes that the broker's logs may hold without a reassignment: their size when the fault began,
+    /// plus client writes since.
     explained: u64,
 }
 
@@ -145,7 +148,7 @@ impl Trial {
         Ok(())
     }
 
-    /// May be repeated.
+    /// Undoes a fault and restarts the nodes that it stopped. Safe to call again for the same fault.
     pub(super) async fn heal(&mut self, fault: &Fault) -> Done {
         let ids = &fault.nodes[..];
         self.faults.retain(|it| it != fault);
@@ -193,7 +196,7 @@ impl Trial {
         self.restart(ids).await
     }
 
-    /// Starts those that do not run, and waits a while for them to get ready.
+    /// Starts the nodes of `ids` that are not running, and waits briefly for them to become ready.
     pub(super) async fn restart(&mut self, ids: &[NodeId]) -> Done {
         let ended: Vec<NodeId> =
             ids.iter().copied().filter(|id| !self.site.is_running(*id)).collect();
@@ -238,7 +241,7 @@ impl Trial {
         Ok(items(&view["directories"]).filter_map(|dir| dir["bytes"].as_u64()).sum())
     }
 
-    /// Clients may fill a small disk through the replicas that it has.
+    /// Adds a client write to the expected disk usage of each replica whose broker has a small-disk fault.
     pub(super) fn count_written(&mut self, partition: &Partition, bytes: usize) {
         let replicas =
             self.metadata.facts.find_partition(partition).into_iter().flat_map(|it| &it.replicas);
@@ -247,7 +250,8 @@ impl Trial {
         }
     }
 
-    /// Copies for a move must leave the reserve of a small disk alone: below it, clients are refused.
+    /// Reports a finding if reassignments have filled a small disk beyond `log.dirs.min.free`, where the
+    /// broker refuses client writes.
     pub(super) async fn check_squeezes(&mut self) {
         for (id, Squeeze { explained }) in self.squeezes.clone() {
             let Some(free) = free_bytes(&self.site.data(id)).ok().filter(|free| *free < RESERVE)
@@ -271,7 +275,7 @@ fn free_bytes(directory: &Path) -> io::Result<u64> {
     Ok(space.f_bavail * space.f_frsize)
 }
 
-/// Takes all but `left` bytes of the node's own disk, without writing them.
+/// Allocates all but `left` bytes of the node's disk to a filler file, without writing them.
 fn fill(data: &Path, left: u64) -> io::Result<()> {
     let filler = File::create(data.join(FILLER))?;
     let size = free_bytes(data)?.saturating_sub(left);
@@ -282,12 +286,12 @@ fn fill(data: &Path, left: u64) -> io::Result<()> {
     }
 }
 
-/// For good: a power loss must not bring the filler back.
+/// Truncates the filler file and syncs it, so that a power loss cannot bring it back.
 fn unfill(data: &Path) -> io::Result<()> {
     File::create(data.join(FILLER))?.sync_all()
 }
 
-/// The directory itself may be a link to a disk, and stays.
+/// Removes the contents of a directory but keeps the directory itself, which may be a link to a disk.
 fn empty(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();

@@ -1,4 +1,5 @@
-//! Offset commits, and members of consumer groups (KIP-848) and share groups (KIP-932) that come, consume and go.
+//! Offset commits, and short-lived members of consumer groups (KIP-848) and share groups (KIP-932) that join,
+//! consume and leave.
 
 use serde_json::json;
 
@@ -16,7 +17,7 @@ use crate::protocol::kafka::{
 };
 use crate::types::{Offset, Uuid};
 
-/// Every member has this id, so it replaces one that could not leave.
+/// The id of every group member, so that a new member replaces one that failed to leave.
 const MEMBER: &str = "bWl4ZWQtbWVtYmVyLWlkMQ";
 const LEAVE_EPOCH: i32 = -1;
 const SHARE_RECORDS_MAX: i32 = 50;
@@ -40,7 +41,7 @@ fn share_topics(
 }
 
 impl Trial {
-    /// As a member in that epoch, or from outside the group.
+    /// Commits an offset as a group member with `member_epoch`, or as a non-member if that is `None`.
     pub(super) async fn commit(
         &mut self,
         group: &str,
@@ -72,7 +73,7 @@ impl Trial {
         .map(drop)
     }
 
-    /// The stable offset of the group.
+    /// Fetches the group's committed offset with `require_stable`. `None` if the group has none.
     pub(super) async fn fetch_offset(
         &mut self,
         group: &str,

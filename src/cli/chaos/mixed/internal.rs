@@ -1,4 +1,5 @@
-//! Reads the internal topics over HTTP, decoded. Replayed, they must give the model's offsets and transactions.
+//! Reads the decoded internal topics over HTTP, and checks that replaying them yields the model's offsets and
+//! transactions.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +12,13 @@ use crate::metadata::InternalTopic;
 use crate::model::{Anomaly, Finding, StoredTransaction};
 use crate::types::time;
 
-/// Small, so that pages end inside batches and transactions.
+/// Records per page; small, so that pages end inside batches and transactions.
 const PAGE_RECORDS: usize = 29;
 
-/// The last value of each key, unless that is a tombstone.
+/// The latest value of each key of a compacted topic, without the keys whose latest value is a tombstone.
 type Table = Vec<(Value, Value)>;
 
-/// The `key` or `value` of a record. It is null if the record has none.
+/// Returns the decoded `key` or `value` of a record, as selected by `part`, or null if the record has none.
 fn decoded(record: &Value, part: &str) -> Result<Value, Finding> {
     if record[part].is_null() && record[format!("{part}_base64")].is_null() {
         return Ok(Value::Null);
@@ -63,7 +64,8 @@ impl Trial {
         Ok(findings)
     }
 
-    /// Each page comes from another node. The findings are records that were not decoded.
+    /// Replays an internal topic, reading each page from another node. Also returns a finding for each record
+    /// that was not decoded.
     async fn replay(&mut self, topic: InternalTopic) -> Done<(Table, Vec<Finding>)> {
         let (topic, mut table, mut findings) = (topic.name(), Table::new(), Vec::new());
         let mut position = "until=latest".to_owned();

@@ -1,6 +1,8 @@
-//! `--link`: a second cluster that mirrors the one under test, and what happens to it between the generator's steps.
+//! `--link`: a second cluster that mirrors the cluster under test, and the link operations and faults that run
+//! between the generator's steps.
 //!
-//! Its steps are remarks in the source's history, and its findings are the source's.
+//! The second cluster's steps are logged in the source cluster's history, and its findings are added to the source's
+//! findings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,17 +20,19 @@ use crate::types::{NodeId, Offset};
 
 pub(super) const PATH: &str = "/v1/links/chaos";
 pub(super) const RATE: &str = "link.max.bytes.per.second";
-/// Longer than a link's commands wait, so that none takes effect after it was given up.
+/// The timeout of a link command. It exceeds the command's own wait, so that no command takes effect after it has
+/// timed out.
 pub(super) const COMMAND_MAX: Duration = Duration::from_secs(60);
-/// The second cluster's ports lie so far above those of the first, beyond the cluster of restores.
+/// The offset of the mirror cluster's ports from the source cluster's, chosen to avoid the ports of the restore
+/// cluster.
 const TARGET_PORTS: u16 = 10;
 const TARGET_SHAPE: Shape = Shape { brokers: 3, dedicated_controllers: 0 };
-/// One step of the link follows so many of the generator's, on average.
+/// The average number of generator steps per step on the link.
 const STEPS_BETWEEN: usize = 2;
-/// Beyond the generator's record ids and keys.
+/// The first number for the link's own records and transactions, above the generator's record ids and keys.
 const FIRST_NUMBER: u32 = 1_000_000;
 const DAY_MS: i64 = 86_400_000;
-/// Resyncs of one topic that may miss tombstones before its `delete.retention.ms` is raised.
+/// How often a topic's mirror may fail on missed tombstones before the source's `delete.retention.ms` is raised.
 const RESYNCS_MAX: u32 = 3;
 const LOOK_MAX: Duration = Duration::from_millis(500);
 
@@ -36,15 +40,15 @@ const LOOK_MAX: Duration = Duration::from_millis(500);
 pub(super) struct Link {
     pub(super) target: Trial,
     random: Seeded,
-    /// Tombstones outlast the seed, so compaction gives no mirror a reason to fail.
+    /// If true, topics keep tombstones for the whole run, so that compaction cannot make a mirror fail.
     keeps_tombstones: bool,
     /// The topics that the source may have deleted since the mirrors last caught up.
     pub(super) deleted: BTreeSet<String>,
-    /// How often each topic has missed tombstones since then.
+    /// How often each topic's mirror has failed on missed tombstones since the mirrors last caught up.
     pub(super) misses: BTreeMap<String, u32>,
-    /// The offsets that the groups had in the second cluster when they were last compared.
+    /// The groups' committed offsets in the mirror cluster when they were last compared with the source.
     pub(super) synced: BTreeMap<(String, Partition), Option<Offset>>,
-    /// The last one that was given to a record or a transaction.
+    /// The last number that was assigned to a record or a transaction.
     number: u32,
 }
 
@@ -79,7 +83,8 @@ impl Link {
         Ok(link)
     }
 
-    /// Sees each of the generator's steps before it is taken.
+    /// Notes topic deletions and adjusts the tombstone retention of new topics. Call it before each generator step
+    /// runs.
     pub(super) fn prepare(&mut self, step: &mut Step) {
         match step {
             Step::Do(Op::CreateTopic(spec)) if self.keeps_tombstones => {
@@ -90,7 +95,8 @@ impl Link {
         }
     }
 
-    /// Sometimes takes a step. A step may fail: the end of the round repairs what is left.
+    /// Sometimes runs a random step on the link or the mirror cluster. The step may fail; the end of the round
+    /// repairs any effects.
     pub(super) async fn interleave(&mut self, source: &mut Trial) {
         if !self.one_in(STEPS_BETWEEN) {
             return;
@@ -150,7 +156,7 @@ impl Link {
         }
     }
 
-    /// A mirror must refuse writes and trims. Returns how the write ended.
+    /// Checks that a mirror partition refuses a write and a DeleteRecords request. Returns the result of the write.
     pub(super) async fn try_to_change(
         &mut self,
         source: &mut Trial,
@@ -187,7 +193,8 @@ impl Link {
         }
     }
 
-    /// The topics of failed mirrors. A failure that the history does not explain is a finding.
+    /// Returns the topics whose mirrors have failed for a reason that the history explains. Reports any other
+    /// failure as a finding.
     pub(super) fn failed_topics(&mut self, source: &Trial, view: &Value) -> BTreeSet<String> {
         let mut topics = BTreeSet::new();
         for mirror in items(&view["mirrors"]).filter(|it| it["state"] == "FAILED") {
@@ -227,7 +234,8 @@ impl Link {
         }
     }
 
-    /// A copy that outlasts `delete.retention.ms` fails after every resync, so this does what the mirror advises.
+    /// Counts a mirror failure on missed tombstones, and raises the source's `delete.retention.ms` if there are too
+    /// many. A copy that takes longer than that retention would fail after every resync.
     async fn note_miss(&mut self, source: &mut Trial, topic: &str) {
         let misses = self.misses.entry(topic.to_owned()).or_default();
         *misses += 1;
@@ -242,7 +250,7 @@ impl Link {
         self.target.change("GET", PATH, Value::Null).await
     }
 
-    /// Runs one of the link's commands that are a POST.
+    /// Runs the link command `verb`, such as `pause` or `resync`, with a POST request.
     pub(super) async fn order(
         &mut self,
         source: &mut Trial,
@@ -265,7 +273,7 @@ impl Link {
         done
     }
 
-    /// Takes a step in the second cluster.
+    /// Runs a step in the mirror cluster and logs it in the source's history.
     pub(super) async fn take(&mut self, source: &mut Trial, step: &Step) -> Done {
         let done = Box::pin(self.target.take(step)).await;
         source.remark(&format!("MIRROR {step} -> {}", outcome(&done)));
@@ -280,7 +288,7 @@ impl Link {
         }
     }
 
-    /// It hits `aim`, or else a drawn node.
+    /// Builds a fault for node `aim`, or for a random node if `aim` is `None`. `KillAll` targets every node.
     pub(super) fn fault(&mut self, kind: FaultKind, aim: Option<NodeId>) -> Fault {
         let all = self.nodes();
         let nodes = match kind {
@@ -290,7 +298,7 @@ impl Link {
         Fault { kind, nodes }
     }
 
-    /// One record with a key of its own, so that compaction keeps it.
+    /// Builds a step that writes one record with a unique key, so that compaction keeps it.
     pub(super) fn write(&mut self, partition: &Partition, producer: Producer) -> Step {
         let key = self.number();
         Step::Do(Op::Write(Write {
@@ -306,7 +314,7 @@ impl Link {
         self.target.findings.push(Finding::new(anomaly, partition, text));
     }
 
-    /// Hands the second cluster's findings to the source. Returns whether neither has any.
+    /// Moves the mirror cluster's findings to the source. Returns true if neither cluster has any.
     pub(super) async fn collect(&mut self, source: &mut Trial) -> bool {
         self.target.tend().await;
         source.reads += std::mem::take(&mut self.target.reads);
@@ -333,7 +341,7 @@ impl Link {
     }
 }
 
-/// Of a row in a link's view or in its verification.
+/// Returns the partition that a JSON row of a link's description or verification report refers to.
 pub(super) fn partition_of(row: &Value) -> Partition {
     let index = row["partition"].as_i64().and_then(|it| i32::try_from(it).ok());
     Partition {

@@ -1,6 +1,7 @@
-//! Runs the member behind `kontiki consume --group`: for a few records between steps, and to the end after a round.
+//! Runs the group consumer of `kontiki consume --group`: for a few records between steps, and to the log end after
+//! a round.
 //!
-//! A member that is out of time is dropped, as if it had crashed.
+//! A consumer that exceeds its deadline is dropped, as if it had crashed.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +19,9 @@ use crate::protocol::kafka::{LeaveGroupRequest, LeavingMember};
 use crate::types::Offset;
 
 pub(super) const GROUP: &str = "members";
-/// Of a member between steps. Few, so that it commits inside batches and transactions.
+/// The most records that the consumer reads between steps; few, so that it commits inside batches and transactions.
 const RECORDS_MAX: usize = 5;
-/// Small, so that a member needs several fetches.
+/// The fetch size per partition; small, so that the group consumer needs several fetches.
 const FETCH_BYTES_MAX: u32 = 512;
 
 impl From<Error> for Miss {
@@ -30,12 +31,14 @@ impl From<Error> for Miss {
 }
 
 impl Trial {
-    /// Older metadata forgets the coordinators' topics, so its seeds use none.
+    /// Returns true if the run may use group and transaction coordinators. The `OldMetadata` fault would lose their
+    /// topics.
     pub(super) fn has_coordinators(&self) -> bool {
         !self.setup.faults.contains(&FaultKind::OldMetadata)
     }
 
-    /// Faults may last, so the member may fail.
+    /// Consumes a few records as a group member. A failure is only noted in the history, because faults may be
+    /// active.
     pub(super) async fn read_as_member(&mut self, topic: &str) {
         if self.has_coordinators()
             && self.led_partitions().iter().any(|it| it.topic == topic)
@@ -56,7 +59,8 @@ impl Trial {
         Ok(findings)
     }
 
-    /// Returns the end offsets that the member was given.
+    /// Consumes up to `wanted` records as a group member. Returns each partition's last stable offset, which
+    /// bounded the read.
     async fn run_member(&mut self, topic: &str, wanted: usize) -> Done<BTreeMap<i32, Offset>> {
         let deadline = self.deadline.into();
         let run = Box::pin(async {
@@ -83,7 +87,8 @@ impl Trial {
         timeout_at(deadline, run).await.map_err(|_| Miss::unknown("the member is out of time"))?
     }
 
-    /// Otherwise a rebalance would wait for the session of a member that has crashed.
+    /// Removes all members from the group, so that the next rebalance does not wait for the session of a crashed
+    /// member.
     async fn remove_members(&mut self, client: &Client) -> Done {
         let members = match client.admin().describe_group(GROUP).await {
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => return Ok(()),

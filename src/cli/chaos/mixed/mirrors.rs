@@ -1,4 +1,5 @@
-//! After a round: lets the mirrors catch up, and judges them and their group offsets by the source's model.
+//! After a round: waits for the mirrors to catch up, and checks their records and group offsets against the source's
+//! model.
 
 use std::ops::Range;
 
@@ -16,14 +17,14 @@ use crate::protocol::kafka::{TIMESTAMP_EARLIEST, TIMESTAMP_LATEST};
 use crate::types::{Offset, time};
 
 impl Trial {
-    /// From the log start to the high watermark.
+    /// Returns the partition's offsets from the log start offset to the high watermark.
     pub(super) async fn offset_range(&mut self, partition: &Partition) -> Done<Range<Offset>> {
         let leader = Whom::Leader(partition);
         let start = self.list_offset(leader, partition, TIMESTAMP_EARLIEST).await?;
         Ok(start..self.list_offset(leader, partition, TIMESTAMP_LATEST).await?)
     }
 
-    /// Each group and partition that may have an offset.
+    /// Returns each pair of group and partition that may have a committed offset.
     pub(super) fn group_partitions(&self) -> Vec<(String, Partition)> {
         let of_member =
             self.model.partitions().into_iter().map(|it| (member::GROUP.to_owned(), it));
@@ -32,7 +33,7 @@ impl Trial {
 }
 
 impl Link {
-    /// The source is healed and agrees with its model.
+    /// Checks the mirrors at the end of a round. The source cluster must be healed and must already match its model.
     pub(super) async fn judge(&mut self, source: &mut Trial) {
         self.heal(source).await;
         if !self.catch_up(source).await {
@@ -51,7 +52,8 @@ impl Link {
         }
     }
 
-    /// Does what an operator would, until every mirror has all of its source. Returns whether there are no findings.
+    /// Resumes, unthrottles and resyncs the link until every mirror has caught up. Returns true if there are no
+    /// findings.
     pub(super) async fn catch_up(&mut self, source: &mut Trial) -> bool {
         let deadline = time::now() + source.options.heal_timeout;
         while self.collect(source).await {
@@ -122,7 +124,7 @@ impl Link {
         }
     }
 
-    /// Every replica must satisfy the source's model, and serve what the source serves.
+    /// Checks that every replica of a mirror matches the source's model and serves the same records as the source.
     pub(super) async fn judge_copies(&mut self, source: &mut Trial) {
         for (partition, copy) in self.judge_by(source.model.clone()).await {
             source.refresh().await;
@@ -135,7 +137,8 @@ impl Link {
         }
     }
 
-    /// Lets each replica lead in turn. Returns what one replica of each partition serves, if all satisfy the model.
+    /// Makes each replica in the mirror cluster the leader in turn and checks it against `model`. Returns what one
+    /// replica of each partition serves, or nothing if a replica fails the check.
     pub(super) async fn judge_by(&mut self, model: Model) -> Vec<(Partition, Served)> {
         let own = std::mem::replace(&mut self.target.model, model);
         let deadline = time::now() + self.target.options.heal_timeout;
@@ -171,7 +174,8 @@ impl Link {
         }
     }
 
-    /// The group must have the source's offset, or the end if that is lower.
+    /// Checks that the group's offset in the mirror cluster equals its offset in the source, capped at the
+    /// partition's end offset.
     pub(super) async fn inspect_offset(
         &mut self,
         source: &mut Trial,
@@ -188,7 +192,7 @@ impl Link {
         if found == due { Ok(()) } else { Err(Miss::unknown(text)) }
     }
 
-    /// Mirrors that agree with the model must not differ by `link verify`.
+    /// Checks that `link verify` reports no difference for mirrors that match the model.
     pub(super) async fn run_verify(&mut self, source: &mut Trial) {
         let (deadline, path) =
             (time::now() + source.options.heal_timeout, format!("{PATH}/verify"));
@@ -219,7 +223,8 @@ impl Link {
     }
 }
 
-/// Two cleaners remove different records, so only the model judges those of a compacted topic.
+/// Describes the first difference between a mirror and its source, if any. Records are compared only if `is_exact`,
+/// because two log cleaners remove different records of a compacted topic.
 fn difference(copy: &Served, original: &Served, is_exact: bool) -> Option<String> {
     let (here, there) = (copy.high_watermark, original.high_watermark);
     if here != there {

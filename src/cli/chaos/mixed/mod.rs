@@ -1,7 +1,7 @@
-//! `kontiki chaos --workload mixed`: the generator and the reference model of `model`, on real processes.
+//! `kontiki chaos --workload mixed`: runs the step generator and the reference model of `model` against real processes.
 //!
-//! A run is a series of seeds. Each seed gets a new cluster of a drawn shape, and a few rounds of steps. After each round
-//! the faults end, and every replica in turn is made leader and compared with the model. With `--link`, so is every
+//! A run is a series of seeds. Each seed gets a new cluster of a random shape, and a few rounds of steps. After each
+//! round the faults end, and every replica in turn is made leader and compared with the model. With `--link`, so is every
 //! replica of a second cluster that mirrors the first.
 
 mod admin;
@@ -47,9 +47,9 @@ use crate::cli::output::{count, say};
 use crate::model::{Capabilities, Coverage, FaultKind, OpKind, Registrar, Setup, Shape};
 use crate::types::time;
 
-/// Brokers and dedicated controllers. The usual cluster is drawn more often.
+/// The cluster shapes to draw from, as numbers of brokers and of dedicated controllers. The usual shape is listed twice.
 const SHAPES: [(usize, usize); 5] = [(3, 0), (3, 0), (5, 0), (3, 1), (4, 1)];
-/// The proxies of a cluster release their ports a moment after it has ended.
+/// The pause between two seeds, because a cluster's proxies release their ports shortly after it has stopped.
 const BETWEEN_SEEDS: Duration = Duration::from_millis(50);
 
 pub(super) async fn run(args: &ChaosArgs, first_seed: u64, out: &Path) -> Result<(), Failure> {
@@ -147,7 +147,7 @@ pub(super) async fn run(args: &ChaosArgs, first_seed: u64, out: &Path) -> Result
     if verdict == "clean" { Ok(()) } else { Err(Failure::unhealthy()) }
 }
 
-/// Of a clean seed, only the history and the logs stay.
+/// Removes the data of a seed without findings, keeping only the history and the log files.
 fn remove_data(directory: &Path) -> std::io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
@@ -158,7 +158,7 @@ fn remove_data(directory: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// What the options and this machine allow.
+/// Returns the operations, faults and cluster shapes that the options and this machine allow.
 fn capabilities(args: &ChaosArgs) -> Result<Capabilities, Failure> {
     let unused = [
         (args.workload.len() > 1, "another workload"),
@@ -212,7 +212,7 @@ fn capabilities(args: &ChaosArgs) -> Result<Capabilities, Failure> {
     Ok(Capabilities { ops: OpKind::ALL.to_vec(), faults, shapes })
 }
 
-/// The generator's fault for a name in `--faults`.
+/// Maps a fault named in `--faults` to the step generator's fault; `None` if the mixed workload does not have it.
 fn counterpart(named: Named) -> Option<FaultKind> {
     Some(match named {
         Named::Kill => FaultKind::Kill,

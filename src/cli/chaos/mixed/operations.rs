@@ -1,4 +1,5 @@
-//! What operators do: through the admin port, but trims and deletions in Kafka's protocol.
+//! Runs the generator's administrative operations: DeleteRecords and DeleteTopics over Kafka's
+//! protocol, all others over HTTP.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +20,8 @@ use crate::types::NodeId;
 
 const EMPTY_LOG_DIR_MAX: Duration = Duration::from_secs(4);
 
-/// Takes a refusal that says this for success: the cluster is already as asked.
+/// Treats an error whose text contains `refusal` as success, because the cluster is already in the
+/// requested state.
 fn or_already(done: Done<Value>, refusal: &str) -> Done<Value> {
     done.or_else(|miss| if miss.text.contains(refusal) { Ok(Value::Null) } else { Err(miss) })
 }
@@ -209,7 +211,8 @@ impl Trial {
         self.change("POST", &path, json!({ "from": from, "to": to })).await.map(drop)
     }
 
-    /// A broker that is down to one directory gets a new second one instead.
+    /// Empties the broker's first log directory and restarts the broker without it. A broker with
+    /// only one directory gets a second one instead.
     async fn retire_log_dir(&mut self, broker: NodeId) -> Done {
         self.refresh().await;
         if !self.metadata.facts.is_settled() {

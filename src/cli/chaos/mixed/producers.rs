@@ -20,7 +20,8 @@ use crate::protocol::kafka::{
 use crate::record::{BatchBuilder, Compression};
 use crate::types::{Offset, Uuid, time};
 
-/// A producer with a shorter expiry may be forgotten between two attempts, at the latest when a clock jumps.
+/// With a producer id expiration below this, a broker may forget a producer between two attempts, so retries
+/// may cause duplicates.
 const LASTING_EXPIRY_MS: u64 = 3_600_000;
 
 #[derive(Debug, Default)]
@@ -29,15 +30,15 @@ pub(super) struct Producers {
     transactional: BTreeMap<u32, Session>,
 }
 
-/// How long a write that is to stay in flight is waited for.
+/// How long to wait for the response to a write that is meant to stay in flight.
 const IN_FLIGHT_MAX: Duration = Duration::from_millis(5);
 
-/// A producer id in one epoch.
+/// The state of one producer id in one producer epoch.
 #[derive(Debug, Clone)]
 struct Session {
     id: i64,
     epoch: i16,
-    /// The next one, by topic id and partition.
+    /// The next sequence number, by topic id and partition.
     sequences: BTreeMap<(Uuid, i32), i32>,
     open: Option<Transaction>,
 }
@@ -114,7 +115,7 @@ impl Trial {
         Ok(())
     }
 
-    /// Returns the offset of the batch.
+    /// Sends a produce request, with retries, and returns the base offset of the batch.
     async fn send(&mut self, write: &Write, request: &ProduceRequest) -> Done<Offset> {
         // Most batches are given up after one attempt, so that a deposed leader keeps records that no other has.
         let gives_up = write.records.first().is_some_and(|it| !it.id.is_multiple_of(3));
@@ -206,7 +207,7 @@ impl Trial {
         Ok(())
     }
 
-    /// Begins the transaction if this is its first step.
+    /// Returns the producer session of a transaction, and begins the transaction if this is its first step.
     async fn session_of(&mut self, transaction: Transaction) -> Done<Session> {
         let kept = self.producers.transactional.remove(&transaction.producer);
         let mut session = match kept.filter(|it| it.open.is_none_or(|open| open == transaction)) {
@@ -218,7 +219,7 @@ impl Trial {
         Ok(session)
     }
 
-    /// Its failure counts as a refusal of the step that needed it.
+    /// Sends InitProducerId. A failure counts as a refusal of the step that needed the producer id.
     async fn init(&mut self, transaction: Option<Transaction>) -> Done<Session> {
         let id = transaction.map(transactional_id);
         let request = InitProducerIdRequest {

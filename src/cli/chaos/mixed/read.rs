@@ -14,12 +14,12 @@ use crate::types::{NodeId, Offset};
 
 const FETCH_BYTES_MAX: i32 = 1 << 20;
 
-/// What one pass over a log brought.
+/// The result of reading a partition once.
 #[derive(Debug, Default)]
 pub(super) struct Pass {
     pub(super) records: Vec<Seen>,
     pub(super) next_offset: Offset,
-    /// From the first response.
+    /// The last stable offset in the first fetch response.
     last_stable_offset: Offset,
     high_watermark: Offset,
 }
@@ -39,7 +39,8 @@ fn listed(response: &ListOffsetsResponse) -> Option<&ListOffsetsPartitionRespons
 }
 
 impl Trial {
-    /// All that the broker serves of the partition. Only a leader answers ListOffsets.
+    /// Reads the whole partition from `node` at both isolation levels. The node must be the leader,
+    /// which alone answers ListOffsets.
     pub(super) async fn read_replica(
         &mut self,
         partition: &Partition,
@@ -88,7 +89,8 @@ impl Trial {
         Ok(listed(&response).map_or(-1, |row| row.offset))
     }
 
-    /// Reads from an offset to the end that the first response names.
+    /// Reads from `from` to the high watermark of the first response, or to its last stable offset
+    /// if `is_committed`.
     pub(super) async fn read(
         &mut self,
         whom: Whom<'_>,

@@ -1,4 +1,5 @@
-//! Requests to the schema registry's listeners, in the seeds that have them.
+//! Schema registry requests and checks of the mixed workload, for the seeds whose cluster runs the
+//! registry.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,8 @@ use crate::model::{Anomaly, Finding, Registrar, SchemaStep};
 use crate::types::{NodeId, time};
 
 impl Trial {
-    /// Creates `_schemas`, and has it compacted eagerly. A mirror would fail if it missed a tombstone.
+    /// Creates `_schemas` and configures eager compaction. With a link, tombstones keep their default
+    /// retention, because a mirror fails if it misses one.
     pub(super) async fn open_registry(&mut self, has_link: bool) -> Option<Registrar> {
         self.options.has_registry.then_some(())?;
         self.register_schema().await;
@@ -30,7 +32,8 @@ impl Trial {
         Ok(request(address, &call.method, &call.target, body, within).await?.to_string())
     }
 
-    /// One attempt at any running broker, also one with a fault.
+    /// Sends one registry request, without retries, to any running broker, even one with a fault, and
+    /// records the outcome in the model.
     pub(super) async fn take_schema_step(&mut self, step: &SchemaStep) -> Done {
         let mut brokers = self.metadata.facts.brokers.clone();
         brokers.retain(|it| self.site.is_running(*it));
@@ -42,7 +45,8 @@ impl Trial {
         answer.map(drop)
     }
 
-    /// A healed cluster must take a new schema.
+    /// Registers a new schema, with retries. Reports a finding if the healed cluster does not accept
+    /// it in time.
     pub(super) async fn register_schema(&mut self) {
         self.allow(self.options.heal_timeout);
         while self.options.has_registry
@@ -57,7 +61,8 @@ impl Trial {
         }
     }
 
-    /// Every broker must list what the model has. A mirror `may_lag`.
+    /// Checks that every broker lists the model's schemas. With `may_lag`, as for a mirror cluster, a
+    /// mismatch is retried.
     pub(super) async fn judge_schemas(&mut self, may_lag: bool) {
         for node in self.site.sound_brokers() {
             self.allow(self.options.heal_timeout);

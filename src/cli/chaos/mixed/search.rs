@@ -12,9 +12,9 @@ use crate::net::fetch::BODY_SIZE_MAX;
 use crate::protocol::kafka::TIMESTAMP_EARLIEST;
 use crate::types::time;
 
-/// `[02468]$` and `[13579]$`, by the remainder of the keys that they match.
+/// The URL-encoded regular expressions `[02468]$` and `[13579]$`, which match even and odd keys.
 const PATTERNS: [&str; 2] = ["%5B02468%5D%24", "%5B13579%5D%24"];
-/// Small, so that pages end inside batches and transactions.
+/// Records per page; small, so that pages end inside batches and transactions.
 const PAGE_RECORDS: usize = 13;
 
 fn bytes(holder: &Value, name: &str) -> Option<Vec<u8>> {
@@ -47,7 +47,8 @@ impl Trial {
         Ok(self.model.judge_replicas(partition, &[(leader, served)]))
     }
 
-    /// Each page comes from another node.
+    /// Searches the partition for even and for odd keys, reading each page from another node. Returns the
+    /// matches in offset order.
     async fn search(
         &mut self,
         partition: &Partition,

@@ -1,4 +1,5 @@
-//! The processes, directories and links of one cluster. They end when it is dropped.
+//! The node processes, directories and network proxies of one cluster under test. Dropping the
+//! `Site` stops them.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -32,16 +33,16 @@ const POLL: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
 pub(super) struct Site {
-    /// Absolute.
+    /// The absolute path of the directory with the nodes' data and log files.
     pub(super) directory: PathBuf,
     pub(super) nodes: BTreeMap<NodeId, Node>,
-    /// `None` for a single node.
+    /// The proxies between the nodes; `None` for a single node.
     pub(super) network: Option<Network>,
-    /// `None` if no fault of the seed needs them.
+    /// The nodes' fault-injectable disks; `None` if no fault of the seed needs them.
     pub(super) disks: Option<Arc<Disks>>,
     base_port: u16,
     has_registry: bool,
-    /// Of all nodes.
+    /// The settings that all nodes share.
     settings: Vec<(String, String)>,
 }
 
@@ -49,20 +50,21 @@ pub(super) struct Site {
 pub(super) struct Node {
     number: u16,
     roles: &'static str,
-    /// The names of its log directories; none for a dedicated controller.
+    /// The names of the node's log directories; empty for a dedicated controller.
     pub(super) log_dirs: Vec<String>,
-    /// Its standard input is the lifeline (`cli::lifeline`).
+    /// The node's process, while it runs. Its standard input is the control pipe of
+    /// `cli::lifeline`.
     process: Option<Child>,
     pub(super) stalls: Option<Stalls>,
     pub(super) fault: Option<FaultKind>,
-    /// A fault has given it a reason to exit with the code for a failed disk.
+    /// True if an injected fault allows the node to exit with the code for a failed disk.
     pub(super) may_give_up: bool,
-    /// A decommission has named it, so it may exit for good.
+    /// True if the node is being decommissioned, so that it may exit permanently.
     pub(super) is_leaving: bool,
 }
 
 impl Site {
-    /// Starts the processes. Dedicated controllers have the lowest ids.
+    /// Starts the cluster's node processes. Dedicated controllers get the lowest ids.
     pub(super) fn start(
         setup: &Setup,
         directory: &Path,
@@ -145,7 +147,8 @@ impl Site {
         self.address(id, 200)
     }
 
-    /// Another loopback address, so that a run needs no more ports.
+    /// Returns the node's schema registry address: its admin port on another loopback address, so
+    /// that a run needs no more ports.
     pub(super) fn registry_address(&self, id: NodeId) -> HostPort {
         HostPort { host: apart::seen_at(1).to_string(), ..self.admin_address(id) }
     }
@@ -158,7 +161,7 @@ impl Site {
         self.directory.join(format!("node-{id}.log"))
     }
 
-    /// The paths of its log directories.
+    /// Returns the paths of the node's log directories.
     pub(super) fn log_dirs(&self, id: NodeId) -> Vec<String> {
         let names = self.nodes.get(&id).into_iter().flat_map(|node| &node.log_dirs);
         names.map(|name| self.data(id).join(name).display().to_string()).collect()
@@ -192,7 +195,7 @@ impl Site {
         self.sound_nodes().into_iter().filter(|id| !self.log_dirs(*id).is_empty()).collect()
     }
 
-    /// Does nothing if it runs.
+    /// Starts the node's process, unless it is already running.
     pub(super) fn spawn(&mut self, id: NodeId) -> io::Result<()> {
         let Some(node) = self.nodes.get(&id).filter(|node| node.process.is_none()) else {
             return Ok(());
@@ -239,7 +242,7 @@ impl Site {
         }
     }
 
-    /// How the process ended, once.
+    /// Returns the exit status if the node's process has ended. Each exit is reported only once.
     pub(super) fn reap(&mut self, id: NodeId) -> Option<ExitStatus> {
         let node = self.nodes.get_mut(&id)?;
         let status = node.process.as_mut()?.try_wait().ok()??;
@@ -247,7 +250,8 @@ impl Site {
         Some(status)
     }
 
-    /// Signals the nodes and waits for their ends. Returns whether all ran, and exited with 0.
+    /// Signals the nodes and waits for them to exit. Returns true if all were running and exited
+    /// with 0.
     pub(super) async fn end(&mut self, ids: &[NodeId], signal: Signal) -> bool {
         let mut is_clean = ids.iter().all(|id| self.is_running(*id));
         ids.iter().for_each(|id| self.signal(*id, signal));

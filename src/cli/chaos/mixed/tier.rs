@@ -1,4 +1,5 @@
-//! `--tiered`: a directory as the bucket, which is away at times, changes of tiering between the steps, and scheduled backups.
+//! `--tiered`: uses a directory as the bucket and sometimes makes it unavailable, changes tiering configs between steps, and
+//! restores scheduled backups.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,9 +15,10 @@ use crate::types::random::Seeded;
 use crate::types::settings::keys::{BACKUP_INTERVAL, BACKUP_KEEP};
 use crate::types::{FileLock, time};
 
-/// Beyond the time of a step.
+/// How long to wait for a scheduled backup, in addition to the step's timeout.
 const BACKUP_WAIT: Duration = Duration::from_secs(2);
-/// Beyond the time to heal: backups must be pruned first, and a sweep waits longer for many objects.
+/// How long to wait for unreferenced objects to be deleted, in addition to the heal timeout: backups must be pruned first, and
+/// a sweep waits longer if there are many objects.
 const DELETION_WAIT: Duration = Duration::from_mins(2);
 
 #[derive(Debug)]
@@ -28,7 +30,7 @@ pub(super) struct Tiering {
 }
 
 impl Tiering {
-    /// Also returns the settings of the brokers.
+    /// Creates the bucket directory. Also returns the broker settings that enable tiering and scheduled backups.
     pub(super) fn create(seed: u64, directory: &Path) -> io::Result<(Self, Vec<(String, String)>)> {
         let bucket = std::path::absolute(directory.join("bucket"))?;
         fs::create_dir_all(&bucket)?;
@@ -41,7 +43,7 @@ impl Tiering {
         Ok((Self { tiers, random: Seeded(seed), bucket, is_away: false }, settings))
     }
 
-    /// Whether a restore takes a scheduled backup.
+    /// Decides at random whether the next restore uses a scheduled backup. Always false while the bucket is unavailable.
     pub(super) fn draws_schedule(&mut self) -> bool {
         !self.is_away && self.random.below(2) == 0
     }
@@ -68,7 +70,8 @@ impl Trial {
         done.map_or_else(|miss| miss.outcome, |_| Outcome::Ok)
     }
 
-    /// Between two steps. A mirror is tiered like its source, but stays so.
+    /// Between two steps, may toggle the bucket's availability and change a topic's tiering. The mirror cluster gets the same
+    /// config changes, except those that turn tiering off.
     pub(super) async fn change_tiers(&mut self, mirror: Option<&mut Self>) {
         let Some(tiering) = &mut self.tiering else { return };
         let (change, is_away) = (tiering.tiers.draw(&self.model, &[]), tiering.is_away);
@@ -84,7 +87,8 @@ impl Trial {
         }
     }
 
-    /// Waits for a scheduled backup. No other step runs meanwhile, so it must hold what the model has now.
+    /// Waits for a new scheduled backup and restores it. No other step runs meanwhile, so the backup must match the current
+    /// model.
     pub(super) async fn restore_scheduled(&mut self, used: Option<Retention>) -> Done {
         let (began_ms, deadline) = (time::wall_ms(), self.deadline + BACKUP_WAIT);
         let folder = self.bucket_folder().await?;
@@ -117,7 +121,7 @@ impl Trial {
         Err(Miss::refused(format!("no scheduled backup was taken: {backups}")))
     }
 
-    /// A healed cluster can be restored from its bucket.
+    /// Checks that the healed cluster can be restored from a scheduled backup in its bucket.
     pub(super) async fn judge_schedule(&mut self) {
         if self.tiering.is_some() && self.findings.is_empty() {
             self.allow(self.options.heal_timeout);
@@ -128,7 +132,7 @@ impl Trial {
         }
     }
 
-    /// Every object that the metadata refers to must be whole, and all others must go.
+    /// Checks that every object that the metadata refers to is intact, and that all other objects are eventually deleted.
     pub(super) async fn judge_bucket(&mut self) {
         let began = time::now();
         while self.tiering.is_some() && self.findings.is_empty() {
@@ -144,7 +148,8 @@ impl Trial {
         }
     }
 
-    /// Objects that no root lists, and those of topics that are deleted or no longer tiered.
+    /// Describes leftover objects in the bucket, if any: those that no root object lists, and those of deleted or no longer
+    /// tiered topics.
     async fn find_orphans(&mut self) -> Done<Option<String>> {
         let printed = self.output_of(&["tier", "check", "--read", "--output", "json"]).await?;
         let report: Value = serde_json::from_slice(&printed).map_err(io::Error::from)?;

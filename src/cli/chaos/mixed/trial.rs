@@ -1,4 +1,5 @@
-//! One seed: its cluster, its model, and the loop that carries out the generator's steps.
+//! The `Trial`, which runs one seed of the mixed workload: its cluster, its model, and the loop that executes
+//! the generator's steps.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -23,14 +24,16 @@ use crate::protocol::ErrorCode;
 use crate::types::{NodeId, time};
 
 const ROUNDS: usize = 2;
-/// A round ends after so many steps, or so much time. Bursts of short-lived producers do not count.
+/// A round ends after `ROUND_STEPS` steps or after `ROUND_MAX`. Bursts of short-lived producers do not count as
+/// steps.
 const ROUND_STEPS: usize = 70;
 const ROUND_MAX: Duration = Duration::from_secs(15);
-/// How long a step is tried while faults last.
+/// How long a step is retried while faults are active.
 const STEP_MAX: Duration = Duration::from_millis(1500);
-/// Once the cluster has had its time to get over a fault, more attempts are mostly in vain.
+/// The shorter retry time of a step once the cluster has had time to react to a fault, when more attempts
+/// rarely succeed.
 const FUTILE_STEP_MAX: Duration = Duration::from_millis(200);
-/// A group member reads after so many writes.
+/// The number of writes after which a group consumer reads.
 const WRITES_PER_MEMBER: usize = 5;
 const FACTS_AGE_MAX: Duration = Duration::from_secs(1);
 const SETTLE_MAX: Duration = Duration::from_secs(3);
@@ -41,10 +44,10 @@ pub(super) const RETRY: Duration = Duration::from_millis(40);
 pub(super) struct Options {
     pub(super) base_port: u16,
     pub(super) set: Vec<(String, String)>,
-    /// For each thing that a healed cluster must do.
+    /// The time limit for each action that a healed cluster must complete.
     pub(super) heal_timeout: Duration,
     pub(super) has_registry: bool,
-    /// Ends the run as inconclusive, with this cause.
+    /// Sending a cause on this channel ends the run as inconclusive.
     pub(super) abandon: mpsc::Sender<String>,
 }
 
@@ -61,20 +64,21 @@ pub(super) struct Trial {
     pub(super) site: Site,
     pub(super) model: Model,
     pub(super) findings: Vec<Finding>,
-    /// The step writes to a mirror, whose refusal has the same code as the limit on producers.
+    /// True while a step writes to a mirror topic, whose refusal has the same error code as exceeding the limit
+    /// on producers.
     pub(super) expects_read_only: bool,
     pub(super) metadata: Metadata,
     pub(super) connections: BTreeMap<NodeId, KafkaConnection>,
     pub(super) producers: Producers,
     pub(super) tiering: Option<Tiering>,
-    /// The faults that last.
+    /// The faults that are active.
     pub(super) faults: Vec<Fault>,
     pub(super) squeezes: BTreeMap<NodeId, Squeeze>,
-    /// The model at the last backup, if that succeeded.
+    /// A copy of the model from the time of the last backup; `None` if that backup failed.
     pub(super) backed_up: Option<Model>,
-    /// Of the step that is under way.
+    /// The deadline of the current step.
     pub(super) deadline: Instant,
-    /// Counts requests, which go to the nodes in turn.
+    /// A request counter that selects the nodes in round-robin order.
     pub(super) turn: usize,
     pub(super) steps: usize,
     pub(super) reads: usize,
@@ -83,7 +87,7 @@ pub(super) struct Trial {
     disturbed: Instant,
 }
 
-/// Why a step is not `Ok`.
+/// A failed step or request: the error, and whether it was refused or its outcome is unknown.
 #[derive(Debug)]
 pub(super) struct Miss {
     pub(super) outcome: Outcome,
@@ -110,7 +114,7 @@ impl From<std::io::Error> for Miss {
 }
 
 impl Trial {
-    /// Returns when all brokers are registered and the cluster is healthy.
+    /// Starts a cluster and waits until all brokers are registered and the cluster is healthy.
     pub(super) async fn start(
         setup: &Setup,
         directory: &Path,
@@ -160,7 +164,7 @@ impl Trial {
         }
     }
 
-    /// Ends with the first round that has findings.
+    /// Runs the rounds of steps and checks, and stops after the first round that has findings.
     pub(super) async fn run(&mut self, mut link: Option<&mut Link>) {
         let mut generator = Generator::new(&self.setup);
         let mut registrar = Box::pin(self.open_registry(link.is_some())).await;
@@ -247,7 +251,8 @@ impl Trial {
         }
     }
 
-    /// Repeats a step that a healed cluster must carry out.
+    /// Retries a step that must succeed on a healed cluster. Reports a finding if it still fails after the heal
+    /// timeout.
     pub(super) async fn insist(&mut self, step: &Step, partition: Option<&Partition>) {
         let deadline = time::now() + self.options.heal_timeout;
         while let Err(miss) = self.take(step).await {
@@ -268,7 +273,7 @@ impl Trial {
         }
     }
 
-    /// Carries out a step, and tells the model.
+    /// Executes a step and records it, with its outcome, in the model.
     pub(super) async fn take(&mut self, step: &Step) -> Done {
         self.begin(step);
         if matches!(step, Step::Break(_) | Step::Heal(_)) {
@@ -293,7 +298,8 @@ impl Trial {
         done
     }
 
-    /// Never returns after a fault that could not be made or undone: later findings would not be the cluster's.
+    /// If `step` failed to inject or heal a fault, ends the run as inconclusive and never returns: later
+    /// findings could not be blamed on the cluster.
     async fn abandon_if_fault(&mut self, step: &Step, miss: &Miss) {
         let (fault, verb) = match step {
             // The nodes have ended, though not cleanly.
@@ -379,7 +385,7 @@ impl Trial {
         self.deadline = time::now() + time;
     }
 
-    /// Pauses and looks at the cluster again. False if the time is up.
+    /// Sleeps briefly and refreshes the metadata before a retry. Returns false if the deadline has passed.
     pub(super) async fn may_retry(&mut self) -> bool {
         sleep(RETRY).await;
         if time::now() < self.deadline {
@@ -397,9 +403,10 @@ impl Trial {
         self.metadata.facts.find_partition(partition)?.leader
     }
 
-    /// Notices nodes that have exited, and starts those again that had a reason.
+    /// Detects nodes that have exited. Restarts a node if a fault explains its exit, and reports unexplained
+    /// exits as findings.
     pub(super) async fn tend(&mut self) {
-        /// How a node exits whose disk has failed, or whose metadata has diverged.
+        /// The exit code of a node whose disk has failed or whose metadata has diverged.
         const GAVE_UP: Option<i32> = Some(70);
         for id in self.site.nodes.keys().copied().collect::<Vec<_>>() {
             let Some(status) = self.site.reap(id) else { continue };

@@ -1,4 +1,5 @@
-//! After a round: waits for the cluster to be whole, then lets each replica lead in turn and compares it with the model.
+//! After a round: waits for the cluster to be healthy, then makes each replica the leader in turn and compares it with
+//! the model.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,9 +12,9 @@ use super::trial::{RETRY, Trial};
 use crate::model::{Anomaly, Finding, Op, Partition, Served};
 use crate::types::{NodeId, time};
 
-/// Between two reads of a replica that has findings.
+/// The pause before a replica that failed a check is read again.
 pub(super) const REREAD_PAUSE: Duration = Duration::from_millis(300);
-/// Between two rounds of requests that a lost or late one may have made necessary.
+/// The pause before admin requests are repeated, in case earlier ones were lost or took effect late.
 const NUDGE_PAUSE: Duration = Duration::from_secs(1);
 
 impl Trial {
@@ -28,7 +29,8 @@ impl Trial {
         Box::pin(self.judge_views(&Vec::from_iter(served.into_keys()))).await;
     }
 
-    /// Returns what the replicas serve, unless a turn has findings.
+    /// Makes each in-sync replica the leader in turn and checks it against the model. Returns what the replicas serve,
+    /// or `None` if a turn has findings.
     pub(super) async fn judge_in_turns(
         &mut self,
         with_offsets: bool,
@@ -71,7 +73,7 @@ impl Trial {
         Some(served)
     }
 
-    /// Replicas that agree with the model must not differ in their keys by `partition compare`.
+    /// Checks that `partition compare` finds no key that is missing from a replica, once the replicas match the model.
     async fn compare(&mut self, partition: &Partition, node: NodeId) {
         let Partition { topic, index } = partition;
         let path = format!("/v1/topics/{topic}/partitions/{index}/compare");
@@ -106,7 +108,8 @@ impl Trial {
         }
     }
 
-    /// Does what the healed cluster needs an operator for.
+    /// Does the operator's part of a recovery: removes throttles, ends drains, and requests the necessary unclean
+    /// elections.
     pub(super) async fn nudge(&mut self) {
         // A throttled move or a drain with an unknown outcome may have begun only now.
         let _ = self.unthrottle().await;
@@ -119,7 +122,8 @@ impl Trial {
         }
     }
 
-    /// Whether every broker is ready, and has applied the controller's metadata rather than a newer one.
+    /// Returns true if every node is ready and all report the same topics, so that none holds newer metadata than the
+    /// controller.
     pub(super) async fn are_all_ready(&mut self) -> bool {
         let mut topics = Vec::new();
         for node in self.site.nodes.keys().copied().collect::<Vec<_>>() {
@@ -133,7 +137,8 @@ impl Trial {
         topics.windows(2).all(|pair| pair[0] == pair[1])
     }
 
-    /// Makes the first broker of each order the leader. Partitions for which that fails are removed.
+    /// Makes the first broker of each replica list the leader. Partitions for which that fails are removed from
+    /// `orders`.
     async fn make_leaders(&mut self, orders: &mut BTreeMap<Partition, Vec<NodeId>>) {
         let (deadline, mut nudge_at) = (time::now() + self.options.heal_timeout, time::now());
         loop {
@@ -187,7 +192,8 @@ impl Trial {
         }
     }
 
-    /// Reads the leader, again if there are findings. Returns what it serves if there are none.
+    /// Reads the partition from its leader `node` and checks it against the model, rereading after a mismatch. Returns
+    /// what the leader serves, or `None` if the check fails.
     pub(super) async fn judge_replica(
         &mut self,
         partition: &Partition,

@@ -1,4 +1,5 @@
-//! After the replicas have passed: compares the other ways to look at the same logs with the model.
+//! After the replicas have passed their checks: compares searches, record counts, group consumers and the decoded
+//! internal topics with the model.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use crate::types::time;
 enum View<'a> {
     Search(&'a Partition),
     Contents(&'a Partition),
-    /// Of a topic.
+    /// A consumer group that reads the named topic.
     Group(&'a str),
     StoredOffsets,
     StoredTransactions,
@@ -32,7 +33,7 @@ impl View<'_> {
 }
 
 impl Trial {
-    /// Ends at the first view with findings.
+    /// Checks each view of the partitions against the model, and stops at the first view with findings.
     pub(super) async fn judge_views(&mut self, partitions: &[Partition]) {
         let mut views: Vec<_> =
             partitions.iter().flat_map(|it| [View::Search(it), View::Contents(it)]).collect();
@@ -48,8 +49,8 @@ impl Trial {
         }
     }
 
-    /// As with a read, findings count the second time: the cleaner may remove a tombstone between two pages, and the
-    /// leader may change between two requests.
+    /// Checks one view. A mismatch counts only if a second attempt also has one: the cleaner may remove a tombstone
+    /// between two pages, and the leader may change between two requests.
     async fn judge_view(&mut self, view: View<'_>) {
         let (deadline, mut is_first) = (time::now() + self.options.heal_timeout, true);
         // The last attempt may only run out of time, which would hide why the others failed.

@@ -1,4 +1,4 @@
-//! After the cut-over of a seed with a link: a rollback that a kill interrupts, or a reversal.
+//! The last phase of a `--link` seed, after the cut-over: a rollback interrupted by a kill, or a reversal of the link.
 
 use tokio::time::sleep;
 
@@ -10,7 +10,7 @@ use crate::model::{Anomaly, Model, Op, Partition, Record, Served, Step};
 use crate::types::{Offset, time};
 
 impl Trial {
-    /// What the partition's leader serves, whatever the model says.
+    /// Reads the whole partition from its leader, with retries, without checking it against the model.
     async fn read_leader(&mut self, partition: &Partition) -> Done<Served> {
         let deadline = time::now() + self.options.heal_timeout;
         loop {
@@ -59,7 +59,8 @@ impl Link {
         }
     }
 
-    /// The source has each record that was committed since the cut-over once and in order, and the group is at its end.
+    /// After a rollback, checks that the source has each record committed since the cut-over exactly once and in order,
+    /// and that the group's offset is the end offset.
     async fn judge_return(&mut self, source: &mut Trial, of: &Partition, cut_over: Offset) -> Done {
         let (here, there) = (self.target.read_leader(of).await?, source.read_leader(of).await?);
         let (due, found) = (committed_from(&here, cut_over), committed_from(&there, cut_over));
@@ -78,7 +79,7 @@ impl Link {
         }
     }
 
-    /// The clusters change roles, so the first is judged by the model of the second.
+    /// Reverses the link, and checks the original source, which becomes the mirror, against the other cluster's model.
     pub(super) async fn reverse(&mut self, source: &mut Trial, sets_aside: bool) {
         let line =
             ["link", "reverse", "chaos", if self.one_in(4) { "--set-aside" } else { "--truncate" }];

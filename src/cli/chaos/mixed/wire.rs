@@ -1,4 +1,5 @@
-//! Requests in Kafka's protocol, repeated until the step's deadline. A miss says whether one of them may have taken effect.
+//! Sends Kafka protocol requests and retries them until the step's deadline. The error (`Miss`) says whether an attempt may
+//! have taken effect.
 
 use std::time::Duration;
 
@@ -9,11 +10,11 @@ use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{FindCoordinatorRequest, Request, Text};
 use crate::types::{NodeId, Uuid};
 
-/// What a request tells the broker to wait at most. The client waits a little longer.
+/// The timeout that a request passes to the broker. The client waits a little longer.
 pub(super) const BROKER_WAIT_MS: i32 = 700;
 const ATTEMPT_MAX: Duration = Duration::from_millis(1000);
 
-/// Where a request goes.
+/// Selects the broker that a request is sent to.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Whom<'a> {
     Any,
@@ -27,7 +28,7 @@ pub(super) fn text(text: &str) -> Text {
     text.to_owned().into()
 }
 
-/// The request was turned down before anything was written.
+/// Returns true if this error code means that the request was rejected before anything was written.
 fn is_definite(code: ErrorCode) -> bool {
     use ErrorCode as E;
     matches!(
@@ -80,7 +81,7 @@ impl Trial {
             .ok_or_else(|| Miss::refused("the topic is not listed"))
     }
 
-    /// Repeats the request while its errors may pass. `code_of` finds the error code in a response.
+    /// Sends the request and retries it after retriable errors. `code_of` extracts the error code from a response.
     pub(super) async fn ask<Q: Request>(
         &mut self,
         whom: Whom<'_>,
@@ -102,7 +103,7 @@ impl Trial {
         }
     }
 
-    /// Whether another attempt makes sense and has time. Pauses if so.
+    /// Returns true, after a pause, if the error is retriable and the deadline has not passed.
     pub(super) async fn may_pass(&mut self, miss: &Miss) -> bool {
         miss.code.is_none_or(is_passing) && self.may_retry().await
     }

@@ -1,4 +1,5 @@
-//! Injects one partial fault, and holds it until the cluster has passed both checks or its time is up.
+//! Injects one partial fault, and keeps it active until the cluster passes the Progress and Truth
+//! checks or the time limit expires.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -26,9 +27,10 @@ use crate::types::{HostPort, NodeId, time};
 
 const PAUSE: Duration = Duration::from_millis(500);
 const CREATION_MAX: Duration = Duration::from_secs(3);
-/// A condition must explain a disturbance that is longer than this.
+/// If writes are disturbed for longer than this, a condition in the cluster status must name the
+/// faulty node.
 const UNEXPLAINED_MAX: Duration = Duration::from_secs(3);
-/// Time for four stalls.
+/// The minimum duration of the stalls fault, enough for four stalls.
 const STALLS_MIN: Duration = Duration::from_secs(14);
 
 #[derive(Debug)]
@@ -38,15 +40,16 @@ pub(in crate::cli::chaos) struct Inquiry<'a> {
     load: &'a Load,
     partial: Partial,
     faulty: i32,
-    /// Over the native protocol, whichever the workload uses.
+    /// An admin client that uses the native protocol, whichever protocol the workload uses.
     admin: Admin,
     brokers: BTreeMap<i32, HostPort>,
-    /// The fault and its node, as findings name them.
+    /// The fault's name and node, as used in the text of findings.
     title: String,
 }
 
 impl<'a> Inquiry<'a> {
-    /// Returns when the cluster is whole again. A failed check is recorded, and does not end the run.
+    /// Injects the fault, checks the cluster, and waits until it has fully recovered. A failed check
+    /// is recorded and does not end the run.
     pub(in crate::cli::chaos) async fn run(
         args: &'a ChaosArgs,
         own: &'a Own,
@@ -94,7 +97,8 @@ impl<'a> Inquiry<'a> {
         Ok(())
     }
 
-    /// Node N is the preferred leader of partition N - 1.
+    /// Defines a probe topic with one partition per broker, in which node N is the preferred leader of
+    /// partition N - 1.
     fn probe_topic(&self, age: &str) -> NewTopic {
         let name = format!("probe-{}-{age}", self.load.recorder.now_us() / 1_000_000);
         let ring = self.brokers.keys().copied().map(NodeId).cycle();
@@ -124,7 +128,8 @@ impl<'a> Inquiry<'a> {
         }
     }
 
-    /// Waits for the first writes. Returns whether the node is the active controller.
+    /// Waits for the first probe writes. Returns true if the node that will get the fault is the
+    /// active controller.
     async fn prepare(&self, writers: &Writers) -> Result<bool, Failure> {
         let deadline = time::now() + self.args.heal_timeout;
         while time::now() < deadline {
@@ -172,7 +177,8 @@ impl<'a> Inquiry<'a> {
         }
     }
 
-    /// Only a topic that is created during the fault shows a leader that gets no metadata.
+    /// Runs the checks while it creates the topic `new`: only a topic created during the fault reveals
+    /// a leader that receives no metadata.
     async fn check(
         &self,
         [old, new]: &[NewTopic; 2],
@@ -187,7 +193,7 @@ impl<'a> Inquiry<'a> {
         }
     }
 
-    /// Asks the healthy nodes in turn until the topic exists.
+    /// Creates the topic, trying the healthy nodes in turn until it exists.
     async fn create(&self, topic: &NewTopic) {
         for (_, address) in self.brokers.iter().filter(|(id, _)| **id != self.faulty).cycle() {
             let bootstrap = vec![address.clone()];

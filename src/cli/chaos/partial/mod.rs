@@ -1,10 +1,10 @@
 //! Faults under which a node keeps running and sending heartbeats, but cannot do all its work.
 //!
 //! ```text
-//! whole -> probe topic -> fault -> second topic -> Progress and Truth hold, or time is up -> repair -> whole
+//! healthy -> probe topic -> fault -> second topic -> checks pass, or timeout -> repair -> healthy
 //! ```
-//! Invariant: one of at least three nodes is faulty, and the cluster was whole before. So a majority of the voters and two
-//! in-sync replicas of each probe partition can work together.
+//! Invariant: one of at least three nodes is faulty, and the cluster was healthy before. So a majority of the voters and
+//! two in-sync replicas of each probe partition can work together.
 
 mod inquiry;
 mod progress;
@@ -27,7 +27,7 @@ pub(super) enum Partial {
 }
 
 impl Partial {
-    /// Why it cannot be injected.
+    /// Returns why this fault cannot be injected into the cluster, or `None` if it can.
     pub(super) fn cannot(self, victim: &Victim) -> Option<&'static str> {
         let reads_frames = matches!(self, Self::Network(Rule::Replication | Rule::Metadata));
         match &victim.ground {

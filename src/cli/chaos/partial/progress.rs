@@ -18,10 +18,11 @@ const INTERVAL: Duration = Duration::from_millis(400);
 /// Writes are steady if the last `STEADY` had no gap longer than `GAP_MAX`.
 pub(super) const STEADY: Duration = Duration::from_secs(4);
 const GAP_MAX: Duration = Duration::from_millis(2500);
-/// The shortest gap that counts for the reported time of recovery.
+/// The shortest gap between writes that counts as a disturbance in the reported recovery time.
 const GAP_MIN: Duration = Duration::from_secs(1);
 
-/// Writes to each partition of a topic at all its replicas, so a new leader is found at once. Ends when dropped.
+/// Tasks that send probe writes to every replica of each partition, so that a new leader is found at once.
+/// Dropping this value stops them.
 #[derive(Debug)]
 pub(super) struct Writers {
     partitions: Vec<(String, Arc<Mutex<Writes>>)>,
@@ -59,7 +60,8 @@ impl Writers {
         self.partitions.iter().all(|(_, writes)| !writes.lock().acknowledged.is_empty())
     }
 
-    /// One for each partition whose writes are not steady, or mostly take `slow` or longer.
+    /// Returns a message for each partition whose writes are not steady, or whose median latency is at least
+    /// `slow`.
     pub(super) fn problems(&self, slow: Duration) -> Vec<String> {
         let problems = self.partitions.iter().filter_map(|(name, writes)| {
             Some(format!("{name} {}", writes.lock().problem(time::now(), slow)?))
@@ -67,7 +69,7 @@ impl Writers {
         problems.collect()
     }
 
-    /// From `began` to the end of the last gap or slow write.
+    /// Returns the time from `began` to the end of the last gap in the writes or the last slow write.
     pub(super) fn disturbed_for(&self, began: Instant, slow: Duration) -> Duration {
         let ends = self.partitions.iter().filter_map(|(_, it)| it.lock().last_disturbance(slow));
         ends.max().map_or(Duration::ZERO, |end| end.saturating_duration_since(began))
@@ -76,9 +78,9 @@ impl Writers {
 
 #[derive(Debug, Default)]
 struct Writes {
-    /// When, and with what latency; oldest first.
+    /// The time and latency of each acknowledged write, oldest first.
     acknowledged: Vec<(Instant, Duration)>,
-    /// The last one of each broker.
+    /// The last error from each broker.
     errors: BTreeMap<i32, ErrorCode>,
 }
 

@@ -1,4 +1,5 @@
-//! Stops and continues a process in turns, as a starved virtual machine or a swapping host does.
+//! Alternately suspends and resumes a process, as a starved virtual machine or a swapping host
+//! does.
 
 use std::io;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -10,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 const STOPPED: Duration = Duration::from_millis(1500);
 const RUNNING: Duration = Duration::from_secs(2);
 
-/// The process runs normally again once this is dropped.
+/// Repeatedly suspends a process. The process runs normally again once this value is dropped.
 #[derive(Debug)]
 pub(in crate::cli::chaos) struct Stalls {
     end: SyncSender<()>,

@@ -1,4 +1,5 @@
-//! The Truth check: the status names the faulty node, blames no healthy one, and `explain` does not protect the faulty one.
+//! The Truth check: the cluster status names the faulty node and blames no healthy node, and `kontiki explain` does not
+//! advise keeping the faulty node running.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use crate::service::cluster::ClusterService;
 
 const ANSWER_MAX: Duration = Duration::from_secs(15);
 
-/// What a script reads from `kontiki cluster status --output json`.
+/// The cluster status, as a script would read it from `kontiki cluster status --output json`.
 #[derive(Debug, Deserialize)]
 pub(super) struct Status {
     healthy: bool,
@@ -35,14 +36,14 @@ impl Status {
         serde_json::to_value(health).and_then(serde_json::from_value).map_err(|it| it.to_string())
     }
 
-    /// Healthy, and no node is demoted or suspected.
+    /// Returns true if the cluster is healthy and no node is demoted or suspected.
     pub(super) fn is_whole(&self) -> bool {
         let is_symptom =
             |it: &Condition| Symptom::ALL.iter().any(|symptom| symptom.code() == it.code);
         self.healthy && !self.conditions.iter().any(is_symptom)
     }
 
-    /// Leaves out the conditions that were there before the fault.
+    /// Removes the conditions that already existed in `before`, the status before the fault.
     pub(super) fn since(mut self, before: &Self) -> Self {
         self.conditions.retain(|it| {
             !before.conditions.iter().any(|old| old.code == it.code && old.nodes == it.nodes)
@@ -50,7 +51,7 @@ impl Status {
         self
     }
 
-    /// The codes of the conditions that name this node alone.
+    /// Returns the codes of the health conditions that name `node` and no other node.
     pub(super) fn codes_of(&self, node: i32) -> Vec<String> {
         self.conditions.iter().filter(|it| it.nodes == [node]).map(|it| it.code.clone()).collect()
     }
@@ -73,7 +74,7 @@ impl Status {
     }
 }
 
-/// What `kontiki explain partition` advises in favour of the faulty node.
+/// Returns the advice of `kontiki explain partition`, if any, that wrongly says to keep the faulty node running.
 pub(super) async fn wrong_advice(
     admin: Admin,
     topic: &str,

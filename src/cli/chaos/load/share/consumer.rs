@@ -26,18 +26,20 @@ use crate::types::random::{self, Seeded};
 use crate::types::{HostPort, TopicId};
 
 const LIMITS: FetchLimits = FetchLimits { wait_ms: 100, records_max: 500, is_strict: false };
-/// Between two rounds over the member's sessions.
+/// The pause between two rounds over a member's share sessions.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Half of the sessions give up this early, and move to a new leader while the others still wait for the old one.
+/// The short request timeout of half of the sessions, which move to a new leader while the others still wait for the
+/// old one.
 const IMPATIENT_CALL_MAX: Duration = Duration::from_secs(3);
 
-/// Chances in percent: of a round, of a record, and of a fetch with records.
+/// Probabilities in percent: of a metadata refresh per round, of a release per record, and of a disconnect or a
+/// separate acknowledgement per non-empty fetch.
 const REFRESH_PERCENT: usize = 3;
 const RELEASE_PERCENT: usize = 3;
 const DISCONNECT_PERCENT: usize = 1;
 const SEPARATE_ACKNOWLEDGE_PERCENT: usize = 30;
 
-/// Offset, value and delivery count.
+/// A record acquired by a share fetch: its offset, value and delivery count.
 type Acquired = (i64, Option<u64>, i16);
 
 struct Consumer {
@@ -45,18 +47,18 @@ struct Consumer {
     identity: Identity,
     progress: Arc<Mutex<Progress>>,
     dice: Seeded,
-    /// The leaders must be looked up before the next round.
+    /// True if the partition leaders must be looked up again before the next round.
     is_stale: bool,
 }
 
-/// Dropping it closes the connection, which releases its records.
+/// A share session with one broker. Dropping it closes the connection, which releases the acquired records.
 struct Session {
     share: ShareSession,
     call_max: Duration,
     unsent: Acknowledgements,
 }
 
-/// Runs until it is dropped.
+/// Consumes the member's assigned partitions until the future is dropped.
 pub(super) async fn run(
     tools: Tools,
     identity: Identity,
@@ -125,7 +127,7 @@ impl Consumer {
         }
     }
 
-    /// Fetches once and decides on the records. Returns whether the session goes on.
+    /// Fetches once and accepts or releases each acquired record. Returns false if the session has ended.
     async fn step(&mut self, session: &mut Session) -> bool {
         let Some(acquired) = self.fetch(session).await else { return false };
         if acquired.is_empty() {
@@ -152,7 +154,8 @@ impl Consumer {
         !self.draws(SEPARATE_ACKNOWLEDGE_PERCENT) || self.acknowledge(session, call_max).await
     }
 
-    /// Also carries the unsent acknowledgements. `None` if the session has ended.
+    /// Sends a ShareFetch with the pending acknowledgements and returns the acquired records by partition. `None` if
+    /// the session has ended.
     async fn fetch(&mut self, session: &mut Session) -> Option<BTreeMap<i32, Vec<Acquired>>> {
         let sent = std::mem::take(&mut session.unsent);
         let begin_us = self.tools.recorder.now_us();
@@ -185,7 +188,7 @@ impl Consumer {
         rows.is_ok().then_some(acquired)
     }
 
-    /// Sends the unsent acknowledgements. Returns whether the session goes on.
+    /// Sends the pending acknowledgements. Returns false if the session has ended.
     async fn acknowledge(&mut self, session: &mut Session, within: Duration) -> bool {
         let sent = std::mem::take(&mut session.unsent);
         let begin_us = self.tools.recorder.now_us();
@@ -197,7 +200,7 @@ impl Consumer {
         response.is_ok()
     }
 
-    /// Empty fetches stay out of the history. Returns the records.
+    /// Records a fetch in the history, unless it succeeded without records. Returns the acquired records.
     fn record_fetch(
         &mut self,
         partition: i32,
@@ -265,8 +268,8 @@ fn key_of(partition: i32) -> u32 {
     FIRST_SHARE_KEY + partition.unsigned_abs()
 }
 
-/// Only the acquired ranges count as delivered. The topic has a record at every offset, so an acquired offset without a
-/// readable one has no value.
+/// Returns one entry per acquired offset; other records in the response do not count as delivered. The topic has a
+/// record at every offset, so an acquired offset without a readable record gets the value `None`.
 fn records_of(row: &ShareFetchPartitionResponse) -> Vec<Acquired> {
     let records = match &row.records {
         Records::Bytes(bytes) => decode_records(bytes).unwrap_or_default(),

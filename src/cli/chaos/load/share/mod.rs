@@ -28,21 +28,23 @@ use crate::types::tasks::boxed;
 
 /// The highest `share.delivery.count.limit` within Kafka's default bounds.
 const DELIVERIES_MAX: i16 = 10;
-/// The lowest `share.record.lock.duration.ms` within them.
+/// The lowest `share.record.lock.duration.ms` within Kafka's default bounds.
 const LOCK_MS: i32 = 15_000;
-/// Members for each of `--consumers`, so that members compete for the partitions of a default run.
+/// Share group members per unit of `--consumers`, enough that they compete for the partitions of a
+/// default run.
 const MEMBERS_PER_CONSUMER: u32 = 3;
 /// Kafka's default `group.share.max.size`.
 const MEMBERS_MAX: u32 = 200;
-/// Longer than any pause of a node.
+/// The request timeout, which is longer than any injected pause of a node.
 const CALL_MAX: Duration = Duration::from_secs(12);
 const RETRY: Duration = Duration::from_millis(100);
-/// Below the interval that coordinators ask for, so that a short run has its assignments early.
+/// Shorter than the heartbeat interval that coordinators request, so that a short run gets its
+/// assignments early.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// The drain fails after this long without a first delivery.
+/// The final drain fails if no new record is delivered for this long.
 const STALL_MAX: Duration = Duration::from_secs(180);
 
-/// Dropping it stops the members.
+/// The members of the workload's share group. Dropping this value stops them.
 #[derive(Debug, Default)]
 pub(super) struct ShareGroup {
     tasks: JoinSet<()>,
@@ -93,7 +95,8 @@ impl ShareGroup {
         self.tasks.spawn(boxed(consumer::run(tools, identity, assigned, progress)));
     }
 
-    /// Waits until the group has nothing more to deliver before `ends`, and stops the members.
+    /// Waits until the share group has no more records to deliver below the end offsets `ends`, and
+    /// stops the members.
     pub(super) async fn drain(
         &mut self,
         ends: &[KeyEnd],
@@ -119,7 +122,7 @@ impl ShareGroup {
     }
 }
 
-/// Sends heartbeats until it is dropped.
+/// Sends a member's heartbeats and publishes its assignment, until the future is dropped.
 async fn keep(
     mut membership: Membership,
     assign: watch::Sender<BTreeSet<i32>>,
@@ -134,12 +137,13 @@ async fn keep(
     }
 }
 
-/// The group has the name of its topic.
+/// Returns the share group's id, which equals the name of its topic.
 fn group_id(plan: &Plan) -> Text {
     plan.topic(Workload::Share).into()
 }
 
-/// Tries each bootstrap address once, from a random one on.
+/// Connects to the first bootstrap address that works, trying each once and starting at a random
+/// one.
 async fn connect_to_any(plan: &Plan) -> Result<KafkaConnection, Error> {
     const CONNECT_MAX: Duration = Duration::from_secs(5);
     let mut addresses = plan.bootstrap.bootstrap.clone();

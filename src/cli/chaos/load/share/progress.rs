@@ -1,16 +1,18 @@
-//! What the members have received, and from that when the drain is over. The brokers' own offsets are not asked.
+//! Tracks the records that the share group's members have received, to decide when the final drain is complete.
+//! The brokers' share group offsets are not consulted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::checker::KeyEnd;
 
-/// How long fetches must stay empty after every record was delivered. Wrong redeliveries show in this time.
+/// How long fetches must stay empty after every record was delivered, so that wrong redeliveries have time to
+/// appear.
 const IDLE_US: u64 = 2_000_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     keys: BTreeMap<u32, Received>,
-    /// The longest lock that a broker has announced.
+    /// The longest record lock duration that a broker has announced.
     lock_us: u64,
     pub(super) first_deliveries: u64,
     pub(super) last_error: Option<String>,
@@ -21,7 +23,7 @@ struct Received {
     /// Every offset before this one was delivered.
     end: i64,
     beyond: BTreeSet<i64>,
-    /// The first and the last empty fetch since the last delivery or error.
+    /// The times of the first and the last empty fetch since the last delivery or error.
     idle_us: Option<(u64, u64)>,
 }
 
@@ -52,7 +54,8 @@ impl Progress {
         self.keys.values_mut().for_each(|received| received.idle_us = None);
     }
 
-    /// A missing record may be locked by a fetch whose answer was lost, so it is awaited for two lock durations.
+    /// Returns true if the fetches of every partition have been empty for long enough. A missing record adds two
+    /// lock durations to the wait, because a fetch whose response was lost may have locked it.
     pub(super) fn is_drained(&self, ends: &[KeyEnd]) -> bool {
         ends.iter().all(|end| {
             let Some(received) = self.keys.get(&end.key) else { return false };
