@@ -1,4 +1,5 @@
-//! How the supervisor and the command that it runs reach the cluster.
+//! The bootstrap address and login with which `kontiki dev`, and the command that it runs, reach
+//! the cluster.
 
 use std::path::PathBuf;
 
@@ -12,7 +13,7 @@ use crate::client::{Client, ClientConfig, Security};
 pub(super) struct Access {
     pub(super) nodes: u16,
     pub(super) bootstrap: String,
-    /// The administrator's client properties in a secure cluster.
+    /// The path of the administrator's client properties file; `None` unless the cluster is secure.
     pub(super) login: Option<PathBuf>,
 }
 

@@ -10,7 +10,8 @@ use tokio_rustls::TlsConnector;
 use crate::net::http::{Client, Deadline, Dialer, Encryption, Error, address_to};
 use crate::types::HostPort;
 
-/// Uses a new connection, so that a stopped node is known not to have seen the request.
+/// Sends a request to a node's local HTTP port. Uses a new connection, so that a connect error
+/// proves that the node did not see the request.
 pub(super) async fn send(
     port: u16,
     tls: Option<&TlsConnector>,

@@ -1,4 +1,5 @@
-//! `kontiki dev --detach`: the same command again in a session of its own, followed until the cluster is ready.
+//! `kontiki dev --detach`: reruns the command in a new session, and relays its output until the cluster is
+//! ready.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
@@ -6,7 +7,7 @@ use std::process::{Command, Stdio};
 use super::guest::outcome;
 use crate::cli::error::Failure;
 
-/// Ends both outputs of the detached process.
+/// The byte that the detached process writes to stdout and stderr once the cluster is ready.
 const READY: u8 = 0;
 
 pub(super) fn start() -> Result<(), Failure> {
@@ -30,7 +31,7 @@ pub(super) fn start() -> Result<(), Failure> {
     }
 }
 
-/// Returns whether the cluster is ready.
+/// Copies one output of the detached process up to the `READY` byte. Returns true if that byte arrived.
 fn relay(from: io::PipeReader, mut to: impl Write) -> io::Result<bool> {
     let mut text = Vec::new();
     BufReader::new(from).read_until(READY, &mut text)?;

@@ -1,7 +1,7 @@
-//! The command of `kontiki dev -- COMMAND`, and the guard that ends what it has started.
+//! Runs the command of `kontiki dev -- COMMAND`, and a guard that kills the processes that the command has started.
 //!
-//! The guard is another process, so that it also acts when the supervisor is killed. It kills the command's process group
-//! and, on Linux, every process that has inherited the variable of this run.
+//! The guard is a separate process, so that it also acts when the supervisor is killed. It kills the command's process
+//! group and, on Linux, every process that has inherited this run's `KONTIKI_DEV_RUN` variable.
 
 use std::ffi::OsString;
 use std::fs;
@@ -24,11 +24,12 @@ const RUN_VARIABLE: &str = "KONTIKI_DEV_RUN";
 pub(super) struct Guest {
     process: Child,
     guard: Child,
-    /// It then shares the supervisor's process group, so that it can read the terminal, and gets Ctrl-C from there.
+    /// True if there is a terminal. The command then shares the supervisor's process group, so that it can read the
+    /// terminal and gets Ctrl-C from there.
     is_interactive: bool,
 }
 
-/// As a shell reports it.
+/// Converts a child's exit status to this process's result as a shell does: a signal becomes 128 plus its number.
 pub(super) fn outcome(status: ExitStatus) -> Result<(), Failure> {
     match status.code().or(status.signal().map(|it| 128 + it)) {
         Some(0) => Ok(()),
@@ -105,9 +106,9 @@ impl Drop for Guest {
     }
 }
 
-/// Waits until standard input ends.
+/// The guard process: waits until standard input ends, then kills all processes of the run.
 pub(super) fn guard(run: Uuid) {
-    /// A process may start another while the list is read.
+    /// The most scans of `/proc`. One is not enough, because a process may start another during a scan.
     const ROUNDS_MAX: usize = 100;
     let lines = Vec::from_iter(io::stdin().lock().lines().map_while(Result::ok));
     let pid = |text: &str| Pid::from_raw(text.parse().ok().filter(|it| *it > 1)?);

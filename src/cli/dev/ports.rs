@@ -1,4 +1,5 @@
-//! Free ports for a cluster, and the addresses of its nodes from outside a container.
+//! Finds free ports for a development cluster, and parses the addresses that its nodes advertise
+//! outside a container.
 
 use std::net::Ipv4Addr;
 
@@ -8,11 +9,12 @@ use crate::cli::error::Failure;
 use crate::types::HostPort;
 use crate::types::random::{self, Seeded};
 
-/// Below the ports that systems give to outgoing connections.
+/// The lowest base port to try. The whole range lies below the operating system's ephemeral ports.
 const FIRST: u16 = 10_000;
 const SLOTS: u16 = 250;
 
-/// A base port, and its listener, which keeps other clusters away. No two slots have a port in common.
+/// Finds a base port with a free port range, and returns it with a listener that reserves it against
+/// other clusters. Ranges never overlap.
 pub(super) async fn reserve(host: Ipv4Addr) -> Result<(u16, TcpListener), Failure> {
     let is_free = |port: u16| std::net::TcpListener::bind((host, port)).is_ok();
     for slot in
@@ -30,7 +32,8 @@ pub(super) async fn reserve(host: Ipv4Addr) -> Result<(u16, TcpListener), Failur
     )))
 }
 
-/// One address for each node. `given` is that list, or a host at which the nodes have their own ports.
+/// Parses `--advertise` into one address per node. `given` is a list of addresses, or one host to
+/// combine with each of `ports`.
 pub(super) fn advertised(given: &str, ports: &[u16]) -> Result<Vec<HostPort>, Failure> {
     let listed: Result<Vec<HostPort>, _> = given.split(',').map(|it| it.trim().parse()).collect();
     let at_host = || {

@@ -18,10 +18,10 @@ use crate::types::settings::keys::{REGISTRY_LISTENERS, REGISTRY_URL};
 
 const USUAL_PORT: u16 = 8081;
 const VARIABLE: &str = "SCHEMA_REGISTRY_URL";
-/// Tells a nested `kontiki dev` that [`VARIABLE`] is not the user's choice.
+/// Tells a nested `kontiki dev` that [`VARIABLE`] was set by the outer `kontiki dev`, not by the user.
 const OWN_VARIABLE: &str = "KONTIKI_DEV_REGISTRY";
 
-/// The gateway's listener, unless the registry is off. Updates [`Layout::has_registry`].
+/// Binds the gateway's schema registry listener; `None` if the registry is off. Updates [`Layout::has_registry`].
 pub(super) async fn listen(
     layout: &mut Layout,
     host: Ipv4Addr,
@@ -40,7 +40,8 @@ pub(super) async fn listen(
     })
 }
 
-/// An outside registry starts after its cluster, and may want that port.
+/// Returns port 8081 for a cluster on the default ports, unless an external registry is configured, which starts
+/// later and may need that port.
 fn usual_port(layout: &Layout) -> Option<u16> {
     (layout.base_port == BASE_PORT_DEFAULT && !layout.is_set(REGISTRY_URL)).then_some(USUAL_PORT)
 }
@@ -69,7 +70,8 @@ async fn listen_on_free_port(
     Ok(listener)
 }
 
-/// Binding one address may succeed beside a server on another, and would take the clients of `localhost` from it.
+/// Returns true if the port is in use on any loopback or wildcard address. Binding just one address could succeed
+/// beside another server and take over its `localhost` clients.
 fn is_busy(port: u16) -> bool {
     let hosts: [IpAddr; 4] = [
         Ipv4Addr::LOCALHOST.into(),
@@ -82,18 +84,19 @@ fn is_busy(port: u16) -> bool {
         .any(|host| bind(host, port).is_err_and(|it| it.kind() == ErrorKind::AddrInUse))
 }
 
-/// Does not listen.
+/// Binds a socket with `SO_REUSEADDR`, without listening on it.
 fn bind(host: IpAddr, port: u16) -> io::Result<TcpSocket> {
     let socket = if host.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
     socket.bind((host, port).into()).map(|()| socket)
 }
 
-/// A free port for one start of one node.
+/// A free port for a node's schema registry listener, reserved for one start of that node.
 #[derive(Debug)]
 pub(super) struct NodePort {
     pub(super) port: u16,
-    /// Keeps the system from giving the port away, where the node can bind it all the same, as on Linux.
+    /// A bound socket that keeps the port reserved. Held only on systems such as Linux, where the node can still
+    /// bind the port.
     _held: Option<TcpSocket>,
 }
 
@@ -111,7 +114,7 @@ impl NodePort {
     }
 }
 
-/// Leads a command to `url`, unless the user has named another registry.
+/// Sets `SCHEMA_REGISTRY_URL` to `url` in the command's environment, unless the user has named another registry.
 pub(super) fn tell(command: &mut Command, layout: &Layout, url: Option<&str>) {
     let inherited = std::env::var_os(VARIABLE);
     if inherited.is_none() || inherited == std::env::var_os(OWN_VARIABLE) {

@@ -1,4 +1,4 @@
-//! `kontiki dev --chaos`: the faults that Kafka's clients recover from by themselves, and kills of one node at a time.
+//! `kontiki dev --chaos`: injects faults that Kafka clients recover from by themselves, and kills one node at a time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,8 +15,8 @@ use crate::cli::output::{count, say};
 use crate::types::random::Seeded;
 use crate::types::tasks::boxed;
 
-/// The kind, the API, the error or delay, the highest probability in percent, and the seconds of rest after a hit.
-/// The rests let every retry succeed.
+/// The faults of `--chaos`: kind, API, error or delay, highest probability in percent, and cooldown in seconds after a
+/// hit. The cooldowns let retries succeed.
 const MENU: [(Kind, &str, &str, usize, u64); 9] = [
     (Kind::LoseAck, "Produce", "", 40, 2),
     (Kind::Error, "Produce", "NOT_ENOUGH_REPLICAS", 10, 3),

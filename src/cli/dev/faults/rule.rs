@@ -1,4 +1,4 @@
-//! One fault as the user describes it, and the requests that it selects.
+//! Validates a fault of `kontiki dev fault`, and selects the requests that it applies to.
 
 use std::num::NonZeroU64;
 use std::time::Duration;
@@ -67,16 +67,16 @@ pub(in crate::cli) struct Fault {
     pub(super) probability: Option<f64>,
 }
 
-/// A fault that was checked.
+/// A validated fault, with the APIs that it applies to and its effect.
 #[derive(Debug)]
 pub(super) struct Rule {
     pub(super) fault: Fault,
     pub(super) apis: Vec<Api>,
-    /// `None` for a leader change, which the supervisor makes itself.
+    /// What the node does to a selected request; `None` for a leader change, which the supervisor makes itself.
     pub(super) effect: Option<Effect>,
 }
 
-/// Ignores case, hyphens and underscores.
+/// Returns the item of `all` whose name is `text`, ignoring case, hyphens and underscores.
 fn find<T: Copy>(
     noun: &str,
     text: &str,
@@ -146,7 +146,7 @@ impl Rule {
         Ok(Self { apis: Self::apis(kind, &fault)?, fault, effect })
     }
 
-    /// Refuses a fault that could never hit.
+    /// Returns the APIs that the fault applies to. Rejects a fault that could never match a request.
     fn apis(kind: Kind, fault: &Fault) -> Result<Vec<Api>, String> {
         let mut apis = match (&fault.api, kind, fault.group.is_some()) {
             (Some(name), ..) => vec![find("API", name, Api::ALL, Api::name)?],

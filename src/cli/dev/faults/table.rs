@@ -1,4 +1,5 @@
-//! The supervisor's list of faults. Nodes ask it about each request while one is active.
+//! The `kontiki dev` supervisor's table of faults. While a fault is active, nodes ask the supervisor about each
+//! request.
 
 use std::fs::{self, File};
 use std::io;
@@ -25,7 +26,7 @@ use crate::types::time;
 const FAULTS_MAX: usize = 100;
 const LEADER_CHANGE_MAX: Duration = Duration::from_secs(3);
 
-/// Each is answered with the list.
+/// A command to the fault table. The response to each is the resulting list of faults.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::cli::dev) enum Order {
     Add(Box<Fault>),
@@ -45,7 +46,7 @@ struct Entry {
     rule: Rule,
     hits: u64,
     draws: Seeded,
-    /// After a hit, it rests for this long. Only the faults of `--chaos` do, which outlast a clearing of all.
+    /// The cooldown after a hit. Only the faults of `--chaos` have one, and clearing all faults keeps those.
     rest: Duration,
     awake_at: Instant,
 }
@@ -69,13 +70,13 @@ pub(in crate::cli::dev) struct Faults {
     access: Access,
 }
 
-/// Beside the control socket.
+/// Returns the path of the fault table's socket, next to the supervisor's control socket.
 pub(in crate::cli::dev) fn socket_beside(control: &Path) -> PathBuf {
     control.with_extension("faults")
 }
 
 impl Faults {
-    /// Serves until the runtime ends.
+    /// Creates an empty fault table and serves it on `socket` until the runtime shuts down.
     pub(in crate::cli::dev) fn start(socket: PathBuf, access: Access) -> io::Result<Arc<Self>> {
         _ = fs::remove_file(&socket);
         let (listener, flag) = (UnixListener::bind(&socket)?, File::create(flag_file(&socket))?);
@@ -106,7 +107,7 @@ impl Faults {
         }
     }
 
-    /// The nodes see a change before this returns.
+    /// Changes the fault table and updates the flag file, so that the nodes see the change before this returns.
     fn edit<T>(&self, change: impl FnOnce(&mut State) -> T) -> Result<T, String> {
         let (mut state, is_active) =
             (self.state.lock(), |it: &State| it.entries.iter().any(Entry::is_active));
@@ -169,7 +170,8 @@ impl Faults {
         json!({ "faults": Vec::from_iter(self.state.lock().entries.iter().map(view)) })
     }
 
-    /// The first fault that hits decides. Those that hit every request come last, so that they hide no other.
+    /// Returns the effect of the first fault that hits the request. Faults that hit every request are tried
+    /// last, so that they hide no other.
     async fn judge(&self, request: &Sighting) -> Option<Effect> {
         const SCALE: usize = 1 << 24;
         let hit = |it: &mut Entry| {
@@ -219,7 +221,8 @@ impl Faults {
         effect
     }
 
-    /// Makes another in-sync replica the preferred leader. Returns the number of partitions that have a new one.
+    /// Makes another in-sync replica the preferred leader of each partition and elects it. Returns the number of
+    /// leaders that changed.
     async fn change_leaders(&self, topic: &str) -> Result<usize, Failure> {
         let admin = self.access.client().await?.admin();
         let moves = Vec::from_iter(

@@ -17,7 +17,8 @@ use crate::cli::dev::control::{Command, Request};
 use crate::cli::dev::faults::Order;
 use crate::cli::dev::supervisor::Event;
 
-/// The supervisor refuses a command at once, but confirms a start only when the node is ready, which needs a quorum.
+/// How long to wait for the supervisor's reply. It refuses a command at once, but confirms a start only when the
+/// node is ready, which needs a quorum.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(500);
 
 enum Asked {
@@ -27,7 +28,7 @@ enum Asked {
 }
 
 impl Gateway {
-    /// `path` is what follows `/dev/`.
+    /// Handles a request to a `/dev/` route. `path` is the part after `/dev/`.
     pub(super) async fn control(&self, head: &Parts, path: &str, body: &[u8]) -> Answer {
         let segments: Vec<&str> = path.split('/').collect();
         let asked = match (&head.method, &segments[..]) {
@@ -83,7 +84,7 @@ impl Gateway {
         json_answer(&json!({ "nodes": nodes }))
     }
 
-    /// The node checks the caller itself.
+    /// Relays a metrics request to node `id`, which authorizes the caller itself.
     async fn metrics(&self, head: &Parts, id: &str) -> Answer {
         let Some(node) = self.upstream.nodes().into_iter().find(|it| id.parse() == Ok(it.id))
         else {

@@ -1,6 +1,6 @@
-//! The permissions of the gateway's callers, which a node reports.
+//! Asks a node for the permissions of the gateway's callers.
 //!
-//! The latest answers are kept, so that a caller who has killed every node can start one again.
+//! The latest answers are cached, so that a caller who has killed every node can start one again.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -19,15 +19,18 @@ use crate::admin::console;
 use crate::service::identity::Identity;
 
 const REMEMBERED_MAX: usize = 32;
-/// A node that has no quorum may wait for its ACLs.
+/// The timeout of a permission check, because a node without a quorum may block while it waits for
+/// its ACLs.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// By the digest of the `Authorization` headers, oldest first.
+/// The cached identities of callers, keyed by the digest of their `Authorization` headers, oldest
+/// first.
 #[derive(Default)]
 pub(super) struct Logins(Mutex<VecDeque<(Vec<u8>, Identity)>>);
 
 impl Logins {
-    /// The error is the response for the caller.
+    /// Returns the caller's identity from a node, or from the cache if no node answers. `Err` is
+    /// the response to send to the caller.
     pub(super) async fn identify(
         &self,
         upstream: &Upstream,
@@ -56,7 +59,7 @@ impl Logins {
         Ok(identity)
     }
 
-    /// For credentials that a node has refused.
+    /// Removes the cached identity for credentials that a node has rejected.
     pub(super) fn forget(&self, headers: &HeaderMap) {
         let key = digest(headers);
         self.0.lock().retain(|it| it.0 != key);

@@ -1,7 +1,7 @@
-//! The console's address under `kontiki dev`: an HTTP listener of the supervisor, so that it outlives every node.
+//! The gateway of `kontiki dev`: the console's HTTP listener, which runs in the supervisor so that it outlives every node.
 //!
-//! It serves the console's files, relays the admin API to a node that runs, and has the routes below `/dev/` that kill,
-//! pause and start nodes, and inject faults. No node has these routes.
+//! It serves the console's files, relays the admin API to a running node, and has the routes below `/dev/` that kill, pause and
+//! start nodes, and inject faults. No node has these routes.
 //!
 //! Invariant: the gateway has no identity of its own. Nodes check the caller's `Authorization` header, also for `/dev/`.
 
@@ -38,9 +38,9 @@ use super::supervisor::Event;
 use crate::admin::{BODY_SIZE_MAX, CONNECTIONS_MAX, console};
 use crate::types::tasks::boxed;
 
-/// On every response. It tells the console to show the buttons.
+/// A header on every gateway response, which tells the console to show the controls of `kontiki dev`.
 const DEV_HEADER: &str = "kontiki-dev";
-/// For the head of a request, and again for its body.
+/// The timeout for reading a request's head, and separately for reading its body.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
@@ -55,7 +55,7 @@ pub(super) struct Gateway {
     hosts: Vec<String>,
 }
 
-/// Listens on any free port if this one is taken: the cluster is useful without the usual address.
+/// Listens on `port`, or on any free port if `port` is taken: the cluster is useful without the usual address.
 pub(super) async fn listen(host: Ipv4Addr, port: u16) -> io::Result<TcpListener> {
     match TcpListener::bind((host, port)).await {
         Ok(listener) => Ok(listener),
@@ -64,7 +64,8 @@ pub(super) async fn listen(host: Ipv4Addr, port: u16) -> io::Result<TcpListener>
 }
 
 impl Gateway {
-    /// `tls` is for the admin ports of a secure cluster, and must present no certificate. `hosts` are its names beside loopback.
+    /// Creates the gateway. `tls` connects to the admin ports of a secure cluster, and must present no client certificate.
+    /// `hosts` are the host names that the gateway accepts besides loopback.
     pub(super) fn new(
         nodes: watch::Receiver<Vec<NodeState>>,
         tls: Option<TlsConnector>,
@@ -82,7 +83,7 @@ impl Gateway {
         })
     }
 
-    /// Serves until the runtime ends.
+    /// Accepts connections and relays their requests to the nodes' `port`, until the runtime shuts down.
     pub(super) async fn serve(self: Arc<Self>, listener: TcpListener, port: Port) {
         let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         while let Ok(place) = places.clone().acquire_owned().await {

@@ -14,7 +14,8 @@ use super::{Answer, Gateway, READ_TIMEOUT, upstream};
 use crate::admin::console;
 
 impl Gateway {
-    /// The node checks the caller's login, host and origin.
+    /// Relays a schema registry request to a node, which checks the caller's login, host and origin
+    /// itself.
     pub(super) async fn answer_for_registry(&self, head: &Parts, body: Incoming) -> Answer {
         let answer = match timeout(READ_TIMEOUT, read(body)).await {
             Ok(Ok(body)) => {
@@ -30,7 +31,8 @@ impl Gateway {
     }
 }
 
-/// Of a body that is too large, keeps enough for the node to refuse it.
+/// Reads a request body. An oversized body is truncated, but stays large enough for the node to
+/// reject it.
 async fn read(mut body: Incoming) -> hyper::Result<Bytes> {
     let mut kept = Vec::new();
     while let Some(frame) = body.frame().await {
@@ -46,7 +48,7 @@ fn may_repeat(head: &Parts) -> bool {
     routed.ok().is_none_or(|it| it.is_repeatable() || it.permission() == Permission::Describe)
 }
 
-/// Gives the gateway's own errors the form that a registry's clients read.
+/// Converts the gateway's own errors to the error format that schema registry clients expect.
 async fn with_registry_error(answer: Answer) -> Answer {
     if answer.headers().get(CONTENT_TYPE).is_none_or(|it| it != "application/problem+json") {
         return answer;

@@ -16,7 +16,8 @@ use crate::cli::dev::admin_port;
 use crate::cli::dev::child::State;
 use crate::net::http;
 
-/// Longer than the admin port's own limit, so that its answer arrives.
+/// The timeout of a relayed request. It exceeds the admin port's own timeout, so that the node's error
+/// response arrives.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(35);
 const RELAYED_HEADERS: [HeaderName; 5] =
     [AUTHORIZATION, CONTENT_TYPE, HOST, ORIGIN, HeaderName::from_static("x-requested-with")];
@@ -37,7 +38,8 @@ pub(in crate::cli::dev) struct NodeState {
 }
 
 impl NodeState {
-    /// A node without a quorum never finishes starting, but its admin port answers.
+    /// Returns true if the node may answer HTTP requests. A node without a quorum never finishes starting,
+    /// but its admin port answers.
     fn may_answer(&self) -> bool {
         matches!(self.state, State::Running | State::Starting)
     }
@@ -47,17 +49,18 @@ pub(super) struct Upstream {
     nodes: watch::Receiver<Vec<NodeState>>,
     tls: Option<TlsConnector>,
     port: Port,
-    /// The node that answered last. Staying with it avoids the old metadata of a node that has just returned.
+    /// The node that answered last, which is tried first. This avoids the stale metadata of a node that has
+    /// just restarted.
     preferred: AtomicU16,
 }
 
 enum Unanswered {
     NotSent,
-    /// The node may have applied the request.
+    /// No response arrived, but the node may have applied the request.
     Lost,
 }
 
-/// The request to a node for a caller's request.
+/// Builds the request to a node from a caller's request, copying only the `RELAYED_HEADERS`.
 pub(super) fn relayed(
     method: &Method,
     uri: &Uri,
@@ -88,12 +91,14 @@ impl Upstream {
         self.nodes.borrow().clone()
     }
 
-    /// Tries the nodes in turn. A change is never sent twice.
+    /// Tries the nodes in turn until one answers. A modifying request that a node may have applied is not
+    /// sent again.
     pub(super) async fn send_to_any(&self, request: &Request<Bytes>) -> Answer {
         self.send_in_turn(request, request.method().is_safe()).await
     }
 
-    /// `may_repeat`: whether a request that a node may have applied goes to the next.
+    /// Tries the nodes in turn until one answers. A request that a node may have applied is resent only if
+    /// `may_repeat`.
     pub(super) async fn send_in_turn(&self, request: &Request<Bytes>, may_repeat: bool) -> Answer {
         let (mut nodes, preferred) = (self.nodes(), self.preferred.load(Ordering::Relaxed));
         nodes.sort_by_key(|node| (node.state != State::Running, node.id != preferred));
@@ -123,7 +128,8 @@ impl Upstream {
         })
     }
 
-    /// Gives up when the node is paused: its connections would stay open.
+    /// Sends a request to one node. Gives up if the node stops or is paused meanwhile, because a paused
+    /// node's connections stay open.
     async fn send(&self, node: NodeState, request: &Request<Bytes>) -> Result<Answer, Unanswered> {
         let mut nodes = self.nodes.clone();
         let is_away =

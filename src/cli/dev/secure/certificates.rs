@@ -20,7 +20,7 @@ pub(super) const NODE: &str = "kontiki-node";
 pub(super) const DAY_MS: i64 = 86_400_000;
 const AUTHORITY_DAYS: i64 = 3650;
 const NODE_DAYS: i64 = 365;
-/// A certificate with less time left is renewed.
+/// A certificate is renewed when it expires in fewer than this many days.
 const RENEWAL_DAYS: i64 = 30;
 
 /// The PEM file with a node's key and certificate.
@@ -29,7 +29,8 @@ pub(super) fn key_store(id: u16) -> String {
 }
 
 impl Secrets {
-    /// A renewed CA keeps its key, so the certificates that it signed stay valid.
+    /// Creates the CA's key and certificate if missing, and renews the certificate if needed. A
+    /// renewed CA keeps its key, so the certificates that it signed stay valid.
     pub(super) fn ensure_authority(&self, now_ms: i64) -> io::Result<()> {
         if self.read(CA_KEY)?.is_none() {
             self.write(CA_KEY, &KeyPair::generate().map_err(io::Error::other)?.serialize_pem())?;

@@ -40,7 +40,7 @@ impl Secrets {
         Self { directory: data.join("secure") }
     }
 
-    /// Whether a secure cluster was started here. True if that cannot be determined.
+    /// Returns true if a secure cluster was started in this data directory, or if that cannot be determined.
     pub(super) fn exist(&self) -> bool {
         self.directory.is_dir()
             && [CA_KEY, PASSWORD].iter().any(|name| self.path(name).try_exists().unwrap_or(true))
@@ -54,7 +54,7 @@ impl Secrets {
         self.directory.join(name)
     }
 
-    /// The settings that all nodes share.
+    /// Returns the path of the properties file with the settings that all nodes share.
     pub(in crate::cli) fn server_file(&self) -> PathBuf {
         self.path(SERVER)
     }
@@ -64,7 +64,8 @@ impl Secrets {
         self.path(JAVA)
     }
 
-    /// Keeps the CA and the admin password, or creates them. Rewrites the settings, because the directory may have moved.
+    /// Creates the CA and the admin password unless they exist. Always rewrites the settings files, because the directory
+    /// may have moved.
     pub(super) fn prepare(&self, bootstrap: &str) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
         fs::set_permissions(&self.directory, Permissions::from_mode(0o700))?;
@@ -101,7 +102,7 @@ impl Secrets {
         Ok(password.to_owned())
     }
 
-    /// `None` if the file does not exist. Restores the mode, which a copy may have lost.
+    /// Reads a secret file; `None` if it does not exist. Also resets its mode to 0600, which a copy may have lost.
     fn read(&self, name: &str) -> io::Result<Option<String>> {
         let path = self.path(name);
         let read = fs::read(&path).and_then(|bytes| {
@@ -132,7 +133,7 @@ impl Secrets {
     }
 }
 
-/// 128 bits from the operating system.
+/// Returns a password of 128 random bits from the operating system, in hexadecimal.
 fn random_password() -> String {
     format!("{:016x}{:016x}", random::seed(), random::seed())
 }

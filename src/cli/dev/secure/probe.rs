@@ -16,7 +16,8 @@ use tokio_rustls::rustls::{ClientConfig, ConfigBuilder, RootCertStore};
 use super::certificates::key_store;
 use super::{CA, Secrets};
 
-/// Presents the node's own certificate to listeners that ask for one.
+/// A TLS client for checking a node's listeners. It presents the node's own certificate to listeners that ask for
+/// one.
 pub(in crate::cli) struct Probe {
     pub(in crate::cli::dev) connector: TlsConnector,
     certificate: CertificateDer<'static>,
@@ -51,7 +52,8 @@ impl Probe {
 }
 
 impl Secrets {
-    /// Presents no certificate, so that what is sent through it never has a node's permissions.
+    /// Returns a TLS connector without a client certificate, so that requests sent through it never get a node's
+    /// permissions.
     pub(in crate::cli::dev) fn anonymous_connector(&self) -> io::Result<TlsConnector> {
         Ok(Arc::new(self.trusting_authority()?.with_no_client_auth()).into())
     }

@@ -13,7 +13,8 @@ fn prepared() -> (tempfile::TempDir, Secrets) {
     (root, secrets)
 }
 
-/// Returns the lasting files that a start in `days` replaces.
+/// Simulates a start `days` days from today, and returns the names of the secret files that it
+/// replaced.
 fn start(secrets: &Secrets, days: i64) -> io::Result<Vec<&'static str>> {
     let read = |name| fs::read(secrets.path(name)).ok();
     let before = [PASSWORD, CA_KEY, CA, STORE].map(|name| (name, read(name)));

@@ -11,7 +11,8 @@ const KEY_STORE: &str = "ssl.keystore.location";
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const SUPER_USERS: &str = "super.users";
 
-/// On the controller listener, and on the inter-broker listener.
+/// Returns the nodes' principals: the certificate name on the controller listener, and the SASL user on the inter-broker
+/// listener.
 fn node_principals() -> String {
     format!("User:CN={NODE};User:{NODE}")
 }
@@ -21,7 +22,8 @@ fn super_users() -> String {
 }
 
 impl Secrets {
-    /// The admin is a PLAIN user, which works at every format level and cannot be deleted by accident.
+    /// Returns the security settings that all nodes share. The admin is a SASL/PLAIN user, which works at every format
+    /// level and cannot be deleted by accident.
     pub(super) fn server_settings(&self, password: &str) -> Settings {
         let own = random_password();
         let users = format!(
@@ -42,7 +44,7 @@ impl Secrets {
         ])
     }
 
-    /// Whether `--set` must leave this key alone.
+    /// Returns true if `--secure` sets this key and `--set` must not override it.
     pub(in crate::cli::dev) fn is_reserved(&self, key: &str) -> bool {
         let is_generated = self.server_settings("").iter().any(|(own, _)| own == key);
         key == KEY_STORE || (is_generated && ![MECHANISMS, SUPER_USERS].contains(&key))
@@ -92,8 +94,8 @@ fn owned(settings: &[(&str, &str)]) -> Settings {
     settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-/// A properties file in ASCII, which Java reads as Latin-1. `java_properties` would also escape every space, `:` and `=`,
-/// and users copy from these files.
+/// Formats settings as a Java properties file in ASCII, because Java reads it as Latin-1. The `java_properties` crate
+/// would also escape every space, `:` and `=`, and users copy from these files.
 pub(super) fn properties(settings: &Settings) -> String {
     let escape = |unit: u16| match u8::try_from(unit) {
         Ok(b'\\') => r"\\".to_owned(),

@@ -1,4 +1,5 @@
-//! What the supervisor does once its nodes are ready.
+//! What the `kontiki dev` supervisor does once its nodes are ready: apply a manifest, start chaos,
+//! and run the user's command.
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
@@ -17,13 +18,14 @@ use crate::types::time;
 pub(in crate::cli::dev) struct Job {
     pub(in crate::cli::dev) manifest: Option<Manifest>,
     pub(in crate::cli::dev) chaos_seed: Option<u64>,
-    /// Without one, the cluster runs until it is stopped.
+    /// The user's command and its arguments. If empty, the cluster runs until it is stopped.
     pub(in crate::cli::dev) command: Vec<OsString>,
     pub(in crate::cli::dev) is_detached: bool,
 }
 
 impl Job {
-    /// A command that did not run to its end has not succeeded.
+    /// Returns the result of a stop by `signal`: success without a user's command, and otherwise a
+    /// failure, because the command did not finish.
     pub(super) fn stopped_by(&self, signal: &str) -> Result<(), Failure> {
         if self.command.is_empty() { Ok(()) } else { Err(Failure::interrupted(signal)) }
     }
