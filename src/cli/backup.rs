@@ -136,7 +136,7 @@ impl From<SelectionArgs> for Selection {
     }
 }
 
-/// One progress bar for each step. Dropping it clears the bar.
+/// Shows one progress bar for each step of a backup or restore. Dropping this value clears the bar.
 #[derive(Debug, Default)]
 pub(super) struct Bars(RefCell<Option<Progress>>);
 
@@ -184,7 +184,7 @@ pub(super) async fn run(args: BackupArgs) -> Result<(), Failure> {
     if problems.is_empty() { Ok(()) } else { Err(Failure::unhealthy()) }
 }
 
-/// Runs work that needs no cluster.
+/// Runs `work` on a backup location, without a cluster connection, and handles stop signals meanwhile.
 async fn at<T>(
     location: LocationArgs,
     work: impl FnOnce(&Location) -> Result<T, backup::Error>,

@@ -1,4 +1,5 @@
-//! `kontiki cluster clone`.
+//! `kontiki cluster clone`: converts copies of nodes' data directories into a separate cluster with a
+//! new id.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder};

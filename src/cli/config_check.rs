@@ -1,4 +1,4 @@
-//! `kontiki config check`: what a start would make of its settings.
+//! `kontiki config check`: validates and explains a node's settings without starting the node.
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ const HELP: &str = "Examples:
 Reads the file, the environment and the flags as `kontiki server` does. It writes nothing and opens no port.
 Exit codes are those of a start: 0 valid, 1 a directory cannot be used, 2 invalid settings.";
 
-/// Longer values are shortened in the table.
+/// The maximum width of a setting's value in the table; longer values are truncated.
 const VALUE_WIDTH: usize = 48;
 
 /// Check the settings of a node
@@ -56,7 +56,8 @@ pub(super) fn run(args: &ConfigArgs) -> Result<(), Failure> {
     }
 }
 
-/// What a node finds out after it has loaded its settings.
+/// Runs the startup checks that follow the loading of the settings: listeners, TLS, SASL and
+/// directories.
 pub(super) fn check_start(config: &Config, warnings: &mut Vec<String>) -> Result<(), String> {
     let topology = config.topology().map_err(|problems| problems.to_string())?;
     let tls = config.tls(&topology).map_err(|problems| problems.to_string())?;

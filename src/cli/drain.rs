@@ -1,4 +1,5 @@
-//! `kontiki broker drain`, `undrain` and `safe-to-stop`.
+//! `kontiki broker drain`, `undrain` and `safe-to-stop`: take a broker out of service and back, and
+//! check whether it can be stopped.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! `kontiki broker log-dirs` and `move-logs`.
+//! `kontiki broker log-dirs` and `move-logs`: list a broker's log directories, and move replicas between
+//! them.
 
 use std::num::NonZeroU64;
 

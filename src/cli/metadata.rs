@@ -1,4 +1,4 @@
-//! `kontiki metadata`.
+//! `kontiki metadata`: shows the cluster's metadata and the history of its changes.
 
 use clap::{Args, Subcommand};
 

@@ -1,4 +1,4 @@
-//! `kontiki operation`: follows, throttles and cancels operations.
+//! `kontiki operation`: follows, throttles and cancels long-running operations, such as a balance or a decommission.
 
 use std::num::NonZeroU64;
 use std::time::Duration;
@@ -17,7 +17,8 @@ use crate::service::cluster::operations::OperationView;
 use crate::types::units::Size;
 
 const POLL: Duration = Duration::from_millis(500);
-/// What an operation waits for is printed once it has lasted so many polls. So long, too, a broker may not know a new one.
+/// The number of polls after which an unchanged reason for waiting is printed. For as many polls, a broker may not yet
+/// know a new operation.
 const POLLS_OF_PATIENCE: u32 = 6;
 
 /// Follow, throttle and cancel a balance, decommission or other long-running operation
@@ -103,7 +104,7 @@ pub(super) async fn run(args: OperationArgs) -> Result<(), Failure> {
     output.print(&operation, || to_text(&operation))
 }
 
-/// Returns the operation once it has ended.
+/// Polls an operation and shows its progress until it ends. Returns its final state.
 pub(super) async fn follow(session: &Session, id: u64) -> Result<OperationView, Failure> {
     let (mut bar, mut shown) = (None, 0);
     let (mut detail, mut polls) = (None, 0);

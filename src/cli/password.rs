@@ -1,4 +1,5 @@
-//! Reads a new password from the terminal, standard input or a file. An argument would show in the process list.
+//! Reads a new password from the terminal, standard input or a file, but never from an argument, which would
+//! show in the process list.
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};
@@ -61,7 +62,8 @@ fn read_text(input: impl Read) -> io::Result<String> {
     decode(&bytes).map_err(io::Error::other)
 }
 
-/// Line endings and blank lines are dropped. Spaces in the password's line belong to it.
+/// Extracts the password from text with exactly one non-blank line. Line endings are dropped; spaces in the line
+/// are part of the password.
 pub(super) fn only_line(text: &str) -> io::Result<SecretBytes> {
     let mut lines = text.split(['\r', '\n']).filter(|line| !line.trim().is_empty());
     let line = lines.next().ok_or_else(|| io::Error::other("it is empty"))?;

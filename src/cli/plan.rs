@@ -1,4 +1,5 @@
-//! What the commands that start an operation share: their options, and how a plan is printed.
+//! The shared options and plan output of the commands that start a long-running operation, such as
+//! `kontiki cluster balance`.
 
 use std::num::{NonZeroU32, NonZeroU64};
 use std::path::Path;
@@ -17,7 +18,7 @@ use crate::service::cluster::plans::{Goal, Plan, ReassignmentFile};
 use crate::types::text_file::read_text;
 use crate::types::units::Size;
 
-/// More moves are listed only in JSON.
+/// The maximum number of partition moves in the table. JSON output lists all of them.
 const MOVES_SHOWN: usize = 20;
 
 #[derive(Debug, Args)]

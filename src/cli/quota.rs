@@ -1,4 +1,4 @@
-//! `kontiki quota`.
+//! `kontiki quota`: lists, sets, deletes and explains client quotas.
 
 use std::net::IpAddr;
 

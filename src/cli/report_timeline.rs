@@ -8,7 +8,7 @@ use std::fmt::{Result, Write};
 use super::report_html::{escape, key_name, milliseconds};
 use crate::checker::Availability;
 
-/// Pixels.
+/// The chart's width in pixels, which are also the unit of the following dimensions.
 const WIDTH: u64 = 1000;
 const PLOT_LEFT: u64 = 90;
 const PLOT_WIDTH: u64 = 850;
@@ -19,7 +19,7 @@ const PLOT_BOTTOM: u64 = PLOT_TOP + PLOT_HEIGHT;
 const ROWS_TOP: u64 = PLOT_BOTTOM + 44;
 const ROW_HEIGHT: u64 = 14;
 
-/// Intervals of each vertical axis.
+/// The number of intervals between the grid lines of each vertical axis.
 const LEVELS: u64 = 4;
 const TIME_TICKS_MAX: u64 = 12;
 const SECOND_US: u64 = 1_000_000;
@@ -31,7 +31,7 @@ const LEADER: &str = "#2b8a5a";
 const CONTROLLER: &str = "#444";
 const FAULT: &str = "#d98e04";
 
-/// Colour, corner radius and meaning.
+/// The legend's entries: the colour and corner radius of the symbol, and its meaning.
 const LEGEND: [(&str, &str, &str); 6] = [
     (RATE, "0", "Acknowledged records per second (left axis)"),
     (LATENCY, "50%", "Highest latency of the second (right axis)"),
@@ -44,9 +44,9 @@ const LEGEND: [(&str, &str, &str); 6] = [
 struct Chart<'a> {
     availability: &'a Availability,
     seconds: u64,
-    /// Between two levels of the left axis, in records per second.
+    /// The distance between two grid lines on the left axis, in records per second.
     rate_step: u64,
-    /// Between two levels of the right axis.
+    /// The distance between two grid lines on the right axis, which shows latency.
     latency_step_ms: u64,
     height: u64,
 }
@@ -75,7 +75,7 @@ pub(super) fn write(availability: &Availability, out: &mut String) -> Result {
     out.write_str("</svg>")
 }
 
-/// The smallest round number of which `steps` reach `max`.
+/// Returns the smallest round axis interval such that `steps` intervals reach `max`.
 fn round_step(max: u64, steps: u64) -> u64 {
     let least = max.div_ceil(steps).max(1);
     let magnitude = 10_u64.pow(least.ilog10());
@@ -96,7 +96,8 @@ fn rectangle(out: &mut String, [x, y, width, height]: [u64; 4], fill: &str, titl
 }
 
 impl Chart<'_> {
-    /// A fault may be healed after the last second with a send; it then ends at the right edge.
+    /// Converts a time in microseconds to an x coordinate. Later times than the chart covers, such as a late heal
+    /// of a fault, map to the right edge.
     fn x(&self, us: u64) -> u64 {
         let end_us = self.seconds * SECOND_US;
         PLOT_LEFT + us.min(end_us) * PLOT_WIDTH / end_us

@@ -1,4 +1,4 @@
-//! `kontiki quorum reset`.
+//! `kontiki quorum reset`: sets a stopped node's metadata aside, so that the node can rejoin the quorum.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `kontiki restore`.
+//! `kontiki restore`: restores a backup into a cluster, with every record at its original offset.
 
 use clap::Args;
 

@@ -23,7 +23,8 @@ impl Session {
         Self { service, context, output }
     }
 
-    /// Call this before reading metadata. Returns whether it has warned.
+    /// Warns if the broker's metadata may be stale, and returns true if so. Call it before reading
+    /// metadata.
     pub(super) async fn warn_if_stale(&self) -> bool {
         let warning = self.service.staleness_warning(&self.context).await;
         warn(&warning);

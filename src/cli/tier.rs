@@ -1,4 +1,4 @@
-//! `kontiki tier`.
+//! `kontiki tier`: describes, checks, repairs and purges tiered storage.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use crate::types::TopicId;
 use crate::types::units::Size;
 
 const NO_TOPIC: &str = "no topic is tiered";
-/// For a cluster that is expected to be gone.
+/// How long `tier purge` waits for an answer from a cluster that is expected to be gone.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// Describe, check, repair and purge tiered storage
@@ -125,7 +125,8 @@ async fn purge(args: PurgeArgs, connect: &Connect) -> Result<(), Failure> {
     })
 }
 
-/// A cluster in which no broker reaches the bucket leaves no sign of life there.
+/// Fails if the cluster `cluster_id` still answers. The bucket alone cannot show this, because running brokers may be unable to
+/// reach it.
 async fn refuse_running(connect: &Connect, cluster_id: &str) -> Result<(), Failure> {
     let ask = async { connect.client().await.ok()?.admin().refresh().await.ok()?.cluster_id };
     if connect.is_given()

@@ -7,7 +7,8 @@ pub(super) fn name_list(name: &str) -> Option<String> {
     })
 }
 
-/// As [`name_list`], but accepts a distinguished name such as `CN=alice,O=shop`.
+/// Returns a warning if a user name looks like a comma-separated list. Unlike [`name_list`],
+/// accepts a distinguished name such as `CN=alice,O=shop`.
 pub(super) fn user_list(user: &str) -> Option<String> {
     let name = user.strip_prefix("User:").unwrap_or(user);
     let is_distinguished = name

@@ -1,4 +1,4 @@
-//! `kontiki cluster upgrade`: the state of a rolling upgrade, and its last step.
+//! `kontiki cluster upgrade`: shows the state of a rolling upgrade, and finalizes it.
 
 use clap::{Subcommand, value_parser};
 

@@ -1,10 +1,10 @@
-//! Prints times as `kontiki consume --from` reads them.
+//! Formats timestamps in the UTC form that `kontiki consume --from` accepts.
 
 use time::UtcDateTime;
 
 use crate::types::TimestampMs;
 
-/// RFC 3339, in whole seconds.
+/// Formats a timestamp as RFC 3339 in UTC, in whole seconds.
 pub(super) fn utc(ms: TimestampMs) -> String {
     let Ok(time) = UtcDateTime::from_unix_timestamp(ms.div_euclid(1000)) else {
         return format!("@{ms}");

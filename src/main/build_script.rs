@@ -1,4 +1,5 @@
-//! Has the linker fold identical functions in a release build, if it can (`docs/decisions/0028-build-profiles.md`).
+//! The build script: makes the linker fold identical functions in release builds, if the linker supports it
+//! (`docs/decisions/0028-build-profiles.md`).
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -16,7 +17,8 @@ fn main() -> io::Result<()> {
     Ok(())
 }
 
-/// Links an empty program as Cargo will link the binary. GNU ld and Apple's linker refuse the option.
+/// Tests whether the linker can fold identical functions, by linking an empty program as Cargo would. GNU ld and
+/// Apple's linker reject the option.
 fn can_fold() -> Option<bool> {
     let out = PathBuf::from(env::var_os("OUT_DIR")?);
     fs::write(out.join("probe.rs"), "fn main() {}").ok()?;

@@ -1,4 +1,4 @@
-//! The flags that name ACLs, and the bindings or filters that they stand for.
+//! The flags that select ACLs in `kontiki acl`, and their conversion to ACL bindings and filters.
 
 use std::collections::BTreeSet;
 
@@ -72,13 +72,14 @@ fn token_owner(text: &str) -> Result<String, String> {
 }
 
 impl Selection {
-    /// Whether users, resources and operations are all given.
+    /// Returns true if the flags name at least one user, one resource and one operation.
     pub(super) fn is_complete(&self) -> bool {
         let has_operations = self.producer || self.consumer || !self.operation.is_empty();
         has_operations && !self.user.is_empty() && !self.patterns().is_empty()
     }
 
-    /// Warnings about values that look like lists.
+    /// Returns warnings about user or resource names that look like several names given as one
+    /// value.
     pub(super) fn likely_typos(&self) -> Vec<String> {
         let resources = self.patterns().into_iter().filter_map(|(kind, _, name)| match kind {
             User => typos::user_list(name),
@@ -87,7 +88,7 @@ impl Selection {
         self.user.iter().filter_map(|user| typos::user_list(user)).chain(resources).collect()
     }
 
-    /// The ACLs to add. Refuses those that could never match.
+    /// Returns the ACLs to add. Rejects an ACL that could never match a request.
     pub(super) fn bindings(&self) -> Result<BTreeSet<AclBinding>, String> {
         if !self.is_complete() {
             let needed =
@@ -138,7 +139,8 @@ impl Selection {
         self.filters(&self.user, Some(self.permission()))
     }
 
-    /// Also selects the wildcards and prefixes that cover the named users, resources and operations.
+    /// Returns the filters for `kontiki acl list`. They also match the wildcard and prefix ACLs that
+    /// cover the selection.
     pub(super) fn listing_filters(&self) -> Result<Vec<AclFilter>, String> {
         let mut users = self.user.clone();
         users.extend(self.user.first().map(|_| ANY_PRINCIPAL.to_owned()));
@@ -156,7 +158,7 @@ impl Selection {
         if self.deny { AclPermission::Deny } else { AclPermission::Allow }
     }
 
-    /// One filter for each combination of the given values.
+    /// Returns one ACL filter for each combination of resource, operation, user and host.
     fn filters(
         &self,
         users: &[String],
@@ -223,7 +225,8 @@ impl Selection {
     }
 }
 
-/// A flag that is not given matches any value.
+/// Wraps each value of a flag in `Some`. If the flag was not given, returns one `None`, which
+/// matches any value.
 fn each_or_any<T: Clone>(values: &[T]) -> Vec<Option<T>> {
     if values.is_empty() { vec![None] } else { values.iter().cloned().map(Some).collect() }
 }

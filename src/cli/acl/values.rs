@@ -4,7 +4,7 @@ use crate::controller::check_topic_name;
 use crate::metadata::security::{AclBinding, AclOperation, PatternType, ResourceType};
 use crate::security::acl::operations_of;
 
-/// `alice` and `User:alice` are the same principal.
+/// Parses a user name or principal: both `alice` and `User:alice` yield `User:alice`.
 pub(super) fn principal(text: &str) -> Result<String, String> {
     let name = match text.split_once(':') {
         Some(("User", name)) => name,
@@ -24,7 +24,7 @@ pub(super) fn operation(text: &str) -> Result<AclOperation, String> {
         .ok_or_else(|| format!("expected one of {}", list(AclOperation::VARIANTS)))
 }
 
-/// `TYPE:NAME`, or `cluster`.
+/// Parses an ACL resource, written as `TYPE:NAME` or `cluster`.
 pub(super) fn resource(text: &str) -> Result<(ResourceType, String), String> {
     let (kind, name) = text.split_once(':').unwrap_or((text, ""));
     match (ResourceType::from_name(kind), name) {
@@ -61,7 +61,8 @@ pub(super) fn check_operation(kind: ResourceType, operation: AclOperation) -> Re
     ))
 }
 
-/// Refuses a pattern that would not match what it seems to.
+/// Rejects a resource name or prefix that would not match as intended, such as `orders*` or an empty
+/// name.
 pub(super) fn check_pattern(
     kind: ResourceType,
     pattern: PatternType,
@@ -84,7 +85,8 @@ pub(super) fn check_pattern(
     }
 }
 
-/// Refuses a name that differs invisibly from the intended one, as in a list that was saved on Windows.
+/// Rejects a name with surrounding whitespace or invisible characters, such as those of a list saved on
+/// Windows.
 pub(super) fn check_visible(flag: &str, name: &str) -> Result<(), String> {
     let bare = name.strip_prefix("User:").unwrap_or(name);
     if bare.trim() == bare && !bare.contains(|c: char| c.is_control() || c == '\u{feff}') {

@@ -1,4 +1,5 @@
-//! `kontiki export`: the file that describes a cluster.
+//! `kontiki export`: prints a cluster's topics, subjects, ACLs, users and quotas as a file for
+//! `kontiki apply`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,12 +33,13 @@ pub(in crate::cli) struct ExportArgs {
     connect: Connect,
 }
 
-/// Reassignments own the lists of throttled replicas.
+/// Returns true if `apply` and `export` manage this topic config. The lists of throttled replicas
+/// belong to reassignments.
 pub(super) fn is_managed_config(key: &str) -> bool {
     !key.ends_with(".throttled.replicas")
 }
 
-/// During a reassignment, that of its target.
+/// Returns the topic's replication factor, or the target replication factor during a reassignment.
 pub(super) fn replication_factor(topic: &TopicView) -> u16 {
     topic
         .partitions
@@ -100,7 +102,7 @@ fn acls(all: BTreeSet<AclBinding>) -> impl Iterator<Item = Acl> {
     })
 }
 
-/// Each gets a variable of its own for its password.
+/// Builds the exported user entries, each with a distinct environment variable for its password.
 fn users(names: BTreeSet<String>) -> impl Iterator<Item = User> {
     let mut taken = BTreeSet::new();
     names.into_iter().map(move |name| {

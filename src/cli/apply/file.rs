@@ -1,4 +1,5 @@
-//! The layout of the file, in YAML or JSON. Its comments are the descriptions of `docs/apply.schema.json`.
+//! The format of the YAML or JSON file of `kontiki apply`. The doc comments of its types become the descriptions in
+//! `docs/apply.schema.json`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,7 +10,7 @@ use serde_saphyr::Spanned;
 
 use crate::types::nearest;
 
-/// A value, and its line for errors.
+/// A value from the file, with its line number for error messages.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub(super) struct At<T> {
@@ -30,7 +31,8 @@ impl<'a, T: Deserialize<'a>> Deserialize<'a> for At<T> {
     }
 }
 
-/// A blank value, as from an unset variable in a template, must not mean the default.
+/// Deserializes an optional field and rejects a blank value, so that an unset template variable cannot select the
+/// default.
 fn given<'a, D: Deserializer<'a>, T: Deserialize<'a>>(from: D) -> Result<Option<T>, D::Error> {
     let At { line, value } = At::<Option<T>>::deserialize(from)?;
     value.map(Some).ok_or_else(|| {
@@ -200,15 +202,15 @@ pub(super) struct Quota {
     pub(super) configs: Configs,
 }
 
-/// A clause to append to an error, or nothing.
+/// Returns a "did you mean" clause to append to an error, or an empty string if no known word is close to `word`.
 pub(super) fn suggestion<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     nearest(word, known).map(|it| format!("; did you mean {it}?")).unwrap_or_default()
 }
 
 impl File {
-    /// Errors do not quote their lines, in which a user may have written a password.
+    /// Parses the YAML or JSON text. Errors never quote the offending line, which may contain a password.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        /// A file of the largest size has fewer.
+        /// Limit on the number of YAML nodes. A file of the maximum size stays below it.
         const NODES_MAX: usize = 4 << 20;
         let budget = serde_saphyr::budget! { max_nodes: NODES_MAX, max_events: 2 * NODES_MAX, enforce_alias_anchor_ratio: false };
         let options = serde_saphyr::options! { with_snippet: false, budget: budget };
@@ -258,7 +260,7 @@ mod tests {
         json_schema!({"type": "object", "additionalProperties": {"type": ["string", "number", "boolean"]}})
     }
 
-    /// See [`given`].
+    /// Removes `null` from the JSON Schema type of an optional field, because [`given`] rejects blank values.
     fn refuse_null(schema: &mut Schema) {
         if let Some(types) = schema.get_mut("type")
             && types[1] == "null"

@@ -1,4 +1,5 @@
-//! A file whose values are checked and in the cluster's spelling.
+//! The `Manifest`: a `kontiki apply` file with its values validated and normalized to the form that
+//! the cluster stores.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -23,7 +24,7 @@ use crate::service::slips::slip;
 use crate::types::text_file::read_text;
 use crate::types::units::without_unit;
 
-/// `None` if the file leaves the section out.
+/// The validated entries of one section of the file, or `None` if the file omits the section.
 type Section<K, V> = Option<BTreeMap<K, At<V>>>;
 
 pub(in crate::cli) struct Manifest {
@@ -118,7 +119,7 @@ fn topic(line: u64, topic: file::Topic) -> Result<(String, NewTopic), String> {
     Ok((topic.name, new))
 }
 
-/// Ignores case, hyphens and underscores.
+/// Returns the item of `all` whose name is `word`, ignoring case, hyphens and underscores.
 pub(super) fn one_of<T: Copy>(
     line: u64,
     word: &str,

@@ -97,7 +97,8 @@ fn refuse(manifest: &Manifest, plan: &Plan, outcome: &str) -> Result<(), Failure
     }
 }
 
-/// For `kontiki dev --apply`, whose output belongs to its command.
+/// Applies the manifest for `kontiki dev --apply`. Does not print the plan, because standard output belongs to
+/// the user's command.
 pub(super) async fn converge(client: &Client, manifest: &Manifest) -> Result<(), Failure> {
     let target = Target::of(client);
     target.carry_out(manifest, &mut target.plan(manifest, Options::default()).await?).await

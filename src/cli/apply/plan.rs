@@ -1,4 +1,4 @@
-//! Compares a file with the cluster. It changes nothing.
+//! Compares a `kontiki apply` file with the cluster and plans the changes, without making any.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -27,7 +27,7 @@ use crate::service::wording::sentence;
 use crate::types::ConfigResource;
 use crate::types::units::with_unit;
 
-/// In the order in which they are carried out.
+/// The kind of a planned change. Changes are applied in the order of these variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Action {
@@ -41,7 +41,7 @@ pub(super) struct Change {
     pub(super) action: Action,
     pub(super) subject: String,
     pub(super) details: Vec<String>,
-    /// In the file.
+    /// The line of the file that causes this change, if any.
     pub(super) line: Option<u64>,
     #[serde(skip)]
     pub(super) step: Step,

@@ -1,4 +1,5 @@
-//! Has the cluster validate a plan, or carry it out.
+//! Sends the changes of a `kontiki apply` plan to the cluster in batches, to validate or to apply
+//! them.
 
 use std::mem::discriminant;
 
@@ -17,9 +18,9 @@ use crate::service::user_edit::NewPassword;
 use crate::service::{AclOperation, Resource};
 use crate::types::ConfigResource;
 
-/// Metadata records in one request, well within the controller's limit.
+/// Maximum number of metadata records per request, well within the controller's limit.
 const BATCH_SIZE: usize = 2000;
-/// Assumed for a topic that takes the cluster's default.
+/// The partition count assumed, when sizing a batch, for a topic that uses the cluster's default.
 const DEFAULT_PARTITIONS: usize = 10;
 
 pub(super) enum Step {
@@ -27,7 +28,8 @@ pub(super) enum Step {
     AddPartitions(String, i32),
     Configure(ConfigResource, Vec<(String, ConfigOperation)>),
     DeleteTopic(String),
-    /// Each is sent even after a failure, because the last may undo the first.
+    /// Schema registry calls. All are sent even if one fails, because the last may restore a
+    /// setting that the first changed.
     Registry(Vec<Call>),
     CreateUser(String, NewPassword),
     SetPassword(String, NewPassword),
@@ -50,7 +52,8 @@ impl Step {
     }
 }
 
-/// Returns what was refused. A real run stops after the first request with a refusal.
+/// Sends the changes in batches and returns the refusals. Unless `validate_only`, stops after the
+/// first batch with a refusal.
 pub(super) async fn run(
     target: &Target,
     mut changes: &[Change],

@@ -1,4 +1,5 @@
-//! The directory or bucket that `kontiki backup` and `kontiki restore` are given.
+//! Parses the location argument of `kontiki backup` and `kontiki restore`: a directory, or a bucket with
+//! its credentials.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,8 @@ use crate::net::bucket::{BucketSettings, BucketUrl, CREDENTIALS, Interrupt};
 #[derive(Debug, Clone)]
 pub(in crate::cli) enum Place {
     Directory(PathBuf),
-    /// A wrong URL is refused later, because clap would print it with any key that it has.
+    /// A bucket URL. An invalid URL is reported after argument parsing, because clap would print it with
+    /// any embedded access key.
     Bucket(Result<BucketUrl, &'static str>),
 }
 
@@ -79,7 +81,8 @@ impl BucketArgs {
     }
 }
 
-/// Refuses other URLs, `host:path` and `~/x`, which would be directories below the current one.
+/// Parses a backup location. Rejects unsupported URLs, `host:path` and an unexpanded `~/x`, which would
+/// otherwise be taken for relative directories.
 pub(in crate::cli) fn place(path: PathBuf) -> Result<Place, String> {
     let text = path.to_string_lossy();
     if let Some(url) = path.to_str().and_then(BucketUrl::parse) {
@@ -96,7 +99,8 @@ pub(in crate::cli) fn place(path: PathBuf) -> Result<Place, String> {
     }
 }
 
-/// `exists` is asked about the first component.
+/// Returns why `path` does not look like a local path, or `None` if it does. `exists` is called with the
+/// first path component.
 fn why_not_local(path: &str, exists: impl Fn(&str) -> bool) -> Option<&'static str> {
     let (first, rest) = path.split_once('/').unwrap_or((path, ""));
     let is_url = first.ends_with(':') && rest.starts_with('/');
@@ -112,7 +116,7 @@ fn why_not_local(path: &str, exists: impl Fn(&str) -> bool) -> Option<&'static s
     )
 }
 
-/// Whether a colon between these texts separates hours and minutes.
+/// Returns true if a colon between `before` and `after` separates hours from minutes, as in `12:30`.
 fn is_time(before: &str, after: &str) -> bool {
     before.ends_with(|it: char| it.is_ascii_digit())
         && after.bytes().take_while(u8::is_ascii_digit).count() == 2

@@ -1,4 +1,5 @@
-//! Lets a signal end a backup or restore in good order, also while it blocks on a bucket.
+//! Lets a stop signal end a backup or restore cleanly, even while it is blocked on a bucket
+//! request.
 
 use tokio::sync::watch;
 
@@ -8,12 +9,14 @@ use crate::net::bucket::Interrupt;
 use crate::node::StopSignals;
 use crate::types::tasks::boxed;
 
-/// Has the signal that arrived. Until it watches, signals end the process.
+/// Records which stop signal has arrived. Until watching starts, a signal terminates the process as
+/// usual.
 #[derive(Default)]
 pub(in crate::cli) struct Signals(Option<watch::Receiver<Option<&'static str>>>);
 
 impl Signals {
-    /// Watches from the start if the location is a bucket, whose lock would outlive the process.
+    /// Starts watching for stop signals only if the location is a bucket, whose lock would outlive
+    /// a terminated process.
     pub(in crate::cli) fn of(location: &Location) -> Result<Self, Failure> {
         match location {
             Location::Directory(_) | Location::Marked(..) => Ok(Self::default()),
@@ -21,7 +24,7 @@ impl Signals {
         }
     }
 
-    /// Watches from now on in any case.
+    /// Starts watching for stop signals, unless they are already watched.
     pub(in crate::cli) fn watching(self) -> Result<Self, Failure> {
         if self.0.is_some() { Ok(self) } else { Self::watch(Interrupt::default()) }
     }
@@ -37,7 +40,8 @@ impl Signals {
         Ok(Self(Some(receiver)))
     }
 
-    /// Work that has succeeded is not reported as interrupted.
+    /// Runs `work` until it ends or a stop signal arrives. Work that has succeeded is never
+    /// reported as interrupted.
     pub(in crate::cli) async fn run<T, E: Into<Failure>>(
         &self,
         work: impl Future<Output = Result<T, E>>,

@@ -1,4 +1,4 @@
-//! Checks of a cluster: health, and the layouts that work until the first failure.
+//! The cluster checks of `kontiki doctor`: health, and replica layouts that work only until the first failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -26,10 +26,10 @@ use crate::types::{ConfigResource, NodeId};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 const NAMES_MAX: usize = 5;
-/// Requests for topic configs that are in flight at a time.
+/// The maximum number of concurrent requests for topic configs.
 const REQUESTS_MAX: usize = 32;
 
-/// Connects to `node` unless the options name a broker.
+/// Runs the cluster checks. Connects to the local `node` unless the options name a broker.
 pub(super) async fn check(
     connect: &Connect,
     node: Option<&Topology>,
@@ -97,7 +97,7 @@ fn unknown(check: &'static str, why: &str) -> Finding {
     Finding::new(check, Status::Skipped, format!("unknown: {why}"))
 }
 
-/// Nothing for a cluster that does not use it.
+/// Checks tiered storage; `None` if the cluster does not use it.
 fn tiered_storage(found: &TieredStorage) -> Option<Finding> {
     if found.partitions.is_empty() && found.brokers.iter().all(|it| it.url.is_none()) {
         return None;
@@ -150,7 +150,8 @@ async fn unreadable_topics(
     Ok(unreadable)
 }
 
-/// Replication, racks and balance, as far as this user can judge them. `omitted` says what `view` lacks.
+/// Checks replication, racks and balance as far as this user's permissions allow. `omitted` describes the topics missing
+/// from `view`.
 fn layout(
     view: &ClusterView,
     default_min_isr: Option<u32>,
@@ -201,12 +202,12 @@ fn live(view: &ClusterView) -> impl Iterator<Item = &BrokerView> {
     view.brokers.values().filter(|broker| !broker.fenced)
 }
 
-/// The brokers that the metadata calls live, and that do not serve this host.
+/// The brokers that are live according to the metadata, but do not answer requests from this host.
 #[derive(Default)]
 struct Probed {
-    /// Their advertised address accepts no connection.
+    /// The brokers whose advertised address accepts no connection.
     unreachable: Vec<String>,
-    /// They accept a connection but no request. The kernel does that for a frozen process.
+    /// Findings for the brokers that accept a connection but fail a request, as a frozen process does.
     failing: Vec<Finding>,
 }
 
@@ -233,7 +234,7 @@ async fn probe(admin: &Admin, view: &ClusterView) -> Probed {
     probed
 }
 
-/// Without an error, the request timed out.
+/// Builds the finding for a broker that failed a request. An `error` of `None` means that the request timed out.
 fn failed_request(broker: &str, error: Option<client::Error>) -> Finding {
     const SILENT: &str = "accepts connections but does not answer";
     const MISMATCH: &str = "check its log, and compare its listener with --command-config";
@@ -276,7 +277,7 @@ fn target(partition: &PartitionView) -> impl Iterator<Item = &NodeId> {
     partition.replicas.iter().filter(|id| !partition.removing.contains(id))
 }
 
-/// The topics with a partition that `is_bad`.
+/// Returns the names of the topics that have a partition for which `is_bad` is true.
 fn topics(view: &ClusterView, is_bad: impl Fn(&TopicView, &PartitionView) -> bool) -> Vec<String> {
     let bad =
         view.topics.values().filter(|topic| topic.partitions.iter().any(|it| is_bad(topic, it)));
@@ -376,7 +377,7 @@ mod tests {
     use crate::protocol::ErrorCode;
     use crate::types::{Endpoints, HostPort, LeaderEpoch, PartitionEpoch, Uuid};
 
-    /// Brokers 1 and up, as host and rack.
+    /// Builds a cluster view with one broker per pair of host and rack, numbered from 1.
     fn cluster(brokers: &[(&str, Option<&str>)]) -> ClusterView {
         let brokers = (1..).map(NodeId).zip(brokers).map(|(node_id, (host, rack))| {
             let address = || HostPort { host: (*host).to_owned(), port: 1 };

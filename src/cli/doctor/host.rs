@@ -1,4 +1,5 @@
-//! Checks of this host: kernel, limits, and a node's settings and disks.
+//! The host checks of `kontiki doctor`: the kernel, resource limits, and a node's settings and
+//! disks.
 
 use std::fs::{self, File};
 use std::io;
@@ -22,7 +23,7 @@ const CONNECTIONS_DEFAULT: usize = 10_000;
 const SYNCS: usize = 9;
 const SYNC_SLOW: Duration = Duration::from_millis(20);
 
-/// Also returns the node's listeners, if valid settings were given.
+/// Runs the host checks. Also returns the node's listener topology, if valid settings were given.
 pub(super) fn check(settings: &SettingsArgs) -> Result<(Vec<Finding>, Option<Topology>), Failure> {
     let (review, loaded) = settings.review()?;
     // Variables may describe a node without any flag.
@@ -52,7 +53,8 @@ pub(super) fn check(settings: &SettingsArgs) -> Result<(Vec<Finding>, Option<Top
     Ok((findings, topology))
 }
 
-/// A node raises its soft limit to the hard one, and gives clients at most half of it.
+/// Checks the hard limit on open files. A node raises its soft limit to the hard one, and gives
+/// clients at most half of it.
 fn open_files(hard_limit: Option<u64>, connections: usize) -> Finding {
     let wanted = (2 * connections as u64).max(4096);
     let shown = hard_limit.map_or("unlimited".to_owned(), |limit| limit.to_string());
@@ -72,7 +74,8 @@ fn kernel(release: &str) -> Finding {
     )
 }
 
-/// `swaps` is `/proc/swaps`: a heading, and a line for each device.
+/// Warns if swap is on and `swappiness` is high. `swaps` is the text of `/proc/swaps`: a heading,
+/// and a line per device.
 fn swap(swaps: &str, swappiness: u32) -> Finding {
     if swaps.lines().count() < 2 {
         return Finding::ok("swap", "no swap");
@@ -98,7 +101,8 @@ fn node_settings(config: &Config, mut warnings: Vec<String>) -> Vec<Finding> {
     [start].into_iter().chain(warnings).chain(durability).collect()
 }
 
-/// Checks each file system once.
+/// Checks the type, free space and sync latency of each file system that holds a log or metadata
+/// directory.
 fn disks(config: &Config, mounts: &str) -> Vec<Finding> {
     let (mut devices, mut findings) = (Vec::new(), Vec::new());
     for dir in config.log_dirs.iter().chain([&config.metadata_dir()]) {
@@ -130,7 +134,8 @@ fn disks(config: &Config, mounts: &str) -> Vec<Finding> {
     findings
 }
 
-/// The directory or, before a first start, its nearest ancestor; and its device.
+/// Returns `dir`, or its nearest existing ancestor if `dir` does not exist yet, together with its
+/// device number.
 fn nearest_existing(dir: &Path) -> io::Result<(PathBuf, u64)> {
     let absolute = std::path::absolute(dir)?;
     let existing = absolute.ancestors().find(|it| !matches!(it.try_exists(), Ok(false)));
@@ -188,7 +193,8 @@ fn median_sync(dir: &Path) -> io::Result<Duration> {
     Ok(times[SYNCS / 2])
 }
 
-/// A file with a name could be left behind, or be seen by a running node.
+/// Creates an unnamed temporary file in `dir`. A named file could be left behind, or be seen by a
+/// running node.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 fn unnamed_file(dir: &Path) -> io::Result<File> {
     use rustix::fs::{Mode, OFlags};

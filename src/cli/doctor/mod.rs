@@ -53,14 +53,14 @@ enum Status {
 
 #[derive(Debug, Serialize)]
 struct Finding {
-    /// A stable name for scripts.
+    /// The name of the check, which is stable so that scripts can use it.
     check: &'static str,
-    /// Of a condition of the cluster.
+    /// The code of the cluster condition, if this finding reports one.
     #[serde(skip_serializing_if = "Option::is_none")]
     code: Option<String>,
     status: Status,
     found: String,
-    /// What to change, unless `found` says it.
+    /// What the user should change; `None` if nothing, or if `found` already says so.
     advice: Option<String>,
 }
 

@@ -1,4 +1,5 @@
-//! The journal of a log directory in `kontiki fsck`: records that only it has, damage, and its replay.
+//! The `kontiki fsck` checks of a log directory's journal: finds damage and records missing from the
+//! segments, and replays the journal.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +17,7 @@ const LOST: &str = "replayed what was intact, but the latest records of this log
     replicas fetch them when the node starts; a damaged file is kept as kontiki-journal.stray";
 const DROP: &str = "replay its intact frames, as a start does; the segments have every record";
 
-/// A journal that a crash has left. That alone is no problem.
+/// A journal that a crash has left behind. Its presence alone is not reported as a problem.
 pub(super) struct Seen {
     path: PathBuf,
     is_replayed: bool,

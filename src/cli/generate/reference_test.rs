@@ -7,7 +7,8 @@ use clap::{Arg, Command, CommandFactory};
 
 use crate::cli::Cli;
 
-/// The help heading of the options that all client commands share. They are listed once.
+/// The help heading of the options that all client commands share, which the reference lists only
+/// once.
 const CONNECTION: &str = "Connection";
 
 #[test]
@@ -84,7 +85,8 @@ fn row(arg: &Arg) -> Option<String> {
     Some(format!("| {name} | {} |\n", help.trim()))
 }
 
-/// The prose of an argument's help, and a table row for each line that it lays out in two columns.
+/// Splits an argument's help into its prose and one Markdown table row for each line that is laid
+/// out in two columns.
 fn split_help(arg: &Arg) -> (String, Vec<String>) {
     let help = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
     let (mut lines, mut rows) = (Vec::new(), Vec::new());

@@ -1,4 +1,4 @@
-//! `kontiki mirror`: the mirror topics of all links.
+//! `kontiki mirror`: lists and resyncs the mirror topics of all cluster links.
 
 use std::collections::BTreeMap;
 

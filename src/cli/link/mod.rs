@@ -23,7 +23,7 @@ use crate::service::cluster::links::cut_over::CutOverRequest;
 use crate::service::cluster::links::views::LinkView;
 
 const POLL: Duration = Duration::from_millis(250);
-/// Between two lines about what a command waits for.
+/// The interval between two messages about what a command is waiting for.
 const REMINDER: Duration = Duration::from_secs(5);
 
 /// Mirror a Kafka or Kontiki cluster with the same offsets, and cut over to this one
@@ -382,7 +382,8 @@ pub(super) async fn run(LinkArgs { connect, command }: LinkArgs) -> Result<(), F
     }
 }
 
-/// `place` is the address of the cluster that has the link, unless it is this one.
+/// Prints a link plan, and fails if it has problems. `place` is the address of the cluster that gets the link, or empty
+/// for this cluster.
 fn print_plan(session: &Session, plan: &LinkPlan, place: &str) -> Result<(), Failure> {
     warn(&plan.warnings);
     session.output.print(plan, || show::plan(plan, place))?;
@@ -413,7 +414,7 @@ async fn connect_to_source(
     Ok(Session::over(&client, super::output::Output::Table))
 }
 
-/// Waits until each mirror has reached the end that the source first reported for it.
+/// Waits until each mirror partition has reached the source's end offset as first reported during the wait.
 async fn follow(session: &Session, name: &str) -> Result<LinkView, Failure> {
     let (mut targets, mut progress) = (std::collections::BTreeMap::new(), None);
     let mut reminder = Instant::now() + REMINDER;

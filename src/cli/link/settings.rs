@@ -76,7 +76,8 @@ impl SettingsArgs {
     }
 }
 
-/// Resolves config providers and reads the key and trust stores here, because the brokers do not have these files.
+/// Reads the client properties for a link's source. Resolves config providers and inlines the key and trust
+/// stores, because the brokers do not have these files.
 pub(super) fn read_source_config(
     path: &Path,
     flag: &str,

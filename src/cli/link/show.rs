@@ -1,4 +1,4 @@
-//! Links, mirrors and the results of their commands as text.
+//! Formats cluster links, mirrors and the results of `kontiki link` commands as text.
 
 use std::fmt::Display;
 
@@ -21,7 +21,7 @@ fn seconds(ms: i64) -> String {
     format!("{}.{} s", ms / 1000, ms % 1000 / 100)
 }
 
-/// It is full only without lag.
+/// Renders a progress bar with a percentage, which reaches 100% only if the lag is 0.
 fn bar(copied: i64, lag: Option<i64>) -> String {
     let Some(lag) = lag else { return "unknown".to_owned() };
     let percent = if lag == 0 {
@@ -38,7 +38,8 @@ fn listed(heading: &str, lines: &[String]) -> String {
     if lines.is_empty() { lines } else { format!("\n\n{heading}:{lines}") }
 }
 
-/// No `patterns` stand for the whole link.
+/// Formats the first line of a link command's result, such as "Paused 2 topics of link old". If
+/// `patterns` is empty, the command applied to the whole link.
 pub(super) fn done(
     dry_run: bool,
     (verb, past): (&str, &str),
@@ -167,7 +168,8 @@ pub(super) fn partitions<'a>(mirrors: impl Iterator<Item = (&'a str, &'a MirrorV
     )
 }
 
-/// `place` is the address of the cluster that has the link, unless it is this one.
+/// Formats the plan of a new link. `place` is the address of the cluster that gets the link, or
+/// empty for this cluster.
 pub(super) fn plan(plan: &LinkPlan, place: &str) -> String {
     let verb = match plan {
         LinkPlan { dry_run: false, .. } => "Created",

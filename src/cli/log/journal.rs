@@ -1,4 +1,5 @@
-//! What the `log` commands say about records that only the journal of a crashed node has.
+//! Lets the `kontiki log` commands report records that are in a crashed node's journal but not yet
+//! in its segments.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,17 +9,18 @@ use crate::broker::membership::previous_life::kept_page_cache;
 use crate::storage::journal::{StoredJournal, find_lacks};
 use crate::storage::repair;
 
-/// Reads the journal of each log directory once.
+/// Caches what each log directory's journal contains, so that each journal is read only once.
 #[derive(Default)]
 pub(super) struct Journals {
-    /// By log directory and partition directory: the number of records that the segments lack.
+    /// The number of records that are only in the journal, by log directory and partition directory.
     lacks: BTreeMap<PathBuf, BTreeMap<PathBuf, u64>>,
-    /// By log directory: why its journal may have lost records.
+    /// Why a damaged journal may have lost records, by log directory.
     damages: BTreeMap<PathBuf, String>,
 }
 
 impl Journals {
-    /// How many records the partition directory `dir` lacks until the journal beside it is replayed.
+    /// Returns how many records of the partition directory `dir` are only in the journal of its log
+    /// directory.
     pub(super) fn count_lacking(&mut self, dir: &Path) -> Result<u64, Failure> {
         let Some(parent) = dir.parent() else { return Ok(0) };
         if !self.lacks.contains_key(parent) {
@@ -39,7 +41,8 @@ impl Journals {
         Ok(self.lacks[parent].get(dir).copied().unwrap_or(0))
     }
 
-    /// The same as a sentence, if it lacks any or the journal is damaged.
+    /// Returns a message if the journal is damaged, or has records that the partition directory
+    /// `dir` lacks.
     pub(super) fn find_problem(&mut self, dir: &Path) -> Result<Option<String>, Failure> {
         let records = self.count_lacking(dir)?;
         if let Some(reason) = dir.parent().and_then(|parent| self.damages.get(parent)) {

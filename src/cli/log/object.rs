@@ -46,7 +46,7 @@ pub(super) fn read(path: &Path, bucket: &BucketArgs) -> Result<Bytes, Failure> {
 }
 
 impl<W: Write> Printer<W> {
-    /// False when it is damaged.
+    /// Prints the contents of a tiered storage object. Returns false if the object is damaged.
     pub(super) fn object(&mut self, path: &Path, bytes: &[u8]) -> Result<bool, Failure> {
         let printed = match path.extension().is_some_and(|it| it == "data") {
             true => Index::decode(bytes).map(|index| self.blocks(path, &index, bytes)),

@@ -1,4 +1,5 @@
-//! `kontiki log replay`: the committed records of a directory, at the end of a partition.
+//! `kontiki log replay`: produces the committed records of a partition directory to a partition of a running
+//! cluster.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,7 +17,7 @@ use crate::record::{Batch, DECOMPRESSED_SIZE_MAX, Refusal, end_marker, records};
 use crate::storage::inspect::LogFile;
 use crate::types::{Offset, ProducerId};
 
-/// Records in flight.
+/// The maximum number of records in flight to the cluster.
 const WINDOW: usize = 256;
 
 #[derive(Debug, Args)]
@@ -51,7 +52,8 @@ fn walk(
     Ok(())
 }
 
-/// By base offset, where the transaction of each batch ends, and whether it commits. An open one is missing.
+/// Maps the base offset of each transactional batch to the offset of its transaction's end marker, and to
+/// whether the marker commits. Batches of open transactions are absent.
 fn endings(files: &[PathBuf]) -> Result<BTreeMap<Offset, (Offset, bool)>, Failure> {
     let (mut open, mut found) = (BTreeMap::<ProducerId, Vec<Offset>>::new(), BTreeMap::new());
     walk(files, |batch| {
@@ -73,7 +75,8 @@ fn endings(files: &[PathBuf]) -> Result<BTreeMap<Offset, (Offset, bool)>, Failur
     Ok(found)
 }
 
-/// Returns the number of records that are left out as uncommitted.
+/// Sends the committed records from offset `from` to `queue`. Returns the number of records skipped as
+/// aborted or still open.
 fn read(
     files: &[PathBuf],
     from: Offset,

@@ -1,4 +1,4 @@
-//! `kontiki schema register`, `check`, `delete`, `compatibility` and `mode`.
+//! The `kontiki schema` subcommands `register`, `check`, `delete`, `compatibility` and `mode`.
 
 use std::path::PathBuf;
 
@@ -200,7 +200,8 @@ pub(super) enum Setting {
 }
 
 impl Setting {
-    /// In the path, in a request and in an answer.
+    /// Returns this setting's names in the REST API: in the URL path, in a request body and in a
+    /// response body.
     fn names(self) -> [&'static str; 3] {
         match self {
             Self::Level => ["config", "compatibility", LEVEL],
@@ -208,7 +209,8 @@ impl Setting {
         }
     }
 
-    /// The value in force, and whether it is inherited.
+    /// Returns the setting's effective value for `subject` or the registry, and whether the subject
+    /// inherits it.
     async fn read(self, remote: &Remote, subject: Option<&str>) -> Result<(String, bool), Error> {
         let [root, _, field] = self.names();
         let (value, is_inherited) = match remote.setting(root, subject).await? {

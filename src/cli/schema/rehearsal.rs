@@ -1,5 +1,5 @@
-//! A copy of the registry in this process. Plans and dry runs make their calls on it, so they meet the broker's own rules,
-//! also where one change depends on another.
+//! An in-memory copy of the schema registry. Plans and dry runs make their calls on the copy, so the broker's own rules
+//! check them, even when one change depends on another.
 
 use std::thread;
 
@@ -22,12 +22,12 @@ pub(in crate::cli) struct Rehearsal {
 }
 
 impl Rehearsal {
-    /// With the registry's own settings, but not yet those of subjects.
+    /// Builds a copy of the registry from `versions` and the global settings. The settings of subjects are not loaded.
     pub(in crate::cli) async fn of(remote: &Remote, versions: &Versions) -> Result<Self, Error> {
         Self::load(remote, versions, "/kontiki/constraints").await
     }
 
-    /// In `IMPORT` mode, which also needs the permanently deleted ids.
+    /// Builds a copy of the registry in `IMPORT` mode, for which it also loads the permanently deleted ids.
     pub(super) async fn of_import(remote: &Remote, versions: &Versions) -> Result<Self, Error> {
         let mut this = Self::load(remote, versions, "/kontiki/constraints?import=true").await?;
         this.assume("mode", None, &json!({ "mode": "IMPORT" }));
@@ -78,12 +78,13 @@ impl Rehearsal {
         );
     }
 
-    /// As [`Remote::setting`].
+    /// Returns the `config` or `mode` of the registry or of a subject in the copy, like [`Remote::setting`].
     pub(in crate::cli) fn setting(&self, root: &str, subject: Option<&str>) -> Option<Value> {
         parse(&self.decide(&Call::get(path(root, subject))).ok()?.body).ok()
     }
 
-    /// Makes the change. The id of a new schema is not the one that the cluster would give.
+    /// Executes a call on the copy and applies its changes. A new schema may get a different id than it would in the
+    /// cluster.
     pub(in crate::cli) fn ask<T: DeserializeOwned>(&mut self, call: &Call) -> Result<T, Failure> {
         let Decision { body, records } = self.decide(call)?;
         if let Some(Constraints { read_only: Some(cause), .. }) = &self.constraints
@@ -98,7 +99,7 @@ impl Rehearsal {
         parse(&body)
     }
 
-    /// Changes nothing.
+    /// Returns the response and the records that a call would produce, without changing the copy.
     pub(super) fn decide(&self, call: &Call) -> Result<Decision, Failure> {
         let request = Request::route(call.clone())?;
         let decide = || {

@@ -1,4 +1,4 @@
-//! Typed requests to the registry of the cluster.
+//! Typed requests to the cluster's built-in schema registry.
 
 use kontiki_schemas::registry::{self, Call, Code, Request, escape};
 use kontiki_tools::cli::cluster_registry::ClusterRegistry;
@@ -48,7 +48,7 @@ impl Remote {
         self.0.call(call).await?.and_then(|it| parse(&it)).map_err(refused)
     }
 
-    /// `None` if there is no such subject, schema or setting.
+    /// Makes a registry call. Returns `None` if there is no such subject, schema or setting.
     pub(super) async fn find<T: DeserializeOwned>(&self, call: Call) -> Result<Option<T>, Error> {
         match self.0.call(call).await? {
             Err(it) if it.http_status() == 404 && !it.is(Code::NotFound) => Ok(None),
@@ -56,7 +56,8 @@ impl Remote {
         }
     }
 
-    /// The `config` or `mode` of the registry, or the one that a subject has of its own.
+    /// Returns the `config` or `mode`, as named by `root`, of the registry or of a subject. `None`
+    /// if the subject has none of its own.
     pub(in crate::cli) async fn setting(
         &self,
         root: &str,
@@ -65,7 +66,8 @@ impl Remote {
         self.find(Call::get(path(root, subject))).await
     }
 
-    /// Of the subjects with this prefix that the user may describe.
+    /// Returns the schema versions of all subjects that start with `prefix` and that the user may
+    /// describe.
     pub(in crate::cli) async fn versions(
         &self,
         prefix: &str,
@@ -91,7 +93,7 @@ impl Remote {
         }
     }
 
-    /// Requires the permission for a call, without making it.
+    /// Checks that the user is authorized for a registry call, without making the call.
     pub(in crate::cli) async fn authorize(&self, call: &Call) -> Result<(), Error> {
         let request = Request::route(Call::new(&call.method, &call.target, "")).map_err(refused)?;
         let (operation, _) = operation_of(&request);

@@ -1,4 +1,4 @@
-//! `kontiki schema list` and `get`.
+//! `kontiki schema list` and `get`: print subjects, versions and schemas.
 
 use std::collections::BTreeMap;
 

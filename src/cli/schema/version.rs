@@ -1,4 +1,4 @@
-//! A version of a subject as the REST API spells it, and the calls that name one.
+//! A schema version as the registry's REST API represents it, and builders for registry calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,7 +19,8 @@ pub(in crate::cli) struct Reference {
     pub(in crate::cli) version: i32,
 }
 
-/// An id or number of 0 is not known, or left to the registry.
+/// One version of a subject, in the REST API's format. An `id` or `version` of 0 is unknown, or
+/// left for the registry to assign.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(in crate::cli) struct Version {
@@ -35,7 +36,7 @@ pub(in crate::cli) struct Version {
     pub(in crate::cli) deleted: bool,
 }
 
-/// A subject and a number.
+/// Identifies a schema version by subject and version number.
 pub(in crate::cli) type Place = (String, i32);
 pub(in crate::cli) type Versions = BTreeMap<Place, Version>;
 
@@ -55,7 +56,8 @@ impl SchemaType {
         }
     }
 
-    /// The text of a file, and its type. That is found by the extension, unless it is `given`.
+    /// Reads a schema file and returns its text and type. The type is `given`, or else derived from
+    /// the file extension.
     pub(in crate::cli) fn read(path: &Path, given: Option<Self>) -> Result<(String, Self), String> {
         let text = read_schema(path).map_err(|it| it.to_string())?;
         let found = match given.ok_or_else(|| format_of(path, &text)) {
@@ -88,7 +90,7 @@ impl Version {
         lists.any(|it| it.as_array().is_some_and(|it| !it.is_empty()))
     }
 
-    /// Posts it to the path of its subject, followed by `rest`.
+    /// Builds a POST of this schema to `/subjects/SUBJECT`, followed by `rest`.
     pub(in crate::cli) fn post(&self, rest: &str) -> Call {
         Call::new("POST", path("subjects", Some(&self.subject)) + rest, json!(self).to_string())
     }
@@ -98,7 +100,7 @@ pub(in crate::cli) fn path(root: &str, subject: Option<&str>) -> String {
     subject.map_or_else(|| format!("/{root}"), |it| format!("/{root}/{}", escape(it)))
 }
 
-/// Sets a `config` or `mode`, or without a body resets it.
+/// Builds the call that sets a `config` or `mode`, or that resets it if `body` is `None`.
 pub(in crate::cli) fn setting(root: &str, subject: Option<&str>, body: Option<Value>) -> Call {
     match body {
         Some(body) => Call::new("PUT", path(root, subject), body.to_string()),
@@ -106,7 +108,8 @@ pub(in crate::cli) fn setting(root: &str, subject: Option<&str>, body: Option<Va
     }
 }
 
-/// Without a version, of the whole subject.
+/// Builds the call that deletes one version of a subject, or the whole subject if `version` is
+/// `None`.
 pub(in crate::cli) fn deletion(subject: &str, version: Option<i32>, is_permanent: bool) -> Call {
     let version = version.map(|it| format!("/versions/{it}")).unwrap_or_default();
     Call::new(
@@ -116,13 +119,14 @@ pub(in crate::cli) fn deletion(subject: &str, version: Option<i32>, is_permanent
     )
 }
 
-/// As the registry will name it.
+/// Validates a subject name, and returns it in the form that the registry stores.
 pub(in crate::cli) fn parse_subject(text: &str) -> Result<String, String> {
     let request = Request::route(Call::get(path("subjects", Some(text)) + "/versions"));
     Ok(request.map_err(|it| it.message)?.subject().unwrap_or(text).to_owned())
 }
 
-/// Each item after those that it `needs`. A circle is cut anywhere.
+/// Sorts items topologically: each comes after the items that it `needs`. A cycle is broken at an
+/// arbitrary point.
 pub(in crate::cli) fn in_order<T: Ord + Clone>(
     items: impl IntoIterator<Item = T>,
     needs: impl Fn(&T) -> Vec<T>,

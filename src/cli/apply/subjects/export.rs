@@ -1,4 +1,5 @@
-//! The subjects of a registry, as a file that a new cluster accepts.
+//! Exports the schema registry's subjects in a form that `kontiki apply` can register in a new
+//! cluster.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The `subjects` of a file: read with their schema files, compared with the registry, and exported.
+//! The `subjects` section of a `kontiki apply` file: reading its schemas, comparing it with the
+//! registry, and exporting it.
 
 pub(super) mod export;
 pub(super) mod plan;
@@ -23,14 +24,15 @@ pub(super) struct Subject {
 
 struct Wanted {
     line: u64,
-    /// What references in the file call it.
+    /// The version number by which references in the file refer to this entry (`referenced_as`).
     label: Option<i32>,
     is_unchecked: bool,
-    /// Without an id or a number.
+    /// The schema to register; its id and version number are not set.
     schema: Version,
 }
 
-/// Schema files are relative to `path`.
+/// Validates one subject entry and reads its schema files, whose paths are relative to the manifest
+/// at `path`.
 pub(super) fn read(
     path: &Path,
     line: u64,

@@ -1,4 +1,5 @@
-//! The calls that give the registry the subjects of a file, each tried on a copy of it.
+//! Plans the registry calls that register a file's subjects. Each call is first tried on an
+//! in-memory copy of the registry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,16 +17,16 @@ use crate::cli::schema::version::{
 };
 use crate::client::Error;
 
-/// A subject, and an index of its versions in the file.
+/// Identifies a schema in the file: the subject name, and the index into that subject's `versions`.
 pub(super) type Entry<'a> = (&'a str, usize);
 
 pub(super) struct Planner<'a> {
     wanted: &'a Subjects,
     rehearsal: Rehearsal,
     pub(super) plan: Plan,
-    /// In the registry, once the plan is carried out.
+    /// The version number that each entry has in the registry once the plan is applied.
     numbers: BTreeMap<Entry<'a>, i32>,
-    /// Those that pass only because they are `unchecked`.
+    /// The incompatible entries, which are accepted only because they are marked `unchecked`.
     pub(super) incompatible: BTreeSet<Entry<'a>>,
 }
 
@@ -88,7 +89,8 @@ impl<'a> Planner<'a> {
         &self.wanted[name].value.versions[index]
     }
 
-    /// The entry that is `referenced_as` this number, or else the last one that could get it.
+    /// Resolves a schema reference to an entry of the file: the one whose `referenced_as` is the
+    /// referenced version, or else the last one that could get that version number.
     fn entry_of(&self, reference: &Reference) -> Option<Entry<'a>> {
         let (name, subject) = self.wanted.get_key_value(&reference.subject)?;
         let versions = &subject.value.versions;
@@ -97,7 +99,8 @@ impl<'a> Planner<'a> {
         Some((name, labelled.or(count.checked_sub(1))?))
     }
 
-    /// Line 0 is none.
+    /// Adds a problem with subject `name` to the plan. A `line` of 0 means that no line of the file
+    /// applies.
     fn refuse(&mut self, name: &str, line: u64, reason: &Failure) {
         let problem = format!("subject {name}: {reason}");
         self.plan.problems.push(if line == 0 { problem } else { at(line, problem) });
@@ -142,7 +145,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns its number. `added` has the subjects that get a version.
+    /// Plans the registration of one entry, unless it is already registered, and returns its
+    /// version number. `added` collects the subjects that get a new version.
     fn version(&mut self, entry: Entry<'a>, added: &mut BTreeSet<&'a str>) -> Result<i32, Failure> {
         let (name, wanted) = (entry.0, self.at(entry));
         if self.numbers.contains_key(&(name, entry.1 + 1)) {
@@ -196,7 +200,8 @@ impl<'a> Planner<'a> {
         Ok(schema.version)
     }
 
-    /// Referrers go first.
+    /// Plans soft deletions of the unwanted subjects. A subject is deleted before the subjects that
+    /// it references.
     fn prune(&mut self, unwanted: &Versions) {
         let mut needs = BTreeMap::<String, Vec<String>>::new();
         for it in unwanted.values() {

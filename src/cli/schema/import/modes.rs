@@ -1,7 +1,7 @@
-//! Import mode, which keeps registrations from taking ids, and the way back from it.
+//! Switches the registry to `IMPORT` mode, which keeps concurrent registrations from taking ids, and back again.
 //!
-//! Each mode that an import switches has a note: a mode on a subject without versions. So the run after a kill can tell it
-//! from an import mode that a user has set, which stays.
+//! Before it switches a mode, the import leaves a marker: a mode on a special subject without versions. After a killed
+//! import, the next run uses the marker to tell its own `IMPORT` mode from one that a user has set, which it keeps.
 
 use std::collections::BTreeSet;
 
@@ -13,11 +13,11 @@ use crate::cli::schema::remote::Remote;
 use crate::cli::schema::version::setting;
 use crate::client::Error;
 
-/// Of subjects that have a mode of their own and, as `None`, of the registry.
+/// The modes of the registry (`None`) and of the subjects that have their own mode, as found before an import.
 #[derive(Default)]
 pub(super) struct Modes {
     writable: BTreeSet<Option<String>>,
-    /// By an earlier run.
+    /// The subjects, or `None` for the registry, whose mode an interrupted import has marked as switched.
     noted: BTreeSet<Option<String>>,
     pub(super) read_only: BTreeSet<Option<String>>,
 }

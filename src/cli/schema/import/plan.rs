@@ -1,4 +1,5 @@
-//! The calls of an import, each tried on a copy of the cluster's registry.
+//! Plans the registry calls of `kontiki schema import`. Each call is first tried on an in-memory copy of the
+//! cluster's registry.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,7 @@ use crate::client::Error;
 
 #[derive(Serialize)]
 pub(super) struct Change {
-    /// `None` is the registry.
+    /// The subject that the change applies to; `None` for the registry as a whole.
     pub(super) subject: Option<String>,
     pub(super) detail: String,
     #[serde(skip)]
@@ -25,9 +26,9 @@ pub(super) struct Change {
 #[derive(Default, Serialize)]
 pub(super) struct Plan {
     pub(super) changes: Vec<Change>,
-    /// How many of the versions the cluster has already.
+    /// The number of the source's schema versions that the cluster already has.
     pub(super) present: usize,
-    /// Why nothing can be imported.
+    /// The conflicts that prevent the whole import.
     pub(super) problems: Vec<String>,
     pub(super) left_out: Vec<String>,
     pub(super) warnings: Vec<String>,
@@ -92,7 +93,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Returns the highest id that is copied.
+    /// Plans the copy of all schema versions and their soft deletions. Returns the highest schema id that is
+    /// copied.
     fn versions(&mut self) -> i32 {
         let all = &self.source.versions;
         // The highest id goes first, so that registrations after an interruption take none of the others.
@@ -132,7 +134,8 @@ impl Planner<'_> {
         copied.iter().map(|it| all[it].id).max().unwrap_or(0)
     }
 
-    /// `NotPermitted` is a conflict. With any other failure, the version is left out.
+    /// Plans the copy of one schema version. `NotPermitted` means a conflict that blocks the import; any other
+    /// error only skips the version.
     fn version(&mut self, it: &Version) -> Result<(), Failure> {
         if it.has_rules() {
             return Err(Code::InvalidSchema.because("Kontiki does not support rule sets"));
@@ -163,7 +166,8 @@ impl Planner<'_> {
         }
     }
 
-    /// The rehearsal lacks the subjects that this user may not describe, but anyone may read by id.
+    /// Finds id conflicts with subjects that this user may not describe. The in-memory copy lacks those subjects,
+    /// but any user may read a schema by id.
     async fn find_hidden_ids(&mut self) -> Result<(), Error> {
         if !Box::pin(self.remote.admin().may_hide_topics()).await? {
             return Ok(());
@@ -181,7 +185,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Records may hold the ids of schemas that are left out or permanently deleted, so no new schema may get them.
+    /// Plans the calls that reserve all ids up to the source's highest id, if needed. Records may still carry the
+    /// ids of skipped or permanently deleted schemas, so no new schema may get them.
     async fn reservation(&self, highest_copied: i32) -> Result<Option<Change>, Error> {
         let (wanted, mut highest) = (self.source.highest_id, highest_copied);
         if let Some(any) = self.here.values().next() {
@@ -202,7 +207,7 @@ impl Planner<'_> {
         }))
     }
 
-    /// Each call fails unless an interrupted run has left work for it.
+    /// Plans the deletion of the id reservation's temporary subject, if an interrupted import has left it behind.
     fn clear_reservation(&mut self) {
         for (detail, is_permanent) in [("soft-delete", false), ("delete", true)] {
             _ = self.add(

@@ -1,4 +1,5 @@
-//! Reads all of another registry, by the routes that every implementation has.
+//! Reads the whole source registry of an import, using only the REST routes that every
+//! implementation has.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,8 @@ pub(super) struct Source {
     pub(super) global: Settings,
     pub(super) subjects: BTreeMap<String, Settings>,
     pub(super) versions: Versions,
-    /// With those of permanently deleted schemas, if the registry tells.
+    /// The source's highest schema id, including permanently deleted schemas if the source reports
+    /// them.
     pub(super) highest_id: i32,
     pub(super) left_out: Vec<String>,
 }
@@ -77,7 +79,8 @@ impl Source {
         Ok(source)
     }
 
-    /// Otherwise "the latest" would depend on the order of the copy.
+    /// Replaces references to the latest version with version numbers, so that they do not depend
+    /// on the order of the copy.
     fn pin_references(&mut self) {
         let mut latest = BTreeMap::new();
         latest.extend(self.versions.values().filter(|it| !it.deleted).map(Version::place));
@@ -96,7 +99,8 @@ pub(super) fn max_id(answer: Option<Value>) -> i32 {
     answer.and_then(|it| it["maxId"].as_i64()?.try_into().ok()).unwrap_or(0)
 }
 
-/// Some registries cut a long list without saying so, and others ignore `offset`.
+/// Reads a complete list, page by page. Some registries silently truncate long lists, and others
+/// ignore `offset`.
 async fn list<T: DeserializeOwned + Ord>(
     rest: &RestReader,
     path: &str,
