@@ -30,10 +30,10 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const TOPIC: &str = "bench";
 const PRODUCE_VERSION: i16 = 9;
 const RECORD_SIZE: usize = 1000;
-/// One request of five records per millisecond, for four seconds.
+/// The produce requests per run: one request of five records per millisecond, for four seconds.
 const REQUESTS: u32 = 4000;
 const INTERVAL: Duration = Duration::from_millis(1);
-/// Pairs of runs without and with the reader.
+/// The number of pairs of runs, one without and one with the catch-up reader.
 const ROUNDS: usize = 3;
 /// The backlog of the cold reader: 256 MB.
 const BACKLOG_BATCHES: usize = 4000;
@@ -192,7 +192,7 @@ fn resident_kib(leader: &Leader) -> f64 {
     value.trim_end_matches("kB").trim().parse().expect("a number")
 }
 
-/// Open loop: the latency of a request counts from the moment at which it was due.
+/// Produces at a fixed rate and returns each request's latency, counted from when the request was due (open loop).
 fn latencies(leader: &Leader) -> Vec<Duration> {
     let (mut reader, request) = (connect(leader), produce_frame(TOPIC, 5));
     let (mut writer, start) = (reader.try_clone().expect("a descriptor"), time::now());
@@ -212,7 +212,7 @@ fn latencies(leader: &Leader) -> Vec<Duration> {
     })
 }
 
-/// Returns the ratio of the p99s.
+/// Prints the p50 and p99 latencies without and with the neighbouring load, and returns the ratio of the p99s.
 fn compare(neighbour: &str, alone: Vec<Duration>, beside: Vec<Duration>) -> f64 {
     let [alone, beside] = [alone, beside].map(|mut times| {
         times.sort();
@@ -245,7 +245,7 @@ fn produce_frame(topic: &'static str, records: usize) -> Vec<u8> {
     frame(PRODUCE_VERSION, 1, &request)
 }
 
-/// The error code of the next response.
+/// Reads the next produce response, and returns its error code.
 fn produce_error(stream: &mut TcpStream) -> i16 {
     let response = decode::<ProduceRequest>(PRODUCE_VERSION, 1, read_frame(stream));
     response.responses[0].partition_responses[0].error_code

@@ -19,11 +19,11 @@ use tokio::time::sleep;
 
 const TOPIC_SIZE: i32 = 1000;
 const NODES: [i32; 3] = [1, 2, 3];
-/// Partition `n - 1` is led by node `n` at first.
+/// The topic that is written to throughout. Node `n` is the initial leader of its partition `n - 1`.
 const BUSY: &str = "busy";
-/// Each poll makes the nodes walk their metadata, so it must not be frequent.
+/// The interval between two polls of the metrics. It is long, because each poll makes the nodes scan their metadata.
 const POLL: Duration = Duration::from_millis(200);
-/// Lets the work of one phase end before the next begins.
+/// A pause that lets the work of one phase end before the next begins.
 const REST: Duration = Duration::from_secs(2);
 
 #[tokio::main(flavor = "current_thread")]
@@ -73,7 +73,7 @@ async fn main() {
     print_memory(&cluster);
 }
 
-/// The target is one second at 10,000 partitions.
+/// Measures how long it takes to list all topics with their sizes. The target is one second at 10,000 partitions.
 fn list_topics(cluster: &Cluster) {
     let measure = |label: &str, list: &dyn Fn() -> Value| {
         let runs = (0..5).map(|_| {
@@ -161,7 +161,7 @@ async fn fail_over(
     );
 }
 
-/// One record to each busy partition.
+/// Writes one record to each partition of the busy topic, and waits for the acknowledgements.
 async fn write(producer: &Producer) {
     let mut deliveries = Vec::new();
     for partition in 0..3 {
@@ -195,7 +195,7 @@ fn total(cluster: &Cluster, nodes: &[i32], name: &str) -> f64 {
     nodes.iter().map(|id| of(*id).unwrap_or(f64::NAN)).sum()
 }
 
-/// Fencings of other brokers than `victim` in the logs. Consecutive batches with one cause count once.
+/// Counts the fencings of brokers other than `victim` in the nodes' logs. Consecutive log lines with the same cause count once.
 fn false_fencings(cluster: &mut Cluster, victim: i32) -> usize {
     let count = |log: String| {
         let causes = log.lines().filter_map(|line| Some(line.split_once("fence broker ")?.1));

@@ -65,7 +65,8 @@ async fn acl_cost(rounds: usize, requests: usize) {
     }
 }
 
-/// The client ignores throttle times, so the broker alone sets the pace. The initial burst is included.
+/// Measures how closely the broker enforces byte-rate quotas, including the initial burst. The client ignores
+/// throttle times, so the broker alone sets the pace.
 async fn quota_accuracy(duration: Duration) {
     let (_cluster, mut connection) = start(false).await;
     for key in ["producer_byte_rate", "consumer_byte_rate"] {
@@ -88,7 +89,7 @@ async fn quota_accuracy(duration: Duration) {
     }
 }
 
-/// A cluster, and a connection to the leader of its topic.
+/// Starts a cluster, and returns it with a connection to the leader of the benchmark's topic.
 async fn start(with_acls: bool) -> (Cluster, AsyncConnection) {
     let mut settings = vec![("log.durability", "page-cache")];
     if with_acls {
@@ -121,7 +122,8 @@ async fn start(with_acls: bool) -> (Cluster, AsyncConnection) {
     (cluster, connection)
 }
 
-/// Number 0 admits the client. The others name its topic, prefixes of it, or its principal.
+/// Builds the ACL with this number. ACL 0 authorizes the client; the others name its topic, prefixes of that topic,
+/// or its principal.
 fn acl(number: usize) -> AclCreation {
     let (literal, prefixed, client, other) =
         (3, 4, "User:ANONYMOUS".to_owned(), format!("User:u{number}"));
@@ -144,7 +146,7 @@ fn acl(number: usize) -> AclCreation {
     }
 }
 
-/// With the size of its batch.
+/// Returns a produce request and the size of its batch in bytes.
 fn produce_request() -> (ProduceRequest, usize) {
     let mut builder = BatchBuilder::new(Compression::None);
     for _ in 0..16 {
@@ -169,7 +171,7 @@ impl AsyncConnection {
         }
     }
 
-    /// Returns the acknowledged bytes.
+    /// Produces while `goes_on` returns true for the number of requests sent. Returns the acknowledged bytes.
     async fn produce_while(&mut self, goes_on: impl Fn(usize) -> bool) -> f64 {
         let (request, size) = produce_request();
         let (frame, mut sent, mut acknowledged) = (frame(9, Self::CORRELATION_ID, &request), 0, 0);

@@ -1,4 +1,4 @@
-//! The producers and consumers of the bare log, in one thread.
+//! The producers and consumers of the minimal replicated log, all in one thread.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
@@ -8,17 +8,20 @@ use crate::wire::{HEADER, Links, frames, header};
 
 const LENGTH: Duration = Duration::from_secs(2);
 const RECORD: usize = 1000;
-/// The size of a state record or a marker.
+/// The size in bytes of a transaction state record or a transaction marker.
 const CONTROL: usize = 100;
-/// Operations in flight at most, so that blocking writes fit into socket buffers after a stall.
+/// The maximum number of operations in flight, so that blocking writes fit into the socket buffers
+/// after a stall.
 const WINDOW: usize = 500;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Load {
-    /// Records per second, and how many are sent together. Latency counts from when a record was due.
+    /// A fixed rate in records per second, and the number of records sent together. Latency counts
+    /// from when a record was due.
     Rate(u32, usize),
     OneAtATime,
-    /// Four replicated steps in turn: a state record, ten records, a state record, markers.
+    /// Transactions of four replicated steps in sequence: a state record, ten records, a state
+    /// record, and the markers.
     Transactions,
 }
 
@@ -31,7 +34,7 @@ pub(crate) struct Shape {
 }
 
 impl Shape {
-    /// The partitions, and a state log for each transactional producer.
+    /// Returns the number of logs: one per partition, plus a state log per transactional producer.
     pub(crate) fn logs(self) -> usize {
         self.partitions + if self.load == Load::Transactions { self.producers } else { 0 }
     }
@@ -49,11 +52,11 @@ pub(crate) struct Outcome {
     pub(crate) operations: usize,
     pub(crate) elapsed: Duration,
     pub(crate) latencies: Vec<Duration>,
-    /// The header of every batch.
+    /// The header of every batch that was sent, for verifying the logs afterwards.
     pub(crate) sent: Vec<[usize; 3]>,
 }
 
-/// Replaces `frame` by the batch that has this header.
+/// Overwrites `frame` with the batch for `header`, whose payload is derived from the header.
 pub(crate) fn fill(frame: &mut Vec<u8>, header: [usize; 3]) {
     header.map(usize::to_ne_bytes).as_flattened().clone_into(frame);
     frame.resize(header[0], header[2].to_le_bytes()[0] | 1);
@@ -79,7 +82,8 @@ fn batches(shape: Shape, id: usize, operation: &Operation) -> Vec<(usize, usize)
     }
 }
 
-/// `links` has a connection to every node for each consumer, then for each producer.
+/// Runs the workload against the nodes. `links` has a connection to every node for each consumer,
+/// then for each producer.
 pub(crate) fn run(mut links: Links, shape: Shape, nodes: usize) -> io::Result<Outcome> {
     let (mut buffer, mut frame, mut outcome) = (vec![1; 1 << 18], Vec::new(), Outcome::default());
     let (mut operations, mut ready) = (Vec::new(), Vec::new());

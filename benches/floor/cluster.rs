@@ -1,4 +1,5 @@
-//! A bare replicated log under the small-request workloads: connects the nodes, measures and verifies.
+//! Runs the small-request workloads on a minimal replicated log: connects the nodes, measures, and verifies the
+//! logs.
 //!
 //! An operation is a record or a transaction. CPU time is that of all nodes, without the client and kernel threads.
 
@@ -12,7 +13,8 @@ use crate::node::Node;
 use crate::system::in_directory;
 use crate::wire::{Links, frames, header, pair};
 
-/// Name, partitions, producers, consumers and load. A single producer sends once per millisecond.
+/// The workloads: name, numbers of partitions, producers and consumers, and load. A single producer at a fixed rate
+/// sends once per millisecond.
 const WORKLOADS: [(&str, usize, usize, usize, Load); 7] = [
     ("5MBs-100p", 100, 1, 0, Load::Rate(5000, 5)),
     ("200-producers", 24, 200, 0, Load::Rate(2000, 1)),
@@ -23,7 +25,7 @@ const WORKLOADS: [(&str, usize, usize, usize, Load); 7] = [
     ("txn-16", 24, 16, 0, Load::Transactions),
 ];
 
-/// Prints the wanted rows and returns their number.
+/// Runs and prints the benchmarks whose name contains `wanted`, and returns their number.
 pub(crate) fn run(root: &Path, wanted: &str) -> io::Result<usize> {
     let mut rows = 0;
     for (workload, partitions, producers, consumers, load) in WORKLOADS {
@@ -80,7 +82,7 @@ fn measure(
     Ok((outcome, cpu))
 }
 
-/// All replicas of the log are identical, and hold exactly the batches sent to it.
+/// Checks that all replicas of the log are identical, and hold exactly the batches that were sent to it.
 fn verify(root: &Path, nodes: usize, log: usize, sent: &[[usize; 3]]) -> io::Result<()> {
     let read = |node| fs::read(root.join(format!("{node}/{log}")));
     let (first, mut expected) = (read(0)?, Vec::new());

@@ -1,6 +1,6 @@
-//! What a disk gives to bare programs that write as a broker does, with no network and no protocol.
+//! Measures the disk performance of minimal programs that write as a broker does, with no network and no protocol.
 //!
-//! Large appends: each of three writers, then a single one, appends to its files in rounds and makes every round durable.
+//! Large appends: three writers, and then a single one, append to their files in rounds and make every round durable.
 //! Small appends: the latency and CPU time of one journal write.
 
 use std::ffi::{c_int, c_uint};
@@ -28,19 +28,20 @@ const KEEP_SIZE: c_int = 1;
 enum Way {
     /// Groups of 32 files: start their write-back, then sync them in parallel.
     Groups,
-    /// The same with all files in one group.
+    /// Start the write-back of all files, then sync them all in parallel.
     Parallel,
     /// Start the write-back of all files, wait for it, then sync one file after the other.
     Serial,
-    /// As `Parallel`, and each append starts its own write-back.
+    /// Like `Parallel`, but each append starts its own write-back.
     AtAppend,
-    /// As `Parallel`, with two rounds in flight.
+    /// Like `Parallel`, but with two rounds of appends in flight.
     Overlapped,
     Preallocated,
     Direct,
-    /// One flush for all files.
+    /// Sync all files with one `syncfs` call.
     FileSystem,
-    /// Writes the data and flushes once. Not durable, because file sizes are not synced: the bound of any such scheme.
+    /// Write the data back and flush once. Not durable, because file sizes are not synced; an upper bound for the other
+    /// methods.
     DataOnly,
 }
 
@@ -56,10 +57,10 @@ const WAYS: [(&str, Way); 9] = [
     ("data only, not durable", Way::DataOnly),
 ];
 
-/// Files, and bytes appended to each in a round. The first is the disk's limit.
+/// The number of files, and the bytes appended to each per round. The first shape measures the disk's maximum throughput.
 const SHAPES: [(usize, usize); 4] = [(1, 4 << 20), (1, 128_000), (12, 1_000_000), (100, 64_000)];
 
-/// Prints the wanted rows and returns their number.
+/// Runs and prints the benchmarks whose name contains `wanted`, and returns their number.
 pub(crate) fn run(root: &Path, wanted: &str) -> io::Result<usize> {
     let mut rows = 0;
     for writers in [3, 1] {
@@ -101,12 +102,12 @@ fn cpu_seconds() -> io::Result<f64> {
     Ok(fields.skip(11).take(2).filter_map(|it| it.parse::<f64>().ok()).sum::<f64>() / 100.0)
 }
 
-/// `size` bytes of `buffer` that direct I/O accepts.
+/// Returns a page-aligned slice of `size` bytes from `buffer`, as direct I/O requires.
 fn aligned(buffer: &[u8], size: usize) -> &[u8] {
     &buffer[buffer.as_ptr().align_offset(PAGE)..][..size]
 }
 
-/// Durable bytes of all writers.
+/// Runs the large-append benchmark, and returns the total bytes that the writers made durable.
 fn large(root: &Path, writers: usize, files: usize, size: usize, way: Way) -> io::Result<f64> {
     let size = if way == Way::Direct { size.next_multiple_of(PAGE) } else { size };
     let buffer = vec![7; size + PAGE];
@@ -130,7 +131,7 @@ fn large(root: &Path, writers: usize, files: usize, size: usize, way: Way) -> io
     Ok((rounds * files * size) as f64)
 }
 
-/// The sum of what `threads` threads return.
+/// Runs `work` on `threads` threads, and returns the sum of the results.
 fn in_parallel(
     threads: usize,
     work: impl Fn(usize) -> io::Result<usize> + Sync,
@@ -198,7 +199,7 @@ fn sync(files: &[File], way: Way) -> io::Result<()> {
     }
 }
 
-/// The number of durable overwrites of one page.
+/// Overwrites single pages durably for the length of the run, and returns the number of writes.
 fn small(root: &Path, flags: c_int) -> io::Result<f64> {
     const PAGES: usize = 1024;
     let (path, buffer) = (root.join("journal"), vec![7; 2 * PAGE]);

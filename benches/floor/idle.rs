@@ -14,11 +14,11 @@ const NAME: &str = "idle, 3-node";
 const LENGTH: Duration = Duration::from_secs(10);
 const RAFT_HEARTBEAT: Duration = Duration::from_millis(60);
 const BROKER_HEARTBEAT: Duration = Duration::from_millis(100);
-/// What the operation field of a frame says.
+/// The values of a frame's operation field: a heartbeat, or the reply to one.
 const CALL: usize = 0;
 const REPLY: usize = 1;
 
-/// Prints the row if it is wanted, and returns the number of rows.
+/// Runs and prints the idle benchmark if its name contains `wanted`. Returns the number of rows printed.
 pub(crate) fn run(wanted: &str) -> io::Result<usize> {
     if !NAME.contains(wanted) {
         return Ok(0);
@@ -41,7 +41,8 @@ pub(crate) fn run(wanted: &str) -> io::Result<usize> {
     Ok(1)
 }
 
-/// Calls every peer once per period and answers their calls. Returns the percentage of a core that this took.
+/// Sends a heartbeat to every peer once per `period`, and answers theirs. Returns the CPU usage in percent of a
+/// core.
 fn beat(mut links: Links, peers: usize, period: Duration) -> io::Result<(f64, Links)> {
     let (start, before, mut buffer) = (Instant::now(), thread_cpu()?, [0; 4096]);
     let mut due = start + period;

@@ -1,4 +1,4 @@
-//! `make bench-floor`: bare programs that do only a broker's I/O.
+//! `make bench-floor`: minimal programs that do only a broker's I/O, as a lower bound on its cost.
 //!
 //! An argument selects the rows whose name contains it. Needs 64-bit Linux 5.11 and glibc 2.35.
 

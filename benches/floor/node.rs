@@ -1,7 +1,7 @@
-//! A bare node: one thread that reads, appends, forwards, syncs its journal and replies.
+//! A minimal node: one thread that reads, appends, forwards, syncs its journal and replies.
 //!
-//! It syncs inline, which saves every hand-off but delays the requests that arrive meanwhile.
-//! It never syncs partition files, and pushes committed batches to consumers from memory.
+//! It syncs inline, which avoids hand-offs between threads but delays the requests that arrive meanwhile. It never
+//! syncs partition files, and pushes committed batches to consumers from memory.
 
 use std::collections::VecDeque;
 use std::fs::{self, File, OpenOptions};
@@ -15,7 +15,7 @@ use crate::wire::{HEADER, Links, frames, header};
 
 const JOURNAL_SIZE: usize = 8 << 20;
 
-/// A ring of blocks that are already written, so that a sync changes no metadata.
+/// A journal file that is written in full once and then reused as a ring, so that a sync changes no file metadata.
 struct Journal {
     file: File,
     buffer: Vec<u8>,
@@ -65,7 +65,8 @@ impl Node {
         Ok(Self { logs, journal })
     }
 
-    /// Serves until a connection closes, and returns its CPU time. `links` are peers, then consumers, then producers.
+    /// Serves until a connection closes, and returns the thread's CPU time. `links` holds the peers, then the
+    /// consumers, then the producers.
     pub(crate) fn serve(
         mut self,
         mut links: Links,
@@ -125,7 +126,7 @@ impl Node {
     }
 }
 
-/// Answers for the batches that all replicas hold, and sends all output.
+/// Acknowledges the batches that all replicas hold, pushes them to the consumers, and flushes all connections.
 fn reply(
     links: &mut Links,
     waiting: &mut VecDeque<(usize, usize, Option<Vec<u8>>)>,

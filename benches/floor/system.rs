@@ -36,7 +36,8 @@ pub(crate) fn check(result: c_int) -> io::Result<()> {
     if result >= 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Creates `root` for the time of `work`, and leaves the disk idle.
+/// Runs `work` with a temporary directory `root`, then removes the directory and syncs the file
+/// system so that the disk is idle.
 pub(crate) fn in_directory<T>(root: &Path, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     fs::create_dir(root)?;
     let result = work();
@@ -82,7 +83,8 @@ impl Epoll {
         }
     }
 
-    /// The indexes of the readable sockets.
+    /// Waits until sockets are readable or the timeout expires, and returns the indexes of the
+    /// readable sockets.
     pub(crate) fn wait(
         &self,
         timeout: Option<Duration>,

@@ -6,7 +6,7 @@ use std::os::fd::AsRawFd;
 
 use crate::system::Epoll;
 
-/// A frame of this size is an acknowledgement, or a consumer's next fetch.
+/// The size of a frame header. A frame without a payload is an acknowledgement, or a consumer's next fetch.
 pub(crate) const HEADER: usize = 24;
 
 pub(crate) fn header(frame: &[u8]) -> [usize; 3] {

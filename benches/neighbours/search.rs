@@ -1,6 +1,7 @@
-//! `make bench-search`: searches through 1 GB of JSON against `kontiki consume`, and produce latency beside a search.
+//! `make bench-search`: compares searches through 1 GB of JSON with `kontiki consume`, and measures produce latency
+//! during a search.
 //!
-//! One broker leads both topics and runs the searches. `MB` sets another size.
+//! One broker leads both topics and runs the searches. The variable `MB` sets another size.
 
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +16,7 @@ use super::{Leader, RECORD_SIZE, ROUNDS, compare, latencies};
 
 const TOPIC: &str = "orders";
 const RATIO_MAX: f64 = 2.0;
-/// Each matches one record.
+/// The name and query string of each search. Each matches exactly one record.
 const SEARCHES: [(&str, &str); 4] = [
     ("text", "grep=Lovelace"),
     ("regular expression", "grep=love%5Ba-z%5D%2Bce&regex=true&ignore_case=true"),
@@ -91,7 +92,7 @@ fn consume(leader: &Leader) {
     assert!(command.stdout(Stdio::null()).status().expect("it starts").success());
 }
 
-/// The records scanned, and those found.
+/// Runs a search page by page, and returns the numbers of scanned and of matching records.
 fn search(port: u16, query: &str, stop: &AtomicBool) -> (u64, usize) {
     let (mut position, mut scanned, mut found) = ("until=latest".to_owned(), 0, 0);
     loop {
