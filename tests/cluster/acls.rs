@@ -1,4 +1,4 @@
-//! ACLs on three nodes, through the command line.
+//! Tests ACLs on a three-node cluster through the command line.
 
 use std::fs;
 use std::path::PathBuf;
@@ -41,7 +41,7 @@ pub(crate) async fn start_with(is_open: &str, adjust: impl Fn(i32, &mut Node)) -
     cluster
 }
 
-/// Runs commands as one user, starting at one node.
+/// Runs `kontiki` commands as one user, with one node as the bootstrap server.
 pub(crate) struct User {
     pub(crate) config: PathBuf,
     address: String,
@@ -56,7 +56,8 @@ impl User {
         Self { config, address: format!("127.0.0.1:{}", cluster.client_port(node)) }
     }
 
-    /// Through a shell, as a user would paste it. Returns standard output.
+    /// Runs a `kontiki` command line in a shell, and checks its exit code and that its output
+    /// contains `expected`. Returns standard output.
     #[track_caller]
     pub(crate) fn run(&self, line: &str, code: i32, expected: &str) -> String {
         let script =

@@ -1,4 +1,4 @@
-//! Kontiki's own consumers get the records of partitions that are added while they run.
+//! Tests that Kontiki's own consumers get the records of partitions that are added while they run.
 
 use std::fs::File;
 

@@ -1,4 +1,5 @@
-//! The views that the CLI and HTTP share, and how the CLI prints client-chosen text.
+//! Tests that the CLI and the HTTP API return the same views, and that the CLI escapes text chosen
+//! by clients.
 
 use std::time::Duration;
 

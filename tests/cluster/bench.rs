@@ -1,4 +1,5 @@
-//! `kontiki bench` against a real cluster: record counts, the JSON report, exit codes and topic clean-up.
+//! Tests `kontiki bench` against a real cluster: record counts, the JSON report, exit codes and topic
+//! clean-up.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Output, Stdio};

@@ -1,11 +1,13 @@
-//! `kontiki chaos` with the faults that make one node's disk old, incomplete, wrong or duplicated.
+//! Tests `kontiki chaos` with the faults that make one node's disk old, incomplete, wrong or
+//! duplicated.
 
 use serde_json::Value;
 
 use super::dev::base_port;
 use super::harness::kontiki;
 
-/// Each fault once. The exit code and the report.
+/// Runs `kontiki chaos`, injecting each of `faults` once. Returns the exit code and the JSON
+/// report.
 fn chaos(faults: &str, flags: &[&str]) -> (Option<i32>, Value) {
     let out = tempfile::tempdir().expect("a directory");
     let (_ports, base) = base_port();

@@ -1,4 +1,5 @@
-//! `kontiki chaos --workload mixed`: one seed of drawn operations and faults, with every replica compared with the model.
+//! Tests `kontiki chaos --workload mixed`: one seed of random operations and faults, with every replica compared with the
+//! model.
 
 use std::net::TcpListener;
 

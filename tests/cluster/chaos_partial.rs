@@ -1,4 +1,5 @@
-//! Half-working nodes, judged by the Progress and Truth checks of `kontiki chaos`; and faults that prove nothing.
+//! Tests the Progress and Truth checks of `kontiki chaos` on partly working nodes, and that a fault without
+//! effect makes a run inconclusive.
 
 use std::net::TcpListener;
 
@@ -15,7 +16,8 @@ struct Run {
 }
 
 impl Run {
-    /// Injects each fault once, under a light load. `kontiki check` must repeat the report.
+    /// Runs `kontiki chaos` under a light load, injecting each fault once. Asserts that `kontiki check` gives the
+    /// same report.
     fn of(flags: &str, commands: &[&str]) -> Self {
         let out = tempfile::tempdir().expect("a directory");
         let mut chaos = kontiki();

@@ -1,4 +1,5 @@
-//! Sizes, offsets and groups of topics, disk use, and values with units, in the CLI and over HTTP.
+//! Tests how the CLI and the HTTP API report topic sizes, offsets, groups and disk usage, and how
+//! they handle values with units.
 
 use std::time::Duration;
 
@@ -9,7 +10,8 @@ use crate::acls::{self, User};
 use crate::harness::{Cluster, eventually, kontiki};
 use crate::operations::{command, wait_for};
 
-/// Waits until the command prints every part, with runs of spaces as one.
+/// Repeats a command until its output contains all of `parts`. Runs of whitespace count as one
+/// space.
 async fn prints(cluster: &Cluster, line: &str, parts: &[&str]) {
     eventually(line, || async {
         let mut command = kontiki();

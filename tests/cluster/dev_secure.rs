@@ -1,4 +1,4 @@
-//! `kontiki dev --secure`, and `kontiki chaos` on secure clusters.
+//! Tests `kontiki dev --secure`, and `kontiki chaos` on secure clusters.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -52,14 +52,14 @@ impl Site {
         }
     }
 
-    /// The banner's commands under this label.
+    /// Returns the commands that the startup banner of `kontiki dev` suggests under `label`.
     fn suggested(&self, label: &str) -> Vec<&str> {
         let lines = self.banner.iter().skip_while(|it| !it.starts_with(label));
         let lines = lines.take_while(|it| it.starts_with(label) || it.starts_with(' '));
         lines.map(|line| &line["break  ".len()..]).collect()
     }
 
-    /// Runs a script after the banner's exports.
+    /// Runs a shell script after the `export` lines that the startup banner suggests.
     fn shell(&self, script: &str) -> Output {
         let mut lines = self.suggested("try");
         lines.retain(|line| line.starts_with("export"));

@@ -1,4 +1,5 @@
-//! The bucket `b` on loopback, with as much of S3's and GCS's API as Kontiki uses, a clock to set, and faults.
+//! A mock object store on loopback with the bucket `b`. It implements the parts of the S3 and GCS APIs that
+//! Kontiki uses, and has a settable clock and injectable faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -12,7 +13,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 
 pub(crate) const KEY_ID: &str = "made-up-id";
-/// Short, so that listings have several pages.
+/// The number of keys per page of a listing; small, so that listings have several pages.
 const PAGE: usize = 3;
 
 pub(crate) struct Request {
@@ -22,18 +23,18 @@ pub(crate) struct Request {
     query: BTreeMap<String, String>,
     headers: BTreeMap<String, String>,
     pub(crate) body: Vec<u8>,
-    /// It has an absolute URL, as for a proxy.
+    /// True if the request line has an absolute URL, as a request to a proxy does.
     pub(crate) is_proxied: bool,
 }
 
 impl Request {
-    /// Empty if it is absent.
+    /// Returns the value of a header, or an empty string if it is absent.
     pub(crate) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }
 }
 
-/// Writes a file for `remote.storage.credentials.file`.
+/// Writes a credentials file with this session token, for `remote.storage.credentials.file`.
 pub(crate) fn write_keys(path: &Path, token: &str) {
     let keys = [("session.token", token), ("access.key.id", KEY_ID), ("secret.access.key", "s")];
     let lines = keys.map(|(key, value)| format!("rsm.config.storage.aws.{key}={value}\n"));
@@ -43,12 +44,12 @@ pub(crate) fn write_keys(path: &Path, token: &str) {
 #[derive(Clone, Copy)]
 pub(crate) enum Fault {
     Refuse(u16, &'static str),
-    /// With this body.
+    /// Responds with this HTTP status and body.
     Answer(u16, &'static str),
-    /// The request takes effect, and the connection ends.
+    /// The request takes effect, but the connection closes without a response.
     LoseAnswer,
     CutAnswer,
-    /// The answer takes so long.
+    /// Delays the response by this duration.
     Delay(Duration),
     /// No answer comes, and the request takes effect only with [`State::deliver_held`].
     Hold,
@@ -59,13 +60,13 @@ type Script = Box<dyn FnMut(&Request) -> Option<Fault> + Send>;
 
 #[derive(Default)]
 pub(crate) struct State {
-    /// With the second in which each was written.
+    /// The bucket's objects by key, each with the second at which it was written.
     pub(crate) objects: Objects,
-    /// They replace all objects at the next request for a data file.
+    /// If set, these objects replace the bucket's contents at the next request for a data file.
     pub(crate) change_at_data: Option<Objects>,
     pub(crate) now_s: u32,
     pub(crate) held: Vec<Request>,
-    /// Slows down uploads on new connections.
+    /// A pause per 100 KB that slows down uploads on new connections.
     pub(crate) pause_per_100_kb: Duration,
     script: Option<Script>,
 }

@@ -1,4 +1,4 @@
-//! Records, groups, moves and metadata history over HTTP, against real nodes.
+//! Tests the HTTP API for records, groups, reassignments and the metadata history, against real nodes.
 
 use std::future::ready;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use super::tools::run;
 pub(super) const SMALL: [(&str, &str); 2] =
     [("offsets.topic.num.partitions", "3"), ("transaction.state.log.num.partitions", "3")];
 
-/// `request` is a method and a path. Repeated while the cluster is not available.
+/// Sends `request`, given as `METHOD PATH`, and retries while the cluster is unavailable. Returns the
+/// status and the JSON body.
 async fn call(cluster: &Cluster, request: &str, body: Value) -> (u16, Value) {
     let (method, path) = request.split_once(' ').expect("a method and a path");
     let body = Some(&body).filter(|body| !body.is_null());
@@ -225,7 +226,8 @@ async fn groups_and_transactions_are_listed_and_changed() {
     refused(&cluster, "GET /v1/transactions/y", Value::Null, 404, "").await;
 }
 
-/// Group `b` has offset 0 in the empty topic `t`.
+/// Tests resetting and shifting a group's offsets in several topics. Requires that group `b` has
+/// offset 0 in the empty topic `t`.
 async fn several_topics_are_reset_and_shifted(cluster: &Cluster) {
     const RESET: &str = "POST /v1/groups/b/reset-offsets";
     cluster.create_topic("u", 2).await;
@@ -259,7 +261,8 @@ async fn several_topics_are_reset_and_shifted(cluster: &Cluster) {
     .await;
 }
 
-/// Each request is answered the same with and without `dry_run`, and only the latter changes the user.
+/// Checks that each user request gets the same response with and without `dry_run`, and that a dry run
+/// changes nothing.
 async fn user_changes_have_a_dry_run(cluster: &Cluster) {
     let password = json!({ "password": "secret", "mechanism": "SCRAM-SHA-256" });
     let user = |name: &str| json!({ "name": name, "credential": password });

@@ -1,4 +1,5 @@
-//! A broker without a controller serves what it can, and does not hold on to clients that need another broker.
+//! Tests that a broker without a controller serves what it can, and disconnects clients that need another
+//! broker.
 
 use std::io::{Read, Write};
 use std::time::Duration;
@@ -69,7 +70,8 @@ async fn it_hints_at_no_leader_and_disconnects_only_clients_that_poll() {
     cluster.finish();
 }
 
-/// librdkafka looks again only after one of its connections has closed.
+/// The broker must disconnect, because librdkafka looks for a coordinator again only after one of its
+/// connections has closed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_finds_no_group_coordinator_three_times_is_disconnected() {
     let mut cluster = Cluster::start_with(&[("offsets.topic.replication.factor", "1")]).await;
@@ -98,7 +100,7 @@ async fn a_client_that_finds_no_group_coordinator_three_times_is_disconnected() 
     cluster.finish();
 }
 
-/// librdkafka may be waiting for a cached group coordinator that is gone.
+/// The broker must disconnect, because librdkafka may be waiting for a cached group coordinator that is gone.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_librdkafka_producer_that_stops_after_adding_offsets_is_disconnected() {
     let cluster = Cluster::start().await;

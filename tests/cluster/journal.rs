@@ -1,4 +1,4 @@
-//! The journal of a crashed node, as the offline tools show and replay it.
+//! Tests how the offline tools report and replay the journal of a crashed node.
 
 use std::fs;
 use std::path::Path;
@@ -8,7 +8,8 @@ use serde_json::Value;
 use super::harness::{Cluster, kontiki};
 use super::workload::write;
 
-/// The exit code, and everything that the command printed.
+/// Runs a `kontiki` command on `path`. Returns its exit code, and its stdout and stderr
+/// concatenated.
 fn run(command: &str, path: &Path, flags: &[&str]) -> (i32, String) {
     let output =
         kontiki().args(command.split(' ')).arg(path).args(flags).output().expect("it runs");

@@ -1,4 +1,4 @@
-//! What the `kontiki log` commands say about a path that they cannot use.
+//! Tests the errors of the `kontiki log` commands for a path that they cannot use.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! One node's log directory has lost a file, holds a wrong one, or is shared with other programs.
+//! Tests a node whose log directory has lost a file, holds a wrong one, or is shared with other
+//! programs.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,7 +27,7 @@ async fn write(cluster: &Cluster, topic: &str, count: usize) {
     }
 }
 
-/// Eight records, two in each segment.
+/// Creates a topic with these replicas, and writes eight records, two per segment.
 async fn fill(cluster: &Cluster, topic: &str, replicas: &str) {
     let create =
         format!("topic create {topic} --assign 0={replicas} --config segment.bytes=1048576");

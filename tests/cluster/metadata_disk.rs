@@ -1,4 +1,4 @@
-//! The metadata disk is slow, or the metadata log gets large entries or is damaged.
+//! Tests a slow metadata disk, and a metadata log that gets large entries or is damaged.
 
 use kontiki::controller::ConfigOperation;
 use kontiki::types::{ConfigResource, time};
@@ -7,7 +7,8 @@ use super::harness::Cluster;
 use super::shim::Shim;
 use super::workload::{Load, TOPIC};
 
-/// Kills the active controller under load, once syncs take `sync_ms`.
+/// Checks failover under load: kills the active controller once disk syncs take `sync_ms`
+/// milliseconds.
 async fn fail_over(sync_ms_at_start: u32, sync_ms: u32) {
     let shim = Shim::build();
     shim.set("sync-ms", sync_ms_at_start);

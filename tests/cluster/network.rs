@@ -1,4 +1,4 @@
-//! Resolver outages, and the time-outs that connections get.
+//! Tests DNS resolver outages and connection timeouts.
 
 use kontiki::types::time;
 

@@ -1,4 +1,4 @@
-//! Drains, balancing, decommissioning and the other operations, on real nodes.
+//! Tests drains, balancing, decommissioning and the other long-running operations on real nodes.
 
 use std::fs;
 
@@ -38,7 +38,8 @@ fn ids(list: &Value) -> Vec<i64> {
     ids
 }
 
-/// Repeats a request that a broker which was fenced for a moment gets refused, and waits for the operation.
+/// Starts an operation and waits until it is done. Retries the command, which is refused while a broker is
+/// briefly fenced.
 pub(super) async fn operate(cluster: &Cluster, line: &str) {
     let plan = wait_for(cluster, line, |it| it["operation_id"].is_u64()).await;
     wait_for(cluster, &format!("operation status {}", plan["operation_id"]), |it| {

@@ -1,4 +1,4 @@
-//! Properties of the binary that packages rely on: idle memory, completions and man pages.
+//! Tests properties of the binary that packages rely on: idle memory, completions and man pages.
 
 use std::fs;
 

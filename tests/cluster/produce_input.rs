@@ -1,4 +1,4 @@
-//! `kontiki produce` with files from other systems: line endings, encodings and binary data.
+//! Tests `kontiki produce` with files from other systems: line endings, encodings and binary data.
 
 use std::fs;
 
@@ -6,7 +6,8 @@ use super::harness::{Cluster, kontiki};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn text_is_converted_unless_it_is_raw() {
-    /// Input, flags, values followed by line feeds, exit code, and part of the message.
+    /// A test case: the input, the flags, the expected values with a line feed after each, the exit
+    /// code, and a part of the message.
     type Case = (&'static [u8], &'static [&'static str], &'static [u8], i32, &'static str);
     let cases: [Case; 15] = [
         (b"\x1f\x8b\x08\0\n", &[], b"", 1, "gzip-compressed"),

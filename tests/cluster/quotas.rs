@@ -1,11 +1,11 @@
-//! `kontiki quota`, and quotas across the nodes of a cluster.
+//! Tests `kontiki quota`, and quotas across the nodes of a cluster.
 
 use kontiki::client::{ProducerConfig, Record};
 use serde_json::{Value, json};
 
 use crate::harness::{Cluster, kontiki};
 
-/// The JSON output of a command, or its error output.
+/// Runs a command, and returns its JSON output if it succeeds and its stderr otherwise.
 fn run(cluster: &Cluster, line: &str) -> Result<Value, String> {
     let mut command = kontiki();
     command.args(line.split(' ')).args(["--output", "json"]);

@@ -18,7 +18,8 @@ use super::harness::{eventually, kontiki};
 
 /// The README's base ports: that of `make run`, and that of the servers started by hand.
 const SHOWN_BASE_PORTS: [u16; 2] = [9091, 8091];
-/// Read-only commands whose output settles shortly after a kill or a start. All others run once.
+/// The read-only commands that are retried, because their output settles shortly after a kill or a start. All others
+/// run once.
 const POLLED: [&str; 3] = ["kontiki cluster status", "kontiki explain", "kontiki consume"];
 
 #[derive(Debug)]
@@ -42,7 +43,7 @@ impl Step {
     }
 }
 
-/// The commands of `sh` and `console` blocks. Any other code block would escape the test, so it is an error.
+/// Extracts the commands of the `sh` and `console` blocks. Panics on any other code block, which would go untested.
 fn steps(markdown: &str) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut language = None;
@@ -62,7 +63,8 @@ fn steps(markdown: &str) -> Vec<Step> {
     steps
 }
 
-/// Moves each loopback port in `text` from its cluster's base port in the README to the one in `base_ports`.
+/// Replaces the README's loopback ports in `text`, keeping each port's offset but using the cluster's entry in
+/// `base_ports`.
 fn with_ports(text: &str, base_ports: [u16; 2]) -> String {
     let address = Regex::new(r"127\.0\.0\.1:([0-9]+)").expect("valid");
     let moved = address.replace_all(text, |found: &Captures<'_>| {
@@ -74,12 +76,12 @@ fn with_ports(text: &str, base_ports: [u16; 2]) -> String {
     moved.into_owned()
 }
 
-/// A reader's terminal, in a directory that looks like a built checkout.
+/// Simulates the terminal of a README reader, in a directory that looks like a built checkout.
 struct Terminal {
     directory: TempDir,
     exports: String,
     cluster: Option<Child>,
-    /// The commands that ended in `&`.
+    /// The background processes, started by commands that end in `&`.
     jobs: Vec<Child>,
 }
 
@@ -103,7 +105,8 @@ impl Terminal {
         assert!(banner.contains("nodes"), "the cluster did not start: {banner:?}");
     }
 
-    /// The shell inherits only `PATH`, so the README must export whatever else it needs.
+    /// Builds the shell for one README command. It inherits only `PATH`, so the README must export whatever else it
+    /// needs.
     fn shell(&self, command: &str) -> Command {
         let mut shell = Command::new("sh");
         shell.arg("-ec").arg(format!("{}{command}", self.exports));

@@ -1,4 +1,4 @@
-//! Several replica streams between two brokers.
+//! Tests replication over several parallel replica streams between two brokers.
 
 use std::future::ready;
 

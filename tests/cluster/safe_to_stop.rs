@@ -1,4 +1,5 @@
-//! `safe-to-stop` and `healthy` count only the voters and replicas that work now.
+//! Tests that `safe-to-stop` and `healthy` count only the voters and replicas that are currently
+//! working.
 
 use std::future::ready;
 
@@ -8,7 +9,7 @@ use crate::harness::{Cluster, eventually};
 use crate::observability::conditions::condition;
 use crate::operations::command;
 
-/// The active controller and the two other nodes.
+/// Returns the id of the active controller, followed by the ids of the two other nodes.
 async fn roles(cluster: &Cluster) -> [i32; 3] {
     let controller = cluster.controller().await;
     [controller, controller % 3 + 1, (controller + 1) % 3 + 1]

@@ -1,4 +1,4 @@
-//! Searching, decoding and encoding records over HTTP.
+//! Tests searching, decoding and encoding records over HTTP.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn cursor(page: &Value) -> String {
     format!("cursor={}", page["cursor"].as_str().expect("a cursor"))
 }
 
-/// The keys of all matches, sorted. Reads one match per page.
+/// Runs a search, one match per page, and returns the keys of all matches, sorted and concatenated.
 async fn search(cluster: &Cluster, range: &str, filter: &str) -> String {
     let (mut position, mut keys) = (range.to_owned(), Vec::new());
     for _ in 0..50 {

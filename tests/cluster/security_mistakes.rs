@@ -1,4 +1,4 @@
-//! Missing permissions and operator mistakes on a secured cluster.
+//! Tests missing permissions and operator mistakes on a secured cluster.
 
 use std::fs;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A node comes back on an old copy of its disk, or on an empty one.
+//! Tests a node that comes back with an old copy of its disk, or with an empty disk.
 
 use std::fs;
 use std::ops::Range;
@@ -19,7 +19,7 @@ fn command(cluster: &Cluster, line: &str) -> Result<Value, String> {
     }
 }
 
-/// Topic `t` with records 0 to 9.
+/// Starts a cluster whose topic `t` has these replicas and the records 0 to 9.
 async fn start(replicas: &str) -> Cluster {
     let mut cluster = Cluster::start().await;
     command(&cluster, &format!("topic create t --assign 0={replicas}")).expect("created");
@@ -36,7 +36,8 @@ async fn write(cluster: &Cluster, numbers: Range<i64>) {
     }
 }
 
-/// Every replica holds exactly these records.
+/// Asserts that topic `t` holds exactly the `expected` records and that all its replicas are equal.
+/// Appends an end marker to do so.
 async fn expect_records(cluster: &mut Cluster, expected: impl Iterator<Item = i64>) {
     cluster.ready().await;
     cluster.in_sync().await;
@@ -105,7 +106,8 @@ async fn a_restored_snapshot_does_not_truncate_the_healthy_replicas() {
     }
 }
 
-/// Nodes 1 and 2 serve with 10 records while node 3, which has 100, is down.
+/// Builds a cluster in which nodes 1 and 2 serve 10 records from restored disks, while node 3,
+/// which has 100 records, is down.
 async fn elect_without_the_good_copy() -> Cluster {
     let mut cluster = start("1,2,3").await;
     let snapshots = [1, 2].map(|id| Snapshot::take(&mut cluster, id, "/logs"));

@@ -1,4 +1,4 @@
-//! An active controller that runs only half of the time, as under a CPU limit.
+//! Tests an active controller that runs only half of the time, as under a CPU limit.
 
 use std::time::Duration;
 
@@ -7,7 +7,8 @@ use tokio::time::sleep;
 use crate::harness::Cluster;
 use crate::operations::command;
 
-/// Just over half a broker session, and too short for `node-stalling`.
+/// The length of each pause: just over half a broker session, and too short to raise the condition
+/// `node-stalling`.
 const PAUSE: Duration = Duration::from_millis(400);
 const PAUSES_MAX: usize = 25;
 

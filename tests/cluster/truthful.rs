@@ -1,4 +1,5 @@
-//! Verdicts for a user who sees only some topics, and without a quorum: each is right, says "unknown", or fails.
+//! Tests reports for a user who sees only some topics, and for a cluster without a quorum: each is correct, says
+//! "unknown", or fails.
 
 mod whole_job;
 
@@ -12,7 +13,7 @@ use crate::acls::{self, User};
 use crate::harness::kafka::Connection;
 use crate::harness::{Cluster, eventually, kontiki, request_with};
 
-/// Bob's password in HTTP's encoding.
+/// The HTTP Basic authorization header of the user bob.
 const BOB: &str = "Authorization: Basic Ym9iOnNlY3JldA==\r\n";
 
 fn get_as_bob(cluster: &Cluster, path: &str) -> String {

@@ -1,4 +1,4 @@
-//! `kontiki user` and initial users on three nodes, and what the repair commands do to them.
+//! Tests `kontiki user` and initial users on three nodes, and that users survive the repair commands.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,4 @@
-//! `kontiki apply` and `kontiki export`.
+//! Tests of `kontiki apply` and `kontiki export`.
 
 use super::scenario;
 

@@ -1,4 +1,5 @@
-//! `kontiki dev fault`. `make application-test` does the same to Kafka's clients.
+//! Tests of `kontiki dev fault`. `make application-test` injects the same faults for Kafka's
+//! clients.
 
 use super::scenario;
 

@@ -1,4 +1,4 @@
-//! Clusters that start and end with a command, or run detached.
+//! Tests of `kontiki dev` clusters that start and end with a command, or run detached.
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::Stdio;

@@ -1,4 +1,5 @@
-//! Kontiki as the broker of an application's tests. Each scenario is a shell script under `kontiki dev --`.
+//! Tests of Kontiki as the broker of an application's tests. Each scenario is a shell script under
+//! `kontiki dev --`.
 
 #![allow(clippy::unwrap_used, reason = "a helper that fails ends its test")]
 
@@ -12,7 +13,8 @@ use std::process::{Command, Stdio};
 
 use crate::harness::kontiki;
 
-/// `ends CODE TEXT COMMAND...` expects an exit code and a part of the output. `same A B` compares.
+/// Shell functions for the scenarios. `ends CODE TEXT COMMAND...` expects an exit code and a part of the
+/// output; `same A B` expects equal strings.
 const PRELUDE: &str = r#"set -euxo pipefail
 ends() { local code=0 said; said=$("${@:3}" 2>&1) || code=$?; [[ $code == "$1" && $said == *"$2"* ]]; }
 same() { [[ $1 == "$2" ]]; }

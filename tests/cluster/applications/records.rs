@@ -1,4 +1,5 @@
-//! Records in and out, and commands that must not guess.
+//! Tests of producing and consuming records with the CLI, and of the commands that must reject
+//! ambiguous input.
 
 use super::scenario;
 

@@ -1,4 +1,4 @@
-//! Logins and permissions on the admin port of a broker and of a dedicated controller.
+//! Tests logins and permissions on the admin ports of a broker and of a dedicated controller.
 
 use std::io::Write as _;
 
@@ -21,11 +21,12 @@ enum Needs {
     Nothing,
     Login,
     Acl(AclOperation, ResourceType, &'static str),
-    /// For a route that the node passes on to a broker. With these ACLs it may still be refused, for another reason.
+    /// The ACLs needed for a route that the node forwards to a broker. With them, the request may still fail for
+    /// another reason.
     Passed(&'static [(AclOperation, ResourceType, &'static str)]),
 }
 
-/// The permission of a route, and a valid body.
+/// Returns the permission that an admin route requires, and a valid request body for it.
 fn rule(route: &str) -> (Needs, &'static str) {
     use Needs::*;
     match route {
@@ -183,7 +184,7 @@ fn passed_body(route: &str) -> &'static str {
     }
 }
 
-/// The request line of a route.
+/// Returns the method and path for calling a route, with its parameters and query string filled in.
 fn target(route: &str) -> String {
     let query = match route {
         "GET /v1/acls/explain" => {

@@ -1,4 +1,4 @@
-//! Scheduled backups by nodes that have no ACL.
+//! Tests scheduled backups in a secured cluster whose nodes have no ACLs of their own.
 
 use std::fs;
 

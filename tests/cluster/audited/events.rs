@@ -1,4 +1,5 @@
-//! Logins, denials and changes over the Kafka and native protocols reach the audit trail.
+//! Tests that logins, denials and changes over the Kafka and native protocols reach the audit
+//! trail.
 
 use std::time::Duration;
 

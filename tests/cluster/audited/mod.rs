@@ -1,4 +1,5 @@
-//! The admin port, the audit trail and the handling of secrets, on a fully secured cluster.
+//! Tests of the admin port, the audit trail and the handling of secrets, on a fully secured
+//! cluster.
 
 mod admin_port;
 mod backups;

@@ -1,4 +1,4 @@
-//! The admin port says why an answer is incomplete or missing.
+//! Tests that the admin port explains why a response is incomplete or refused.
 
 use std::future::ready;
 

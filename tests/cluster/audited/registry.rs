@@ -1,4 +1,4 @@
-//! TLS, logins, ACLs and audit on the port of the schema registry.
+//! Tests TLS, logins, ACLs and auditing on the schema registry's port.
 
 use kontiki::metadata::security::AclOperation::{Alter, Write};
 use kontiki::metadata::security::ResourceType::Topic;

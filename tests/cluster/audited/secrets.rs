@@ -1,4 +1,5 @@
-//! Plants every kind of secret, and searches everything that a node writes or serves.
+//! Configures every kind of secret, and checks that none appears in anything that a node writes or
+//! serves.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +17,8 @@ use crate::harness::kontiki;
 
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/stores");
 
-/// Finds secrets as they are, in base64, in hexadecimal, and as `Debug` prints bytes.
+/// A search for secrets as plain bytes, in base64, in hexadecimal, and in the `Debug` format of
+/// byte slices.
 struct Search(regex::bytes::Regex);
 
 impl Search {
@@ -47,7 +49,8 @@ impl Search {
         }
     }
 
-    /// Returns the number of files.
+    /// Asserts that no file at or below `path` contains a secret. Returns the number of files
+    /// checked.
     fn assert_absent_under(&self, path: &Path) -> usize {
         if let Ok(entries) = fs::read_dir(path) {
             return entries.map(|it| self.assert_absent_under(&it.expect("listed").path())).sum();
@@ -57,10 +60,11 @@ impl Search {
     }
 }
 
-/// The most that can be logged.
+/// The log filter for the most verbose logging available.
 const LEVELS: &str = "trace,openraft=trace,sled=debug";
 
-/// The exit code and both output streams.
+/// Runs `kontiki` with trace logging. Returns its exit code, and its stdout and stderr
+/// concatenated.
 fn run(arguments: &[&str]) -> (Option<i32>, String) {
     let output = kontiki().args(arguments).env("RUST_LOG", "trace").output().expect("it runs");
     (

@@ -1,4 +1,5 @@
-//! A dedicated controller and a broker with SASL, ACLs and HTTPS. The nodes' own user has no ACL and is no super user.
+//! The test cluster: a dedicated controller and a broker with SASL, ACLs and HTTPS. The nodes' own user has no ACL and
+//! is not a super user.
 
 use std::fs;
 use std::future::ready;
@@ -24,11 +25,11 @@ use crate::tls::authority::Authority;
 
 pub(super) const CONTROLLER: usize = 0;
 pub(super) const BROKER: usize = 1;
-/// Part of every password, so that one search finds them all.
+/// A string contained in every test password, so that one search finds any leaked password.
 pub(super) const PLANTED: &str = "pl4nted";
 pub(super) const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
-/// How an HTTP request identifies itself.
+/// The credentials of an HTTP request: an optional header and an optional client certificate.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Caller {
     pub(super) header: Option<String>,
@@ -64,7 +65,8 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// `admin` is a SCRAM user and a super user. `alice` is a PLAIN user of the broker.
+    /// Configures both nodes without starting them. `admin` is a SCRAM user and a super user; `alice` is a PLAIN user
+    /// of the broker.
     pub(super) fn prepare() -> Self {
         let (ca, random) = (Authority::new("ca"), SystemRandom::new());
         let (own, signing_key) =
@@ -160,7 +162,7 @@ impl Site {
         format!("127.0.0.1:{}", self.ports[id].port(port))
     }
 
-    /// Returns a client of `admin`.
+    /// Starts the nodes, waits until they are ready, and returns a client logged in as `admin`.
     pub(super) async fn start(&mut self) -> Client {
         self.nodes.iter_mut().for_each(Node::start);
         for id in [BROKER, CONTROLLER] {
@@ -203,7 +205,8 @@ impl Site {
         format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature))
     }
 
-    /// The status, or 0 without an answer, and the whole response.
+    /// Sends a request to a node's admin port. Returns the HTTP status, or 0 if there is no response, and the whole
+    /// response text.
     pub(super) fn http(
         &self,
         id: usize,
@@ -265,7 +268,7 @@ impl Site {
         Ok(StreamOwned::new(session.expect("a session"), socket))
     }
 
-    /// Method and path of each row of the route table, which the OpenAPI document is made from.
+    /// Returns the method and path of every admin route, read from the node's OpenAPI document.
     pub(super) fn routes(&self) -> Vec<String> {
         let (_, text) = self.http(BROKER, &Caller::user("admin"), "GET /v1/openapi.json", "");
         let document: Value =
@@ -281,7 +284,7 @@ impl Site {
             .collect()
     }
 
-    /// The events of a node that have all these fields.
+    /// Returns the audit events of node `id` that match all of `fields`.
     pub(super) fn events(&self, id: usize, fields: &Value) -> Vec<Value> {
         let text = fs::read_to_string(self.path(&format!("{id}.audit"))).expect("an audit file");
         let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
@@ -311,7 +314,7 @@ impl Drop for Site {
     }
 }
 
-/// A route with topic `orders`, group `billing` and the broker as its parameters.
+/// Fills in a route's path parameters with broker 1, topic `orders`, partition 0 and group `billing`.
 pub(super) fn filled(route: &str) -> String {
     let parameters =
         [("{id}", "1"), ("{name}", "orders"), ("{partition}", "0"), ("{group}", "billing")];

@@ -1,4 +1,5 @@
-//! Backups in a bucket that fails. `make bucket-test` runs them against other people's stores.
+//! Tests backups to a mock bucket with injected faults. `make bucket-test` tests backups against
+//! third-party object stores.
 
 use std::fs;
 use std::process::Stdio;
@@ -52,7 +53,8 @@ impl Stage {
         json
     }
 
-    /// The bucket has exactly the files of its generations, which are intact.
+    /// Asserts that the backup verifies, and that the bucket holds no lock and no file outside its
+    /// generations.
     #[track_caller]
     pub(super) fn assert_tidy(&self, at: &str) {
         let found = self.run(&format!("backup verify {at}"), 0, "");
@@ -61,7 +63,8 @@ impl Stage {
         assert_eq!(count("manifest"), json!(found["intact"].as_array().map(Vec::len)));
     }
 
-    /// Signals a command once a request for a key that ends with `suffix` hangs. Returns its exit code.
+    /// Runs a command, and sends it `signal` once its request for a key that ends with `suffix` hangs.
+    /// Returns its exit code.
     async fn stop_when_held(
         &self,
         line: &str,

@@ -1,4 +1,5 @@
-//! Topic configs that come from brokers: a restore keeps those of the target's topics and of the backup's.
+//! Tests topic configs that are inherited from broker defaults: a restore must keep their values for both
+//! existing and restored topics.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! The backup directory in careless hands: wrong, shared, full, interrupted and damaged.
+//! Tests a backup directory that is wrong, shared, full or damaged, and backups that are
+//! interrupted.
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,5 @@
-//! This build restores `tests/golden/backup-1`, which holds every part of backup format 1.
+//! Tests that this build restores `tests/golden/backup-1`, which holds every part of backup format
+//! 1.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;

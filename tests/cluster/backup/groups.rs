@@ -1,4 +1,4 @@
-//! Restoring groups into a cluster that has groups, defaults and limits of its own.
+//! Tests restoring groups into a cluster that has groups, defaults and limits of its own.
 
 use kontiki::client::NewTopic;
 use kontiki::protocol::kafka::{

@@ -1,4 +1,4 @@
-//! Topics that change between backups, and restores into clusters that are not empty.
+//! Tests incremental backups of topics that change, and restores into clusters that are not empty.
 
 use std::fs;
 use std::path::Path;
@@ -86,7 +86,8 @@ async fn increments_follow_deleted_trimmed_compacted_and_truncated_topics() {
     assert_eq!(source.read("recreated", 0).await.2, records(&[(0, "a1"), (1, "b1")]));
 }
 
-/// The new leader covers the gap with an empty batch, which the backup does not have.
+/// After the restart, the leader fills the offset gap with an empty batch that the backup lacks;
+/// `--resume` must accept it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_resumes_after_a_leader_change_at_a_gap() {
     let (site, source, mut target) =

@@ -1,4 +1,5 @@
-//! State that many requests have built, and targets with lower limits than the old cluster.
+//! Tests restores of state too large for one request, and restores into clusters with lower limits
+//! than the original.
 
 use kontiki::client::NewTopic;
 use kontiki::metadata::security::AclFilter;

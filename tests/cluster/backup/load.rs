@@ -1,4 +1,4 @@
-//! Backups taken under transactional load restore to a state that passes the checker.
+//! Tests that backups taken under transactional load restore to a state that passes the history checker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::harness::{Cluster, DEADLINE, eventually};
 const BUMPING: u32 = 1;
 const KEEPING: u32 = 2;
 
-/// Ends the blocking writer when the test fails, too.
+/// Stops the blocking writer when dropped, so that it also ends if the test fails.
 struct StopOnDrop(Arc<Shared>);
 
 impl Drop for StopOnDrop {
@@ -26,7 +26,8 @@ impl Drop for StopOnDrop {
     }
 }
 
-/// Whether the cut of a generation fell before a commit marker that was copied.
+/// Returns true if the backup generation rolls back a transaction, because it copied a commit marker that lies after its
+/// consistent cut.
 fn rolls_back(site: &Site, generation: u32) -> bool {
     let text = std::fs::read_to_string(site.path(&format!("b/manifest-{generation}")))
         .expect("a valid manifest");
@@ -102,7 +103,8 @@ async fn a_backup_under_transactional_load_passes_the_checker() {
     }
 }
 
-/// Lets the copy catch up on the restored cluster, and judges both topics. The first `acknowledged` sends must be there.
+/// Lets the copying group catch up on the restored cluster, and checks both topics. The first `acknowledged` sends must
+/// be present.
 async fn check(target: &Server, sends: &[Send], acknowledged: usize) {
     let mut checker = Checker::default();
     checker.add(Event::Begin(Begin {

@@ -1,4 +1,4 @@
-//! `kontiki backup` and `kontiki restore`, between real nodes.
+//! Tests of `kontiki backup` and `kontiki restore` with real nodes.
 
 mod bucket;
 mod defaults;

@@ -1,4 +1,5 @@
-//! A working directory for commands, single-node clusters, and reading their topics back.
+//! Fixtures of the backup tests: a working directory for commands, and single-node clusters whose
+//! topics can be read back.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ pub(super) const AUTHORIZER: [(&str, &str); 2] = [
     ("super.users", "User:ANONYMOUS"),
 ];
 
-/// Commands run in it, so backups have relative paths.
+/// A temporary working directory for commands, so that tests can name backups by relative paths.
 pub(super) struct Site(TempDir);
 
 impl Site {
@@ -29,7 +30,7 @@ impl Site {
         self.0.path().join(name)
     }
 
-    /// The JSON output of a command that must end with `code`, and its error output.
+    /// Runs a command that must exit with `code`. Returns its JSON output and its stderr.
     #[track_caller]
     pub(super) fn run(&self, bootstrap: &str, line: &str, code: i32) -> (Value, String) {
         let mut command = kontiki();
@@ -50,7 +51,8 @@ impl Site {
         assert!(said.contains(reason), "{line}: {said}");
     }
 
-    /// Runs a command after a shell prelude. The code is `None` after a signal.
+    /// Runs a command after the shell commands of `prelude`. Returns its exit code, or `None` if a
+    /// signal killed it, and its stderr.
     pub(super) fn after(
         &self,
         prelude: &str,
@@ -111,7 +113,7 @@ impl Server {
         Self { address: address(0), client, node, ports, directory }
     }
 
-    /// Stops the node, lets `change` at its data directory, and starts it again.
+    /// Stops the node, calls `change` with its data directory, and starts the node again.
     pub(super) async fn restart(&mut self, change: impl FnOnce(&Path)) {
         assert!(self.node.stop().await.status.success());
         change(&self.directory.path().join("data"));
@@ -122,7 +124,8 @@ impl Server {
         self.client.admin().create_topic(topic).await.expect("created");
     }
 
-    /// Into partition 0, one batch for each value. The key is the value's first character.
+    /// Writes each value to partition 0 in a batch of its own, with the value's first character as
+    /// the key.
     pub(super) async fn write(&self, topic: &str, values: &[&str]) {
         let client = Client::connect(&[&self.address]).await.expect("connects");
         let producer = client.producer(ProducerConfig::default());
@@ -133,7 +136,7 @@ impl Server {
         }
     }
 
-    /// Start offset, end offset, and the committed records of one partition.
+    /// Returns the start offset, the end offset and the committed records of one partition.
     pub(super) async fn read(&self, topic: &str, partition: i32) -> (i64, i64, Vec<(i64, String)>) {
         // A new client, because topics are deleted and created again.
         let client = Client::connect(&[&self.address]).await.expect("connects");

@@ -1,4 +1,5 @@
-//! Backups in stores with rules of their own, behind proxies, and over slow lines.
+//! Tests backups to object stores that require checksums or encryption, lie behind proxies, or have
+//! slow connections.
 
 use std::fs;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use crate::fake_bucket::{FakeBucket, Fault, write_keys};
 const CREATE: &str = "backup create s3://b/prod --bucket-config s3 --full --keep 1";
 const DENIED: Fault = Fault::Refuse(403, "AccessDenied");
 
-/// The settings are separated by spaces, and lack their prefix.
+/// Formats space-separated settings as lines of a properties file, adding the prefix
+/// `remote.storage.` to each.
 fn lines(settings: &str) -> String {
     settings.split(' ').fold(String::new(), |text, it| text + "remote.storage." + it + "\n")
 }
@@ -50,7 +52,7 @@ async fn uploads_ask_for_the_encryption_that_a_policy_requires() {
     stage.assert_restores(AT).await;
 }
 
-/// The mock is also the proxy, so the bucket's host name is never resolved.
+/// The mock bucket also acts as the proxy, so the bucket's host name is never resolved.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_configured_proxy_leads_to_a_store_with_virtual_hosts() {
     let stage = Stage::new(0).await;
@@ -110,7 +112,7 @@ async fn only_an_upload_without_progress_times_out() {
     stage.run(CREATE, 0, "");
 }
 
-/// A retry would succeed.
+/// Each refusal is injected only once, so the command would succeed if it wrongly retried.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lasting_refusal_is_reported_at_once_with_its_cause() {
     let stage = Stage::new(1).await;

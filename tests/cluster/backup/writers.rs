@@ -22,15 +22,15 @@ use crate::harness::{DEADLINE, eventually};
 pub(super) const SOURCE: &str = "ledger";
 pub(super) const COPY: &str = "copy";
 pub(super) const PARTITIONS: i32 = 3;
-/// The values of a process begin at its number times this.
+/// The values that writer process N produces begin at N times this number.
 pub(super) const STRIDE: u64 = 1_000_000;
-/// Longer than any test.
+/// A timeout that is longer than any test, so that it never expires.
 const NEVER: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
 pub(super) struct Shared {
     pub(super) stop: AtomicBool,
-    /// In the order in which the outcomes became known.
+    /// All sends, in the order in which their outcomes became known.
     pub(super) sends: Mutex<Vec<Send>>,
 }
 
@@ -62,7 +62,7 @@ fn outcome(commits: bool) -> Outcome {
     if commits { Outcome::Ok } else { Outcome::Failed }
 }
 
-/// Each transaction has its own epoch, as with Kafka's Java client from 4.0.
+/// Writes transactions that each bump the producer epoch, as Kafka's Java client does from 4.0.
 pub(super) async fn write_bumping(client: Client, process: u32, shared: Arc<Shared>) {
     let open =
         || async { client.transactional("bumping", NEVER).await.map_err(|it| it.to_string()) };
@@ -90,7 +90,7 @@ pub(super) async fn write_bumping(client: Client, process: u32, shared: Arc<Shar
     }
 }
 
-/// Asks the brokers in turn until one accepts.
+/// Sends the request to the brokers in turn until one returns no error.
 fn ask<Q: Request>(
     brokers: &[String],
     version: i16,
@@ -108,7 +108,7 @@ fn ask<Q: Request>(
     panic!("no broker");
 }
 
-/// All transactions share one epoch, as with librdkafka and older Java clients.
+/// Writes transactions that all share one producer epoch, as librdkafka and older Java clients do.
 pub(super) fn write_keeping(brokers: &[String], process: u32, shared: &Shared) {
     const ID: &str = "keeping";
     let init = InitProducerIdRequest {
@@ -161,7 +161,8 @@ pub(super) fn write_keeping(brokers: &[String], process: u32, shared: &Shared) {
     }
 }
 
-/// Copies committed records exactly once, from the group's offsets until `is_done` with its positions.
+/// Copies committed records exactly once, from the group's offsets until `is_done` returns true for the
+/// current positions.
 pub(super) async fn copy(client: &Client, is_done: impl Fn(&BTreeMap<i32, i64>) -> bool) {
     let join = || async { client.member(COPY, SOURCE, NEVER).await.map_err(|it| it.to_string()) };
     let mut member = eventually("the group is joined", join).await;

@@ -1,4 +1,5 @@
-//! Members commit exactly what they printed, however they end, and follow rebalances and failovers.
+//! Tests that `kontiki consume` group members commit exactly what they printed, however they end,
+//! and follow rebalances and failovers.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -18,7 +19,7 @@ use crate::harness::{Cluster, closed, eventually, kafka};
 
 const KINDS: [(&str, &str); 2] = [("--group", "g"), ("--share-group", "s")];
 
-/// Killed when dropped.
+/// A running `kontiki` process, which is killed when this value is dropped.
 struct Running(Child);
 
 impl Running {
@@ -38,7 +39,8 @@ impl Drop for Running {
     }
 }
 
-/// Lines of 500 bytes, spread over the partitions.
+/// Produces one keyed record of about 500 bytes per number, so that the records spread over the
+/// partitions.
 fn produce(cluster: &Cluster, topic: &str, numbers: Range<u32>) {
     let lines: Vec<_> = numbers.map(|number| format!("{number},{number:0499}")).collect();
     run(cluster, &format!("produce {topic} --key-separator ,"), &lines.join("\n"), 0);

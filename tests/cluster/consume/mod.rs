@@ -1,4 +1,4 @@
-//! `kontiki consume` in groups, with filters and with schemas.
+//! Tests of `kontiki consume` in groups, with filters and with schemas.
 
 mod groups;
 mod records;
@@ -18,14 +18,14 @@ async fn start() -> Cluster {
     Cluster::start_with(&quick).await
 }
 
-/// Arguments are separated by spaces.
+/// Builds a `kontiki` command for the cluster from the space-separated arguments in `line`.
 fn command(cluster: &Cluster, line: &str) -> Command {
     let mut command = kontiki();
     command.args(line.split(' ')).env("KONTIKI_BOOTSTRAP", cluster.bootstrap().join(","));
     command
 }
 
-/// Checks the exit code, and returns standard output and standard error.
+/// Runs a command with `input` on stdin and asserts its exit code. Returns its stdout and stderr.
 fn run(cluster: &Cluster, line: &str, input: &str, code: i32) -> (String, String) {
     let path = cluster.directory().join("input");
     fs::write(&path, input).expect("written");

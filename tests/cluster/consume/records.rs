@@ -1,4 +1,4 @@
-//! Search and schema flags, from `produce` to `consume`.
+//! Tests the search and schema flags of `kontiki produce` and `kontiki consume`.
 
 use serde_json::Value;
 

@@ -1,4 +1,5 @@
-//! Under `read_committed`, `latest` and the end are the last stable offset, in every reader.
+//! Tests that under `read_committed`, every reader takes the last stable offset as `latest` and as
+//! the end.
 
 use std::time::Duration;
 

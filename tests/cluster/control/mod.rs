@@ -1,4 +1,5 @@
-//! Admin requests in a cluster that is not at rest: with stopped or lost brokers, full disks and repeated names.
+//! Tests admin requests under difficult conditions: stopped or lost brokers, full disks and repeated resource
+//! names.
 
 mod moves;
 mod new_topics;

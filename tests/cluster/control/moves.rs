@@ -1,4 +1,4 @@
-//! Moves that involve lost brokers, and very many moves.
+//! Tests partition reassignments that involve lost brokers, or very many partitions.
 
 use kontiki::client::NewTopic;
 use kontiki::types::NodeId;

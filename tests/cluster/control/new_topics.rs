@@ -1,4 +1,4 @@
-//! Topics that are created while a broker is stopped or being decommissioned.
+//! Tests topics that are created while a broker is stopped or being decommissioned.
 
 use kontiki::protocol::kafka::{FindCoordinatorRequest, MetadataRequest, MetadataRequestTopic};
 use serde_json::{Value, json};

@@ -1,4 +1,5 @@
-//! What plans and moves say about racks, votes and the replicas that they leave out.
+//! Tests what reassignment plans report about racks, quorum voters and the replicas that they leave
+//! out.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Kafka requests that name a resource twice.
+//! Tests Kafka requests that name the same resource twice.
 
 use kontiki::protocol::kafka::*;
 use kontiki::types::Uuid;

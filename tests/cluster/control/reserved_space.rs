@@ -1,4 +1,5 @@
-//! A broker whose free space is all reserved: its health, and moves to it.
+//! Tests the health of a broker whose remaining disk space is all reserved, and reassignments to
+//! that broker.
 
 use kontiki::protocol::kafka::{AlterReplicaLogDir, AlterReplicaLogDirsRequest, NamedPartitions};
 use kontiki::types::NodeId;

@@ -1,4 +1,4 @@
-//! The admin port answers while its node is starting and while the data disk hangs.
+//! Tests that the admin port answers while its node is starting and while the data disk hangs.
 
 use std::fs;
 use std::io::Write;

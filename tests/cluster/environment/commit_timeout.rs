@@ -1,4 +1,5 @@
-//! `offsets.commit.timeout.ms` with both followers paused: without a quorum, they stay in the ISR.
+//! Tests `offsets.commit.timeout.ms` with both followers paused. They stay in the ISR, because the
+//! quorum has no majority to remove them.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Kafka's config requests, as the tests of static and dynamic configs send them.
+//! Sends Kafka's config requests for the tests of static and dynamic configs.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use kontiki::record::{BatchBuilder, Compression};
 
 use crate::harness::kafka::Connection;
 
-/// Type and name.
+/// A config resource: its Kafka resource type and its name.
 pub(super) type Resource = (i8, &'static str);
 
 pub(super) const BROKER: Resource = (RESOURCE_BROKER, "1");
@@ -16,7 +16,8 @@ pub(super) const CLUSTER: Resource = (RESOURCE_BROKER, "");
 pub(super) const TOPIC: Resource = (RESOURCE_TOPIC, "t");
 
 impl Connection {
-    /// `key=value` sets a config, and `key` deletes it. Changes are separated by spaces.
+    /// Sends IncrementalAlterConfigs. `changes` is space-separated: `key=value` sets a config, and
+    /// `key` deletes it.
     pub(super) fn alter(
         &mut self,
         (resource_type, name): Resource,
@@ -61,7 +62,7 @@ impl Connection {
     }
 }
 
-/// One record with a key.
+/// Builds a batch of one keyed record with a value of `size` bytes.
 pub(super) fn record(timestamp_ms: i64, size: usize) -> Vec<u8> {
     let mut batch = BatchBuilder::new(Compression::None);
     batch.push(timestamp_ms, Some(b"key"), Some(&vec![7; size]), &[]);

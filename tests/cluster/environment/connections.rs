@@ -1,4 +1,5 @@
-//! Crowded ports, and clients that close their sending side before they read.
+//! Tests ports with very many connections, and clients that close their sending side before they
+//! read.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};

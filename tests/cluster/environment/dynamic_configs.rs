@@ -1,4 +1,4 @@
-//! Broker settings that are changed at run time.
+//! Tests broker settings that are changed at run time.
 
 use std::io::{Read, Write};
 

@@ -1,4 +1,4 @@
-//! One of two log directories of a broker hangs, and stays hung until writes to the other have been acknowledged.
+//! Tests that a broker keeps serving one log directory while its other directory hangs.
 
 use std::fs;
 
@@ -12,7 +12,8 @@ use super::server::Server;
 use super::wire::batch;
 use crate::harness::eventually;
 
-/// Broker 1 has the bad disk. All replicas must acknowledge, so no write succeeds without that broker.
+/// The topics and their replicas. Broker 1 has the hung disk; all replicas must acknowledge, so no write succeeds
+/// without it.
 const TOPICS: [(&str, &[i32]); 3] =
     [("alone", &[1]), ("led", &[1, 2, 3]), ("followed", &[2, 1, 3])];
 const PARTITIONS: i32 = 6;
@@ -50,7 +51,8 @@ fn partitions_in(server: &Server, directory: &str) -> Vec<(&'static str, i32)> {
     found
 }
 
-/// Writes the record with this sequence through whichever broker leads. Its offset must be the same number.
+/// Writes a record with this sequence number to the leader of each partition, and asserts that its offset equals
+/// that number.
 async fn write(servers: &[Server], partitions: &[(&'static str, i32)], sequence: i32) {
     let batch = batch(Some((1, sequence)));
     for &(topic, partition) in partitions {

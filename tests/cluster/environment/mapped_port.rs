@@ -1,9 +1,9 @@
-//! A node whose advertised address does not lead to it from its own host, as in a container with a mapped port.
+//! Tests a node that cannot reach its own advertised address, as in a container with a mapped port.
 
 use super::server::{CLIENTS, Server};
 use crate::harness::kontiki;
 
-/// Reserved for this test; nothing listens there.
+/// The index of the advertised port, which is reserved for this test but has no listener.
 const MAPPED: u16 = 3;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,5 @@
-//! The memory of requests, of group members and of open transactions. `tests/memory/` has the same at full size.
+//! Tests the memory limits for requests, group members and open transactions. `tests/memory/` tests the same at
+//! full size.
 
 use std::io::Write;
 
@@ -118,7 +119,8 @@ async fn large_descriptions_take_turns_and_an_oversized_one_names_the_limit() {
     has_metric(&server, "kontiki_clients_memory_bytes{pool=\"admin\"} 0").await;
 }
 
-/// Joins a group of its own, of one of four types. Returns the error code, and the message if the response has one.
+/// Joins a new group whose type, one of four, is selected by `kind`. Returns the response's error code and message,
+/// if any.
 fn join(kafka: &mut Connection, kind: usize, number: usize) -> (i16, Option<Text>) {
     join_as(kafka, kind, format!("{kind}-{number}").into(), "member".into())
 }

@@ -1,4 +1,5 @@
-//! Nodes in ordinary but unfriendly environments: resource limits, signals, crowded ports and a hung disk.
+//! Tests nodes in common but difficult environments: resource limits, signals, ports with many
+//! connections, and a hung disk.
 
 mod admin_port;
 mod commit_timeout;

@@ -1,4 +1,4 @@
-//! More active partitions than file descriptors.
+//! Tests a node with more active partitions than it may open files.
 
 use kontiki::protocol::kafka::{ProducePartition, ProduceRequest, ProduceTopic, Records};
 

@@ -1,4 +1,5 @@
-//! The limits of partitions, groups, offsets, producer ids and transactional ids.
+//! Tests the limits on the numbers of partitions, groups, offsets, producer ids and transactional
+//! ids.
 
 use kontiki::client::{self, NewTopic};
 use kontiki::protocol::ErrorCode::{self, PolicyViolation};
@@ -23,7 +24,7 @@ fn assert_refused<T: std::fmt::Debug>(result: Result<T, client::Error>, limit: &
     assert!(error.contains("PolicyViolation") && error.contains(limit), "{error}");
 }
 
-/// The first answer of a coordinator that is ready.
+/// Repeats the request `ask` until the coordinator is loaded, and returns the resulting error code.
 pub(super) async fn coordinated(
     server: &Server,
     key_type: i8,

@@ -1,4 +1,5 @@
-//! One of two log directories is taken out of `log.dirs`. Empty partitions stay online, and lost ones do not.
+//! Tests removing one of two directories from `log.dirs`: empty partitions stay online, and those that lose
+//! records go offline.
 
 use std::fs;
 
@@ -37,7 +38,8 @@ async fn moved(server: &Server, from: &str, to: &str) {
     .await;
 }
 
-/// Only partition 0 has a record, in `dir`.
+/// Starts a node with the log directories `a` and `b`, writes one record to partition 0, and moves all logs
+/// to `dir`.
 async fn start(dir: &str) -> Server {
     let mut server = Server::new("");
     let [a, b] = ["a", "b"].map(|name| server.path(name).display().to_string());

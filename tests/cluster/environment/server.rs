@@ -18,7 +18,7 @@ pub(super) const ADMIN: u16 = 2;
 pub(super) struct Server {
     ports: Ports,
     directory: TempDir,
-    /// `key=value`; later ones win.
+    /// The node's settings as `key=value`; later entries override earlier ones.
     settings: Vec<String>,
     child: Option<Child>,
 }
@@ -35,7 +35,8 @@ impl Server {
         server
     }
 
-    /// A ready cluster of one.
+    /// Starts a single-node cluster after the shell commands of `prelude`, and waits until it is
+    /// ready.
     pub(super) async fn start(prelude: &str, settings: &str) -> Self {
         let mut server = Self::new(settings);
         server.launch(prelude);
@@ -43,7 +44,7 @@ impl Server {
         server
     }
 
-    /// Three voters, not started yet.
+    /// Configures three nodes as the voters of one cluster, without starting them.
     pub(super) fn three(settings: &str) -> [Self; 3] {
         let mut servers = [1, 2, 3].map(|id| Self::new(&format!("node.id={id} {settings}")));
         let voters = [0, 1, 2].map(|i| format!("{}@{}", i + 1, servers[i].address(PEERS)));
@@ -79,7 +80,7 @@ impl Server {
         kill_process(pid, signal).expect("our own child");
     }
 
-    /// The node must exit with code 0, without having logged an error.
+    /// Sends `signal`, and asserts that the node exits with code 0 and has logged no error.
     pub(super) async fn stop(&mut self, signal: Signal) {
         self.signal(signal);
         let child = self.child.as_mut().expect("launched");
@@ -112,7 +113,8 @@ impl Server {
         eventually(text, || async { found() }).await;
     }
 
-    /// The body of a response with status 200.
+    /// Sends a GET to the admin port. Returns the body as `Ok` if the status is 200, and as `Err`
+    /// otherwise.
     pub(super) fn get(&self, path: &str) -> Result<String, String> {
         let response = request(self.ports.port(ADMIN), "GET", path, None)?;
         if response.status == 200 { Ok(response.body) } else { Err(response.body) }
@@ -122,7 +124,7 @@ impl Server {
         eventually("the node is ready", || async { self.get("/readyz") }).await;
     }
 
-    /// Waits until the metric of a limit shows this use.
+    /// Waits until the usage metric of the limit `setting` equals `used`.
     pub(super) async fn uses(&self, setting: &str, used: u64) {
         let line = format!("kontiki_broker_limit_used{{setting=\"{setting}\"}} {used}\n");
         eventually(&line, || async {

@@ -1,4 +1,5 @@
-//! Stop signals at every stage of a node's life. Exit code 0 shows that a handler ran, which is what PID 1 needs.
+//! Tests stop signals at every stage of a node's life. Exit code 0 shows that a signal handler ran, which a node
+//! needs as PID 1.
 
 use std::fs;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use super::server::Server;
 use super::wire::batch;
 use crate::harness::eventually;
 
-/// If the tests run under `nohup`, nodes must not inherit that.
+/// Installs a SIGHUP handler, so that nodes do not inherit an ignored SIGHUP if the tests run under `nohup`.
 fn stop_ignoring_hangup() {
     drop(signal(SignalKind::hangup()).expect("a handler"));
 }

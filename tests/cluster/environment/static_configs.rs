@@ -1,4 +1,5 @@
-//! Topic defaults in a node's configuration: their effect, precedence and description.
+//! Tests topic defaults in a node's static configuration: their effect, their precedence, and how
+//! they are described.
 
 use kontiki::client::NewTopic;
 use kontiki::protocol::ErrorCode;
@@ -23,7 +24,7 @@ async fn expires(server: &Server, topic: &'static str) {
     eventually("retention deletes the record", || async { check() }).await;
 }
 
-/// Produces to `t` until some server gives this answer.
+/// Produces to topic `t` on every server until one of them returns `expected`.
 async fn answers(servers: &[Server], expected: Result<(), ErrorCode>) {
     eventually("the leader answers", || async {
         let produce = |it: &Server| it.kafka().produce("t", 0, &batch(None)).offset().map(drop);

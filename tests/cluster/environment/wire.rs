@@ -8,7 +8,7 @@ use kontiki::types::time;
 use crate::harness::kafka::Connection;
 
 impl Connection {
-    /// With acks=all.
+    /// Sends a produce request with `acks=all`, without waiting for the response.
     pub(super) fn produce(&mut self, topic: &'static str, index: i32, batch: &[u8]) -> &mut Self {
         let partition_data =
             vec![ProducePartition { index, records: Records::Bytes(batch.into()) }];
@@ -21,7 +21,7 @@ impl Connection {
         self
     }
 
-    /// The base offset in the next produce response.
+    /// Reads the next produce response, and returns its base offset or its error.
     pub(super) fn offset(&mut self) -> Result<i64, ErrorCode> {
         let response = self.receive::<ProduceRequest>(9);
         let partition = &response.responses[0].partition_responses[0];
@@ -32,7 +32,7 @@ impl Connection {
     }
 }
 
-/// One record, optionally with a producer id and a sequence.
+/// Builds a batch of one record, optionally with a producer id and a sequence number.
 pub(super) fn batch(producer: Option<(i64, i32)>) -> Vec<u8> {
     let mut batch = BatchBuilder::new(Compression::None);
     if let Some((id, sequence)) = producer {

@@ -1,4 +1,5 @@
-//! Copies of nodes beside their originals, real address changes, and `kontiki cluster clone`.
+//! Tests copies of nodes that run beside their originals, real address changes, and
+//! `kontiki cluster clone`.
 
 use std::io::Read;
 use std::net::TcpStream;
@@ -12,7 +13,8 @@ use crate::tools::run;
 
 const PEERS: &str = "controller.quorum.voters";
 
-/// A cluster and its copy on other ports, both stopped.
+/// Returns a stopped cluster, a stopped copy of it on other ports, and the ledger of its
+/// acknowledged records.
 async fn with_copy() -> (Cluster, Cluster, Ledger) {
     // The harness runs two clusters at a time: two tests that hold one each would wait for each other.
     static TAKING_TWO: Mutex<()> = Mutex::const_new(());

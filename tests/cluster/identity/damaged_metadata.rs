@@ -1,9 +1,10 @@
-//! One file of one node's metadata directory is missing, damaged or extra.
+//! Tests a node whose metadata directory has one missing, damaged or extra file.
 
 use super::*;
 use crate::tools::run;
 
-/// The victim, node 1, has the only replica of the ledger's topic.
+/// Starts a cluster in which node 1, which the tests damage, has the only replica of a topic with acknowledged
+/// records.
 async fn with_single_replica() -> (Cluster, Ledger) {
     let cluster = Cluster::start().await;
     create_on(&cluster, TOPIC, 1).await;
@@ -21,7 +22,8 @@ async fn votes_again(cluster: &Cluster) {
     .await;
 }
 
-/// A release build cannot catch a panic of sled. So the report must not depend on that, nor leave the copy behind.
+/// Asserts that `kontiki fsck` prints a report for node 1 and leaves no temporary copy behind. It must not panic,
+/// because a release build cannot catch a panic of sled.
 fn fsck_reports(cluster: &Cluster, damaged: &str) {
     let scratch = tempfile::tempdir().expect("a temporary directory");
     let mut fsck = crate::harness::kontiki();

@@ -1,4 +1,4 @@
-//! Disks that are old, damaged or copied, and the steps that these scenarios share.
+//! Tests of nodes whose disks are old, damaged or copied, and the steps that these tests share.
 
 mod copies;
 mod damaged_metadata;
@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::harness::{Cluster, eventually};
 use super::workload::{Ledger, Load, TOPIC};
 
-/// A cluster with acknowledged records in [`TOPIC`].
+/// Starts a cluster and writes acknowledged records to [`TOPIC`].
 async fn with_records() -> (Cluster, Ledger) {
     let cluster = Cluster::start().await;
     cluster.create_topic(TOPIC, 1).await;
@@ -23,7 +23,7 @@ async fn with_records() -> (Cluster, Ledger) {
     (cluster, ledger)
 }
 
-/// One partition with its only replica on that node.
+/// Creates a topic with one partition, whose only replica is on node `id`.
 async fn create_on(cluster: &Cluster, name: &str, id: i32) {
     let topic = NewTopic { assignments: [(0, vec![NodeId(id)])].into(), ..NewTopic::new(name) };
     cluster.client().await.admin().create_topic(topic).await.expect("created");

@@ -1,4 +1,4 @@
-//! A live node behind a proxy that keeps its established connections and refuses new ones.
+//! Tests a live node behind a proxy that keeps its established connections and refuses new ones.
 
 use tokio::net::{TcpListener, TcpStream};
 

@@ -1,4 +1,5 @@
-//! A voter is restored from an old copy, alone and together with a restart of all nodes.
+//! Tests a voter that is restored from an old copy, both alone and together with a restart of all
+//! nodes.
 
 use super::*;
 use crate::workload::write;
@@ -32,7 +33,8 @@ async fn a_restored_voter_is_detected_and_rejoins() {
     cluster.finish();
 }
 
-/// Only node 3, which is paused, knows the topic [`LATE`]: node 2 missed it, and node 1 is restored.
+/// Builds a cluster in which only the paused node 3 knows the topic [`LATE`]: node 2 missed it, and
+/// node 1 was restored from an older copy.
 async fn with_one_witness() -> (Cluster, Ledger) {
     let (mut cluster, ledger) = with_records().await;
     let (meta, backup) = (data(&cluster, 1).join("meta"), cluster.directory().join("backup"));

@@ -1,4 +1,4 @@
-//! Links that must not be created, and commands that name the wrong thing.
+//! Tests that invalid cluster links, and link commands with wrong arguments, are refused.
 
 use std::fs;
 
@@ -134,7 +134,8 @@ async fn mistakes_in_flags_and_files_are_named() {
     target.finish();
 }
 
-/// The link would otherwise trust the system's authorities.
+/// If the empty trust store were accepted, the link would trust the system's certificate
+/// authorities instead.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trust_store_without_a_certificate_is_refused() {
     let target = Server::start().await;

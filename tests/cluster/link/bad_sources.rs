@@ -1,4 +1,5 @@
-//! A source that goes wrong stops only its own mirrors, which keep their records and say what to do.
+//! Tests that a faulty source cluster stops only its own mirrors, which keep their records and
+//! report a remedy.
 
 use serde_json::json;
 
@@ -6,7 +7,8 @@ use super::batches::{idempotent, plain};
 use super::scripted::{Fault, Release, Source, Topic};
 use super::site::{Server, assert_names, becomes, log};
 
-/// The link has the name of the source's topic.
+/// Starts a scripted source with the topic `name`, creates a link of the same name, and waits until
+/// it has mirrored two records.
 async fn linked(target: &Server, name: &'static str, release: Release) -> Source {
     let source = Source::start(|it| {
         it.release = release;
@@ -120,7 +122,8 @@ async fn a_corrupt_batch_stops_its_partition_after_the_last_good_one() {
     target.finish();
 }
 
-/// Kafka before 2.8 has no topic ids, and a new topic begins with the same leader epoch.
+/// Kafka before 2.8 has no topic ids, and a recreated topic begins with the same leader epoch, so
+/// only its records reveal the change.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_without_an_id_that_was_recreated_meanwhile_fails_by_its_records() {
     let target = Server::start().await;

@@ -1,4 +1,5 @@
-//! Batches and old messages as Kafka stores them. Each word is one record's key and value.
+//! Builds record batches and legacy messages as Kafka stores them. In batches, each word of `words` is one record's
+//! key and value.
 
 use kontiki::record::{BatchBuilder, BatchHeader, Compression, EndMarker, without_records};
 use kontiki::types::time::wall_ms;
@@ -26,7 +27,7 @@ pub(super) fn idempotent(producer_id: i64, epoch: i16, sequence: i32, words: &st
     build(builder, words)
 }
 
-/// The first batch of a producer.
+/// Builds the first transactional batch of a producer, with sequence number 0.
 pub(super) fn transactional(producer_id: i64, epoch: i16, words: &str) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.set_producer(producer_id, epoch, 0);
@@ -38,12 +39,12 @@ pub(super) fn marker(producer_id: i64, epoch: i16, commits: bool) -> Vec<u8> {
     EndMarker { commits, coordinator_epoch: 40 }.batch(producer_id, epoch, wall_ms())
 }
 
-/// What a cleaner leaves of a producer's last batch.
+/// Removes the records from a batch, as a log cleaner does when it keeps the header of a producer's last batch.
 pub(super) fn emptied(batch: &[u8]) -> Vec<u8> {
     without_records(&BatchHeader::parse(batch).unwrap())
 }
 
-/// A message of format 0 or 1, without a key.
+/// Builds a legacy message of format 0 or 1, without a key.
 pub(super) fn message(magic: u8, offset: i64, codec: Compression, value: &[u8]) -> Vec<u8> {
     let time = if magic == 1 { wall_ms().to_be_bytes().to_vec() } else { Vec::new() };
     let body = [vec![magic, codec as u8], time, vec![0xff; 4], sized(value)].concat();
@@ -52,7 +53,8 @@ pub(super) fn message(magic: u8, offset: i64, codec: Compression, value: &[u8]) 
     [offset.to_be_bytes().to_vec(), sized(&[&crc.sum().to_be_bytes(), &body[..]].concat())].concat()
 }
 
-/// Compressed messages from offset `first` on. Format 0 has LZ4's header checksum as Kafka before 0.10 computed it.
+/// Builds a compressed legacy wrapper message whose records start at offset `first`. Format 0 gets the wrong LZ4
+/// header checksum of Kafka before 0.10.
 pub(super) fn wrapper(magic: u8, first: i64, codec: Compression, words: &str) -> Vec<u8> {
     use std::io::Write;
 

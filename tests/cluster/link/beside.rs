@@ -1,4 +1,4 @@
-//! Mirrors beside backups, tiered storage and wrong clocks.
+//! Tests mirror topics in combination with backups, tiered storage and wrong clocks.
 
 use std::fs;
 

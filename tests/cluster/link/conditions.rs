@@ -1,4 +1,4 @@
-//! A link's failures in the verdicts on the cluster.
+//! Tests that a cluster link's failures appear as conditions in the cluster's status.
 
 use serde_json::json;
 

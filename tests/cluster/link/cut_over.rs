@@ -1,4 +1,4 @@
-//! `link promote`, `link failover` and `link verify`.
+//! Tests of `kontiki link promote`, `failover` and `verify`.
 
 use kontiki::protocol::ErrorCode;
 use serde_json::json;

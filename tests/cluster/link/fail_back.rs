@@ -1,4 +1,5 @@
-//! Truncation after a drill or a disaster, and long rollbacks.
+//! Tests failing back after a failover drill or a disaster, which truncates diverged records, and
+//! long rollbacks.
 
 use serde_json::json;
 

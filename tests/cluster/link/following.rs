@@ -1,4 +1,5 @@
-//! What follows a Kontiki source, and what a mirror refuses meanwhile.
+//! Tests what a link copies from a Kontiki source cluster, and which changes a mirror topic
+//! refuses.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +23,7 @@ async fn config(broker: &Broker, topic: &str, key: &str) -> Option<String> {
     view.configs.get(key).cloned()
 }
 
-/// As `PRINCIPAL RESOURCE`.
+/// Returns the cluster's ACLs, each as `PRINCIPAL RESOURCE`.
 fn acls(broker: &Broker) -> BTreeSet<String> {
     let listed = broker.ok("acl list");
     let name = |acl: &serde_json::Value| {
@@ -291,7 +292,8 @@ async fn a_link_and_its_states_survive_restarts_of_both_clusters() {
     target.finish();
 }
 
-/// A group's offset in the gap would otherwise be out of range.
+/// The log start offset must stay 0, or a group's committed offset within the leading gap would be
+/// out of range.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mirror_that_begins_with_a_gap_keeps_its_start_at_a_restart() {
     let source = Source::start(|it| {

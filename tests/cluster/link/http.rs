@@ -1,4 +1,4 @@
-//! The routes and metrics of links.
+//! Tests the HTTP routes and the metrics of cluster links.
 
 use serde_json::{Value, json};
 

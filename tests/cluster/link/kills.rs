@@ -1,4 +1,4 @@
-//! Kills of the mirror's brokers and of commands, at the worst moments.
+//! Tests kills of the mirror cluster's brokers and of link commands at critical moments.
 
 use std::process::{Child, Stdio};
 
@@ -9,10 +9,11 @@ use super::scripted::{Fault, Source, Step};
 use super::site::{Broker, Server, assert_names, becomes, log};
 use crate::harness::Cluster;
 
-/// With these, only a command makes a link read the source's ACLs and offsets again.
+/// Flags of `link create` with sync intervals so long that only a command makes the link reread the source's
+/// ACLs and offsets.
 const RARELY: &str = "--config consumer.offset.sync.ms=3600000 --config acl.sync.ms=3600000";
 
-/// A command that runs beside the test.
+/// A `kontiki` command that runs in the background during a test.
 struct Running(Child);
 
 impl Running {
@@ -29,7 +30,8 @@ impl Drop for Running {
     }
 }
 
-/// The link has the name of its topic, and has copied the first record but not the group's offset.
+/// Creates a source topic and a link, both called `name`. The source then gets two more records, and a group
+/// offset that is not yet copied.
 async fn linked(target: &Broker, name: &'static str) -> Source {
     let source = Source::start(|it| _ = it.topic(name).write("a"));
     target.ok(&format!("link create {name} --source {} {RARELY}", source.address));
@@ -41,7 +43,7 @@ async fn linked(target: &Broker, name: &'static str) -> Source {
     source
 }
 
-/// Lets a promotion run until the last of `steps`.
+/// Starts a promotion and lets it advance through `steps`, leaving it blocked at the last one.
 async fn promote_until(target: &Broker, link: &str, source: &Source, steps: &[Step]) -> Running {
     source.hold(Some(steps[0]));
     let promotion = Running::promotion(target, link);
@@ -62,7 +64,8 @@ async fn assert_promoted(target: &Broker, name: &str, source: &Source) {
     assert_eq!(target.read(name).await, log(0..4, "0:a 1:b 2:c 3:d"), "{name}");
 }
 
-/// Each link stands at another step when the commands and the broker are killed.
+/// Uses one link per step, so that each promotion is blocked at a different step when the commands and the
+/// broker are killed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promotion_that_is_killed_at_any_step_can_be_repeated() {
     const STEPS: [(&str, &[Step]); 5] = [
@@ -136,7 +139,8 @@ async fn a_cut_over_whose_leader_is_killed_waits_for_it_and_can_be_repeated() {
     cluster.finish();
 }
 
-/// The new leader has not seen the source's old leader, and the source's log is as long as before or longer.
+/// The mirror's new leader has never fetched from the source's old leader, and must detect the divergence
+/// even if the source's log has grown again.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unclean_election_at_the_source_is_found_by_a_new_leader_here() {
     const TOPICS: [&str; 3] = ["clean", "longer", "shorter"];

@@ -1,4 +1,4 @@
-//! Cluster links, from Kontiki clusters and from a scripted Kafka broker.
+//! Tests of cluster links, whose sources are Kontiki clusters or a scripted Kafka broker.
 
 #![allow(clippy::unwrap_used, reason = "a helper that fails ends its test")]
 

@@ -6,7 +6,7 @@ use regex::Regex;
 
 use super::site::{AUTHORIZER, Server, becomes, log};
 
-/// The commands of one section, each with its output.
+/// The commands of one section of `docs/links.md`, each with its expected output.
 struct Procedure(std::vec::IntoIter<(&'static str, &'static str)>);
 
 impl Procedure {
@@ -19,7 +19,8 @@ impl Procedure {
         Self(Vec::from_iter(steps.map(|it| it.split_once('\n').unwrap_or((it, "")))).into_iter())
     }
 
-    /// Runs the next commands in a shell, in the source's directory. Sizes, times, ids and column widths may differ.
+    /// Runs the next `count` commands in a shell and compares their output with the page. Sizes, times, ids and
+    /// column widths may differ.
     fn run(&mut self, count: usize, source: &Server, target: &Server) {
         let varying = Regex::new(r"[\d.]+ (\w*B|bytes?|s)\b|cluster [\w-]{22}|\s+").unwrap();
         let local = |text: &str| {

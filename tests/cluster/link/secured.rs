@@ -1,4 +1,5 @@
-//! Rights on both sides, the audit trail, and the secrecy of the source's password.
+//! Tests a link's permissions in both clusters, its audit trail, and that the source's password is
+//! never shown.
 
 use std::fs;
 use std::future::ready;
@@ -10,7 +11,8 @@ use serde_json::{Value, json};
 use super::site::{OFTEN, Server, assert_names};
 use crate::harness::{eventually, request, request_with};
 
-/// Of the user `link` at the source, and part of a wrong one.
+/// The password of the user `link` at the source. The wrong password contains it too, so one search
+/// finds both.
 pub(crate) const PASSWORD: &str = "pl4nted";
 const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
@@ -18,7 +20,8 @@ fn login(user: &str, password: &str) -> String {
     format!(r#"{MODULE} username="{user}" password="{password}";"#)
 }
 
-/// Has a properties file for each user. `admin` is a super user.
+/// Configures a node with SASL and ACLs, and writes a client properties file for each user. `admin`
+/// is a super user.
 pub(crate) fn secured(more_users: &str) -> Server {
     let users = format!(
         r#"{MODULE} username="admin" password="secret" user_admin="secret" user_viewer="secret" {more_users};"#
@@ -51,7 +54,8 @@ pub(crate) fn secured(more_users: &str) -> Server {
     server
 }
 
-/// Runs a command as a user. Returns all that it prints, which must not have the password.
+/// Runs a command as `user` and returns its output, asserting that the output does not contain the
+/// password.
 #[track_caller]
 pub(crate) fn run(server: &Server, user: &str, line: &str, code: i32) -> String {
     let (out, said) = server.run(&format!("{line} --command-config {user}"), code);

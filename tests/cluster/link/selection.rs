@@ -1,4 +1,5 @@
-//! Checks that go by what the operator selected, and by effective values.
+//! Tests that a link's checks follow the operator's selection of topics, and the effective values
+//! of configs.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Commands and requests for one broker, and clusters of one node.
+//! Fixtures of the link tests: commands and requests for one broker, and single-node clusters.
 
 use std::fmt::Debug;
 use std::fs;
@@ -24,13 +24,14 @@ use tempfile::TempDir;
 use crate::harness::kafka::call;
 use crate::harness::{Cluster, DEADLINE, Node, Ports, eventually, kontiki, request};
 
-/// Commands come from a super user.
+/// Settings that enable the authorizer and make the anonymous user, as whom the commands run, a
+/// super user.
 pub(crate) const AUTHORIZER: [(&str, &str); 3] = [
     ("admin.metrics.anonymous", "true"),
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:ANONYMOUS"),
 ];
-/// Flags of `link create`.
+/// Flags of `link create` for short sync intervals.
 pub(crate) const OFTEN: &str = "--config consumer.offset.sync.ms=100 --config acl.sync.ms=200 \
                                 --config topic.config.sync.ms=200";
 
@@ -51,7 +52,7 @@ where
     }
 }
 
-/// Asserts that the text, or the JSON text, has every part.
+/// Asserts that `text`, converted to a string, contains all of `parts`.
 #[track_caller]
 pub(crate) fn assert_names(text: &impl ToString, parts: &[&str]) {
     let text = text.to_string();
@@ -65,7 +66,7 @@ pub(crate) fn assert_names(text: &impl ToString, parts: &[&str]) {
 pub(crate) struct Log {
     pub(crate) start: i64,
     pub(crate) end: i64,
-    /// As `OFFSET:VALUE`, separated by spaces.
+    /// The records as `OFFSET:VALUE`, separated by spaces.
     pub(crate) records: String,
 }
 
@@ -78,7 +79,7 @@ pub(crate) fn log(offsets: std::ops::Range<i64>, records: &str) -> Log {
 pub(crate) struct Broker {
     pub(crate) address: String,
     pub(crate) admin_port: u16,
-    /// Commands run in it.
+    /// The working directory of the commands.
     pub(crate) directory: PathBuf,
 }
 
@@ -101,7 +102,7 @@ impl Broker {
         command
     }
 
-    /// The standard output and the error output of a command that must end with `code`.
+    /// Runs a command that must exit with `code`. Returns its stdout and stderr.
     #[track_caller]
     pub(crate) fn run(&self, line: &str, code: i32) -> (String, String) {
         let output = self.command(line).output().expect("it runs");
@@ -131,13 +132,13 @@ impl Broker {
         assert_names(&self.run(line, 1).1, reasons);
     }
 
-    /// Creates a link with short intervals.
+    /// Creates a link to `source` with short sync intervals.
     #[track_caller]
     pub(crate) fn link(&self, name: &str, source: &str) -> Value {
         self.ok(&format!("link create {name} --source {source} {OFTEN}"))
     }
 
-    /// Null while the node cannot tell.
+    /// Returns the link's description as JSON, or null if the node cannot provide it.
     pub(crate) fn view(&self, link: &str) -> Value {
         match request(self.admin_port, "GET", &format!("/v1/links/{link}"), None) {
             Ok(answer) if answer.status == 200 => answer.json(),
@@ -150,7 +151,7 @@ impl Broker {
         }
     }
 
-    /// Partition 0 of a topic in the view of its link.
+    /// Returns the entry for the topic's partition 0 from the link's description, or null.
     pub(crate) fn mirror(&self, link: &str, topic: &str) -> Value {
         let view = self.view(link);
         let mut mirrors = view["mirrors"].as_array().into_iter().flatten();
@@ -167,7 +168,7 @@ impl Broker {
         .await
     }
 
-    /// Waits until a field of the link's view has every part.
+    /// Waits until `field` of the link's description contains all of `parts`.
     pub(crate) async fn reports(&self, link: &str, field: &str, parts: &[&str]) {
         eventually(&format!("{field} of link {link} has {parts:?}"), || {
             let view = self.view(link);
@@ -177,19 +178,19 @@ impl Broker {
         .await;
     }
 
-    /// The value of a series, which is named with its labels.
+    /// Returns the value of a metric, where `series` is its name with its labels.
     pub(crate) fn metric(&self, series: &str) -> Option<f64> {
         let metrics = request(self.admin_port, "GET", "/metrics", None).ok()?.body;
         metrics.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok())
     }
 
-    /// A new one each time, because topics are replaced.
+    /// Connects a new client. Clients are not reused, because the tests replace topics.
     pub(crate) async fn client(&self) -> Client {
         let config = ClientConfig::new(&[&self.address]).unwrap();
         Client::connect_with(ClientConfig { deadline: DEADLINE, ..config }).await.unwrap()
     }
 
-    /// Into partition 0, one batch for each word.
+    /// Writes each word to partition 0 as a batch of its own.
     pub(crate) async fn write(&self, topic: &str, words: &str) {
         let producer = self.client().await.producer(ProducerConfig::default());
         for word in words.split(' ') {
@@ -205,7 +206,8 @@ impl Broker {
         producer
     }
 
-    /// One attempt at partition 0. Returns the batch's offset, or the error with its message.
+    /// Sends one produce request to partition 0, without retries. Returns the batch's offset, or
+    /// the error code and message.
     pub(crate) fn produce(&self, topic: &str, batch: &[u8]) -> Result<i64, (ErrorCode, String)> {
         let partition_data =
             vec![ProducePartition { index: 0, records: Records::Bytes(batch.into()) }];
@@ -242,7 +244,7 @@ impl Broker {
         }
     }
 
-    /// Partition 0 up to its last stable offset.
+    /// Reads the committed records of partition 0, up to its last stable offset.
     pub(crate) async fn read(&self, topic: &str) -> Log {
         let client = self.client().await;
         let offset = async |query| client.offsets(topic, query).await.unwrap()[&0].offset;
@@ -271,19 +273,19 @@ impl Broker {
         assert_eq!(self.read(topic).await, expected, "{topic}");
     }
 
-    /// For partition 0.
+    /// Commits the group's offset for partition 0 of the topic.
     pub(crate) async fn commit(&self, group: &str, topic: &str, offset: i64) {
         let admin = self.client().await.admin();
         admin.reset_group_offsets(group, topic, &[(0, offset)].into()).await.unwrap();
     }
 
-    /// In partition 0.
+    /// Returns the group's committed offset for partition 0 of the topic.
     pub(crate) async fn committed(&self, group: &str, topic: &str) -> Option<i64> {
         let offsets = self.client().await.admin().group_offsets(group).await.unwrap();
         offsets.iter().find(|(it, _)| &*it.topic == topic && it.partition == 0).map(|it| *it.1)
     }
 
-    /// As `PERMISSION USER RESOURCE`, in order.
+    /// Returns the cluster's ACLs, sorted, each as `PERMISSION USER RESOURCE`.
     pub(crate) fn acls(&self) -> Vec<String> {
         let text = |it: &Value| {
             ["permission", "principal", "resource_name"]
@@ -296,19 +298,19 @@ impl Broker {
         all
     }
 
-    /// The effective value.
+    /// Returns the effective value of a topic config.
     pub(crate) async fn config(&self, topic: &str, key: &str) -> String {
         let resource = kontiki::types::ConfigResource::Topic(topic.into());
         let all = self.client().await.admin().describe_configs(resource).await.unwrap();
         all.into_iter().find(|it| it.name == key).unwrap().value.unwrap()
     }
 
-    /// Returns after a full pass of link `l`, whatever its verdict.
+    /// Waits for a full sync pass of link `l` by running `link verify`, whose result is ignored.
     pub(crate) fn pass(&self) {
         self.command("link verify l").output().unwrap();
     }
 
-    /// Without internal ones.
+    /// Returns the names of all topics except the internal ones.
     pub(crate) async fn topics(&self) -> Vec<String> {
         let view = self.client().await.admin().describe_cluster().await.unwrap();
         view.topics.into_keys().filter(|name| !name.starts_with("__")).collect()
@@ -363,7 +365,7 @@ impl Server {
         self.ports.port(3)
     }
 
-    /// A source and a target.
+    /// Starts two single-node clusters, to serve as a link's source and target.
     pub(crate) async fn pair(settings: &[(&str, &str)]) -> (Self, Self) {
         let (mut source, mut target) = (Self::prepare(settings), Self::prepare(settings));
         tokio::join!(source.launch(), target.launch());
@@ -380,13 +382,14 @@ impl Server {
         .await;
     }
 
-    /// `kill -9`, and a new start.
+    /// Kills the node with SIGKILL and starts it again.
     pub(crate) async fn crash(&mut self) {
         self.node.kill();
         self.launch().await;
     }
 
-    /// Waits until a topic's partition 0 is set aside. Returns the directory.
+    /// Waits until the log of the topic's partition 0 is set aside in a `-stray` directory, and
+    /// returns that directory.
     pub(crate) async fn stray(&self, topic: &str) -> String {
         let stray = eventually("the log is set aside", || {
             let entries = fs::read_dir(self.directory.join("data/logs")).unwrap();
@@ -399,7 +402,7 @@ impl Server {
         format!("data/logs/{stray}")
     }
 
-    /// The values of the records there.
+    /// Returns the values of the records in the topic's `-stray` directory, separated by spaces.
     pub(crate) async fn set_aside(&self, topic: &str) -> String {
         let stray = self.stray(topic).await;
         let dump = self.text(&format!("log dump {stray} --records --output json"));
@@ -407,7 +410,8 @@ impl Server {
         Vec::from_iter(lines.filter_map(|it| Some(it["value"].as_str()?.to_owned()))).join(" ")
     }
 
-    /// The node still runs, and has logged no error but those about stopped mirrors.
+    /// Asserts that the node is still running and has logged no errors except those about stopped
+    /// mirrors.
     pub(crate) fn finish(mut self) {
         assert!(self.node.is_running());
         for line in self.node.log().lines().filter(|it| !it.contains("mirror stopped")) {

@@ -1,4 +1,5 @@
-//! Applications that move one after another: whose ACLs and fences are whose, and how far advice reaches.
+//! Tests migrations in which applications move one at a time: which cluster owns each ACL and write
+//! fence, and which topics a remedy affects.
 
 use serde_json::json;
 

@@ -1,4 +1,5 @@
-//! Draws staged cut-overs, drills, ACLs, fences and kills, and compares both clusters with a model after each step.
+//! Runs random staged cut-overs, drills, ACL changes, fences and kills, and compares both clusters with a model
+//! after each step.
 //!
 //! `KONTIKI_STAGED_SEEDS=20` runs more seeds.
 
@@ -12,15 +13,17 @@ use super::way_back::linked;
 
 const TOPICS: [&str; 3] = ["x", "y", "z"];
 
-/// One topic. Of each pair, the first is the source's.
+/// The model of one application's topic. In each pair of values, the first is the source cluster's and the second
+/// the target's.
 #[derive(Default)]
 struct Application {
     name: &'static str,
     records: [Vec<String>; 2],
     readers: [BTreeSet<usize>; 2],
-    /// It is cut over, and has so many records from before.
+    /// The number of records that the topic had at its cut-over; `None` while it is not cut over.
     moved_at: Option<usize>,
-    /// With whether the link has set it.
+    /// `Some` if an ACL at the source denies writes to the topic: true if the link created that ACL, false if the
+    /// user did.
     fence: Option<bool>,
 }
 

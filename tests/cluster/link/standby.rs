@@ -1,4 +1,4 @@
-//! What keeps a standby ready: users, quotas, defaults and deletions.
+//! Tests what a link copies to keep a standby cluster ready: users, quotas, defaults and deletions.
 
 use serde_json::json;
 

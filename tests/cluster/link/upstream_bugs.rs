@@ -1,4 +1,5 @@
-//! Bugs of MirrorMaker 2, Redpanda's shadowing, Kafka and its clients that a link must not repeat.
+//! Regression tests for bugs of MirrorMaker 2, Redpanda's shadowing, Kafka and its clients that a link must not
+//! repeat.
 
 use kontiki::protocol::kafka::{
     FetchPartition, InitProducerIdRequest, MetadataRequest, OffsetFetchRequest,
@@ -15,14 +16,15 @@ use crate::harness::{Cluster, DEADLINE};
 
 const COMPACTED: (&str, &str) = ("cleanup.policy", "compact");
 
-/// Link `l` mirrors the source.
+/// Starts a scripted source set up by `write`, and a target cluster that mirrors it through the link `l`.
 async fn linked(write: impl FnOnce(&mut Script)) -> (Source, Server) {
     let (source, target) = (Source::start(write), Server::start().await);
     target.link("l", &source.address);
     (source, target)
 }
 
-/// Redpanda 31659: the first batches of such a producer were dropped as duplicates.
+/// Redpanda 31659: a new producer got an id that occurred in mirrored batches, and its first batches were dropped
+/// as duplicates.
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_failover_a_producer_with_a_mirrored_id_is_a_new_producer() {
     let mut target = Server::start().await;
@@ -61,7 +63,7 @@ async fn after_a_failover_a_producer_with_a_mirrored_id_is_a_new_producer() {
     target.finish();
 }
 
-/// Redpanda 30785: a new leader of the mirror no longer followed the source's start.
+/// Redpanda 30785: a new leader of the mirror no longer followed the source's log start offset.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trim_at_the_source_reaches_a_mirror_whose_leader_has_changed() {
     let source = Source::start(|it| _ = it.topic("t").write("a b c d"));
@@ -107,7 +109,7 @@ async fn a_source_that_starts_above_zero_is_copied_without_a_loop_of_errors() {
     target.finish();
 }
 
-/// KAFKA-12635: MirrorMaker 2 committed 100 in a partition that ended at 0.
+/// KAFKA-12635: MirrorMaker 2 committed offset 100 in a partition whose end offset was 0.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_mirror_of_an_emptied_partition_ends_at_the_committed_offset() {
     let (_source, target) = linked(|it| {
@@ -124,7 +126,8 @@ async fn the_mirror_of_an_emptied_partition_ends_at_the_committed_offset() {
     target.finish();
 }
 
-/// KAFKA-12468 and KAFKA-13659: offsets beyond the copy gave a negative lag, and a restart moved them back.
+/// KAFKA-12468 and KAFKA-13659: group offsets beyond the mirror's end gave a negative lag, and a restart moved them
+/// back.
 #[tokio::test(flavor = "multi_thread")]
 async fn group_offsets_neither_pass_a_slow_mirror_nor_go_back_at_a_restart() {
     let (source, mut target) = linked(|it| {
@@ -151,7 +154,8 @@ async fn group_offsets_neither_pass_a_slow_mirror_nor_go_back_at_a_restart() {
     target.finish();
 }
 
-/// Kafka pull request 22248: MirrorMaker 2 went on in silence after both.
+/// Kafka pull request 22248: MirrorMaker 2 continued silently after retention overtook it, and after a topic was
+/// recreated.
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_that_overtakes_a_paused_mirror_and_a_recreated_topic_are_reported() {
     let (source, target) = Server::pair(&[]).await;
@@ -235,7 +239,7 @@ async fn consumers_that_know_a_leader_epoch_of_the_source_resume_here() {
     target.finish();
 }
 
-/// KAFKA-17076: a replica that copied such a log ended too early.
+/// KAFKA-17076: a replica that copied a log whose last batch was compacted away got too low an end offset.
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_of_a_last_batch_that_was_compacted_away_are_not_used_again() {
     let (_source, target) = linked(|it| {

@@ -1,4 +1,5 @@
-//! Sources that behave as Redpanda, MSK or a distant, older Kafka do.
+//! Tests links whose source behaves like Redpanda, MSK, or an older Kafka cluster with high
+//! latency.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `link rollback` and `link reverse`.
+//! Tests of `kontiki link rollback` and `kontiki link reverse`.
 
 use std::process::Stdio;
 
@@ -11,7 +11,8 @@ use super::batches::plain;
 use super::site::{AUTHORIZER, Server, assert_names, becomes, log};
 use crate::harness::DEADLINE;
 
-/// Each topic has the records `a` and `b` on both sides.
+/// Starts a source and a target cluster with the link `l`, and waits until each topic has the
+/// records `a` and `b` in both.
 pub(super) async fn linked(topics: &[&str]) -> (Server, Server) {
     let (source, target) = Server::pair(&AUTHORIZER).await;
     for topic in topics {

@@ -1,4 +1,4 @@
-//! Nodes that know only bootstrap servers form exactly one cluster.
+//! Tests that nodes that know only bootstrap servers form exactly one cluster.
 
 use super::deployment::{COMBINED, Deployment, ids};
 

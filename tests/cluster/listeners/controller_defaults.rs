@@ -1,4 +1,5 @@
-//! Topic defaults when a dedicated controller and a broker have different files.
+//! Tests topic defaults when a dedicated controller and a broker have different configuration
+//! files.
 
 use super::deployment::Deployment;
 

@@ -17,11 +17,11 @@ pub(crate) enum Listener {
     Admin,
 }
 
-/// Node ids go from 1 to 6.
+/// A test cluster of up to six nodes, with ids from 1 to 6.
 #[derive(Debug)]
 pub(crate) struct Deployment {
     nodes: BTreeMap<u16, Node>,
-    /// The hosts of the inside and the outside listeners. `None`: loopback.
+    /// The hosts of the inside and the outside listeners; if `None`, both use loopback.
     hosts: Option<[&'static str; 2]>,
     ports: [Ports; 2],
     directory: tempfile::TempDir,
@@ -93,7 +93,8 @@ impl Deployment {
         std::fs::remove_dir_all(self.data(id)).expect("it has run");
     }
 
-    /// The body of a successful answer from the admin port that the node has logged.
+    /// Sends a GET to the node's admin port, which is read from the node's log. Returns the body if
+    /// the status is 200.
     pub(crate) fn get(&self, id: u16, path: &str) -> Result<String, String> {
         let log = self.nodes[&id].log();
         let (_, rest) = log.rsplit_once(" admin=127.0.0.1:").ok_or("not started")?;
@@ -145,7 +146,7 @@ impl Drop for Deployment {
     }
 }
 
-/// The sorted node ids in a list of `/v1/quorum`.
+/// Returns the sorted node ids of a member list, such as the voters, in a `/v1/quorum` response.
 pub(crate) fn ids(members: &Value) -> Vec<u64> {
     let members = members.as_array().into_iter().flatten();
     let mut ids: Vec<_> = members.filter_map(|member| member["node_id"].as_u64()).collect();

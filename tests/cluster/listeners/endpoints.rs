@@ -1,4 +1,5 @@
-//! Each listener answers with its own addresses, and only the inter-broker listener takes peer traffic.
+//! Tests that each listener answers with its own addresses, and that only the inter-broker listener
+//! accepts peer traffic.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Health, quorum status and lag with dedicated controllers and a broker-only node.
+//! Tests health, quorum status and lag with dedicated controllers and a broker-only node.
 
 use serde_json::{Value, json};
 

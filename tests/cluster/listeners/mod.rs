@@ -1,4 +1,5 @@
-//! Named listeners, roles and bootstrap servers, on loopback. `tests/namespaces` separates the networks.
+//! Tests named listeners, roles and bootstrap servers on loopback. `tests/namespaces` tests them on
+//! separate networks.
 
 mod bootstrap;
 mod controller_defaults;

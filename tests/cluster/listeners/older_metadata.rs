@@ -1,4 +1,5 @@
-//! A dedicated controller goes back to a copy from before a move, and its brokers follow.
+//! Tests a dedicated controller that is restored from a copy taken before a reassignment, whose
+//! older metadata the brokers then follow.
 
 use std::fs;
 use std::process::Command;

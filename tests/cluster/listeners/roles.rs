@@ -1,4 +1,4 @@
-//! Dedicated controllers, broker-only nodes, and changes between them.
+//! Tests dedicated controllers, broker-only nodes, and changes of a node's roles.
 
 use kontiki::client::{Client, ProducerConfig, Record};
 use kontiki::metadata::FORMAT_LEVEL_MAX;

@@ -1,4 +1,5 @@
-//! Dedicated controllers whose files know nothing of the brokers' secured listener, as in Kafka's examples.
+//! Tests dedicated controllers whose configuration lacks the brokers' secured listener, as in Kafka's
+//! examples.
 
 use super::deployment::{Deployment, Listener};
 use crate::acls::USERS;

@@ -1,4 +1,5 @@
-//! Groups and transactions over Kafka's protocol on two listeners, while brokers and the active controller are killed.
+//! Tests groups and transactions over Kafka's protocol on two listeners, while brokers and the active controller are
+//! killed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +26,8 @@ struct Side {
     stop: AtomicBool,
 }
 
-/// The clients of the inside and the outside listener run on `runtimes`. Kills each of `victims` in turn.
+/// Runs the scenario: clients of the inside and the outside listener work on `runtimes` while each of `victims` is
+/// killed in turn.
 pub(crate) async fn run(nodes: &mut Deployment, runtimes: [Handle; 2], victims: &[u16]) {
     BROKERS.into_iter().for_each(|id| nodes.configure(id, "broker", &CONTROLLERS).start());
     CONTROLLERS.into_iter().for_each(|id| nodes.configure(id, "controller", &CONTROLLERS).start());
@@ -65,7 +67,7 @@ pub(crate) async fn run(nodes: &mut Deployment, runtimes: [Handle; 2], victims: 
     assert_eq!([ids(&quorum["voters"]), ids(&quorum["learners"])], [[1, 2, 3], [4, 5, 6]]);
 }
 
-/// Waits until both sides have committed more transactions.
+/// Waits until the clients of each listener have committed more transactions.
 async fn progress(sides: &[Arc<Side>]) {
     for side in sides {
         let goal = side.committed.load(Ordering::SeqCst) + 5;
@@ -101,7 +103,8 @@ impl Side {
         eprintln!("{}: {count} transactions, each read once and in order", self.name);
     }
 
-    /// Each transaction writes its number to every partition, and commits the next number as the group's offset.
+    /// Runs transactions until stopped. Each writes its number to every partition, and commits the next number as the
+    /// group's offset.
     async fn write(&self, client: &Client) -> Result<(), Error> {
         let mut producer = client.transactional(self.name, Duration::from_secs(60)).await?;
         let mut member = client.member(self.name, self.name, Duration::from_secs(6)).await?;

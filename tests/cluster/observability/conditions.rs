@@ -1,4 +1,5 @@
-//! Conditions reach every place that gives a verdict. Those of tiers, links and TLS are tested with those features.
+//! Tests that health conditions appear in every command and route that reports health. The conditions of tiered
+//! storage, links and TLS are tested with those features.
 
 use std::future::ready;
 use std::net::TcpStream;
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 use crate::harness::{Cluster, eventually, kontiki};
 use crate::operations::{attempt, command, wait_for};
 
-/// The condition with this code in a status or an explanation, or null.
+/// Returns the condition with this code from the JSON of a cluster status or an explanation, or null.
 pub(crate) fn condition<'a>(view: &'a Value, code: &str) -> &'a Value {
     let mut all = view["conditions"].as_array().into_iter().flatten();
     all.find(|it| it["code"] == code).unwrap_or(&Value::Null)

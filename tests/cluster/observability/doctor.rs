@@ -1,4 +1,4 @@
-//! `kontiki doctor` on this host and against a cluster.
+//! Tests `kontiki doctor` on this host and against a cluster.
 
 use std::future::ready;
 
@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::acls::{self, User};
 use crate::harness::{Cluster, Ports, eventually, kontiki};
 
-/// The exit code and the findings.
+/// Runs `kontiki doctor`, and returns its exit code and its findings.
 fn doctor(line: &str) -> (Option<i32>, Vec<Value>) {
     let arguments = ["doctor", "--no-env", "--output", "json"];
     let output = kontiki().args(arguments).args(line.split(' ')).output().expect("it runs");

@@ -1,4 +1,4 @@
-//! Lag in partitions where a group has no offset yet, in every place that reports it.
+//! Tests the lag of partitions in which a group has no offset yet, everywhere that lag is reported.
 
 use kontiki::client::{ProducerConfig, Record};
 use kontiki::protocol::kafka::{
@@ -11,7 +11,7 @@ use super::metrics::becomes;
 use crate::harness::{Cluster, eventually, kafka, kontiki};
 use crate::operations::{command, wait_for};
 
-/// Each group, its `share.auto.offset.reset`, and its lag by partition.
+/// Each share group's name, its `share.auto.offset.reset`, and its expected lag by partition.
 const GROUPS: [(&str, &str, [i64; 4]); 3] = [
     ("earliest", "earliest", [2, 20, 25, 7]),
     ("hour", "by_duration:PT1H", [2, 0, 12, 7]),
@@ -29,7 +29,8 @@ async fn at_coordinator(cluster: &Cluster, is_done: impl Fn(&String) -> bool) {
     .await;
 }
 
-/// A member subscribes and leaves without a fetch. Only partition 0 then gets a start offset.
+/// Creates a share group whose member subscribes and leaves without fetching, then sets a start
+/// offset for partition 0 only.
 async fn start_group(cluster: &Cluster, group: &'static str) {
     for member_epoch in [0, -1] {
         let request = ShareGroupHeartbeatRequest {

@@ -1,4 +1,5 @@
-//! JSON logs, `RUST_LOG`, log levels at run time, and the cause of a rebalance.
+//! Tests JSON logs, `RUST_LOG`, changing log levels at run time, and the logged cause of a
+//! rebalance.
 
 use std::future::ready;
 use std::time::Duration;
@@ -18,7 +19,7 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 
-/// Every complete line must be JSON.
+/// Parses the node's log, in which every complete line must be a JSON event.
 fn events(node: &Node) -> Vec<Value> {
     let log = node.log();
     let lines = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));

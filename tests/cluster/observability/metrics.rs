@@ -1,4 +1,5 @@
-//! Metrics follow traffic, lag and the loss of the quorum, and the shipped rules name only metrics that exist.
+//! Tests that metrics reflect traffic, lag and the loss of the quorum, and that the shipped alert rules name
+//! only metrics that exist.
 
 use std::future::ready;
 
@@ -8,7 +9,8 @@ use regex::Regex;
 
 use crate::harness::{Cluster, eventually, kontiki};
 
-/// The sum over all nodes that answer, of the series that start with `prefix`. `None` if there is none.
+/// Sums the metric series that start with `prefix` over all nodes that answer. `None` if there is no such
+/// series.
 pub(super) fn sum(cluster: &Cluster, prefix: &str) -> Option<f64> {
     let bodies = (1..=3).filter_map(|id| cluster.get(id, "/metrics").ok());
     let text: String = bodies.map(|response| response.body).collect();
@@ -87,7 +89,8 @@ async fn metrics_follow_traffic_lag_and_the_loss_of_the_quorum() {
     cluster.finish();
 }
 
-/// Another test holds `docs/metrics.md` to what a node reports.
+/// Checking against `docs/metrics.md` is enough, because another test compares that page with the metrics that
+/// a node reports.
 #[test]
 fn rules_and_dashboard_name_only_documented_metrics() {
     let dashboard = include_str!("../../../deploy/grafana/kontiki.json");

@@ -1,4 +1,4 @@
-//! Logs, metrics and `kontiki doctor` of real nodes.
+//! Tests of logs, metrics and `kontiki doctor` with real nodes.
 
 pub(crate) mod conditions;
 mod doctor;

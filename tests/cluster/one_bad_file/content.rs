@@ -1,4 +1,5 @@
-//! What the cluster acknowledged: plain, trimmed, compacted and transactional topics of several segments, and a group's offset.
+//! Writes and verifies the test data: plain, trimmed, compacted and transactional topics of several segments, and a group's
+//! offset.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,10 +15,10 @@ const TRIMMED: &str = "trimmed";
 const COMPACTED: &str = "compacted";
 const TRANSACTIONAL: &str = "transactional";
 const GROUP: &str = "readers";
-/// Three such values fill a segment of [`PLAIN`].
+/// A value size in bytes, such that three values fill a segment of the topic [`PLAIN`].
 const LARGE: usize = 300_000;
 
-/// Key and value by offset.
+/// The key and value of each record, by offset.
 type Records = BTreeMap<i64, (String, String)>;
 
 #[derive(Debug, Default)]
@@ -42,7 +43,7 @@ impl Content {
         Self::default()
     }
 
-    /// Adds to every topic, moves the log start and commits the group's offset.
+    /// Writes records to every topic, advances the trimmed topic's log start offset, and commits the group's offset.
     pub(super) async fn write(&mut self, client: &Client) {
         self.rounds += 1;
         let round = self.rounds;
@@ -87,7 +88,7 @@ impl Content {
         assert_eq!(earlier, None, "offset {offset} of {topic} was acknowledged twice");
     }
 
-    /// The current leaders serve exactly what was acknowledged. Errors are retried; a wrong answer is not.
+    /// Asserts that the current leaders serve exactly the acknowledged records. Errors are retried; wrong records fail at once.
     pub(super) async fn check(&self, client: &Client) {
         for (&topic, expected) in &self.topics {
             let found = eventually(&format!("{topic} can be read"), || async {

@@ -1,4 +1,4 @@
-//! Draws one damage to one file or directory.
+//! Applies one random kind of damage to one file or directory of a node.
 
 use std::fs;
 use std::io;
@@ -8,18 +8,18 @@ use kontiki::types::random::Seeded;
 
 use super::tamper::{self, Draw};
 
-/// The data directory of a node that does not run, and an earlier copy of it.
+/// The data directory of a stopped node, and an earlier copy of it.
 #[derive(Debug)]
 pub(super) struct Disks {
     pub(super) node: PathBuf,
     pub(super) old: PathBuf,
 }
 
-/// What was done; `None` when the draw would have changed nothing.
+/// A description of the damage done; `None` if the random choice would have changed nothing.
 type Done = io::Result<Option<String>>;
 
 impl Disks {
-    /// Says what it did.
+    /// Damages one random file or directory of the node, and returns a description of the damage.
     pub(super) fn damage(&self, mut random: Seeded) -> String {
         let draw = &mut |bound| random.below(bound);
         let now = tamper::list(&self.node).expect("listed");
@@ -51,7 +51,8 @@ impl Disks {
         }
     }
 
-    /// Puts the old version back: a stale file, or an extra one if the node has deleted it since.
+    /// Restores a file from the earlier copy, which makes it stale, or extra if the node has
+    /// deleted it since.
     fn restore(&self, name: &Path) -> Done {
         let (old, path) = (self.old.join(name), self.node.join(name));
         let is_same = old.is_file() && fs::read(&old).ok() == fs::read(&path).ok();
@@ -64,7 +65,8 @@ impl Disks {
         Ok(Some(how.to_owned()))
     }
 
-    /// Copies a file of a partition into another partition, and anything else beside itself.
+    /// Copies a file into another directory that has a file of the same kind, such as another
+    /// partition, or else beside itself with a suffix.
     fn misplace(&self, name: &Path, all: &[PathBuf], draw: Draw<'_>) -> Done {
         let Some(file_name) = name.file_name() else { return Ok(None) };
         let is_namesake = |other: &&PathBuf| {
@@ -79,7 +81,7 @@ impl Disks {
     }
 }
 
-/// Shortens a file, or changes one digit of a text or one bit of anything else.
+/// Corrupts a file: truncates it, or changes one digit if it is text and one bit otherwise.
 fn falsify(path: &Path, draw: Draw<'_>) -> Done {
     let mut bytes = fs::read(path)?;
     let is_text = bytes.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace());

@@ -119,7 +119,8 @@ async fn run(seed: u64) {
     }
 }
 
-/// A node whose whole metadata log directory is gone refuses to start, and names the command that helps.
+/// Starts a node that has lost its metadata log directory, checks that it exits and advises `kontiki quorum reset`, and
+/// runs that command.
 async fn reset_as_advised(cluster: &mut Cluster, id: i32) {
     cluster.launch(id);
     let node = cluster.node(id);

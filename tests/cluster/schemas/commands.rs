@@ -1,4 +1,5 @@
-//! `kontiki schema`, subjects in `apply` and `export`, decoding without configuration, and dry runs.
+//! Tests `kontiki schema`, subjects in `apply` and `export`, decoding without configuration, and dry
+//! runs.
 
 use serde_json::json;
 
@@ -6,7 +7,8 @@ use crate::applications;
 use crate::harness::Cluster;
 use crate::mock_registry::MockRegistry;
 
-/// `v2` can read `v1`, and `bad` cannot. Functions are exported for the scripts of a second cluster.
+/// A shell prelude that writes schema files: `v2` can read `v1`, and `bad` cannot. It exports its
+/// functions for scripts that run in a second cluster.
 const FILES: &str = r#"
 record() { echo '{"type":"record","name":"Order","fields":[{"name":"n","type":"int"}'"$1]}"; }
 record '' >v1.avsc
@@ -20,7 +22,8 @@ elsewhere() { kontiki dev --nodes 1 -- bash -euxo pipefail -c "$1"; }
 export -f schema everything ends same
 "#;
 
-/// With a gap in its numbers, a reference across it, and a history that its level would refuse.
+/// Commands that create a registry history with a gap in its version numbers, a reference across the
+/// gap, and versions that violate their compatibility level.
 const HISTORY: &str = "
 schema register money v1.avsc
 schema delete money 1

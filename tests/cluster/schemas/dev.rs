@@ -1,8 +1,9 @@
-//! The registry of `kontiki dev`, and its subjects in the HTTP API.
+//! Tests the schema registry of `kontiki dev`, and its subjects in the HTTP API.
 
 use crate::applications::scenario;
 
-/// `sr PATH [CURL FLAG...]` asks the registry. `v1 PATH` prints the answer of the HTTP API without white space.
+/// Shell functions for the scenarios: `sr PATH [CURL FLAG...]` calls the registry, and `v1 PATH` prints the
+/// HTTP API's response without whitespace.
 const TOOLS: &str = r#"
 SCHEMA_REGISTRY_URL=$(kontiki dev status | awk '$1 == "schemas" { print $2 }')
 sr() { curl -sS --noproxy '*' -H 'Content-Type: application/json' "$SCHEMA_REGISTRY_URL$1" "${@:2}"; }

@@ -1,4 +1,4 @@
-//! The built-in schema registry.
+//! Tests of the built-in schema registry.
 
 mod commands;
 mod dev;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::harness::{Cluster, eventually, request};
 
-/// Three nodes that all serve the registry.
+/// Starts three nodes that all serve the schema registry.
 async fn start(settings: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster::prepare(settings, |_| Vec::new()).await;
     for id in cluster.ids() {
@@ -28,7 +28,8 @@ fn port(cluster: &Cluster, id: i32) -> u16 {
     cluster.spare_port(u16::try_from(id - 1).expect("an id from 1"))
 }
 
-/// The answer to `METHOD PATH`. Like a client, it asks again after a server error.
+/// Sends the registry request `METHOD PATH` and returns the JSON response. Retries after a server
+/// error, as a client does.
 async fn call(port: u16, line: &str, body: Value) -> Value {
     let (method, path) = line.split_once(' ').expect("a method and a path");
     eventually(line, || {
@@ -38,14 +39,15 @@ async fn call(port: u16, line: &str, body: Value) -> Value {
     .await
 }
 
-/// The canonical text of a record with this field. All of these are compatible.
+/// Returns the canonical Avro schema of a record with one field of this name. All such schemas are
+/// mutually compatible.
 fn avro(field: &str) -> String {
     format!(
         r#"{{"type":"record","name":"R","fields":[{{"name":"{field}","type":"int","default":0}}]}}"#
     )
 }
 
-/// Returns the id.
+/// Registers a schema under `subject`, and returns its id.
 async fn register(port: u16, subject: &str, schema: &str) -> i64 {
     let answer =
         call(port, &format!("POST /subjects/{subject}/versions"), json!({ "schema": schema }))

@@ -1,4 +1,5 @@
-//! `_schemas` through backups and links, with the registry on at both ends.
+//! Tests moving `_schemas` through backups and links, with the schema registry enabled in both
+//! clusters.
 
 #![allow(clippy::unwrap_used, reason = "a helper that fails ends its test")]
 
@@ -27,7 +28,8 @@ async fn pair() -> (Server, Server) {
     tokio::join!(launch(Server::prepare(&[])), launch(Server::prepare(&[])))
 }
 
-/// As the super user, if the server has logins. A field stands for its schema.
+/// Sends a registry request, as the super user if the server requires a login. If `field` is given,
+/// the body is the Avro schema with that field.
 async fn call(server: &Server, line: &str, field: Option<&str>) -> Value {
     let (method, path) = line.split_once(' ').unwrap();
     let login = format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode("admin:secret"));
@@ -61,7 +63,8 @@ async fn serves(server: &Server, expected: &[(u32, &str)]) {
     .await;
 }
 
-/// The command that writes a record with this id.
+/// Writes a file with one record that carries this schema id, and returns the command line that
+/// produces it.
 fn produce(server: &Server, id: u32) -> &'static str {
     let value = BASE64_STANDARD.encode([&[0][..], &id.to_be_bytes(), &[2]].concat());
     fs::write(server.directory.join("record"), json!({ "value_base64": value }).to_string())
@@ -69,7 +72,7 @@ fn produce(server: &Server, id: u32) -> &'static str {
     "produce t --file record --input json"
 }
 
-/// Returns the command that restores it.
+/// Backs up the server, and returns the command line that restores the backup.
 fn back_up(server: &Server) -> String {
     server.ok("backup create saved");
     format!("restore {}", server.directory.join("saved").display())

@@ -1,4 +1,5 @@
-//! Ids through failures of the leader, and the topic `_schemas`.
+//! Tests that schema ids stay unique through leader failures, and how the registry treats its topic
+//! `_schemas`.
 
 use std::collections::BTreeMap;
 use std::future::ready;

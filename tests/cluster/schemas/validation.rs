@@ -1,4 +1,4 @@
-//! Validation of schema ids on produce.
+//! Tests the broker's validation of schema ids in produced records.
 
 use kontiki::protocol::ErrorCode;
 use kontiki::protocol::kafka::{
@@ -22,7 +22,8 @@ async fn attempt(cluster: &Cluster, topic: &'static str, batch: &[u8]) -> Produc
     kafka::call(&leader, 9, &request).responses.remove(0).partition_responses.remove(0)
 }
 
-/// Retries as a producer does.
+/// Produces a batch and returns the final response, retrying after retriable errors as a producer
+/// does.
 pub(super) async fn produce(
     cluster: &Cluster,
     topic: &'static str,
@@ -45,10 +46,10 @@ pub(super) async fn produce(
     .await
 }
 
-/// A key, a value, and the header with the value's id.
+/// A record's key, its value, and its `__value_schema_id` header.
 type Parts<'a> = [Option<&'a [u8]>; 3];
 
-/// The indexes of the refused records.
+/// Produces the records in one batch, and returns the indexes of those that the broker rejects.
 async fn refused(cluster: &Cluster, codec: Compression, records: &[Parts<'_>]) -> Vec<i32> {
     let mut batch = BatchBuilder::new(codec);
     for [key, value, id] in records {

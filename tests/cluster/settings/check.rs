@@ -1,4 +1,4 @@
-//! `kontiki config check`, and what a running node shows of its settings.
+//! Tests `kontiki config check`, and what a running node shows of its settings.
 
 use serde_json::json;
 

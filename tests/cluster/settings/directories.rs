@@ -1,4 +1,5 @@
-//! A node finds its metadata after its settings change, and stays out of Kafka's directories.
+//! Tests that a node finds its metadata after its settings change, and leaves Apache Kafka's
+//! directories untouched.
 
 use std::fs;
 

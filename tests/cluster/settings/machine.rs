@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::harness::{Ports, eventually, kontiki, request};
 
-/// The ports that configurations name. Each stands for one reserved port.
+/// The ports that the test configurations name. Each is replaced by a reserved free port.
 pub(super) const PORTS: [u16; 6] = [9090, 9091, 9092, 9093, 19092, ADMIN];
 const ADMIN: u16 = 9292;
 
@@ -47,7 +47,8 @@ impl Machine {
         format!("127.0.0.1:{}", self.port(named))
     }
 
-    /// Writes the file of a single node. `settings` are separated by spaces.
+    /// Writes `server.properties` for a single node, with the additional space-separated
+    /// `settings`.
     pub(super) fn configure(&self, settings: &str) {
         let (client, peer) = (self.address(9092), self.address(9093));
         let text = format!("node.id=1 listeners={client} peer.listener={peer} {settings}");
@@ -91,7 +92,8 @@ impl Machine {
         self.child = Some(command.stdout(Stdio::null()).stderr(log).spawn().expect("it starts"));
     }
 
-    /// Waits until the node is ready or has exited. Returns the exit code, if any.
+    /// Waits until the node is ready or has exited. Returns the exit code, or `None` if the node is
+    /// ready.
     pub(super) async fn settle(&mut self) -> Option<i32> {
         let port = self.port(ADMIN);
         let child = self.child.as_mut().expect("launched");
@@ -110,7 +112,8 @@ impl Machine {
         assert_eq!(self.settle().await, None, "{settings}");
     }
 
-    /// A start and `config check` must both fail, with the same exit code and with these words.
+    /// Asserts that `config check` and a start both fail with these settings, with the same exit
+    /// code and a message containing `words`.
     pub(super) async fn refuses(&mut self, settings: &str, words: &str) {
         self.configure(settings);
         let (code, _, error) = self.run("config check ../server.properties", "");

@@ -1,4 +1,5 @@
-//! Settings that were forgotten, emptied or replaced are reported, and the node finds its data afterwards.
+//! Tests that forgotten, emptied or replaced settings are reported, and that the node finds its data
+//! afterwards.
 
 use std::fs;
 

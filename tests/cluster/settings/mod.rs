@@ -1,4 +1,4 @@
-//! Nodes started from the files and variables of a Kafka deployment.
+//! Tests nodes that are started from the files and environment variables of a Kafka deployment.
 
 mod check;
 mod directories;

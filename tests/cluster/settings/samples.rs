@@ -1,4 +1,5 @@
-//! The configurations in `tests/data/configs` start and replicate with only node ids, addresses and paths changed.
+//! Tests that the configurations in `tests/data/configs` start and replicate with only node ids, addresses and
+//! paths changed.
 
 use std::fs;
 
@@ -10,7 +11,8 @@ use crate::harness::eventually;
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// Node N gets the Nth file. Absolute paths move below its root, and addresses to its loopback ports.
+/// Creates one node per configuration file, moving the file's absolute paths below the node's directory and its
+/// addresses to loopback ports.
 pub(crate) fn install(files: &[&str]) -> Vec<Machine> {
     let ports = PORTS.map(|port| port.to_string()).join("|");
     let address = Regex::new(&format!(r"(?:kafka-(\d)|[a-z0-9.]*):({ports})\b")).expect("valid");
@@ -37,7 +39,8 @@ pub(crate) fn install(files: &[&str]) -> Vec<Machine> {
     machines
 }
 
-/// Starts all nodes, of which the last three are brokers. A record must survive the kill of its leader.
+/// Starts all nodes, of which the last three must be brokers, and asserts that a record survives the kill of its
+/// leader.
 pub(crate) async fn replicates(machines: &mut [Machine], retention_ms: u64) {
     for machine in &mut *machines {
         machine.ok("config check ../server.properties", "");

@@ -1,4 +1,4 @@
-//! Scheduled backups, and clusters that have only their bucket to start from.
+//! Tests scheduled backups, and restoring a cluster of which only the bucket is left.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -28,7 +28,8 @@ impl Site {
         self.bucket.join(cluster["cluster_id"].as_str().expect("an id"))
     }
 
-    /// Waits for two, because the first may have noted its roots earlier.
+    /// Waits for two new scheduled backups, because the first may have captured the tiered partitions' roots
+    /// before this call.
     pub(super) async fn until_backed_up(&self) {
         for _ in 0..2 {
             let now_ms = time::wall_ms();
@@ -39,7 +40,8 @@ impl Site {
         }
     }
 
-    /// Waits for more generations than are kept, complete or not. Returns the listing.
+    /// Waits for more new backup generations, complete or not, than the schedule keeps. Returns the generations
+    /// that are then listed.
     pub(super) async fn until_more_generations(&self) -> Vec<Value> {
         let list = format!("backup list {}", self.folder().display());
         let newest = |it: &Value| it["generations"].as_array()?.last()?["generation"].as_u64();
@@ -48,7 +50,7 @@ impl Site {
         listing["generations"].as_array().expect("a list").clone()
     }
 
-    /// No backup is taken or removed while the result lives.
+    /// Takes the backup lock, so that no backup is taken or removed until the returned file is dropped.
     pub(super) async fn hold_backups(&self) -> File {
         let lock = File::open(self.folder().join("backups/lock")).expect("opened");
         eventually("no backup is being written", || async {
@@ -59,7 +61,7 @@ impl Site {
     }
 }
 
-/// All that is left of a cluster.
+/// The bucket of a cluster whose nodes are all lost.
 struct Lost {
     bucket: TempDir,
     folder: PathBuf,
@@ -72,8 +74,9 @@ pub(super) fn make_old(folder: &Path) {
     }
 }
 
-/// `t` has 0 to 19, then a committed and an aborted record whose markers are not uploaded, then 20 to 29. One more
-/// transaction is open in `t` and in the untiered `u`. Only the bucket is left.
+/// Builds a cluster and keeps only its bucket. Topic `t` has the records 0 to 19, a committed and an aborted
+/// record whose markers are not uploaded, and then 20 to 29. One more transaction is open in `t` and in the
+/// untiered topic `u`.
 async fn lost_cluster() -> Lost {
     let mut site = Site::without_topic(&SCHEDULE).await;
     site.create("");

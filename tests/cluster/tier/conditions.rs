@@ -1,4 +1,4 @@
-//! A bucket's outage in the verdicts on the cluster.
+//! Tests that a bucket outage appears as a condition in the cluster's status.
 
 use std::fs;
 

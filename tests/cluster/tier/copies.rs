@@ -1,4 +1,4 @@
-//! Older metadata and clones of a cluster, which share its bucket.
+//! Tests tiered storage with metadata restored from an older copy, and with clones that share the original cluster's bucket.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ pub(super) fn copy_tree(from: &Path, to: &Path) {
     }
 }
 
-/// Runs `later`, stops the nodes, and puts their metadata back as it was before.
+/// Runs `later`, stops the nodes, and restores their metadata directories to the state from before `later`.
 pub(super) async fn roll_back_metadata(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
     site.stop_all().await;
     let places =
@@ -29,7 +29,7 @@ pub(super) async fn roll_back_metadata(site: &mut Site, later: impl AsyncFnOnce(
     }
 }
 
-/// Removes the object or flips a bit of its records. Returns what it held.
+/// Removes the object if `is_missing`, and otherwise flips a bit of its records. Returns its original contents.
 fn damage(object: &Path, is_missing: bool) -> Vec<u8> {
     let sound = fs::read(object).expect("read");
     let mut flipped = sound.clone();
@@ -140,7 +140,7 @@ async fn a_clone_copies_the_objects_of_its_original_and_deletes_only_its_own() {
     site.cluster.finish();
 }
 
-/// Runs `later`, stops the nodes, and puts their directories back as they were before.
+/// Runs `later`, stops the nodes, and restores their data directories to the state from before `later`.
 pub(super) async fn roll_back_directories(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
     site.stop_all().await;
     let places = [1, 2, 3].map(|id| site.data(id));
@@ -154,7 +154,8 @@ pub(super) async fn roll_back_directories(site: &mut Site, later: impl AsyncFnOn
     }
 }
 
-/// The same once the old root is deleted, and starts the nodes.
+/// Rolls the data directories back to before `later`, once the old root object has been deleted. Then starts the nodes and
+/// waits until the partition is held for repair.
 async fn roll_back(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
     let root = site.objects("root").pop().expect("a root");
     roll_back_directories(site, async |site| {
@@ -169,7 +170,8 @@ async fn roll_back(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
     until_held(site).await;
 }
 
-/// Damages an object while the nodes are stopped. A repair must name it, and succeed once it is back.
+/// Damages an object while the nodes are stopped. Asserts that `tier repair` names the object, and succeeds once it is
+/// restored.
 async fn repair_around(site: &mut Site, object: &Path, is_missing: bool) {
     let sound = damage(object, is_missing);
     site.start_all().await;
@@ -209,11 +211,12 @@ async fn a_repair_keeps_the_offsets_of_a_missing_newer_object() {
     repair_around_the_newest("data", true, false).await;
 }
 
-/// Enough records for several blocks: a repair compares the last block of an object with the log, and `damage` hits the first.
+/// A log end offset large enough for several blocks per object: a repair compares an object's last block with the log, and
+/// `damage` hits the first.
 const LOG_END: u32 = 200_000;
 
-/// Restores stopped nodes to a log that ends at `LOG_END` and is uploaded up to 10. Before that, uploads 10..`end` as the
-/// returned object, and runs `later`.
+/// Uploads the offsets 10 to `end` as one object and runs `later`, then rolls the stopped nodes back to a log that ends at
+/// `LOG_END` and is uploaded up to 10. Returns the cluster and that object.
 async fn roll_back_before_an_upload(end: u32, later: impl AsyncFnOnce(&Site)) -> (Site, PathBuf) {
     let mut site = Site::without_topic(&[("remote.log.delete.delay.ms", "3600000")]).await;
     site.create("");

@@ -1,4 +1,4 @@
-//! The remedies for an object that is missing or corrupt.
+//! Tests the remedies for a missing or corrupt object in the bucket.
 
 use std::fs;
 use std::path::PathBuf;
@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use super::{Site, put};
 use crate::harness::eventually;
 
-/// The topic keeps its records locally. Returns an object with its bytes.
+/// Creates a tiered topic that also keeps its records locally, and returns the path and bytes of
+/// one uploaded object.
 async fn upload(site: &Site) -> (PathBuf, Vec<u8>) {
     site.run("topic create t --partitions 1 -c remote.storage.enable=true -c segment.ms=1");
     site.produce(0..10);

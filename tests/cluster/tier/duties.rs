@@ -1,4 +1,4 @@
-//! Some brokers have lost the bucket, or all.
+//! Tests tiered storage when some or all brokers have lost access to the bucket.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -15,7 +15,8 @@ fn mount(site: &Site, id: i32, target: &Path) -> PathBuf {
     point
 }
 
-/// Each broker has a mount point of its own, and broker 1 leads `t`. Also returns what an unmount uncovers.
+/// Starts a cluster in which each broker reaches the bucket through its own mount point, and broker 1 leads
+/// `t`. Also returns an empty directory that stands for an unmounted bucket.
 async fn mounted(settings: &[(&str, &str)]) -> (Site, PathBuf) {
     let mut site = Site::without_topic(settings).await;
     site.stop_all().await;

@@ -1,4 +1,4 @@
-//! The bucket is away, is another one, or has damaged objects.
+//! Tests a bucket that is unavailable, is the wrong one, or has damaged objects.
 
 use std::fs;
 

@@ -1,11 +1,11 @@
-//! Tiering begins while the replicas differ in what they have deleted.
+//! Tests enabling tiered storage while the replicas differ in which records they have deleted.
 
 use kontiki::client::{ProducerConfig, Record};
 
 use super::Site;
 use crate::harness::eventually;
 
-/// The trim reaches only broker 1, which is then away during the first upload or follows it.
+/// Only broker 1 applies the trim. During the first upload, it is then either stopped or a follower.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trim_that_timed_out_leaves_no_gap_after_the_tier() {
     for is_away in [false, true] {
@@ -38,7 +38,8 @@ async fn a_trim_that_timed_out_leaves_no_gap_after_the_tier() {
     }
 }
 
-/// Only broker 2 compacts. Its later segments lack the tombstone for a value in the first segment of broker 1.
+/// Only broker 2 compacts, so its later segments lack the tombstone for a value that is still in broker 1's
+/// first segment.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_was_once_compacted_revives_no_key() {
     let mut site = Site::without_topic(&[]).await;

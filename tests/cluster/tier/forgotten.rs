@@ -1,4 +1,5 @@
-//! Older metadata that knows nothing of a partition's objects.
+//! Tests a cluster whose metadata is restored from a copy that predates a partition's objects in
+//! the bucket.
 
 use std::fs;
 
@@ -9,7 +10,7 @@ use super::{Site, files, lines};
 
 const ENABLE: &str = "topic config t --set remote.storage.enable=true --set local.retention.ms=0";
 
-/// Writes 30 records, of which no replica keeps any.
+/// Writes 30 records, and waits until they are uploaded and evicted from local disk.
 async fn write_and_evict(site: &Site) {
     for from in [0, 10, 20] {
         site.write(from..from + 10).await;
@@ -108,7 +109,8 @@ async fn the_objects_of_a_forgotten_topic_are_named_until_they_are_purged() {
     until_no_condition(&site, "tier-objects-unknown").await;
 }
 
-/// As if an earlier release had written the logs.
+/// Removes the `kontiki-evicted` files, so that the logs look as if an earlier release had written
+/// them.
 fn remove_lists_of_evictions(site: &Site) {
     let all = site.cluster.ids().into_iter().flat_map(|id| files(&site.data(id)));
     let lists = all.filter(|it| it.ends_with("kontiki-evicted"));
@@ -128,7 +130,8 @@ async fn evictions_that_no_log_has_recorded_are_found_in_the_bucket() {
     site.assert_has(0..30);
 }
 
-/// The metadata lists the first of four objects, each with one record. The roots are lost.
+/// Builds a cluster with four one-record objects, whose restored metadata lists only the first, and
+/// whose root objects are deleted.
 async fn forget_objects_and_roots() -> Site {
     let mut site = Site::start("--replication-factor 1").await;
     site.write(0..1).await;

@@ -1,4 +1,4 @@
-//! Replicas keep the records that the bucket lacks.
+//! Tests that replicas keep their local records while the bucket lacks an intact copy of them.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -11,7 +11,8 @@ use crate::observability::conditions::condition;
 
 pub(super) const NO_SWEEP: [(&str, &str); 1] = [("remote.log.delete.delay.ms", "3600000")];
 
-/// Each write of the topic closes the segment before it, and its records stay on the disks.
+/// Starts a cluster with a tiered topic that rolls a segment at each write and keeps its uploaded
+/// records on disk.
 async fn uploading(replicas: &str) -> Site {
     let site = Site::without_topic(&NO_SWEEP).await;
     site.run(&format!(

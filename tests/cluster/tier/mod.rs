@@ -1,4 +1,4 @@
-//! Tiered storage, with a directory as the bucket.
+//! Tests of tiered storage, with a directory as the bucket.
 
 mod backups;
 mod conditions;
@@ -33,7 +33,8 @@ const SETTINGS: [(&str, &str); 4] = [
     ("transaction.state.log.num.partitions", "1"),
 ];
 
-/// A cluster with the topic `t`, which keeps nothing locally.
+/// A test cluster and its bucket, usually with a tiered topic `t` that evicts its records as soon as they
+/// are uploaded.
 struct Site {
     cluster: Cluster,
     bucket: PathBuf,
@@ -48,7 +49,8 @@ pub(crate) fn files(directory: &Path) -> BTreeSet<PathBuf> {
     paths.flat_map(|it| if it.is_dir() { files(&it) } else { BTreeSet::from([it]) }).collect()
 }
 
-/// In one step, as a store does. `fs::write` would show the brokers an empty object first.
+/// Replaces an object atomically, as an object store does. With `fs::write`, the brokers could see an empty
+/// object.
 fn put(object: &Path, bytes: impl AsRef<[u8]>) {
     let file = tempfile::NamedTempFile::new().expect("created");
     fs::write(&file, bytes).expect("written");
@@ -62,7 +64,7 @@ impl Site {
         site
     }
 
-    /// The settings may replace the URL.
+    /// Starts a cluster with a bucket but no topic. `settings` may override the bucket's URL.
     async fn without_topic(settings: &[(&str, &str)]) -> Self {
         let mut cluster = Cluster::prepare(&SETTINGS, |_| Vec::new()).await;
         let bucket = cluster.directory().join("bucket");
@@ -87,7 +89,7 @@ impl Site {
             .unwrap_or_default()
     }
 
-    /// Waits until the command prints JSON that `holds`.
+    /// Repeats a command until `holds` is true for its JSON output, and returns that output.
     async fn until_printed(&self, line: &str, holds: impl Fn(&Value) -> bool) -> Value {
         eventually(line, || async {
             let printed = self.json(line);
@@ -124,7 +126,8 @@ impl Site {
         self.cluster.directory().join(format!("node-{id}"))
     }
 
-    /// Arguments are separated by spaces. Returns the exit code, and standard output or else standard error.
+    /// Runs `kontiki` with the space-separated arguments in `line`. Returns the exit code, and stdout or, if
+    /// that is empty, stderr.
     fn attempt(&self, line: &str, input: &str) -> (i32, String) {
         let path = self.cluster.directory().join("input");
         fs::write(&path, input).expect("written");
@@ -151,7 +154,7 @@ impl Site {
         assert_eq!(self.run("consume t --until-end"), lines(numbers));
     }
 
-    /// Waits for a row of `tier describe`.
+    /// Waits until `holds` is true for the first partition in `tier describe t`, and returns that row.
     async fn until(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
         eventually(what, || async {
             let text = self.attempt("tier describe t --output json", "").1;

@@ -1,4 +1,4 @@
-//! One object that cannot be read, beside others that can.
+//! Tests one unreadable object among readable ones.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::store_faults::{is_of_data, start};
 use crate::fake_bucket::{FakeBucket, Fault};
 use crate::harness::{eventually, kafka};
 
-/// The error code of a fetch that does not wait for the store.
+/// Fetches from `fetch_offset` without waiting for the object store, and returns the error code.
 fn fetch(site: &Site, fetch_offset: i64) -> i16 {
     let from = FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() };
     let topic = FetchTopic { topic: "t".into(), partitions: vec![from], ..Default::default() };

@@ -1,4 +1,4 @@
-//! Backups of a degraded cluster, and restores of a damaged backup.
+//! Tests backups of a degraded cluster, and restores of a damaged backup.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,8 @@ use super::last_copy::flip_a_bit;
 use super::{Site, files, lines};
 use crate::observability::conditions::condition;
 
-/// A coordinator can go down with one broker.
+/// Settings for scheduled backups with unreplicated internal topics, so that stopping one broker
+/// can take a coordinator down.
 const FRAGILE: [(&str, &str); 4] = [
     SCHEDULE[0],
     SCHEDULE[1],
@@ -33,7 +34,8 @@ impl Site {
         condition(&status, code).clone()
     }
 
-    /// Replaces `t` by what is readable of it. Returns what the restore names as lost.
+    /// Deletes topic `t` and restores it with `--partial`. Returns the cause that the restore gives
+    /// for the lost part.
     fn salvage(&self) -> String {
         self.run("topic delete t");
         let restore = format!("restore {} --topic t", self.url());

@@ -1,4 +1,4 @@
-//! Everything that reads records finds those that are only in the bucket.
+//! Tests that every kind of reader finds the records that are only in the bucket.
 
 use std::time::Duration;
 
@@ -100,7 +100,8 @@ async fn no_upload_lag_outlasts_the_deadline_of_compaction() {
     }
 }
 
-/// Replicas may have removed different tombstones, so a later leader must not continue the first upload.
+/// The first upload must cover the whole compacted log: replicas may have removed different tombstones,
+/// so another leader could not continue it.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_commit_of_a_compacted_log_includes_its_active_segment() {
     let site = Site::without_topic(&[]).await;

@@ -1,4 +1,5 @@
-//! Roots and the mark are rebuilt from the data objects.
+//! Tests that the bucket's root objects, and the mark that identifies the bucket, are rebuilt from
+//! the data objects.
 
 use std::fs;
 

@@ -1,4 +1,5 @@
-//! Bugs that other brokers have had with a store that is slow, late or overloaded.
+//! Regression tests for bugs that other brokers have had with an object store that is slow, late or
+//! overloaded.
 
 use std::fs;
 use std::time::Duration;
@@ -74,7 +75,8 @@ async fn brokers_follow_the_rules_of_a_store_and_take_a_new_token_without_a_rest
     site.until_swept().await;
 }
 
-/// KAFKA-15776.
+/// Regression test for KAFKA-15776: a consumer must advance even if each read from the bucket takes
+/// longer than its fetch waits.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_advances_although_each_read_outlasts_its_fetch() {
     let bucket = FakeBucket::start();
@@ -107,7 +109,8 @@ async fn a_page_that_waits_in_vain_for_the_store_says_why() {
     assert_eq!(silent, "partition 0 cannot be read now: no records arrived within 5 s");
 }
 
-/// Redpanda's issue 3272.
+/// Regression test for Redpanda's issue 3272: an upload from an earlier leader epoch that arrives
+/// late must not replace any records.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upload_from_an_earlier_leadership_replaces_nothing() {
     let bucket = FakeBucket::start();
@@ -134,7 +137,8 @@ async fn an_upload_from_an_earlier_leadership_replaces_nothing() {
     site.assert_has(0..40);
 }
 
-/// Redpanda's issue 10099.
+/// Regression test for Redpanda's issue 10099: a leader killed during a deletion must leave no root
+/// that lists deleted objects.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kill_between_the_steps_of_a_deletion_leaves_no_root_without_its_objects() {
     let bucket = FakeBucket::start();
@@ -187,7 +191,8 @@ async fn a_kill_between_the_steps_of_a_deletion_leaves_no_root_without_its_objec
     }
 }
 
-/// AutoMQ's issues 3177 and 501.
+/// Regression test for AutoMQ's issues 3177 and 501: an overloaded object store must not block
+/// startup or writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_start_and_take_writes_while_the_store_answers_503() {
     let bucket = FakeBucket::start();

@@ -1,4 +1,4 @@
-//! Bugs that other brokers have had with tiered storage.
+//! Regression tests for bugs that other brokers have had with tiered storage.
 
 use std::fs;
 
@@ -7,7 +7,8 @@ use kontiki::types::time;
 
 use super::{Site, URL, lines};
 
-/// KAFKA-20732.
+/// Regression test for KAFKA-20732: `retention.bytes` counts records that are both local and
+/// uploaded only once.
 #[tokio::test(flavor = "multi_thread")]
 async fn bytes_in_both_tiers_count_once_under_every_leader() {
     let site = Site::start("").await;
@@ -34,7 +35,8 @@ async fn bytes_in_both_tiers_count_once_under_every_leader() {
     site.cluster.finish();
 }
 
-/// KAFKA-15351 and KAFKA-16452.
+/// Regression test for KAFKA-15351 and KAFKA-16452: a sole replica keeps its start and end offsets
+/// after a kill and the loss of its checkpoint files.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_offsets_of_a_sole_replica_outlast_a_kill_and_its_checkpoints() {
     let mut site = Site::start("--replication-factor 1").await;
@@ -51,7 +53,8 @@ async fn the_offsets_of_a_sole_replica_outlast_a_kill_and_its_checkpoints() {
     site.assert_has(0..20);
 }
 
-/// KAFKA-15241.
+/// Regression test for KAFKA-15241: uploaded records survive the unclean election of a replica that
+/// lacks them.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unclean_election_of_a_short_replica_keeps_the_uploaded_records() {
     let mut site = Site::start("--replication-factor 2 --config min.insync.replicas=1").await;
@@ -79,7 +82,8 @@ async fn an_unclean_election_of_a_short_replica_keeps_the_uploaded_records() {
     site.run("tier check --read");
 }
 
-/// KAFKA-20609.
+/// Regression test for KAFKA-20609: a timestamp in the future must not keep a record from being
+/// evicted from local disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_from_the_future_is_evicted() {
     let site = Site::start("").await;
@@ -91,7 +95,7 @@ async fn a_record_from_the_future_is_evicted() {
     site.cluster.finish();
 }
 
-/// KAFKA-19952.
+/// Regression test for KAFKA-19952: retention applies even while the bucket is unavailable.
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_deletes_records_that_cannot_be_uploaded() {
     let site = Site::start("").await;
@@ -105,7 +109,8 @@ async fn retention_deletes_records_that_cannot_be_uploaded() {
     site.until_no_objects().await;
 }
 
-/// Redpanda's issue 29674.
+/// Regression test for Redpanda's issue 29674: a broker with no bucket configured keeps all its
+/// local records.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_without_the_bucket_evicts_nothing() {
     let mut site = Site::start("").await;
@@ -124,7 +129,8 @@ async fn a_broker_without_the_bucket_evicts_nothing() {
     site.assert_has(0..20);
 }
 
-/// KAFKA-15168 and KAFKA-16511.
+/// Regression test for KAFKA-15168 and KAFKA-16511: a new leader with different segment boundaries
+/// uploads no batch twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_with_other_segments_uploads_each_batch_once() {
     let mut site = Site::start("").await;
@@ -150,7 +156,8 @@ async fn a_leader_with_other_segments_uploads_each_batch_once() {
     site.until_no_objects().await;
 }
 
-/// KAFKA-15388.
+/// Regression test for KAFKA-15388: reads and retention work across the offset gaps of a formerly
+/// compacted topic.
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_and_retention_cross_the_gaps_of_a_once_compacted_log() {
     let site = Site::without_topic(&[("log.cleaner.backoff.ms", "50")]).await;
@@ -179,7 +186,8 @@ async fn reads_and_retention_cross_the_gaps_of_a_once_compacted_log() {
     assert_eq!(read(6), "d=1\n");
 }
 
-/// KAFKA-14915, KAFKA-19462, KAFKA-19763 and KAFKA-19795.
+/// Regression test for KAFKA-14915, KAFKA-19462, KAFKA-19763 and KAFKA-19795: a consumer reads many
+/// tiered partitions within a small cache limit.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_consumer_reads_a_hundred_partitions_through_a_cache_of_two_blocks() {
     let site = Site::without_topic(&[("remote.log.cache.bytes", "1200000")]).await;
@@ -213,7 +221,8 @@ async fn one_consumer_reads_a_hundred_partitions_through_a_cache_of_two_blocks()
     }
 }
 
-/// KAFKA-16780, and AutoMQ's issue 754.
+/// Regression test for KAFKA-16780 and AutoMQ's issue 754: `read_committed` skips an aborted record
+/// without reading the object that holds its marker.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_aborted_record_is_hidden_without_the_object_of_its_marker() {
     let site = Site::start("").await;

@@ -1,4 +1,5 @@
-//! The Rust client and the CLI log in with SASL, over both protocols.
+//! Tests that the Rust client and the CLI log in with SASL, over both the Kafka and the native
+//! protocol.
 
 use std::time::Duration;
 

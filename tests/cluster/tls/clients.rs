@@ -1,4 +1,4 @@
-//! One node and its TLS clients: the Rust client, the CLI, Kafka's protocol and HTTPS.
+//! Tests one node with TLS clients: the Rust client, the CLI, Kafka's protocol and HTTPS.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -25,7 +25,7 @@ fn send_fetch(stream: &mut impl Write, fetch_offset: i64) {
     stream.write_all(&frame(12, 1, &request)).expect("sent");
 }
 
-/// Reads in small pieces.
+/// Reads a fetch response in pieces of 500 bytes, and returns its records.
 fn receive_records(stream: &mut impl Read) -> BytesMut {
     let mut size = [0; 4];
     stream.read_exact(&mut size).expect("a response");

@@ -1,4 +1,5 @@
-//! Certificates in the verdicts on a node and on the cluster.
+//! Tests that expiring certificates appear as conditions in the status of a node and of the
+//! cluster.
 
 use time::{Duration, OffsetDateTime};
 

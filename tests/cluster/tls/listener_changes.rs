@@ -1,4 +1,5 @@
-//! Listener changes in a running cluster: the roll to inter-broker TLS, conflicting listeners, and limits that refuse all.
+//! Tests listener changes in a running cluster: a rolling switch to inter-broker TLS, conflicting listeners, and limits
+//! that refuse every client.
 
 use std::net::SocketAddr;
 use std::ops::Range;

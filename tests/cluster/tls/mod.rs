@@ -1,4 +1,5 @@
-//! TLS on client, controller, inter-broker and admin listeners, and clients at the wrong port.
+//! Tests TLS on client, controller, inter-broker and admin listeners, and clients that connect to
+//! the wrong port.
 
 #[path = "../../../src/client/net/tls/authority_test.rs"]
 pub(crate) mod authority;

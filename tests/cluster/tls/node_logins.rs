@@ -1,4 +1,5 @@
-//! Nodes authenticate each other, and a client's valid credentials do not make a node.
+//! Tests that nodes authenticate each other, and that a client's valid credentials are not accepted as a
+//! node's.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -35,7 +36,8 @@ fn set_login(site: &mut Site, id: usize, mechanism: &str, options: &str) {
     }
 }
 
-/// `protocols` are those of the controller and the inter-broker listener. Both also know the user alice.
+/// Configures a cluster whose controller and inter-broker listeners use the two `protocols` with SASL.
+/// Both listeners also accept the user alice.
 pub(super) fn with_sasl(roles: &[&str], protocols: [&str; 2], mechanism: &str) -> Site {
     let mut site = Site::prepare(roles, protocols[0], protocols[1]);
     for id in 0..roles.len() {
@@ -44,7 +46,8 @@ pub(super) fn with_sasl(roles: &[&str], protocols: [&str; 2], mechanism: &str) -
     site
 }
 
-/// Each node has its own certificate, from the CA of the clients.
+/// Configures a cluster in which each node has its own certificate, issued by the same CA as the
+/// clients' certificates.
 fn with_own_certificates(roles: &[&str]) -> Site {
     let mut site = Site::prepare(roles, "PLAINTEXT", "PLAINTEXT");
     for id in 0..roles.len() {

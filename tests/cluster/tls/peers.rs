@@ -1,4 +1,4 @@
-//! Quorum traffic and replication over TLS, with each mix of protocols and roles.
+//! Tests quorum traffic and replication over TLS, with each mix of protocols and roles.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Key stores and trust stores that are replaced through dynamic configs.
+//! Tests replacing key stores and trust stores through dynamic configs.
 
 use std::fs;
 
@@ -10,7 +10,8 @@ use super::authority::Authority;
 use super::site::{COMBINED, Port, Site, produce, verify};
 use crate::harness::eventually;
 
-/// `key=value` sets a config and `key` deletes it. Keys are given without `listener.name.LISTENER.ssl.`.
+/// Changes a listener's dynamic TLS configs: `key=value` sets one and `key` deletes it. Keys omit the
+/// prefix `listener.name.LISTENER.ssl.`.
 async fn alter(client: &Client, id: usize, listener: &str, changes: &[&str]) -> Result<(), String> {
     let key = |name: &str| format!("listener.name.{listener}.ssl.{name}");
     let operations = changes.iter().map(|change| match change.split_once('=') {
@@ -22,7 +23,7 @@ async fn alter(client: &Client, id: usize, listener: &str, changes: &[&str]) -> 
     altered.map_err(|error| error.to_string())
 }
 
-/// The dynamic configs of broker 0.
+/// Returns the names of the dynamic configs that are set on broker 0.
 async fn stored(client: &Client) -> Vec<String> {
     let configs = client.admin().describe_configs(ConfigResource::Broker(NodeId(0))).await;
     let configs = configs.expect("described").into_iter();

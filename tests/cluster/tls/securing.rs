@@ -14,7 +14,7 @@ const PAGE: &str = include_str!("../../../docs/securing-a-cluster.md");
 struct Operator {
     site: Site,
     roles: &'static [&'static str],
-    /// The `--command-config` file.
+    /// The path of the administrator's `--command-config` file.
     admin: String,
 }
 
@@ -46,7 +46,8 @@ impl Operator {
         operator
     }
 
-    /// The settings of a step, with the addresses of a node.
+    /// Returns the properties that the page shows for `step`, with the paths and addresses of node
+    /// `id` filled in.
     fn settings(&self, id: usize, step: usize) -> String {
         let block =
             PAGE.split("```properties\n").nth(step + 1).and_then(|it| it.split("```").next());
@@ -91,7 +92,7 @@ impl Operator {
         output.status.success().then_some(()).ok_or_else(|| format!("{output:?}"))
     }
 
-    /// Returns the user's properties file.
+    /// Creates a SCRAM user, and returns the path of a client properties file for it.
     fn create_user(&self, name: &str) -> String {
         self.site.write("password", "APP_PASSWORD");
         self.run(&format!("user create {name} --password-file password")).expect("created");
@@ -101,7 +102,8 @@ impl Operator {
         )
     }
 
-    /// The commands of step 5 that leave only one administrator.
+    /// Runs the commands of the page's step 5, and checks that only `admin` can administer the
+    /// cluster afterwards.
     fn take_control(&self) {
         let commands = [
             "acl add --user admin --operation all --cluster --token-owner '*' --delegation-token '*'",

@@ -1,4 +1,5 @@
-//! A cluster in which each listener has its own CA, so that a connection with another listener's stores fails.
+//! A test cluster in which each listener has its own CA, so that a connection with another listener's stores
+//! fails.
 
 use std::fs;
 use std::net::TcpStream;
@@ -29,10 +30,10 @@ pub(super) enum Port {
     Spare,
 }
 
-/// The index of a node is its id.
+/// A TLS test cluster. A node's index in `nodes` is its id.
 pub(super) struct Site {
     pub(super) nodes: Vec<Node>,
-    /// Of the external listener and its clients.
+    /// The CA of the external listener and its clients.
     pub(super) ca: Authority,
     brokers: Vec<usize>,
     ports: Vec<Ports>,
@@ -40,7 +41,8 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Takes the protocols of the controller and the inter-broker listener. The external listener is always SSL.
+    /// Configures one node per entry of `roles`, with these protocols for the controller and inter-broker
+    /// listeners. The external listener is always SSL.
     pub(super) fn prepare(roles: &[&str], controller: &str, internal: &str) -> Self {
         let with_role =
             |role: &'static str| (0..roles.len()).filter(move |id| roles[*id].contains(role));
@@ -108,7 +110,7 @@ impl Site {
         self.directory.path().join(name)
     }
 
-    /// Returns the path.
+    /// Writes a file in the cluster's directory, and returns its path.
     pub(super) fn write(&self, name: &str, text: &str) -> String {
         fs::write(self.path(name), text).expect("written");
         self.path(name).display().to_string()
@@ -155,7 +157,8 @@ impl Site {
         .await
     }
 
-    /// A blocking connection to node 0 through stock rustls, with a client certificate that expires in `year`.
+    /// Opens a blocking TLS connection to node 0 with plain rustls, using a client certificate that expires in
+    /// `year`.
     pub(super) fn dial(&self, port: Port, year: i32) -> StreamOwned<ClientConnection, TcpStream> {
         let (mut roots, own) = (RootCertStore::empty(), self.ca.issue("client", year));
         roots.add(self.ca.0.der().clone()).expect("a CA");
@@ -192,7 +195,7 @@ impl Drop for Site {
     }
 }
 
-/// About 200 KB that differ for each offset.
+/// Returns a record value of about 200 KB that is distinct for each offset.
 pub(super) fn value(offset: i64) -> Vec<u8> {
     format!("confidential {offset:06} ").repeat(10_000).into_bytes()
 }

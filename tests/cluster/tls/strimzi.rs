@@ -1,4 +1,5 @@
-//! Three nodes from a Strimzi-style file: mutual TLS between nodes, PKCS#12 stores, passwords from a config provider.
+//! Tests three nodes with a Strimzi-style configuration: mutual TLS between nodes, PKCS#12 stores, and passwords from
+//! a config provider.
 
 use kontiki::client::{Client, ClientConfig, Security};
 use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};

@@ -1,4 +1,5 @@
-//! Lists are complete or fail, refused commands change nothing, and internal topics are guarded.
+//! Tests that lists are complete or fail, that refused commands change nothing, and that internal
+//! topics are protected.
 
 use kontiki::protocol::kafka::{
     AddOffsetsToTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest,

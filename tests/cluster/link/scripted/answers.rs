@@ -11,10 +11,10 @@ use parking_lot::MutexGuard;
 use super::{Release, Script, Shared, Step, Topic};
 
 const BROKER: i32 = 7;
-/// Where a config is set.
+/// Kafka's config source code for a config that is set on the topic.
 const ON_TOPIC: i8 = 1;
 
-/// The highest version in Kafka 2.0, 2.1 and 3.1.
+/// The highest version of each API in Kafka 2.0, 2.1 and 3.1.
 const VERSIONS: [(Api, [i16; 3]); 10] = [
     (Api::ApiVersions, [2, 2, 3]),
     (Api::Metadata, [6, 7, 12]),
@@ -133,7 +133,8 @@ impl Script {
         }
     }
 
-    /// The topic, if the request has its current leader epoch.
+    /// Returns the topic, or an error code if the topic is unknown or `epoch` is neither negative
+    /// nor its current leader epoch.
     fn led(&self, name: &str, epoch: i32) -> Result<&Topic, i16> {
         let refusal = match self.topics.get(name) {
             None => ErrorCode::UnknownTopicOrPartition,
@@ -149,7 +150,7 @@ impl Script {
         topics.find(|(name, it)| it.id == asked.topic_id || **name == &*asked.topic).map(|it| *it.0)
     }
 
-    /// `None` for an unknown topic.
+    /// Builds the fetch response for the topic's only partition; `None` if the topic is unknown.
     fn fetched(&self, asked: &FetchTopic) -> Option<FetchPartitionResponse> {
         let FetchPartition { current_leader_epoch, fetch_offset, .. } = asked.partitions[0];
         Some(match self.led(self.name_of(asked)?, current_leader_epoch) {
@@ -181,7 +182,8 @@ impl Script {
         FetchResponse { responses: responses.collect(), ..Default::default() }
     }
 
-    /// No scripted transaction stays open, so the last stable offset is the end.
+    /// Answers ListOffsets. No scripted transaction stays open, so the last stable offset is the
+    /// end offset.
     fn list_offsets(&self, request: ListOffsetsRequest) -> ListOffsetsResponse {
         let topics = request.topics.into_iter().map(|ListOffsetsTopic { name, partitions }| {
             let mut row = ListOffsetsPartitionResponse::default();

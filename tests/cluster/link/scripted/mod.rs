@@ -1,4 +1,5 @@
-//! A Kafka broker whose logs and faults a test writes, for what a Kontiki source never does.
+//! A mock Kafka broker whose logs and faults are scripted by the test, for behaviour that a Kontiki
+//! source never shows.
 
 mod answers;
 mod topic;
@@ -21,24 +22,25 @@ use crate::harness::{Ports, eventually};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Release {
-    /// Without leader epochs in its metadata.
+    /// Kafka 2.0, whose metadata has no leader epochs.
     Kafka2_0,
-    /// Without topic ids.
+    /// Kafka 2.1, which has no topic ids.
     Kafka2_1,
     #[default]
     Kafka3_1,
 }
 
-/// What every request gets instead of its response.
+/// A fault that replaces the scripted broker's response to every request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
     Silence,
     Hangup,
-    /// Sent as they are, without a length.
+    /// Sends these raw bytes, without a length prefix.
     Bytes(&'static [u8]),
 }
 
-/// Requests that only a command causes, if the link's intervals are long.
+/// The requests to the source at which a test can block a link command. With long sync intervals,
+/// only a command sends them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     Fence,
@@ -52,26 +54,26 @@ pub(super) struct Script {
     pub(super) cluster_id: String,
     pub(super) fault: Option<Fault>,
     pub(super) topics: BTreeMap<&'static str, Topic>,
-    /// By group and topic. They are committed with the topic's leader epoch.
+    /// The committed offsets by group and topic, which are reported with the topic's leader epoch.
     pub(super) offsets: BTreeMap<(&'static str, &'static str), i64>,
     /// The topics that have an ACL which denies writes.
     pub(super) fenced: Vec<String>,
-    /// Of each answer, and of the first one on a connection.
+    /// The delay of each response, and the delay of the first response on a connection.
     pub(super) delays: (Duration, Duration),
     pub(super) lacks: Option<Api>,
-    /// The most answers that were delayed at one time.
+    /// The highest number of responses that were being delayed at the same time.
     pub(super) delayed_max: usize,
     delayed: usize,
     port: u16,
-    /// The requests that get no answer yet, and whether one has come.
+    /// The step whose requests are blocked, and whether such a request has arrived.
     gate: Option<(Step, bool)>,
-    /// Counts the gates, so that a request waits only for its own.
+    /// Counts the changes of `gate`, so that a blocked request resumes at the next change.
     gates: usize,
     is_closed: bool,
 }
 
 impl Script {
-    /// Creates it if need be.
+    /// Returns the topic with this name, creating it if it does not exist.
     pub(super) fn topic(&mut self, name: &'static str) -> &mut Topic {
         self.topics.entry(name).or_insert_with(Topic::new)
     }
@@ -83,7 +85,7 @@ struct Shared {
     changed: Condvar,
 }
 
-/// Listens on loopback until it is dropped.
+/// A scripted Kafka broker that listens on loopback until it is dropped.
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) address: String,
@@ -113,14 +115,14 @@ impl Source {
         source
     }
 
-    /// No request sees a part of the change.
+    /// Changes the script atomically: no request sees a partial change.
     pub(super) fn edit<T>(&self, change: impl FnOnce(&mut Script) -> T) -> T {
         let result = change(&mut self.shared.script.lock());
         self.shared.changed.notify_all();
         result
     }
 
-    /// Answers the requests that were held, and holds those of `step` from now on.
+    /// Releases the blocked requests, and blocks subsequent requests of `step`, if given.
     pub(super) fn hold(&self, step: Option<Step>) {
         self.edit(|it| (it.gate, it.gates) = (step.map(|step| (step, false)), it.gates + 1));
     }
@@ -133,7 +135,7 @@ impl Source {
         .await;
     }
 
-    /// Stops listening. The port stays reserved.
+    /// Closes the scripted broker's listener. Its port stays reserved.
     pub(super) fn close(&self) {
         self.edit(|script| script.is_closed = true);
         // Wakes the thread that accepts.
@@ -185,7 +187,7 @@ impl Shared {
         }
     }
 
-    /// Waits if requests of this step are held.
+    /// Blocks the current request while the test holds back requests of `step`.
     fn pass(&self, script: &mut MutexGuard<'_, Script>, step: Step) {
         if script.gate.is_some_and(|it| it.0 == step) {
             script.gate = Some((step, true));

@@ -11,12 +11,12 @@ use crate::link::batches::plain;
 pub(in crate::link) struct Topic {
     pub(in crate::link) start: i64,
     pub(in crate::link) end: i64,
-    /// Batches and messages, by their last offset.
+    /// The stored batches and legacy messages, by their last offset.
     pub(in crate::link) stored: BTreeMap<i64, Vec<u8>>,
-    /// Fetches return nothing from this offset on, as if they were slow.
+    /// If set, fetches return no records from this offset on, which simulates a slow source.
     pub(in crate::link) withheld_from: Option<i64>,
     pub(in crate::link) configs: Vec<(&'static str, &'static str)>,
-    /// Counts the answers with OFFSET_OUT_OF_RANGE.
+    /// The number of OFFSET_OUT_OF_RANGE responses sent for this topic.
     pub(in crate::link) out_of_range: usize,
     pub(super) id: Uuid,
     /// Each leader epoch with its first offset.
@@ -48,19 +48,19 @@ impl Topic {
         self
     }
 
-    /// One batch for each word.
+    /// Appends one single-record batch for each word.
     pub(in crate::link) fn write(&mut self, words: &str) -> &mut Self {
         words.split(' ').fold(self, |topic, word| topic.append(plain(word)))
     }
 
-    /// A message of format 0 or 1, which begins with its last offset.
+    /// Appends a legacy message of format 0 or 1, at the offset in its first eight bytes.
     pub(in crate::link) fn append_message(&mut self, message: Vec<u8>) -> &mut Self {
         self.end = i64::from_be_bytes(*message.first_chunk().unwrap()) + 1;
         self.stored.insert(self.end - 1, message);
         self
     }
 
-    /// Leaves a gap, as a cleaner does.
+    /// Moves the end offset to `offset`, which leaves a gap as a log cleaner does.
     pub(in crate::link) fn skip_to(&mut self, offset: i64) -> &mut Self {
         self.end = offset;
         self
@@ -71,14 +71,16 @@ impl Topic {
         self
     }
 
-    /// The new leader lacks the records from `end` on.
+    /// Simulates an unclean election: truncates the log at `end` and starts the leader epoch
+    /// `epoch`.
     pub(in crate::link) fn elect_uncleanly(&mut self, epoch: i32, end: i64) -> &mut Self {
         self.stored.retain(|last, _| *last < end);
         self.epochs.retain(|_, first| *first < end);
         self.skip_to(end).elect(epoch)
     }
 
-    /// The answer to OffsetForLeaderEpoch.
+    /// Returns the leader epoch and end offset with which OffsetForLeaderEpoch answers for the
+    /// epoch `asked`.
     pub(super) fn epoch_end(&self, asked: i32) -> (i32, i64) {
         let known = self.epochs.range(..=asked).next_back().map_or(asked, |it| *it.0);
         match self.epochs.range(asked + 1..).next() {
