@@ -1,4 +1,5 @@
-//! A voter's disk goes back in time, with snapshots and purged logs.
+//! Tests the quorum after a voter's disk is restored from an older copy, with snapshots and purged
+//! logs.
 
 use std::fs;
 use std::path::Path;
@@ -18,7 +19,8 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// The witness fails the test if a block of producer ids is handed out twice.
+/// The test cluster's invariant check fails this test if a block of producer ids is allocated
+/// twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_and_a_lagging_voter_never_outvote_the_newest_log() {
     let mut cluster = Cluster::of(3);

@@ -30,10 +30,11 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 const TOPIC: &str = "orders";
 const DEADLINE: Duration = Duration::from_secs(120);
 const REQUESTS: usize = 200;
-/// Allocations and reallocations of one request, on all three nodes.
+/// The limits on allocations and reallocations per produce and per fetch request, summed over all three nodes.
 const PRODUCE_ALLOCATIONS_MAX: usize = 32;
 const FETCH_ALLOCATIONS_MAX: usize = 16;
-/// Less than the larger batch: records pass through reused buffers.
+/// The limit on allocated bytes per request. It is below the size of the larger batch, because records pass through
+/// reused buffers.
 const BYTES_MAX: usize = 8 << 10;
 
 #[test]
@@ -87,7 +88,7 @@ fn measure<Q: Request>(
     (kafka::decode::<Q>(version, 1, response), counts[REQUESTS / 4], bytes[REQUESTS / 4])
 }
 
-/// With the size of its batch.
+/// Returns a produce request with this many records, and the size of its batch in bytes.
 fn produce(records: i64) -> (ProduceRequest, usize) {
     let mut builder = BatchBuilder::new(Compression::None);
     (0..records).for_each(|_| builder.push(time::wall_ms(), None, Some(&[7; 120]), &[]));
@@ -106,7 +107,7 @@ fn fetch(fetch_offset: i64) -> FetchRequest {
     FetchRequest { topics, ..Default::default() }
 }
 
-/// Returns the nodes and their client addresses.
+/// Starts three nodes in this process, and returns them with their client addresses.
 fn start_cluster(directory: &Path) -> (Vec<Node>, Vec<String>) {
     // Outgoing connections take their ports on 127.0.0.1, so they cannot take these.
     let host = if cfg!(target_os = "linux") { "127.0.0.3" } else { "127.0.0.1" };
@@ -134,7 +135,7 @@ fn start_cluster(directory: &Path) -> (Vec<Node>, Vec<String>) {
     (nodes.into(), addresses[..3].to_vec())
 }
 
-/// Returns the id of the leader of its only partition.
+/// Creates the test topic, and returns the id of the leader of its only partition.
 fn create_topic(addresses: &[String]) -> usize {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {

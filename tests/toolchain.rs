@@ -1,4 +1,5 @@
-//! What `make run` says before it builds, with stand-ins for the compilers on `PATH`.
+//! Tests the toolchain checks that `make run` makes before it builds, with stand-ins for the compilers on
+//! `PATH`.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -9,7 +10,7 @@ use tempfile::TempDir;
 
 const RUST_MIN: &str = env!("CARGO_PKG_RUST_VERSION");
 
-/// A directory that is the whole `PATH`, and cargo's target directory.
+/// A simulated machine: one directory that serves as the whole `PATH` and as cargo's target directory.
 struct Machine(TempDir);
 
 impl Machine {
@@ -64,7 +65,8 @@ impl Machine {
     }
 }
 
-/// One test, because a script cannot be executed while a child of another thread holds it open for writing.
+/// All cases are in one test, because a script cannot be executed while a child of another test thread
+/// holds it open for writing.
 #[test]
 fn make_run_checks_the_toolchain_and_announces_a_first_build() {
     let missing = format!("needs Rust {RUST_MIN} or later: install it");

@@ -1,4 +1,5 @@
-//! One of the parsers of security settings, files and login messages. The variable `PARSER` names it.
+//! Fuzzes one of the parsers of security settings, files and login messages, selected by the
+//! environment variable `PARSER`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Admin responses whose expected values were taken from Apache Kafka 4.4.
+//! Tests admin responses against expected values taken from Apache Kafka 4.4.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! Kafka's admin clients on controller listeners, as with `--bootstrap-controller`.
+//! Tests Kafka's admin clients on controller listeners, as with `--bootstrap-controller`.
 
 use kontiki::protocol::kafka::*;
 

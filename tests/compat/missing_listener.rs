@@ -1,11 +1,13 @@
-//! A broker that lacks the client's listener is in no response, and its other addresses are never substituted.
+//! Tests that responses omit a broker that lacks the client's listener, and never substitute its other
+//! addresses.
 
 use kontiki::protocol::kafka::*;
 
 use crate::admin_answers::{describe, produce_request};
 use crate::wire::Server;
 
-/// Node 1, which clients reach on OUTSIDE, and node 2, which has only INSIDE. Topic `t` has the given replicas.
+/// Starts node 1, which clients reach on OUTSIDE, and node 2, which has only INSIDE. Creates topic `t` with the
+/// given replicas.
 fn cluster(replicas: &[i32]) -> (Server, Server) {
     let settings = |listeners, rack| {
         [

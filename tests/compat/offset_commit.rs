@@ -1,4 +1,4 @@
-//! The error codes of OffsetCommit, as Kafka 4.4 gives them.
+//! Tests that OffsetCommit returns the same error codes as Kafka 4.4.
 
 use kontiki::protocol::ErrorCode::{
     self, GroupIdNotFound, IllegalGeneration, UnknownMemberId, UnknownTopicOrPartition,
@@ -9,7 +9,7 @@ use kontiki::types::time;
 
 use crate::wire::{Connection, DEADLINE, Server};
 
-/// Repeats a request while its coordinator is not there yet.
+/// Repeats a request until its coordinator is available and loaded, and returns the answer.
 fn once_loaded<T>(mut ask: impl FnMut() -> (i16, T)) -> T {
     let deadline = time::now() + DEADLINE;
     loop {
@@ -21,7 +21,8 @@ fn once_loaded<T>(mut ask: impl FnMut() -> (i16, T)) -> T {
     }
 }
 
-/// The answers for a partition that exists, one that does not, and a topic that does not.
+/// Commits offsets for an existing partition, a missing partition and a missing topic. Returns the
+/// three error codes.
 fn commit(
     connection: &mut Connection,
     version: i16,

@@ -1,4 +1,5 @@
-//! DescribeQuorum, and the changes of voters that `kafka-metadata-quorum` and `kafka-cluster` ask for.
+//! Tests DescribeQuorum, and the voter changes that `kafka-metadata-quorum` and `kafka-cluster`
+//! request.
 
 use kontiki::protocol::kafka::*;
 use kontiki::types::{Uuid, time};

@@ -1,4 +1,4 @@
-//! DescribeClientQuotas and AlterClientQuotas, and the throttle time of `request_percentage`.
+//! Tests DescribeClientQuotas and AlterClientQuotas, and the throttle time of `request_percentage`.
 
 use kontiki::protocol::kafka::*;
 use kontiki::types::time;
@@ -28,7 +28,7 @@ fn alter(
     server.connect().call(1, &request).entries.iter().map(|it| it.error_code).collect()
 }
 
-/// The sum of the values that match.
+/// Sends DescribeClientQuotas, and returns the sum of all matching quota values or the error code.
 fn describe(
     server: &Server,
     filters: &[(&'static str, i8, Option<&'static str>)],

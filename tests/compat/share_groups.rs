@@ -1,4 +1,5 @@
-//! Share groups over the wire: delivery, acknowledgement, locks, transactions, dead letters and offsets.
+//! Tests share groups over Kafka's protocol: delivery, acknowledgement, locks, transactions, dead
+//! letters and offsets.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use kontiki::types::time::{now, wall_ms};
 
 use crate::wire::{Connection, DEADLINE, Server};
 
-/// First offset, last offset, and a delivery count or an acknowledge type.
+/// Offset ranges, each as its first offset, its last offset, and a delivery count or an acknowledge
+/// type.
 type Ranges<T> = [(i64, i64, T)];
 
 fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
@@ -24,7 +26,8 @@ fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// Topic `t`, and group `g` with these configs, reading from the earliest offset.
+/// Starts a node with the topic `t`, and gives the share group `g` these configs and makes it read from
+/// the earliest offset.
 fn start(configs: &[(&'static str, &'static str)]) -> Server {
     let server = Server::start_with(&[
         ("offsets.topic.num.partitions", "1"),
@@ -65,7 +68,7 @@ fn find_coordinator(server: &Server, key_type: i8) {
     until("a coordinator", || (server.connect().call(3, &request).error_code == 0).then_some(()));
 }
 
-/// One batch, in a transaction if there is a producer.
+/// Produces one batch of `count` records, which is transactional if a producer id and epoch are given.
 fn produce(server: &Server, count: usize, producer: Option<(i64, i16)>) {
     let mut batch = BatchBuilder::new(Compression::None);
     if let Some((id, epoch)) = producer {
@@ -191,7 +194,8 @@ impl Consumer {
     }
 }
 
-/// Key, value and header values of each record in `dlq.g`.
+/// Returns each record of the dead-letter topic `dlq.g` as its key, value and header values, joined by
+/// `|`.
 fn dead_letters(server: &Server) -> Vec<String> {
     let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
     let topics = vec![FetchTopic { topic: "dlq.g".into(), partitions, ..Default::default() }];
@@ -214,7 +218,7 @@ fn dead_letters(server: &Server) -> Vec<String> {
     letters
 }
 
-/// Start offset and lag.
+/// Returns the start offset and lag of share group `g` in each partition.
 fn offsets(server: &Server) -> Vec<(i64, i64)> {
     let groups = vec![ShareOffsetsQuery { group_id: "g".into(), topics: None }];
     let response = server.connect().call(1, &DescribeShareGroupOffsetsRequest { groups });

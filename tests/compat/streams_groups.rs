@@ -1,11 +1,12 @@
-//! Streams groups over the wire: internal topics, descriptions and limits.
+//! Tests streams groups over Kafka's protocol: internal topics, descriptions and limits.
 
 use kontiki::protocol::ErrorCode;
 use kontiki::protocol::kafka::*;
 
 use crate::wire::{Connection, DEADLINE, Server, api_versions};
 
-/// A node with topic `in`, and a connection to its loaded group coordinator.
+/// Starts a node with the topic `in`, and returns it with a connection to its loaded group
+/// coordinator.
 fn start(overrides: &[(&str, &str)]) -> (Server, Connection) {
     let quick = [
         ("group.streams.initial.rebalance.delay.ms", "0"),

@@ -1,4 +1,5 @@
-//! Every type that derives `Serialize` appears in a golden file, unless it is listed here with a reason.
+//! Checks that every type that derives `Serialize` appears in a golden file, unless it is listed here
+//! with a reason.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,7 +8,8 @@ use regex::Regex;
 
 use crate::{files_under, repository};
 
-/// These modules write JSON, which names its fields.
+/// The modules that need no golden bytes, because they serialize to JSON, which identifies fields by
+/// name.
 const JSON_MODULES: [&str; 15] = [
     "src/admin/admin",
     "src/admin/backup",
@@ -25,7 +27,8 @@ const JSON_MODULES: [&str; 15] = [
     "src/server/service/user_edit.rs",
     "src/tools",
 ];
-/// `Outcome` never leaves its process, and the wrappers add no bytes.
+/// The types that need no golden bytes: `Outcome` never leaves its process, and the two wrappers add no
+/// bytes.
 const WITHOUT_LAYOUT: [&str; 3] = ["Outcome", "Proposal", "Frozen"];
 
 #[test]

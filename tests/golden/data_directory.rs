@@ -1,4 +1,4 @@
-//! This build opens `level-1/data` whole.
+//! Tests that this build reads all of the golden data directory `level-1/data`.
 
 use std::fs;
 

@@ -1,4 +1,5 @@
-//! The format level as `kafka-features`, `kontiki cluster upgrade` and `kontiki --version` see it.
+//! Tests the format level as `kafka-features`, `kontiki cluster upgrade` and `kontiki --version`
+//! see it.
 
 use kontiki::metadata::FORMAT_LEVEL_MAX;
 use kontiki::protocol::ErrorCode;

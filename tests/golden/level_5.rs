@@ -1,4 +1,5 @@
-//! This build opens `level-5/data` whole, and restores `level-5/backup`. `level-5/writer` made the expected values.
+//! Tests that this build reads all of `level-5/data` and restores `level-5/backup`. The expected values are those
+//! that `level-5/writer` wrote.
 
 use std::fs;
 
@@ -17,7 +18,8 @@ use crate::{kafka, seed};
 const LEVEL: &str = "level-5";
 const JOURNALED: &str = "in-the-segment\nonly-in-the-journal-1\nonly-in-the-journal-2\n";
 
-/// ACLs apply to logins at the spare address. The first listener may do everything.
+/// Enables ACLs, and adds a SASL listener at the node's spare address. Clients of the plaintext listener are super
+/// users.
 fn secure(mut node: GoldenNode) -> GoldenNode {
     let listeners = format!("PLAINTEXT://{},SASL_PLAINTEXT://{}", node.address, node.spare_address);
     node.set("listeners", &listeners);
@@ -27,7 +29,7 @@ fn secure(mut node: GoldenNode) -> GoldenNode {
     node
 }
 
-/// The named fields of each element, as one line of text.
+/// Formats each element of a JSON list as one line with the values of the space-separated `fields`.
 pub(crate) fn rows(list: &Value, fields: &str) -> Vec<String> {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let row = |it: &Value| fields.split(' ').map(|name| text(&it[name])).collect::<Vec<_>>();
@@ -136,7 +138,8 @@ fn assert_streams_topology(address: &str) {
     assert_eq!(topics, ["words", "counter-counts-changelog"]);
 }
 
-/// The offsets that a new member of the share group gets, each with its delivery count.
+/// Joins the share group `workers` as a new member, and returns the offsets that it acquires, each with its
+/// delivery count.
 async fn acquire_jobs(address: &str) -> Vec<(i64, i16)> {
     let join = ShareGroupHeartbeatRequest {
         group_id: "workers".into(),

@@ -1,5 +1,5 @@
-//! This build opens `level-6/data` with its bucket and its link, and restores both of its backups.
-//! `level-6/writer` made the expected values.
+//! Tests that this build opens `level-6/data` with its bucket and its link, and restores both of
+//! its backups. The expected values are those that `level-6/writer` wrote.
 
 use std::fs;
 use std::net::TcpListener;
@@ -12,11 +12,12 @@ use crate::node::GoldenNode;
 use crate::release::Release::New;
 
 const LEVEL: &str = "level-6";
-/// The address that the link has stored.
+/// The source cluster's address, as stored in the golden directory's link.
 const SOURCE: &str = "127.0.0.1:31606";
 const SOURCE_GUARD: &str = "127.0.0.1:31605";
 
-/// Only the process that listens at `guard` may use `source`, so concurrent runs take turns.
+/// Waits for exclusive use of the fixed address `source`. The returned listener on `guard` is the
+/// lock, so concurrent test runs take turns.
 pub(crate) async fn reserve(source: &str, guard: &str) -> TcpListener {
     eventually("the address of the link's source is free", || async {
         let guard = TcpListener::bind(guard).map_err(|it| it.to_string())?;

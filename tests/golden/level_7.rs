@@ -1,5 +1,5 @@
-//! This build opens `level-7/data` with its schemas, its link and its bucket, and restores both of its backups.
-//! `level-7/writer` made the expected values.
+//! Tests that this build opens `level-7/data` with its schemas, its link and its bucket, and restores both of
+//! its backups. The expected values are those that `level-7/writer` wrote.
 
 use std::fs;
 
@@ -12,10 +12,10 @@ use crate::node::GoldenNode;
 use crate::release::Release::New;
 
 const LEVEL: &str = "level-7";
-/// The address that the link has stored.
+/// The source cluster's address, as stored in the golden directory's link.
 const SOURCE: &str = "127.0.0.1:31608";
 const SOURCE_GUARD: &str = "127.0.0.1:31607";
-/// Of the schema that was deleted permanently. No other is as high.
+/// The id of the permanently deleted schema, which is the highest id in the golden data.
 const REMOVED_ID: u64 = 6;
 
 fn with_registry(mut node: GoldenNode) -> GoldenNode {
@@ -56,7 +56,7 @@ async fn assert_contents(address: &str) {
     assert_records(address, "invoices", 0..5);
 }
 
-/// Ids are still validated, and that of the removed schema is not given again.
+/// Asserts that produced schema ids are still validated, and that the deleted schema's id is not reused.
 fn assert_registry_continues(node: &GoldenNode) {
     let refusal = New.refusal(&node.address, &produce_command(node, "payments", 2));
     assert!(refusal.contains("INVALID_RECORD"), "{refusal}");

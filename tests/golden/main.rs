@@ -1,4 +1,5 @@
-//! The data directories that earlier releases wrote, finalising them, and the completeness of the golden bytes.
+//! Tests that this build opens and finalizes the data directories of earlier releases, and that every
+//! serialized type has golden bytes.
 
 #![allow(dead_code, unused_imports, reason = "the shared modules have more than these tests need")]
 

@@ -12,14 +12,14 @@ pub(crate) struct GoldenNode {
     node: Node,
     pub(crate) address: String,
     pub(crate) peer_address: String,
-    /// For a second listener.
+    /// A reserved address for a second listener.
     pub(crate) spare_address: String,
     ports: Ports,
     directory: TempDir,
 }
 
 impl GoldenNode {
-    /// A node without data. It is not started.
+    /// Configures a node with an empty data directory, without starting it.
     pub(crate) fn empty(id: i32) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let ports = Ports::reserve();
@@ -39,7 +39,7 @@ impl GoldenNode {
         Self { node, address, peer_address, spare_address, ports, directory }
     }
 
-    /// Node 2 on a copy of `data` in this directory of `tests/golden`.
+    /// Configures node 2 on a copy of `tests/golden/LEVEL/data`, without starting it.
     pub(crate) fn of(level: &str) -> Self {
         let golden = Self::empty(2);
         golden.copy(level, "data");

@@ -1,4 +1,4 @@
-//! Three controllers and three brokers whose inside and outside clients live in separate network namespaces.
+//! Tests three controllers and three brokers whose inside and outside clients live in separate network namespaces.
 //!
 //! Each side has a route to its own listeners only, so a response that names the wrong listener stops its clients.
 //! Needs root and iproute2: `make test-namespaces`.

@@ -38,12 +38,12 @@ impl Namespace {
         }
     }
 
-    /// Moves the calling thread here. Processes that it starts inherit the namespace.
+    /// Moves the calling thread into this namespace. Processes that the thread starts inherit it.
     pub(crate) fn enter(&self) {
         enter(&self.name);
     }
 
-    /// A runtime whose spawned tasks run here.
+    /// Builds a Tokio runtime whose spawned tasks run in this namespace.
     pub(crate) fn runtime(&self) -> Runtime {
         let name = self.name.clone();
         let mut builder = Builder::new_multi_thread();

@@ -1,4 +1,5 @@
-//! A schema registry on loopback, and the records that confluent-kafka's serializers wrote with it (`generate.py`).
+//! A mock schema registry on loopback, and fixture records that confluent-kafka's serializers wrote against it
+//! (`generate.py`).
 
 #![allow(dead_code, unreachable_pub, reason = "unit tests and cluster tests use different parts")]
 
@@ -20,7 +21,7 @@ pub struct Fixture {
     pub subject: String,
     pub id: u32,
     pub bytes: Vec<u8>,
-    /// `__value_schema_id`, if the id is not in the bytes.
+    /// The record's `__value_schema_id` header, if the schema id is not in the value's bytes.
     pub header: Option<Vec<u8>>,
     pub json: Value,
 }
@@ -90,7 +91,7 @@ impl MockRegistry {
         self.state.lock().requests.clone()
     }
 
-    /// From now on, reads requests and never answers.
+    /// Makes the registry read all further requests without ever answering them.
     pub fn stall(&self) {
         self.state.lock().stalled.get_or_insert_default();
     }

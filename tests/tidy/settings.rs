@@ -1,11 +1,13 @@
-//! `broker` and `node` read settings from typed fields. Text is parsed in `config` and `broker/settings` only.
+//! Checks that `broker` and `node` read settings only from typed fields. Only `config` and `broker/settings`
+//! may parse their text.
 
 use super::{Findings, check, is_test, lines_with_word, production, rust_files};
 
-/// The parser of the broker's settings, and config descriptions, which return the text itself.
+/// The paths exempt from this check: the parser of the broker's settings, and config descriptions, which
+/// return the text itself.
 const EXEMPT: [&str; 2] = ["src/broker/settings/", "src/broker/describe.rs"];
 
-/// Ways to reach the text of a setting, or to parse it.
+/// Code fragments that access or parse the raw text of a setting.
 const BANNED: [&str; 18] = [
     ".texts",
     ".static_configs",
@@ -45,7 +47,8 @@ fn settings_are_typed(path: &str, text: &str) -> Findings {
     findings
 }
 
-/// Whether a line passes a string literal or a constant to a map. Literals are blank in `code`.
+/// Returns true if a line looks up a string literal or a constant in a map. `code` is the line `text` with its
+/// literals blanked.
 fn has_key((code, text): (&str, &str)) -> bool {
     [".get(", ".contains_key("].iter().any(|call| {
         let has_constant = code.split(call).skip(1).any(|rest| {

@@ -1,4 +1,4 @@
-//! What level 6 added, in use throughout an upgrade: a tiered topic and a link.
+//! Keeps the features of format level 6, a tiered topic and a cluster link, in use throughout an upgrade.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::harness::{Cluster, Node, Ports, eventually, request};
 use crate::release::Release;
 
-/// Each node leads one, so every build in a mixed cluster uploads and mirrors.
+/// The partitions per topic. Each node leads one, so that both builds in a mixed cluster upload and mirror.
 const PARTITIONS: usize = 3;
 
 pub(crate) fn configure(cluster: &mut Cluster) {
@@ -25,7 +25,7 @@ pub(crate) struct TierAndLink {
     source: Node,
     source_address: String,
     bootstrap: String,
-    /// The lines that each partition of both topics holds.
+    /// The lines written so far to each partition of the tiered and the mirrored topic.
     written: String,
     _ports: Ports,
 }
@@ -60,7 +60,8 @@ impl TierAndLink {
         Self { source, source_address, bootstrap, written: String::new(), _ports: ports }
     }
 
-    /// Has one more record of each partition evicted or mirrored, and reads them all with this release's commands.
+    /// Writes one more record to each partition, waits until it is evicted or mirrored, and reads all records with
+    /// the commands of `release`.
     pub(crate) async fn advance(&mut self, release: Release) {
         let bootstrap = &self.bootstrap;
         let count = self.written.lines().count() + 1;

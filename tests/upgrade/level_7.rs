@@ -1,4 +1,5 @@
-//! What level 7 added, in use throughout an upgrade: the schema registry, and a topic that validates schema ids.
+//! Keeps the features of format level 7, the schema registry and a topic that validates schema ids, in use
+//! throughout an upgrade.
 
 use std::fs;
 use std::path::PathBuf;
@@ -8,7 +9,7 @@ use serde_json::json;
 use crate::harness::{Cluster, Ports, eventually};
 use crate::release::Release;
 
-/// The returned ports must stay reserved while the cluster runs.
+/// Gives each node a schema registry listener. The returned ports must stay reserved while the cluster runs.
 pub(crate) fn configure(cluster: &mut Cluster) -> Ports {
     let ports = Ports::reserve();
     for (index, id) in (0..).zip(cluster.ids()) {
@@ -21,7 +22,7 @@ pub(crate) fn configure(cluster: &mut Cluster) -> Ports {
 pub(crate) struct Schemas {
     brokers: Vec<String>,
     directory: PathBuf,
-    /// The records of `validated`, as JSON lines. Each has a schema of its own.
+    /// The records written to the topic `validated`, as JSON lines. Each has its own schema version.
     written: String,
 }
 
@@ -33,7 +34,7 @@ impl Schemas {
         Self { brokers, directory: cluster.directory().to_owned(), written: String::new() }
     }
 
-    /// Registers one more version, writes a record with it, and decodes all records with each broker's schemas.
+    /// Registers one more schema version, writes a record with it, and decodes all records through each broker.
     pub(crate) async fn advance(&mut self, release: Release) {
         let version = self.written.lines().count() + 1;
         let field = format!("field{version}");

@@ -1,4 +1,5 @@
-//! Rolling upgrades from each release, with real processes of both builds. Run it with `make upgrade-test`.
+//! Tests rolling upgrades from each release, with real processes of both builds. Run them with
+//! `make upgrade-test`.
 
 #![allow(dead_code, unused_imports, reason = "the harness has more than these scenarios need")]
 

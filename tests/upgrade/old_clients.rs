@@ -1,4 +1,4 @@
-//! The old releases' command lines and examples against new nodes.
+//! Tests the command lines and example programs of old releases against new nodes.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

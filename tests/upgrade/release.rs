@@ -1,4 +1,4 @@
-//! The builds under test, and their command lines.
+//! The releases under test, and functions that run their `kontiki` binaries.
 
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -9,18 +9,18 @@ use crate::harness::kontiki;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Release {
-    /// Commit 57761fd, at format level 1.
+    /// The release at format level 1, built from commit 57761fd.
     Old,
-    /// Commit e642f39.
+    /// The release at format level 5, built from commit e642f39.
     Level5,
-    /// Commit f093f53.
+    /// The release at format level 6, built from commit f093f53.
     Level6,
-    /// Commit b65ab687.
+    /// The release at format level 7, built from commit b65ab687.
     Level7,
     New,
 }
 
-/// `kontiki` or one of the examples, as the old release built it.
+/// Returns the path of `kontiki` or of an example program, as built by the old release.
 pub(crate) fn old_program(name: &str) -> PathBuf {
     let directory = std::env::var_os("KONTIKI_OLD_BIN");
     PathBuf::from(directory.expect("KONTIKI_OLD_BIN is set by `make upgrade-test`")).join(name)

@@ -1,4 +1,5 @@
-//! Clusters of old and new nodes. `make upgrade-test` selects tests by the `level_N` in their names.
+//! Tests rolling upgrades of clusters with old and new nodes. `make upgrade-test` selects tests by the `level_N`
+//! in their names.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,10 +24,10 @@ const SETTINGS: &[(&str, &str)] = &[
     ("transaction.state.log.num.partitions", "3"),
     ("group.initial.rebalance.delay.ms", "0"),
 ];
-/// Nodes compare their replay digests once in this many metadata batches.
+/// The number of metadata batches after which nodes compare the digests of their replayed metadata.
 const DIGEST_INTERVAL: u32 = 256;
 
-/// Three nodes under load.
+/// A three-node cluster under load, whose nodes the test switches between releases.
 struct Upgrade {
     cluster: Cluster,
     client: Client,
@@ -70,7 +71,8 @@ impl Upgrade {
         self.load.progress().await;
     }
 
-    /// Makes the node the active controller for long enough that the others check its digest.
+    /// Makes node `id` the active controller, and writes enough metadata that the other nodes check its metadata
+    /// digest.
     async fn control_from(&self, id: i32) -> Result<(), Error> {
         eventually("the controller moves", || async {
             let output = New.output(&self.bootstrap, &format!("quorum transfer {id}"));
@@ -86,7 +88,8 @@ impl Upgrade {
         assert_eq!(status["can_finalize"], can_finalize, "{status}");
     }
 
-    /// Finalising is refused through every node, and the refusal names exactly the old nodes.
+    /// Asserts that every node refuses to finalize the upgrade, and that the refusal names exactly the nodes in
+    /// `old`.
     fn assert_blocked_by(&self, old: &[i32]) {
         for address in self.cluster.bootstrap() {
             let refusal = New.refusal(&address, "cluster upgrade finalize");
@@ -103,7 +106,8 @@ impl Upgrade {
         self.assert_level(FORMAT_LEVEL_MAX, false);
     }
 
-    /// Afterwards the old release starts only if this build has no newer level.
+    /// Finalizes the upgrade from `level`, and asserts that the release `old` then starts only if this build has
+    /// no newer format level.
     async fn finalize_from(&mut self, level: i16, old: Release) {
         let has_newer_level = FORMAT_LEVEL_MAX > level;
         self.assert_level(level, has_newer_level);
@@ -230,7 +234,7 @@ async fn a_cluster_founded_by_both_releases_survives_crashes_at_level_1() -> Res
     Ok(())
 }
 
-/// Commands that store what levels 3 and 5 added, each with one that shows it.
+/// Commands that store state of format levels 3 and 5, each paired with a command that shows that state.
 const LEVEL_5_STATE: [(&str, &str); 3] = [
     ("quota set --user alice producer_byte_rate=1234567", "quota list"),
     ("group config workers --set share.record.lock.duration.ms=23456", "group config workers"),
@@ -287,7 +291,7 @@ async fn a_level_7_cluster_with_schemas_is_upgraded_and_goes_back() -> Result<()
     upgrade_with_features(7, Level7).await
 }
 
-/// What the releases from level 6 on keep in use.
+/// The features of format levels 6 and 7 that a test keeps in use during an upgrade.
 struct Features {
     tier_and_link: TierAndLink,
     schemas: Option<Schemas>,
@@ -361,7 +365,8 @@ async fn unreplicated_level_7_logs_survive_full_restarts_back_and_forward() -> R
     restart_back_and_forward(Level7).await
 }
 
-/// With one replica, no peer can hide that a release misreads the other's files, or trusts its own outdated ones.
+/// Restarts the whole cluster alternately with the old and the new release. With one replica, no peer can hide
+/// that a release misreads the other's files, or trusts its own outdated ones.
 async fn restart_back_and_forward(old: Release) -> Result<(), Error> {
     let settings = [SETTINGS, &[("default.replication.factor", "1")]].concat();
     let mut cluster = Cluster::prepare(&settings, |_| Vec::new()).await;

@@ -16,7 +16,7 @@ pub(crate) const COMPACTED: &str = "settings";
 pub(crate) const TRANSACTIONAL: &str = "payments";
 pub(crate) const GROUP: &str = "auditors";
 pub(crate) const OPEN_TRANSACTION: &str = "cashier";
-/// The longest that brokers allow by default.
+/// The longest transaction timeout that brokers allow by default.
 pub(crate) const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(900);
 
 pub(crate) async fn create_topics(client: &Client) -> Result<(), Error> {
@@ -29,7 +29,8 @@ pub(crate) async fn create_topics(client: &Client) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the producer of the open transaction.
+/// Writes the compacted records, the group offset and the three transactions. Returns the producer of the open
+/// transaction.
 pub(crate) async fn write(client: &Client) -> Result<TransactionalProducer, Error> {
     overwrite_and_compact(client, 1).await?;
     let mut producer = client.transactional(OPEN_TRANSACTION, TRANSACTION_TIMEOUT).await?;
@@ -95,7 +96,7 @@ pub(crate) async fn send(
     producer.send(topic, 0, &[(None, Some(value.as_bytes()))]).await.map(drop)
 }
 
-/// The values of partition 0.
+/// Reads the record values of the topic's partition 0.
 pub(crate) async fn read(
     client: &Client,
     topic: &str,

@@ -10,14 +10,14 @@ use tokio::task::JoinHandle;
 use crate::harness::DEADLINE;
 use crate::seed::{TRANSACTION_TIMEOUT, send, wait_for_committed};
 
-/// The topic, the group and the transactional id.
+/// The name shared by the topic, the group and the transactional id.
 const NAME: &str = "transfers";
-/// Paces the load.
+/// The pause after each committed transaction, which limits the load.
 const PAUSE: Duration = Duration::from_millis(20);
 
 pub(crate) struct TransactionLoad {
     stop: oneshot::Sender<()>,
-    /// Ends with the number of committed transactions.
+    /// The task that runs the load and returns the number of committed transactions.
     task: JoinHandle<Result<i64, Error>>,
 }
 

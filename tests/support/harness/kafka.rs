@@ -11,7 +11,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::DEADLINE;
 
-/// From version 3 on, the request must name its software.
+/// Builds an ApiVersions request with the client software name and version, which are required from
+/// version 3 on.
 #[allow(dead_code, reason = "not every suite asks for versions")]
 pub(crate) fn api_versions() -> ApiVersionsRequest {
     ApiVersionsRequest {
@@ -21,7 +22,7 @@ pub(crate) fn api_versions() -> ApiVersionsRequest {
     }
 }
 
-/// One request on a connection of its own.
+/// Sends one request on a new connection, and returns the response.
 pub(crate) fn call<Q: Request>(address: &str, version: i16, request: &Q) -> Q::Response {
     Connection::to(address).call(version, request)
 }
@@ -57,7 +58,7 @@ impl Connection {
     }
 }
 
-/// A connection that needs no thread. It waits without a deadline.
+/// An async Kafka connection, whose calls have no timeout.
 #[derive(Debug)]
 #[allow(dead_code, reason = "only benchmarks use it")]
 pub(crate) struct AsyncConnection {
@@ -66,7 +67,8 @@ pub(crate) struct AsyncConnection {
 
 #[allow(dead_code, reason = "only benchmarks use it")]
 impl AsyncConnection {
-    /// Of every request, so that a benchmark can encode a frame once and send it often.
+    /// The correlation id of every request; constant, so that a benchmark can encode a frame once and
+    /// send it often.
     pub(crate) const CORRELATION_ID: i32 = 1;
 
     pub(crate) async fn to(port: u16) -> Self {
@@ -93,25 +95,25 @@ impl AsyncConnection {
     }
 }
 
-/// A request as it is sent.
+/// Encodes a request as a frame, with its header and length prefix.
 pub(crate) fn frame<Q: Request>(version: i16, correlation_id: i32, request: &Q) -> Vec<u8> {
     let encoded = encode_request(version, correlation_id, Some("test".into()), request);
     sized(&encoded.expect("it fits").bytes)
 }
 
-/// The bytes with their length in front.
+/// Returns `bytes` with a four-byte length prefix.
 pub(crate) fn sized(bytes: &[u8]) -> Vec<u8> {
     [&u32::try_from(bytes.len()).expect("a small frame").to_be_bytes(), bytes].concat()
 }
 
-/// The next frame, without its length.
+/// Reads the next frame, and returns it without its length prefix.
 pub(crate) fn read_frame(stream: &mut impl Read) -> BytesMut {
     let mut frame = BytesMut::new();
     read_frame_into(stream, &mut frame);
     frame
 }
 
-/// Replaces the contents of `frame`, and allocates only if it is too small.
+/// Reads the next frame into `frame`, and allocates only if that buffer is too small.
 pub(crate) fn read_frame_into(stream: &mut impl Read, frame: &mut BytesMut) {
     let mut size = [0; 4];
     stream.read_exact(&mut size).expect("a response");
@@ -119,7 +121,7 @@ pub(crate) fn read_frame_into(stream: &mut impl Read, frame: &mut BytesMut) {
     stream.read_exact(frame).expect("a whole response");
 }
 
-/// The response in a frame, which must have this correlation id.
+/// Decodes the response in a frame, and asserts its correlation id.
 pub(crate) fn decode<Q: Request>(
     version: i16,
     correlation_id: i32,
