@@ -17,7 +17,7 @@ use crate::types::tasks::boxed;
 
 /// The faults of `--chaos`: kind, API, error or delay, highest probability in percent, and cooldown in seconds after a
 /// hit. The cooldowns let retries succeed.
-const MENU: [(Kind, &str, &str, usize, u64); 9] = [
+const CHAOS_FAULTS: [(Kind, &str, &str, usize, u64); 9] = [
     (Kind::LoseAck, "Produce", "", 40, 2),
     (Kind::Error, "Produce", "NOT_ENOUGH_REPLICAS", 10, 3),
     (Kind::LeaderChange, "Produce", "", 10, 5),
@@ -44,7 +44,7 @@ impl Chaos {
     ) -> Result<Self, String> {
         let (mut draws, kills) = (Seeded(seed), Arc::<AtomicUsize>::default());
         for (kind, api, value, percent, rest_s) in
-            MENU.into_iter().filter(|it| nodes > 1 || it.0 != Kind::LeaderChange)
+            CHAOS_FAULTS.into_iter().filter(|it| nodes > 1 || it.0 != Kind::LeaderChange)
         {
             let fault = Fault {
                 kind: Some(kind),
