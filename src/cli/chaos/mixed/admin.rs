@@ -92,7 +92,7 @@ impl Metadata {
 impl Trial {
     /// Chooses the node to read metadata from: the active controller if it is unaffected by faults,
     /// else the next unaffected node.
-    fn informant(&mut self) -> Option<NodeId> {
+    fn metadata_node(&mut self) -> Option<NodeId> {
         let sound = self.site.sound_nodes();
         let controller = self
             .metadata
@@ -110,9 +110,9 @@ impl Trial {
     /// Reads the cluster's metadata again. If no answer arrives, keeps the old facts and marks them
     /// as stale.
     pub(super) async fn refresh(&mut self) {
-        let informant = self.informant();
+        let metadata_node = self.metadata_node();
         self.metadata.facts.is_stale = true;
-        let Some(node) = informant else { return };
+        let Some(node) = metadata_node else { return };
         let Ok(document) = self.look(node, "/v1/metadata").await else { return };
         let Ok(operations) = self.look(node, "/v1/operations?running=true").await else { return };
         self.metadata.update(&document, &operations);
@@ -120,7 +120,7 @@ impl Trial {
 
     pub(super) async fn refresh_with_health(&mut self) {
         self.refresh().await;
-        let Some(node) = self.informant() else { return };
+        let Some(node) = self.metadata_node() else { return };
         self.metadata.facts.health =
             Some(match self.http(node, "GET", "/v1/health", Value::Null, CHANGE_MAX).await {
                 Ok(health) if health["healthy"] == true => Ok(()),

@@ -17,7 +17,7 @@ use crate::model::{
 use crate::types::NodeId;
 
 /// The offset of the restore cluster's ports from the ports of the cluster under test.
-const TARGET_PORTS: u16 = 7;
+const TARGET_PORT_OFFSET: u16 = 7;
 const TARGET_NODE: NodeId = NodeId(1);
 /// Long enough for the brokers to run a few retention checks.
 const RETENTION_CHECKS: Duration = Duration::from_millis(700);
@@ -59,8 +59,10 @@ impl Trial {
         if directory.exists() {
             fs::remove_dir_all(&directory)?;
         }
-        let options =
-            Options { base_port: self.options.base_port + TARGET_PORTS, ..self.options.clone() };
+        let options = Options {
+            base_port: self.options.base_port + TARGET_PORT_OFFSET,
+            ..self.options.clone()
+        };
         let target = Box::pin(Trial::start(&setup, &directory, options)).await;
         let mut target = target.map_err(|failure| Miss::refused(failure.to_string()))?;
         if let Some(retention) = used {

@@ -25,7 +25,7 @@ pub(super) const RATE: &str = "link.max.bytes.per.second";
 pub(super) const COMMAND_MAX: Duration = Duration::from_secs(60);
 /// The offset of the mirror cluster's ports from the source cluster's, chosen to avoid the ports of the restore
 /// cluster.
-const TARGET_PORTS: u16 = 10;
+const TARGET_PORT_OFFSET: u16 = 10;
 const TARGET_SHAPE: Shape = Shape { brokers: 3, dedicated_controllers: 0 };
 /// The average number of generator steps per step on the link.
 const STEPS_BETWEEN: usize = 2;
@@ -58,7 +58,7 @@ impl Link {
         let mut setup = source.setup.clone();
         (setup.shape, setup.log_dirs, setup.producer_ids_max) = (TARGET_SHAPE, 1, None);
         setup.faults.clear();
-        let base_port = source.options.base_port + TARGET_PORTS;
+        let base_port = source.options.base_port + TARGET_PORT_OFFSET;
         let options = Options { base_port, ..source.options.clone() };
         let directory = source.site.directory.join("mirror");
         let target = Box::pin(Trial::start(&setup, &directory, options)).await?;
@@ -226,7 +226,7 @@ impl Link {
             let cause = reason.and_then(|it| it.split(';').next()).unwrap_or_default();
             source.remark(&format!("LINK {topic} has failed: {cause}"));
             if cause.contains("removed tombstones") {
-                Box::pin(self.note_miss(source, &topic)).await;
+                Box::pin(self.note_missed_tombstones(source, &topic)).await;
             }
             self.synced.retain(|(_, partition), _| partition.topic != topic);
             // The next view shows whether it worked.
@@ -236,7 +236,7 @@ impl Link {
 
     /// Counts a mirror failure on missed tombstones, and raises the source's `delete.retention.ms` if there are too
     /// many. A copy that takes longer than that retention would fail after every resync.
-    async fn note_miss(&mut self, source: &mut Trial, topic: &str) {
+    async fn note_missed_tombstones(&mut self, source: &mut Trial, topic: &str) {
         let misses = self.misses.entry(topic.to_owned()).or_default();
         *misses += 1;
         if *misses > RESYNCS_MAX {

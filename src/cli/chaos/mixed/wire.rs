@@ -43,7 +43,7 @@ fn is_definite(code: ErrorCode) -> bool {
     )
 }
 
-fn is_passing(code: ErrorCode) -> bool {
+fn is_retriable(code: ErrorCode) -> bool {
     use ErrorCode as E;
     matches!(
         code,
@@ -105,7 +105,7 @@ impl Trial {
 
     /// Returns true, after a pause, if the error is retriable and the deadline has not passed.
     pub(super) async fn may_pass(&mut self, miss: &Miss) -> bool {
-        miss.code.is_none_or(is_passing) && self.may_retry().await
+        miss.code.is_none_or(is_retriable) && self.may_retry().await
     }
 
     pub(super) async fn ask_once<Q: Request>(
