@@ -23,7 +23,7 @@ compat:
 security-test:
 	tests/security/run $(ARGS)
 
-# The tutorial and the client programs, taken from the manual. Names the tools it lacks. BIN skips the build.
+# The tutorial, the everyday tasks and the client programs, taken from the manual. Names the tools it lacks. BIN skips the build.
 snippets-test:
 	tests/snippets/run $(ARGS)
 

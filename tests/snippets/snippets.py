@@ -1,4 +1,4 @@
-"""Takes the tutorial's commands and the client programs from their pages, and runs them.
+"""Takes the tutorial, the everyday tasks and the client programs from their pages, and runs them.
 
 Only the ports change, and the group, so that no program waits for another's session.
 """
@@ -10,6 +10,7 @@ import re
 import socket
 import sys
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 from cluster import BINARY, DEADLINE, Processes, free_port, run
@@ -18,7 +19,9 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 TOOLS = Path(os.environ["TOOLS"])
 SOURCES = {"java": "Orders.java", "python": "orders.py", "go": "orders.go", "js": "orders.mjs"}
 # Read-only commands whose output settles shortly after a change. All others run once.
-POLLED = ("kontiki cluster status", "kontiki consume", "kontiki group describe")
+POLLED = re.compile(r"kontiki (cluster status|consume|group describe|group list)[^|]*")
+# The files that docs/everyday-tasks.md has its reader save, by the language of their block.
+TASK_FILES = {"json": "orders.jsonl", "properties": "billing.properties"}
 
 
 def blocks(page: str) -> list[tuple[str, str]]:
@@ -43,9 +46,37 @@ def expect(script: str, shown: str) -> None:
     assert not shown or re.fullmatch(pattern, output), f"{script}\nshown:\n{shown}got:\n{output}"
 
 
-def follow_tutorial(cluster: Processes, port: int) -> None:
-    exports = ""
-    for language, text in blocks("docs/tutorial.md"):
+@contextlib.contextmanager
+def dev_cluster(*flags: str) -> Iterator[tuple[Processes, int]]:
+    """Runs `kontiki dev` in a new working directory, and yields it with its base port."""
+    port = base_port()
+    os.environ["KONTIKI_BOOTSTRAP"] = f"127.0.0.1:{port + 1}"
+    with tempfile.TemporaryDirectory() as work, contextlib.chdir(work), Processes() as cluster:
+        Path("target/release").mkdir(parents=True)
+        Path("target/release/kontiki").symlink_to(BINARY)
+        log = Path("dev.log")
+        cluster.spawn("dev", log, BINARY, "dev", "--base-port", str(port), *flags)
+
+        def is_ready() -> None:
+            assert "nodes ready" in log.read_text()
+
+        try:
+            cluster.eventually(is_ready)
+            yield cluster, port
+        finally:
+            # The nodes must be gone before their directory is removed.
+            cluster.processes["dev"].terminate()
+            cluster.processes["dev"].wait(DEADLINE)
+
+
+def follow(
+    page: str, cluster: Processes, port: int, files: dict[str, str], exports: str = ""
+) -> None:
+    """Runs the page's `console` blocks, and saves the others under their names in `files`."""
+    for language, text in blocks(page):
+        if language in files:
+            Path(files[language]).write_text(text)
+            continue
         assert language == "console" and text.startswith("$ "), f"cannot run:\n{text}"
         for step in re.split(r"(?m)^\$ ", text)[1:]:
             command, shown = step.split("\n", 1)
@@ -54,12 +85,24 @@ def follow_tutorial(cluster: Processes, port: int) -> None:
                 command += f" --base-port {base_port()}"
             if command.startswith("export "):
                 exports += f"{command}\n"
-            elif command.startswith(POLLED):
+            elif POLLED.fullmatch(command):
                 cluster.eventually(expect, exports + command, shown)
             else:
                 expect(exports + command, shown)
+
+
+def follow_tutorial(cluster: Processes, port: int) -> None:
+    cluster.eventually(run, BINARY, "cluster", "status")
+    follow("docs/tutorial.md", cluster, port, {})
     run(BINARY, "partition", "compare", "orders")
     print("tutorial: ok")
+
+
+def follow_everyday_tasks() -> None:
+    with dev_cluster("--secure") as (cluster, port):
+        installed = 'export PATH="$PWD/target/release:$PATH"\n'
+        follow("docs/everyday-tasks.md", cluster, port, TASK_FILES, installed)
+    print("everyday tasks: ok")
 
 
 def values(*options: str) -> list[str]:
@@ -148,30 +191,20 @@ def main(selected: list[str]) -> None:
     assert [language for language, _ in programs] == languages, "one block for each language"
     if not set(selected) <= set(languages):
         sys.exit(f"snippets-test: choose from {', '.join(languages)}")
-    port = base_port()
-    bootstrap = os.environ["KONTIKI_BOOTSTRAP"] = f"127.0.0.1:{port + 1}"
-    with tempfile.TemporaryDirectory() as work, contextlib.chdir(work), Processes() as cluster:
-        Path("target/release").mkdir(parents=True)
-        Path("target/release/kontiki").symlink_to(BINARY)
-        cluster.spawn("dev", Path("dev.log"), BINARY, "dev", "--base-port", str(port))
-        try:
-            cluster.eventually(run, BINARY, "dev", "status")
-            cluster.eventually(run, BINARY, "cluster", "status")
-            follow_tutorial(cluster, port)
-            check_routes(port)
-            for language, text in programs:
-                if selected and language not in selected:
-                    continue
-                if language == "rust":
-                    check_rust(text)
-                else:
-                    check_client(language, text, bootstrap)
-            check_transaction(transaction, bootstrap, cluster)
-            check_test_broker(test_broker)
-        finally:
-            # The nodes must be gone before their directory is removed.
-            cluster.processes["dev"].terminate()
-            cluster.processes["dev"].wait(DEADLINE)
+    follow_everyday_tasks()
+    with dev_cluster() as (cluster, port):
+        bootstrap = os.environ["KONTIKI_BOOTSTRAP"]
+        follow_tutorial(cluster, port)
+        check_routes(port)
+        for language, text in programs:
+            if selected and language not in selected:
+                continue
+            if language == "rust":
+                check_rust(text)
+            else:
+                check_client(language, text, bootstrap)
+        check_transaction(transaction, bootstrap, cluster)
+        check_test_broker(test_broker)
 
 
 if __name__ == "__main__":
