@@ -1,11 +1,12 @@
-//! Which operations have met which faults, in one run or in many.
+//! Tracks which operations were tested together with which faults, in one run or in many.
 
 use std::collections::BTreeSet;
 
 use super::setup::Capabilities;
 use super::step::{FaultKind, OpKind};
 
-/// An operation meets a fault if it begins while the fault lasts, or is the last one before the fault.
+/// The (operation, fault) pairs that have met. An operation meets a fault if it begins while the fault is active, or is
+/// the last operation before the fault.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Coverage(BTreeSet<(OpKind, FaultKind)>);
 
@@ -19,7 +20,7 @@ impl Coverage {
         self.0.extend(&other.0);
     }
 
-    /// The pairs that the driver is capable of and that never met.
+    /// Returns the (operation, fault) pairs that the driver supports but that never met.
     pub fn never_met(&self, capabilities: &Capabilities) -> Vec<(OpKind, FaultKind)> {
         let of_op = |op: &OpKind| {
             let op = *op;
@@ -28,7 +29,7 @@ impl Coverage {
         capabilities.ops.iter().flat_map(of_op).filter(|pair| !self.0.contains(pair)).collect()
     }
 
-    /// A line of totals, then a line for each operation with the faults that it never met.
+    /// Formats a line of totals, then one line per operation with the faults that it never met.
     pub fn report(&self, capabilities: &Capabilities) -> String {
         let missing = self.never_met(capabilities);
         let all = capabilities.ops.len() * capabilities.faults.len();

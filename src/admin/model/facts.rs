@@ -1,9 +1,10 @@
-//! What a driver sees of the cluster, and of one replica.
+//! A driver's observations of the cluster and of single replicas.
 
 use super::step::Partition;
 use crate::types::{NodeId, Offset};
 
-/// The cluster by its metadata. The generator aims with it, and the model judges it once the faults have ended.
+/// The state of the cluster according to its metadata. The generator chooses its targets from it, and the model checks
+/// it once the faults have ended.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Facts {
     /// The registered brokers, running or not.
@@ -11,13 +12,13 @@ pub struct Facts {
     pub voters: Vec<NodeId>,
     /// The active controller.
     pub controller: Option<NodeId>,
-    /// Of all topics, also the internal ones.
+    /// The partitions of all topics, including internal topics.
     pub partitions: Vec<PartitionFacts>,
-    /// The running operation, in words.
+    /// A description of the running cluster operation, if any.
     pub operation: Option<String>,
-    /// The verdict of `cluster status`, with its problems; `None` if it was not asked.
+    /// The result of `cluster status`, with its problems as the error. `None` if it was not requested.
     pub health: Option<Result<(), String>>,
-    /// The cluster did not answer, and these are earlier facts.
+    /// True if the cluster did not answer, so that the other fields are from an earlier observation.
     pub is_stale: bool,
 }
 
@@ -35,12 +36,13 @@ pub struct PartitionFacts {
 }
 
 impl Facts {
-    /// `None` if the metadata does not have it.
+    /// Looks up a partition. Returns `None` if it is not in the metadata.
     pub fn find_partition(&self, partition: &Partition) -> Option<&PartitionFacts> {
         self.partitions.iter().find(|it| it.partition == *partition)
     }
 
-    /// Nothing moves, and every partition has a leader and all its replicas in sync.
+    /// Returns true if the facts are current, no operation or reassignment is running, and every partition has a leader
+    /// and a full ISR.
     pub fn is_settled(&self) -> bool {
         let is_whole = |it: &PartitionFacts| {
             !it.is_moving && it.leader.is_some() && it.isr.len() == it.replicas.len()
@@ -49,14 +51,14 @@ impl Facts {
     }
 }
 
-/// All that one replica serves as the leader, from its log start.
+/// Everything that one replica serves as the leader, read from its log start offset at both isolation levels.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Served {
-    /// As it was after both reads, since retention may have moved it meanwhile.
+    /// The log start offset after both reads, since retention may have moved it meanwhile.
     pub log_start: Offset,
-    /// As it was before both reads.
+    /// The last stable offset before both reads.
     pub last_stable_offset: Offset,
-    /// From the same answer as the last stable offset.
+    /// The high watermark, from the same response as the last stable offset.
     pub high_watermark: Offset,
     /// What a `read_uncommitted` consumer gets.
     pub uncommitted: Vec<Seen>,
@@ -64,7 +66,7 @@ pub struct Served {
     pub committed: Vec<Seen>,
 }
 
-/// What a topic's description says of one partition.
+/// The offsets and record count that a topic's description reports for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Contents {
     pub start_offset: Offset,
@@ -72,7 +74,7 @@ pub struct Contents {
     pub record_count: i64,
 }
 
-/// The last record of a transactional id in `__transaction_state`, as decoded.
+/// The decoded state in the last record of a transactional id in `__transaction_state`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredTransaction {
     pub is_open: bool,
@@ -88,7 +90,7 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// From the key, the value and the header [`ID_HEADER`](super::ID_HEADER).
+    /// Reconstructs a generated record from its key, its value and the header [`ID_HEADER`](super::ID_HEADER).
     pub fn parse(
         offset: Offset,
         key: Option<&[u8]>,

@@ -1,10 +1,10 @@
-//! What the model objects to.
+//! The violations that the reference model reports.
 
 use std::fmt;
 
 use super::step::Partition;
 
-/// A broken promise.
+/// A kind of violated guarantee.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Anomaly {
@@ -21,23 +21,23 @@ pub enum Anomaly {
     TrimUndone,
     /// Two records have had the same offset.
     OffsetReused,
-    /// A record that was refused, never written or written elsewhere, or one out of order.
+    /// A served record was refused, was never written to this partition, or is out of order.
     Phantom,
     WrongFactor,
     WrongCommittedOffset,
-    /// An operation or a move does not end.
+    /// A cluster operation or a reassignment does not finish.
     Unended,
     /// A partition has no leader, or a replica stays out of the ISR.
     Unavailable,
     /// The verdict of the health check contradicts the metadata.
     WrongHealth,
-    /// A request is refused or fails although nothing justifies it.
+    /// A request is refused or fails without a valid reason.
     Blocked,
     /// A node exited by itself, or does not start.
     NodeDown,
 }
 
-/// One anomaly, and what it concerns.
+/// One detected anomaly, with the partition and key that it concerns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     pub anomaly: Anomaly,

@@ -6,20 +6,20 @@
 use super::step::{FaultKind as F, OpKind as O, Retention};
 use crate::types::random::Seeded;
 
-/// What a driver can carry out. `Write` and `CreateTopic` are assumed.
+/// The operations, faults and cluster shapes that a driver supports. `Write` and `CreateTopic` are assumed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Capabilities {
     pub ops: Vec<O>,
     pub faults: Vec<F>,
-    /// At least one.
+    /// The supported cluster shapes. Must not be empty.
     pub shapes: Vec<Shape>,
 }
 
-/// The nodes of a cluster.
+/// The numbers of brokers and dedicated controllers in a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shape {
     pub brokers: usize,
-    /// Nodes that are only controllers. With none, the first three brokers are the voters.
+    /// The number of controller-only nodes. If 0, the first three brokers are the voters.
     pub dedicated_controllers: usize,
 }
 
@@ -27,7 +27,7 @@ pub struct Shape {
 #[derive(Debug)]
 struct Subject {
     name: &'static str,
-    /// An operation that is named twice is drawn twice as often.
+    /// The stressed operations. One that is listed twice is drawn twice as often.
     ops: &'static [O],
     faults: &'static [F],
     suits: fn(&Shape) -> bool,
@@ -135,39 +135,40 @@ const SUBJECTS: &[Subject] = &[
     },
 ];
 
-/// All that is fixed for one run.
+/// The parameters that are fixed for one run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Setup {
     pub seed: u64,
-    /// The name of the features that it stresses.
+    /// The name of the set of features that the run stresses.
     pub subject: &'static str,
     pub shape: Shape,
-    /// The enabled operations, each as often as its weight.
+    /// The enabled operations, each repeated according to its weight.
     pub ops: Vec<O>,
-    /// The enabled faults, each as often as its weight.
+    /// The enabled faults, each repeated according to its weight.
     pub faults: Vec<F>,
     pub faults_at_once: usize,
-    /// Log directories of each broker.
+    /// The number of log directories per broker.
     pub log_dirs: usize,
-    /// The static default of the brokers.
+    /// The default retention in the brokers' static configuration.
     pub default_retention: Retention,
-    /// A retry that comes later than this after the first attempt may be written twice: see `Model::allow_duplicates`.
+    /// The value of `producer.id.expiration.ms`. A retry that comes later than this after the first attempt may be
+    /// written twice: see `Model::allow_duplicates`.
     pub producer_expiry_ms: u64,
     /// The value of `max.broker.producer.ids`, if it is set.
     pub producer_ids_max: Option<usize>,
-    /// What transactional producers ask for.
+    /// The transaction timeout that transactional producers request.
     pub transaction_timeout_ms: i32,
     pub(super) capabilities: Capabilities,
     pub(super) stressed_ops: Vec<O>,
     pub(super) stressed_faults: Vec<F>,
 }
 
-/// The least weight of each mention in the subject. Other enabled kinds have 1.
+/// The minimum weight of an operation or fault, per mention in the stressed subject. Other enabled kinds have weight 1.
 const STRESS: usize = 5;
 
 impl Setup {
-    /// The same for the same seed and capabilities.
+    /// Draws the setup of a run. The same seed and capabilities give the same setup.
     ///
     /// # Panics
     /// If the capabilities have no shape.

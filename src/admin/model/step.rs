@@ -10,11 +10,11 @@ pub const ID_HEADER: &str = "id";
 pub const OLD_AGE_MS: i64 = 3 * DAY_MS;
 const DAY_MS: i64 = 86_400_000;
 
-/// One thing to do. Steps are carried out one after the other, each with a bounded wait.
+/// One step of a run. Steps are carried out one after the other, each with a bounded wait.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
     Do(Op),
-    /// The fault lasts until its `Heal`.
+    /// Injects a fault, which lasts until its `Heal` step.
     Break(Fault),
     Heal(Fault),
     WaitMs(u64),
@@ -26,12 +26,12 @@ pub enum Step {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     Ok,
-    /// No attempt took effect, and none can later.
+    /// No attempt took effect, and none can take effect later.
     Refused,
     Unknown,
 }
 
-/// A partition by the name of its topic.
+/// A partition, identified by topic name and partition number.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Partition {
     pub topic: String,
@@ -48,13 +48,13 @@ impl fmt::Display for Partition {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Op {
-    /// One batch with `acks=all`. The driver reports its offset with `Model::acknowledge`.
+    /// Produces one batch with `acks=all`. The driver reports its offset with `Model::acknowledge`.
     Write(Write),
     EndTransaction {
         transaction: Transaction,
         ending: Ending,
     },
-    /// A commit without membership. `offset` is unique in the run, and need not be in the log.
+    /// Commits an offset without joining the group. `offset` is unique in the run, and need not be in the log.
     CommitOffset {
         group: String,
         partition: Partition,
@@ -84,18 +84,19 @@ pub enum Op {
     },
     /// Sets `log.retention.ms` for all brokers to [`Retention::ms`].
     AlterDefaultRetention(Retention),
-    /// `Ok` also if the topic exists: an earlier attempt created it.
+    /// Creates a topic. The outcome is also `Ok` if the topic exists, because an earlier attempt created it.
     CreateTopic(TopicSpec),
-    /// `Ok` also if it has that many partitions.
+    /// Raises the partition count. The outcome is also `Ok` if the topic already has that many partitions.
     GrowTopic {
         topic: String,
         partitions: i32,
     },
-    /// By topic id, so that a late request spares the next topic of that name. `Ok` also if it is gone.
+    /// Deletes a topic by its id, so that a late request spares the next topic of that name. The outcome is also `Ok`
+    /// if the topic is already gone.
     DeleteTopic {
         topic: String,
     },
-    /// Throttles are in bytes a second.
+    /// Reassigns a partition. Throttles, here and in the following variants, are in bytes per second.
     Move {
         partition: Partition,
         to: Vec<NodeId>,
@@ -119,15 +120,16 @@ pub enum Op {
     CancelOperation,
     CancelMove(Partition),
     Drain(NodeId),
-    /// `Ok` also if it is not drained, or no longer registered.
+    /// Ends a broker's drain. The outcome is also `Ok` if the broker is not drained, or no longer registered.
     Undrain(NodeId),
     ElectPreferred,
-    /// `Ok` also if it votes already.
+    /// Makes a node a voter. The outcome is also `Ok` if it already is one.
     AddVoter(NodeId),
     RemoveVoter(NodeId),
     TransferController(NodeId),
     Backup,
-    /// Restores the last backup into another cluster: a fresh one, or a used one with this default retention.
+    /// Restores the last backup into another cluster: a fresh one if `used` is `None`, otherwise a used one with that
+    /// default retention.
     Restore {
         used: Option<Retention>,
     },
@@ -140,23 +142,23 @@ pub enum Op {
     RetireLogDir(NodeId),
 }
 
-/// One batch.
+/// One batch of records to produce.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
     pub partition: Partition,
     pub producer: Producer,
     pub records: Vec<Record>,
-    /// Its timestamps lie [`OLD_AGE_MS`] back.
+    /// If true, the records' timestamps are [`OLD_AGE_MS`] in the past.
     pub is_old: bool,
-    /// It is sent once, and the driver goes on within milliseconds. So a fault can catch it half way, and a deposed leader
-    /// can collect several batches.
+    /// If true, the batch is sent once, and the driver continues within milliseconds. A fault can then interrupt the
+    /// write, and a deposed leader can collect several batches.
     pub is_in_flight: bool,
 }
 
-/// Who writes a batch.
+/// The producer that writes a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Producer {
-    /// One of a few that last. It takes a new producer id after a write that was not `Ok`.
+    /// One of a few long-lived idempotent producers. It gets a new producer id after a write that was not `Ok`.
     Idempotent(u32),
     /// An idempotent producer that writes only this batch.
     ShortLived,
@@ -167,9 +169,9 @@ pub enum Producer {
 /// was committed or aborted with `Ok`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Transaction {
-    /// Stands for a transactional id.
+    /// The number that stands for the producer's transactional id.
     pub producer: u32,
-    /// Unique in the run.
+    /// The transaction's number, which is unique in the run.
     pub number: u64,
 }
 
@@ -178,16 +180,16 @@ pub struct Transaction {
 pub enum Ending {
     Commit,
     Abort,
-    /// InitProducerId aborts it. Drawn for every transaction with a step that was not `Ok`.
+    /// InitProducerId aborts the transaction. This ending is drawn for every transaction with a step that was not `Ok`.
     Fence,
-    /// Nothing is sent: it times out, or the producer's next InitProducerId aborts it.
+    /// No request is sent: the transaction times out, or the producer's next InitProducerId aborts it.
     Abandon,
 }
 
 /// A record to write, with the header [`ID_HEADER`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Record {
-    /// Unique in the run.
+    /// The record's id, which is unique in the run.
     pub id: u64,
     pub key: u32,
     /// The length of the value; `None` for a tombstone.
@@ -215,7 +217,7 @@ pub enum Policy {
 }
 
 impl Policy {
-    /// The config and its value.
+    /// The topic config that sets this policy, as a name and a value.
     pub fn config(self) -> (&'static str, String) {
         let value = match self {
             Self::Delete => "delete",
@@ -229,12 +231,12 @@ impl Policy {
 /// How long records are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Retention {
-    /// The default of the brokers.
+    /// The topic uses the brokers' default retention.
     Inherited,
     Forever,
-    /// Only the records of old writes expire.
+    /// A retention of one day, so that only the records of old writes expire.
     Day,
-    /// Records expire during the run.
+    /// A retention so short that records expire during the run.
     Ms(i64),
     Bytes(i64),
 }
@@ -262,18 +264,19 @@ impl Retention {
 pub struct TopicSpec {
     pub name: String,
     pub partitions: i32,
-    /// `None` leaves it to the cluster.
+    /// The replication factor, or `None` for the cluster's default.
     pub factor: Option<usize>,
     pub policy: Policy,
     pub retention: Retention,
     pub segment_ms: i64,
     pub delete_retention_ms: i64,
-    /// Such a topic takes no transactions: a power loss may take their markers.
+    /// If true, the topic has `log.durability=page-cache`. It then gets no transactions, because a power loss may lose
+    /// their markers.
     pub is_page_cache: bool,
 }
 
 impl TopicSpec {
-    /// All its configs.
+    /// All configs with which the topic is created.
     pub fn configs(&self) -> Vec<(&'static str, String)> {
         let mut configs = vec![
             self.policy.config(),
@@ -309,13 +312,13 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// What can go wrong. A node suffers one fault at a time.
+    /// The kinds of injected fault. A node has at most one fault at a time.
     FaultKind {
         Kill,
         /// A controlled shutdown.
         Stop,
         Pause,
-        /// Cut off from the other nodes, but not from clients.
+        /// The node is cut off from the other nodes, but not from clients.
         Isolate,
         /// Two nodes are cut off from each other.
         CutPair,
@@ -323,7 +326,7 @@ kinds! {
         Deaf,
         SlowLink,
         KillAll,
-        /// `Ok` only if every node synced its logs and exited cleanly.
+        /// A controlled shutdown of all nodes. The outcome is `Ok` only if every node synced its logs and exited cleanly.
         StopAll,
         PowerLoss,
         PowerLossAll,
@@ -335,24 +338,24 @@ kinds! {
         SmallDisk,
         ClockAhead,
         ClockBehind,
-        /// Killed, and started with empty disks.
+        /// The node is killed, and restarted with empty disks.
         Wipe,
-        /// Killed for good. It has no `Heal`: the broker is decommissioned.
+        /// The node is killed permanently. This fault has no `Heal` step: the broker is decommissioned instead.
         Lose,
         /// `Break` copies the directory of the only controller, and `Heal` puts the copy back.
         OldMetadata,
-        /// The other nodes cannot dial it.
+        /// The other nodes cannot connect to this node.
         ClosePort,
-        /// It cannot dial the other nodes.
+        /// This node cannot connect to the other nodes.
         NoDialling,
-        /// Its followers cannot open replica streams.
+        /// The node's followers cannot open replica streams to it.
         CutReplication,
-        /// Large packets between it and the other nodes are dropped.
+        /// Large packets between this node and the other nodes are dropped.
         DropLarge,
-        /// The active controller cannot dial it.
+        /// The active controller cannot connect to this node.
         NoMetadata,
         SlowSyncs,
-        /// Short pauses, again and again.
+        /// The node's process pauses briefly and repeatedly.
         Stalls,
     }
 }
@@ -378,19 +381,19 @@ kinds! {
         AlterDefaultRetention,
         CreateTopic,
         GrowTopic,
-        /// The topic is created again afterwards.
+        /// Deletes a topic, which is created again afterwards.
         DeleteTopic,
         Move,
         SetFactor,
         Balance,
         Decommission,
         Unthrottle,
-        /// Of an operation or a move.
+        /// Cancels a cluster operation or a reassignment.
         Cancel,
-        /// And its end.
+        /// Drains or undrains a broker.
         Drain,
         ElectPreferred,
-        /// Adding and removing voters, and handing the controller over.
+        /// Adds or removes a voter, or transfers the active controller.
         ChangeVoters,
         Backup,
         RestoreIntoFresh,
@@ -400,11 +403,11 @@ kinds! {
     }
 }
 
-/// Values from this size on make a [`OpKind::BulkWrite`].
+/// The value size from which a write counts as an [`OpKind::BulkWrite`].
 pub(super) const BULK_SIZE: usize = 60_000;
 
 impl Op {
-    /// The kind that coverage counts it as.
+    /// The kind under which coverage counts this operation.
     pub fn kind(&self) -> OpKind {
         match self {
             Self::Write(write) => write.kind(),
@@ -440,7 +443,7 @@ impl Op {
 }
 
 impl Write {
-    /// The transaction that it is part of.
+    /// The transaction that this write belongs to, if any.
     pub fn transaction(&self) -> Option<Transaction> {
         if let Producer::Transactional(it) = self.producer { Some(it) } else { None }
     }
@@ -459,8 +462,8 @@ impl Write {
 }
 
 impl Step {
-    /// What an operator does first if this step keeps failing in a healed cluster. A decommission with an unknown outcome
-    /// can start after the last cancel, and then wait for a lost broker that it does not name.
+    /// The step that an operator takes first if this step keeps failing in a healed cluster. A decommission with an
+    /// unknown outcome can start after the last cancel, and then wait for a lost broker that it does not name.
     pub fn unblocker(&self) -> Option<Self> {
         matches!(self, Self::Do(Op::Decommission { .. })).then_some(Self::Do(Op::CancelOperation))
     }

@@ -15,7 +15,7 @@ use crate::protocol::kafka::Api;
 #[derive(Debug, Clone, Copy)]
 enum Standing {
     Drawn(&'static [O]),
-    /// `kontiki chaos --workload mixed --link` does it between the generator's steps.
+    /// `kontiki chaos --workload mixed --link` exercises the route between the generator's steps.
     OfLink,
     Excused(&'static str),
 }
@@ -31,7 +31,7 @@ const SHARE_STATE: Standing = Excused("Kafka's brokers send it to each other; Ko
 const GROUP_TOOL: Standing =
     Excused("not modelled: it removes or replaces a group's offsets; tests/compat covers it");
 
-/// The routes and APIs in each row are separated by commas.
+/// Whether the generator draws each route and API that changes something. A row lists several, separated by commas.
 const TABLE: &[(&str, Standing)] = &[
     ("Produce, InitProducerId, POST /v1/topics/{name}/records", Drawn(WRITES)),
     (
@@ -114,7 +114,7 @@ const TABLE: &[(&str, Standing)] = &[
     ("CreateDelegationToken, RenewDelegationToken, ExpireDelegationToken", SECURITY),
 ];
 
-/// By Kafka's naming, these change nothing.
+/// Returns true if the Kafka API is read-only, judging by its name.
 fn only_reads(api: &str) -> bool {
     ["Describe", "List", "Read", "Get", "Sasl"].iter().any(|verb| api.starts_with(verb))
         || api.ends_with("Describe")

@@ -1,6 +1,6 @@
-//! Tiered storage beside the generator's steps: topics are tiered, reconfigured, and no longer tiered.
+//! Draws tiered storage changes between the generator's steps: tiering is turned on, reconfigured and turned off.
 //!
-//! The model does not know where a record is stored. Only turning tiering off may remove one.
+//! The model does not know where a record is stored. Only turning tiering off may remove a record.
 
 use super::reference::Model;
 use crate::metadata::tier::{
@@ -8,18 +8,18 @@ use crate::metadata::tier::{
 };
 use crate::types::random::Seeded;
 
-/// Keys and values.
+/// Configs, as (name, value) pairs.
 type TierConfigs = Vec<(&'static str, String)>;
 
-/// Draws the changes of one run.
+/// Draws the tiered storage changes of one run.
 #[derive(Debug)]
 pub struct Tiers {
     random: Seeded,
-    /// Most runs never turn tiering off, which excuses the loss of all earlier records.
+    /// Whether this run may turn tiering off. Most runs do not, because that excuses the loss of all earlier records.
     turns_off: bool,
 }
 
-/// A change of one topic. The driver reports its outcome with [`Model::end_tier_change`].
+/// A change of one topic's tiering configs. The driver reports its outcome with [`Model::end_tier_change`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TierChange {
@@ -34,13 +34,13 @@ fn owned<const N: usize>(configs: [(&'static str, &str); N]) -> TierConfigs {
 }
 
 impl Tiers {
-    /// The same for the same seed.
+    /// Creates the generator of tiering changes. The same seed gives the same changes.
     pub fn new(seed: u64) -> Self {
         let mut random = Seeded(seed ^ 0x7469_6572);
         Self { turns_off: random.below(4) == 0, random }
     }
 
-    /// The settings of every broker.
+    /// Draws the tiered storage settings that all brokers use.
     pub fn settings(&mut self, url: &str) -> TierConfigs {
         owned([
             ("remote.storage.url", url),
@@ -50,12 +50,12 @@ impl Tiers {
         ])
     }
 
-    /// For a new topic. The others are tiered later, when they have records.
+    /// Draws the tiering configs of a new topic. If empty, the topic may be tiered later, when it has records.
     pub fn creation_configs(&mut self) -> TierConfigs {
         if self.random.below(3) == 0 { Vec::new() } else { self.enabled() }
     }
 
-    /// What follows a step, if anything. `mirrors` are topics that the model does not know.
+    /// Draws the tiering change that follows a step, if any. `mirrors` are additional topics that the model does not know.
     pub fn draw(&mut self, model: &Model, mirrors: &[String]) -> Option<TierChange> {
         let mut topics = Vec::from_iter(model.partitions().into_iter().map(|it| it.topic));
         topics.extend_from_slice(mirrors);

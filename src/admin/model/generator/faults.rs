@@ -1,4 +1,4 @@
-//! Draws faults, their nodes and their ends.
+//! Draws faults, the nodes that they hit, and when they are healed.
 
 use super::Generator;
 use crate::model::facts::{Facts, PartitionFacts};
@@ -10,12 +10,12 @@ use crate::types::NodeId;
 const FENCING_MS: u64 = 1500;
 
 impl FaultKind {
-    /// The cluster goes on as without it, so it does not count toward the faults at once.
+    /// Returns true if the fault does not disrupt the cluster, and so does not count toward the limit on simultaneous faults.
     pub(super) fn is_harmless(self) -> bool {
         matches!(self, Self::OldMetadata | Self::SmallDisk)
     }
 
-    /// Its healing starts no process.
+    /// Returns true if the node keeps running under this fault, so that healing it starts no process.
     pub(super) fn keeps_running(self) -> bool {
         use FaultKind::{ClockAhead, ClockBehind, CutPair, Deaf, Isolate, Mute, Pause, SlowLink};
         matches!(
@@ -24,8 +24,8 @@ impl FaultKind {
         ) || Self::PARTIAL.contains(&self)
     }
 
-    /// How far a clock fault may set a wall clock ahead; empty for other faults. Ten minutes are within what brokers accept
-    /// of a record's timestamp, and eight days are beyond the default retention of records and offsets.
+    /// The wall clock shifts that a clock fault may apply; empty for other faults. Ten minutes are within the timestamp
+    /// skew that brokers accept, and eight days exceed the default retention of records and offsets.
     pub fn clock_steps_ms(self) -> &'static [i64] {
         const MINUTE: i64 = 60_000;
         const DAY: i64 = 24 * 60 * MINUTE;
@@ -40,7 +40,7 @@ impl FaultKind {
         !self.clock_steps_ms().is_empty()
     }
 
-    /// The faults under which a node keeps running and half works.
+    /// The partial failures: faults under which a node keeps running, but works only in part.
     pub const PARTIAL: [Self; 7] = [
         Self::ClosePort,
         Self::NoDialling,
@@ -53,7 +53,7 @@ impl FaultKind {
 }
 
 impl Generator {
-    /// Queues nothing if the fault is not safe or not possible now.
+    /// Queues a fault of this kind. Queues nothing if the fault is unsafe or impossible now.
     pub(super) fn draw_fault(
         &mut self,
         kind: FaultKind,
@@ -133,7 +133,8 @@ impl Generator {
         }
     }
 
-    /// Ends a fault. Sometimes the leader goes just before, so that the nodes that come back must do without it.
+    /// Queues the end of the active fault at `index`. Sometimes kills the focus partition's leader just before, so that
+    /// the returning nodes must recover without it.
     pub(super) fn heal(&mut self, index: usize, facts: &Facts) {
         let leader = self.focus.as_ref().and_then(|it| facts.find_partition(it)?.leader);
         let leader = leader.filter(|it| self.free_nodes(facts).contains(it));
@@ -194,7 +195,7 @@ impl Generator {
         if wanted.is_empty() { self.several(free, 1) } else { wanted }
     }
 
-    /// A fault that nothing else may overlap with, except one request.
+    /// Queues a fault and its healing, with at most one request in between, and then waits for the cluster to settle.
     fn strike_briefly(&mut self, fault: Fault, model: &Model, focus: &Partition) {
         if fault.kind != FaultKind::Wipe && self.one_in(2) {
             self.draw_caught(true, model, focus);
@@ -219,7 +220,7 @@ impl Generator {
         self.queue.extend([Step::Break(fault), Step::WaitMs(FENCING_MS)]);
     }
 
-    /// Whether all that the node holds is also on another one that stays.
+    /// Returns true if the cluster is calm, and every partition on `node` has another in-sync replica on a node that is not lost.
     fn is_backed(&self, node: NodeId, facts: &Facts) -> bool {
         let has_other = |it: &PartitionFacts| {
             !it.is_moving && it.isr.iter().any(|other| *other != node && !self.gone.contains(other))

@@ -1,4 +1,4 @@
-//! The generator against a cluster that does all that it is asked.
+//! Tests the generator against a fake cluster in which every step succeeds.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +42,7 @@ fn facts(setup: &Setup, model: &Model, is_moving: bool) -> Facts {
     }
 }
 
-/// One round, with its end.
+/// Generates one round, including its wind-down, and returns the steps and the resulting model.
 fn play(seed: u64, capabilities: &Capabilities) -> (Vec<Step>, Model) {
     let setup = Setup::draw(seed, capabilities);
     let (mut generator, mut model, mut steps) =

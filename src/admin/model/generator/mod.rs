@@ -1,8 +1,8 @@
 //! Draws the steps of a run from its seed.
 //!
-//! Most steps aim at one partition, the focus, and most faults at its replicas: bugs need several things to happen to the
-//! same log. A fault lasts for a drawn number of steps. The generator never gives up data on purpose: it wipes or loses a
-//! node only while every partition has another replica in sync.
+//! Most steps target one partition, the focus, and most faults hit its replicas, because bugs need several things to
+//! happen to the same log. A fault lasts for a random number of steps. The generator never destroys data on purpose: it
+//! wipes or loses a node only while every partition has another in-sync replica.
 
 mod faults;
 #[cfg(test)]
@@ -19,45 +19,46 @@ use super::step::{Ending, Fault, FaultKind, Op, OpKind, Partition, Step, Transac
 use crate::types::NodeId;
 use crate::types::random::Seeded;
 
-/// The source of steps. The same seed and the same answers of the cluster give the same steps.
+/// Generates the steps of a run. The same seed and the same cluster responses give the same steps.
 #[derive(Debug)]
 pub struct Generator {
     setup: Setup,
     random: Seeded,
-    /// Steps that were drawn together with an earlier one.
+    /// Steps that are already drawn, but not yet returned.
     queue: VecDeque<Step>,
-    /// The faults that last, each with the number of draws until it is healed.
+    /// The active faults, each with the number of draws left until it is healed.
     active: Vec<(Fault, usize)>,
     focus: Option<Partition>,
     /// The last number that was given to a record, a transaction or a committed offset.
     counter: u64,
-    /// Keys below it are not written any more, so that their last records and tombstones decide.
+    /// The lowest key that is still written. Lower keys are retired, so that their last record or tombstone stays final.
     key_floor: u32,
-    /// By producer.
+    /// The open transaction of each transactional producer.
     open: BTreeMap<u32, Transaction>,
     drained: BTreeSet<NodeId>,
     removed_voters: BTreeSet<NodeId>,
     /// Brokers that are lost, or that a decommission has named.
     leaving: BTreeSet<NodeId>,
-    /// Lost, and not yet decommissioned by the end of a round.
+    /// Lost brokers that the wind-down of the round still has to decommission.
     lost: BTreeSet<NodeId>,
-    /// Lost at any time.
+    /// All brokers that were lost during the run.
     gone: BTreeSet<NodeId>,
     has_backup: bool,
-    /// In this round. The facts do not show when it votes again.
+    /// True if a voter was wiped in this round. [`Facts`] do not show when such a node votes again.
     has_wiped_voter: bool,
     has_throttled: bool,
     /// The number of draws so far.
     draws: usize,
 }
 
-/// The first draws are writes, so that faults and operations find records.
+/// The number of initial draws that are writes, so that faults and operations find records.
 const WARM_UP: usize = 6;
-/// Nothing may be left to draw: older metadata can take every topic out of the model.
+/// The limit on consecutive draws that queue no step. Restoring older metadata can remove every topic from the model,
+/// and leave nothing to draw.
 const EMPTY_DRAWS_MAX: usize = 100;
 
 impl Generator {
-    /// A generator at the start of its run.
+    /// Creates a generator for a new run.
     pub fn new(setup: &Setup) -> Self {
         Self {
             setup: setup.clone(),
@@ -80,7 +81,7 @@ impl Generator {
         }
     }
 
-    /// The next step. The model must have the end of the step before.
+    /// Returns the next step. The previous step must already have ended in `model`.
     pub fn next(&mut self, model: &Model, facts: &Facts) -> Step {
         for _ in 0..EMPTY_DRAWS_MAX {
             if let Some(step) = self.queue.pop_front() {
@@ -91,7 +92,7 @@ impl Generator {
         self.queue.pop_front().unwrap_or(Step::WaitMs(100))
     }
 
-    /// Whether the next step should follow at once. It is already drawn, so it needs no new facts.
+    /// Returns true if the next step should follow without delay. That step is already drawn, so it needs no new facts.
     pub fn is_urgent(&self) -> bool {
         match self.queue.front() {
             Some(Step::Do(Op::Write(write))) => write.is_in_flight,
@@ -99,8 +100,8 @@ impl Generator {
         }
     }
 
-    /// The steps that end a round: they heal every fault and let everything finish. The driver repeats each until its
-    /// outcome is `Ok`. Further rounds may follow.
+    /// Returns the steps that end a round: they heal every fault and let all pending work finish. The driver repeats
+    /// each step until its outcome is `Ok`. Further rounds may follow.
     pub fn wind_down(&mut self, model: &Model) -> Vec<Step> {
         let is_heal = |step: &Step| matches!(step, Step::Heal(fault) if model.is_active(fault));
         let mut steps: Vec<Step> = self.queue.drain(..).filter(is_heal).collect();
@@ -133,7 +134,7 @@ impl Generator {
         steps
     }
 
-    /// Queues nothing if what it draws is not possible now.
+    /// Draws a random action and queues its steps. Queues nothing if the action is impossible now.
     fn draw(&mut self, model: &Model, facts: &Facts) {
         self.draws += 1;
         self.active.iter_mut().for_each(|(_, left)| *left = left.saturating_sub(1));
@@ -190,7 +191,7 @@ impl Generator {
         self.setup.stressed_faults.contains(&kind)
     }
 
-    /// Retentions are then mostly short, and faults last longer than they do.
+    /// Returns true if the run stresses retention. Retention times are then mostly short, and faults last longer.
     fn stresses_retention(&self) -> bool {
         self.setup.subject == "retention"
     }
@@ -208,12 +209,12 @@ impl Generator {
         choices.get(self.random.below(choices.len())).cloned()
     }
 
-    /// `choices` is not empty.
+    /// Picks a random element of `choices`, which must not be empty.
     fn among<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.random.below(choices.len())]
     }
 
-    /// Up to `count` of them, in a drawn order.
+    /// Picks up to `count` distinct nodes from `choices`, in random order.
     fn several(&mut self, mut choices: Vec<NodeId>, count: usize) -> Vec<NodeId> {
         let mut chosen = Vec::new();
         while chosen.len() < count && !choices.is_empty() {

@@ -8,11 +8,11 @@ use crate::types::NodeId;
 
 const TOPICS_MAX: usize = 6;
 const PARTITIONS_MAX: i32 = 4;
-/// So many brokers stay, and no topic has more replicas.
+/// The minimum number of brokers that stay in the cluster. No topic has more replicas than this.
 pub(super) const BROKERS_MIN: usize = 3;
 
 impl Generator {
-    /// Queues nothing if the operation makes no sense now.
+    /// Queues an operation of this kind. Queues nothing if the operation is not applicable now.
     pub(super) fn draw_op(
         &mut self,
         kind: OpKind,
@@ -112,7 +112,8 @@ impl Generator {
         }
     }
 
-    /// A topic that was deleted comes back as it was, so that a late request for the first creation does no harm.
+    /// Queues the creation of a new topic. A deleted topic is instead recreated with its old spec, so that a late
+    /// request for its first creation does no harm.
     pub(super) fn draw_topic(&mut self, model: &Model) {
         let count = model.topic_count();
         if count >= TOPICS_MAX {
@@ -163,7 +164,7 @@ impl Generator {
         facts.brokers.iter().copied().filter(|it| !self.leaving.contains(it)).collect()
     }
 
-    /// The brokers that may still leave: they do not vote, and enough others stay.
+    /// The brokers that may still be removed: those that are not voters, provided that enough brokers stay.
     pub(super) fn dispensable(&self, facts: &Facts) -> Vec<NodeId> {
         let mut staying = self.staying(facts);
         let has_spare = staying.len() > BROKERS_MIN && !facts.voters.is_empty();

@@ -6,7 +6,7 @@ use crate::model::step::{
     BULK_SIZE, Ending, Op, OpKind, Partition, Producer, Record, Step, Transaction, Write,
 };
 
-/// How many keys are written at a time.
+/// The number of distinct keys in use at any one time.
 const KEYS: u32 = 5;
 
 impl Generator {
@@ -38,7 +38,7 @@ impl Generator {
         }
     }
 
-    /// A write that meets a fault. It may also be the end of a transaction, which is waited for.
+    /// Queues a write that coincides with a fault. The step may instead end a transaction, and is then never left in flight.
     pub(super) fn draw_caught(&mut self, is_in_flight: bool, model: &Model, partition: &Partition) {
         let is_transactional = self.setup.ops.contains(&OpKind::Transact) && self.one_in(2);
         let kind = if is_transactional { OpKind::Transact } else { OpKind::Write };
@@ -49,7 +49,7 @@ impl Generator {
         }
     }
 
-    /// Single records, so that a later trim is likely to end between two of them.
+    /// Queues in-flight writes of one record each, so that a later trim is likely to end between two of them.
     pub(super) fn draw_tail(&mut self, partition: &Partition) {
         for _ in 0..self.among(&[1, 3, 6]) {
             let producer = Producer::Idempotent(self.among(&[0, 1, 2]));
@@ -58,7 +58,7 @@ impl Generator {
         }
     }
 
-    /// A batch of a new producer, to show at the end of a round that the partition takes writes.
+    /// Builds a batch from a new producer, to check at the end of a round that the partition accepts writes.
     pub fn last_write(&mut self, partition: &Partition) -> Write {
         let records = vec![self.record(Some(8))];
         Write {
@@ -70,7 +70,7 @@ impl Generator {
         }
     }
 
-    /// The next step of one of the transactional producers.
+    /// Queues the next step of one of the transactional producers: a write, or the end of its transaction.
     fn draw_transaction(&mut self, model: &Model, partition: Partition) {
         let producer = self.among(&[0, 0, 1]);
         let open = self.open.get(&producer).copied();

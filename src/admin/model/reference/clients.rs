@@ -1,17 +1,18 @@
-//! Judges single answers to clients while faults last: deliveries to a share group, and refusals of new producers.
+//! Checks single responses to clients while faults are active: deliveries to a share group, and refusals of new producers.
 
 use super::Model;
 use crate::model::facts::Seen;
 use crate::model::finding::{Anomaly, Finding};
 use crate::model::step::{FaultKind, Op, Outcome, Partition, Step};
 
-/// A broker recounts its producers every second. The rest is for a slow machine.
+/// The time allowed for a broker to recount its producers. It does so every second; the rest is margin for a slow machine.
 const RECOUNT_MS: u64 = 2000;
-/// Producers with an open transaction do not expire. There are two, in a few partitions each.
+/// The allowance for producers with an open transaction, which do not expire. There are two, in a few partitions each.
 const OPEN_PRODUCERS_MAX: usize = 8;
 
 impl Model {
-    /// Judges records that the share group has acquired. It may see aborted ones until its configs have spread.
+    /// Checks the records that the share group has acquired. Aborted records are tolerated, because the group's configs
+    /// take time to reach all brokers.
     pub fn judge_share_delivery(&self, partition: &Partition, records: &[Seen]) -> Vec<Finding> {
         let mut findings = self.judge_delivery(partition, "a share group", records);
         findings.retain(|it| it.anomaly != Anomaly::AbortedRead);
@@ -25,12 +26,12 @@ impl Model {
         findings
     }
 
-    /// The share group's accept of these records was confirmed.
+    /// Records that the broker confirmed the share group's acceptance of `records`.
     pub fn accept(&mut self, partition: &Partition, records: &[Seen]) {
         self.logs.entry(partition.clone()).or_default().accepted.extend(records);
     }
 
-    /// Judges a refusal because of `max.broker.producer.ids`: producers that have expired must not count.
+    /// Checks that a refusal due to `max.broker.producer.ids` is justified: expired producers must not count toward the limit.
     pub fn judge_producer_refusal(&self, partition: &Partition) -> Option<Finding> {
         let limit = self.setup.producer_ids_max?;
         // Expiry is checked once in each period of its length.

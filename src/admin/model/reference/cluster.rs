@@ -1,4 +1,4 @@
-//! Judges the healed cluster: replication factors, leaders, operations, health and committed offsets.
+//! Checks the healed cluster: replication factors, leaders, operations, health and committed offsets.
 
 use super::{Commit, Fate, Model};
 use crate::model::facts::{Facts, PartitionFacts};
@@ -7,7 +7,8 @@ use crate::model::step::{FaultKind, Outcome, Partition};
 use crate::types::Offset;
 
 impl Model {
-    /// What is wrong with the cluster after the faults have ended. A driver asks until nothing is, or its time is up.
+    /// Returns what is wrong with the cluster after the faults have ended. A driver polls this until it is empty, or
+    /// until it times out.
     pub fn judge_facts(&self, facts: &Facts) -> Vec<Finding> {
         let mut findings = Vec::new();
         let mut add = |anomaly, partition: Option<&Partition>, text: String| {
@@ -72,8 +73,9 @@ impl Model {
         findings
     }
 
-    /// The partitions that wait for a lost broker, because no other replica can prove that it is complete. An operator must
-    /// recover them. The generator leaves another copy, so they must still have all that the model expects.
+    /// Returns the leaderless partitions that wait for a lost broker, because no other replica can prove that it is
+    /// complete. An operator must recover them. The generator always leaves another copy, so they must still have all
+    /// records that the model expects.
     pub fn stranded(&self, facts: &Facts) -> Vec<Partition> {
         let is_lost = |node| {
             self.active.iter().any(|it| it.kind == FaultKind::Lose && it.nodes.contains(node))
@@ -90,7 +92,7 @@ impl Model {
         }
     }
 
-    /// Each group and partition for which a commit was sent.
+    /// Returns each (group, partition) pair for which an offset commit was sent.
     pub fn offsets(&self) -> Vec<(String, Partition)> {
         let mut offsets = Vec::new();
         for partition in self.partitions() {
@@ -100,7 +102,7 @@ impl Model {
         offsets
     }
 
-    /// Judges the stable offset that the coordinator has for the group, once all transactions have ended.
+    /// Checks the stable offset `found` that the coordinator returned for the group. All transactions must have ended.
     pub fn judge_offset(
         &self,
         group: &str,

@@ -1,12 +1,13 @@
-//! When each retention and cleanup policy may have been in force, and so which records may be gone.
+//! Tracks when each retention and cleanup policy may have been in force, and so which records may have been deleted.
 //!
-//! All times are the driver's, which no clock fault changes. A value counts from the request that sets it. It counts for
-//! good, unless the driver reports with [`Model::settle_configs`] that a later value has replaced it.
+//! All times are by the driver's clock, which clock faults do not change. A value may be in force from the request that
+//! sets it until the driver reports with [`Model::settle_configs`] that a later value has replaced it.
 
 use super::{Entry, Model};
 use crate::model::step::{FaultKind, Op, Policy, Retention};
 
-/// A broker may act on a replaced config for so long: the active controller's confirmation of its metadata lasts a while.
+/// How long a broker may still act on a replaced config, because the active controller's confirmation of its metadata
+/// stays valid for a while.
 const STALE_MS_MAX: u64 = 2000;
 
 /// The values that a config may have had, in the order of their requests.
@@ -18,7 +19,7 @@ struct Period<T> {
     value: T,
     from_ms: u64,
     until_ms: u64,
-    /// No late attempt of its request can set the value again.
+    /// True if no delayed attempt of the request can set this value again.
     is_final: bool,
 }
 
@@ -35,7 +36,7 @@ impl<T: Copy> Timeline<T> {
         self.0.iter().map(|it| it.value)
     }
 
-    /// The last value is committed, so the earlier ones end.
+    /// Records that the last value is committed, which ends the periods of the earlier values that are final.
     fn settle(&mut self, now_ms: u64, is_final: bool) {
         let Some((last, earlier)) = self.0.split_last_mut() else { return };
         last.is_final = is_final;
@@ -45,7 +46,7 @@ impl<T: Copy> Timeline<T> {
     }
 }
 
-/// Whether a retention that lasts until `until_ms` may remove the record.
+/// Returns true if `retention`, in force until `until_ms`, may delete the record.
 fn expires(retention: Retention, entry: &Entry, until_ms: u64) -> bool {
     let kept_ms = match retention {
         Retention::Inherited | Retention::Forever => return false,
@@ -57,8 +58,8 @@ fn expires(retention: Retention, entry: &Entry, until_ms: u64) -> bool {
 }
 
 impl Model {
-    /// A change of retention or policy was acknowledged by now. Call it between `begin` and `end`. With one attempt, no
-    /// request is left that could bring the value back after a later change.
+    /// Records that `op`, a change of retention or cleanup policy, was acknowledged. Call it between `begin` and `end`.
+    /// If `attempts` is 1, no delayed request can bring the value back after a later change.
     pub fn settle_configs(&mut self, op: &Op, attempts: usize) {
         // Older metadata brings earlier configs back.
         if self.setup.faults.contains(&FaultKind::OldMetadata) {
@@ -74,7 +75,7 @@ impl Model {
         }
     }
 
-    /// Whether retention may have removed the record by the time `by_ms`.
+    /// Returns true if retention may have deleted the record by the time `by_ms`.
     pub(super) fn may_expire(&self, topic: &str, entry: &Entry, by_ms: u64) -> bool {
         if self.may_lose_tier.contains(topic) {
             return true;

@@ -1,4 +1,4 @@
-//! The steps of a run in words, and the part of them that concerns a finding.
+//! The readable history of a run's steps, and the excerpt of it that concerns a finding.
 
 use std::collections::BTreeSet;
 
@@ -18,9 +18,9 @@ pub(super) struct History {
 #[derive(Debug, Clone)]
 struct Line {
     at_ms: u64,
-    /// `None` for a remark.
+    /// The step, or `None` if the line is only a remark.
     step: Option<Step>,
-    /// What a remark is about.
+    /// The partition that a remark concerns.
     partition: Option<Partition>,
     remarks: String,
     outcome: Option<Outcome>,
@@ -70,7 +70,7 @@ impl History {
         recent.filter_map(|line| Some((line.step.as_ref()?, line.outcome)))
     }
 
-    /// Whether the step before the last one was the same.
+    /// Returns true if the second-to-last step equals `step`, which means that the last step is a retry.
     pub(super) fn is_repeated(&self, step: &Step) -> bool {
         self.steps(u64::MAX).nth(1).is_some_and(|(before, _)| before == step)
     }
@@ -107,7 +107,8 @@ impl Line {
         format!("{:>4}.{:03} {step}{}{outcome}", self.at_ms / 1000, self.at_ms % 1000, self.remarks)
     }
 
-    /// Lines are asked in order: `transactions` collects those that have touched the finding's partition.
+    /// Returns true if this line is relevant to `finding`. Call it on the lines in order: `transactions` accumulates
+    /// the transactions that have touched the finding's partition.
     fn concerns(&self, finding: &Finding, transactions: &mut BTreeSet<Transaction>) -> bool {
         let is_here = |partition: &Partition| finding.partition.as_ref() == Some(partition);
         let is_of = |topic: &String| finding.partition.as_ref().is_none_or(|it| it.topic == *topic);

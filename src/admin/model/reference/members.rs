@@ -1,6 +1,6 @@
-//! Judges a consumer group whose members come one after the other, process some records, and commit or crash.
+//! Checks a consumer group whose members join one after the other, process some records, and then commit or crash.
 //!
-//! Together they must process every committed record that the log keeps, and none again after its offset was committed.
+//! Together, the members must process every committed record that the log keeps, and none again after its offset was committed.
 
 use super::Model;
 use crate::model::facts::Seen;
@@ -8,16 +8,16 @@ use crate::model::finding::{Anomaly, Finding};
 use crate::model::step::Partition;
 use crate::types::Offset;
 
-/// What the group has done in one partition.
+/// The consumer group's progress in one partition.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Reading {
     processed: Vec<Seen>,
-    /// The highest commit that was confirmed.
+    /// The highest committed offset that the coordinator confirmed.
     committed: Offset,
 }
 
 impl Model {
-    /// A `read_committed` member has processed these records.
+    /// Checks and remembers the records that a `read_committed` member has processed.
     #[doc(hidden)]
     pub fn process(&mut self, partition: &Partition, records: &[Seen]) -> Vec<Finding> {
         let mut findings = self.judge_delivery(partition, "a group member", records);
@@ -33,16 +33,18 @@ impl Model {
         findings
     }
 
-    /// A member's commit of this offset was confirmed.
+    /// Records that a member's commit of `offset` was confirmed.
     #[doc(hidden)]
     pub fn confirm_progress(&mut self, partition: &Partition, offset: Offset) {
         let reading = &mut self.logs.entry(partition.clone()).or_default().reading;
         reading.committed = reading.committed.max(offset);
     }
 
-    /// A member has reached `end`. `kept` is what a `read_committed` consumer got afterwards.
+    /// Checks that the group skipped no record below `end`, the offset that a member has reached. `kept` is what a
+    /// `read_committed` consumer got afterwards.
     ///
-    /// Replicas compact on their own, so the member's leader may have lacked a tombstone or a superseded record of it.
+    /// Replicas compact independently, so the member's leader may have lacked a tombstone or a superseded record that
+    /// is in `kept`.
     #[doc(hidden)]
     pub fn judge_progress(
         &self,
@@ -63,7 +65,8 @@ impl Model {
         Some(Finding::new(Anomaly::Lost, Some(partition), text))
     }
 
-    /// Under `page-cache`, other records may take the offsets of lost ones.
+    /// Returns true if offsets in the partition are never reused. With `page-cache` durability, new records may take
+    /// the offsets of lost ones.
     fn keeps_offsets(&self, partition: &Partition) -> bool {
         self.spec(&partition.topic).is_some_and(|it| !it.is_page_cache)
     }

@@ -1,4 +1,4 @@
-//! What the model says about a second cluster that mirrors this one.
+//! The parts of the model that checks of a mirroring cluster need.
 
 use super::Model;
 use crate::model::step::{FaultKind, Partition, Step};
@@ -26,7 +26,7 @@ impl Model {
         (expires_markers && self.may_be_compacted(topic)) || skips_markers
     }
 
-    /// Forgets the records from `end` on, which a failover has left behind.
+    /// Forgets the records from offset `end` on, which a failover did not carry over.
     #[doc(hidden)]
     pub fn cut_off(&mut self, partition: &Partition, end: Offset) {
         let Some(log) = self.logs.get_mut(partition) else { return };

@@ -1,7 +1,7 @@
-//! The reference model: what was done, with which outcome, and what the cluster therefore owes its clients.
+//! The reference model: the steps taken, their outcomes, and what the cluster must therefore serve to its clients.
 //!
-//! A step counts as `Unknown` from its `begin`. What is unknown may have happened or may still happen, until a replica
-//! shows that it did; from then on all replicas must agree.
+//! A step's outcome is `Unknown` from its `begin`. Such a step may have taken effect or may still do so, until a
+//! replica shows that it did; from then on all replicas must agree.
 
 mod clients;
 mod cluster;
@@ -32,16 +32,16 @@ use super::step::{
 };
 use crate::types::{NodeId, Offset};
 
-/// What one cluster must contain.
+/// The expected contents of one cluster.
 #[derive(Debug, Clone)]
 pub struct Model {
     setup: Setup,
     topics: BTreeMap<String, Topic>,
     logs: BTreeMap<Partition, Log>,
-    /// The records of deleted topics, and whether a late request may still write them.
+    /// The record ids of deleted topics, each with whether a late request may still write that record.
     deleted: BTreeMap<u64, bool>,
     transactions: BTreeMap<Transaction, TransactionState>,
-    /// The brokers' default.
+    /// The history of the brokers' default retention.
     default_retentions: Timeline<Retention>,
     /// Brokers that a decommission has named.
     leaving: BTreeSet<NodeId>,
@@ -50,29 +50,29 @@ pub struct Model {
     may_lose_tier: BTreeSet<String>,
     active: Vec<Fault>,
     last_op: Option<OpKind>,
-    /// Older metadata was put back.
+    /// True if older metadata was restored.
     is_rolled_back: bool,
-    /// What was found while steps were recorded.
+    /// The anomalies found while steps were recorded.
     findings: Vec<Finding>,
     schemas: schemas::Schemas,
     history: History,
     coverage: Coverage,
 }
 
-/// One partition of the present topic of its name.
+/// The expected contents of one partition. They are discarded when its topic is deleted.
 #[derive(Debug, Clone, Default)]
 struct Log {
-    /// By record id.
+    /// The records that were sent, by record id.
     entries: BTreeMap<u64, Entry>,
-    /// The record that each offset is known to hold.
+    /// The id of the record that each offset is known to hold.
     owners: BTreeMap<Offset, u64>,
-    /// The highest acknowledged trim.
+    /// The highest offset to which a trim was acknowledged.
     trimmed: Offset,
-    /// The highest trim that may have happened.
+    /// The highest offset to which the log may have been trimmed.
     trimmed_max: Offset,
-    /// By group, in the order of the steps.
+    /// The offset commits of each group, in the order of the steps.
     commits: BTreeMap<String, Vec<Commit>>,
-    /// By the share group.
+    /// The records that the share group has accepted.
     accepted: Vec<Seen>,
     reading: Reading,
 }
@@ -82,13 +82,13 @@ struct Entry {
     record: Record,
     transaction: Option<Transaction>,
     outcome: Outcome,
-    /// From its acknowledgement, or from a replica that served it.
+    /// The record's offset, once it is known from an acknowledgement or from a replica that served the record.
     offset: Option<Offset>,
     is_old: bool,
-    /// When its first attempt began.
+    /// When the first attempt to write the record began.
     written_ms: u64,
     may_repeat: bool,
-    /// A clean stop of all nodes has put it on disk. It matters under `page-cache` only.
+    /// True if a clean stop of all nodes has put the record on disk. This matters only with `page-cache` durability.
     is_synced: bool,
 }
 
@@ -101,7 +101,7 @@ struct Commit {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
-    /// No commit was asked for, or it was refused.
+    /// No commit was requested, or the commit was refused.
     NotCommitted,
     /// The outcome of the commit is unknown, and no replica has shown it yet.
     Undecided,
@@ -111,9 +111,9 @@ enum Fate {
 #[derive(Debug, Clone)]
 struct TransactionState {
     fate: Fate,
-    /// One of its steps was not `Ok`.
+    /// True if one of the transaction's steps did not end with `Ok`.
     is_spoiled: bool,
-    /// The coordinator has confirmed its end.
+    /// True if the coordinator has confirmed the end of the transaction.
     has_ended: bool,
 }
 
@@ -140,12 +140,12 @@ impl Model {
         }
     }
 
-    /// The time since the start of the run, for the steps that follow.
+    /// Sets the time since the start of the run, for the steps that follow.
     pub fn set_time_ms(&mut self, now_ms: u64) {
         self.history.now_ms = now_ms;
     }
 
-    /// Call it before anything is sent. A step that is repeated begins again.
+    /// Records the start of a step. Call it before any request is sent, and again for each repetition of the step.
     pub fn begin(&mut self, step: &Step) {
         self.history.begin(step);
         match step {
@@ -162,7 +162,7 @@ impl Model {
         }
     }
 
-    /// Call it when the driver stops waiting for the step.
+    /// Records the outcome of a step. Call it when the driver stops waiting for the step.
     pub fn end(&mut self, step: &Step, outcome: Outcome) {
         self.history.end(step, outcome);
         match step {
@@ -183,7 +183,7 @@ impl Model {
         }
     }
 
-    /// The batch was acknowledged at this offset. Call it between `begin` and `end`.
+    /// Records that the batch was acknowledged at `base_offset`. Call it between `begin` and `end`.
     pub fn acknowledge(&mut self, write: &Write, base_offset: Offset) {
         self.note(Some(&write.partition), &format!("at offset {base_offset}"));
         let Some(log) = self.logs.get_mut(&write.partition) else { return };
@@ -203,12 +203,12 @@ impl Model {
         }
     }
 
-    /// The batch was sent again when its producer may have expired, so the log may have it twice.
+    /// Lets the log contain the batch twice. Call it if the batch was resent when its producer may have expired.
     pub fn allow_duplicates(&mut self, write: &Write) {
         self.update_entries(write, |entry| entry.may_repeat = true);
     }
 
-    /// The records below `offset` were to be deleted. Call it between `begin` and `end`.
+    /// Records the outcome of a request to delete the records below `offset`. Call it between `begin` and `end`.
     pub fn trim(&mut self, partition: &Partition, offset: Offset, outcome: Outcome) {
         self.note(Some(partition), &format!("to offset {offset}"));
         let Some(log) = self.logs.get_mut(partition) else { return };
@@ -225,27 +225,27 @@ impl Model {
         self.history.note(partition, text);
     }
 
-    /// What was found while steps were recorded, since the last call.
+    /// Returns the anomalies found while steps were recorded, since the last call.
     pub fn take_findings(&mut self) -> Vec<Finding> {
         std::mem::take(&mut self.findings)
     }
 
-    /// The pairs of operation and fault that have met.
+    /// The (operation, fault) pairs that have met in this run.
     pub fn coverage(&self) -> &Coverage {
         &self.coverage
     }
 
-    /// The seed, the findings, and the steps that concern the first finding.
+    /// Formats a failure report: the seed, the findings, and the steps that concern the first finding.
     pub fn explain(&self, findings: &[Finding]) -> String {
         self.history.explain(&self.setup, findings)
     }
 
-    /// Every step, a line each.
+    /// Formats all steps of the run, one per line.
     pub fn full_history(&self) -> String {
         self.history.full()
     }
 
-    /// Whether older metadata was put back. No further round can be judged then.
+    /// Returns true if older metadata was restored. No further round can be checked after that.
     pub fn is_rolled_back(&self) -> bool {
         self.is_rolled_back
     }
@@ -258,7 +258,7 @@ impl Model {
         self.drained.contains(&broker)
     }
 
-    /// The brokers whose drain had an unknown outcome. It may arrive after the request that was to end it.
+    /// The brokers whose drain request had an unknown outcome. Such a request may arrive after the undrain that was to end it.
     pub fn late_drains(&self) -> BTreeSet<NodeId> {
         let late = self.history.steps(u64::MAX).filter_map(|line| match line {
             (Step::Do(Op::Drain(broker)), Some(Outcome::Unknown)) => Some(*broker),
@@ -373,13 +373,13 @@ impl Model {
         update(self.transactions.entry(transaction).or_insert(begun));
     }
 
-    /// A write outside a transaction counts as committed.
+    /// Returns whether `transaction` is known to be committed. A write outside a transaction counts as committed.
     fn fate(&self, transaction: Option<Transaction>) -> Fate {
         let state = transaction.and_then(|it| self.transactions.get(&it));
         state.map_or(Fate::Committed, |it| it.fate)
     }
 
-    /// Under `page-cache`, a fault that drops unsynced data makes the latest writes and trims unknown.
+    /// If a fault of this kind drops unsynced data, marks the unsynced writes and the trims of `page-cache` topics as unknown.
     fn forget_page_cache(&mut self, kind: FaultKind) {
         use FaultKind::{FailSync, FullDisk, PowerLoss, PowerLossAll};
         if !matches!(kind, PowerLoss | PowerLossAll | FailSync | FullDisk) {

@@ -1,4 +1,4 @@
-//! A history for each anomaly, beside the nearest history that is allowed.
+//! Tests each anomaly with a history that shows it, and with the most similar history that is allowed.
 
 use crate::model::Anomaly::{self, *};
 use crate::model::Outcome::{Ok as Done, Refused, Unknown};
@@ -42,7 +42,7 @@ fn seen(records: &[(Offset, Record)]) -> Vec<Seen> {
     records.iter().map(|&(offset, record)| Seen { offset, record: Some(record) }).collect()
 }
 
-/// The same at both isolation levels.
+/// Builds a replica's response with the same records at both isolation levels.
 fn served(log_start: Offset, end: Offset, records: &[(Offset, Record)]) -> Served {
     Served {
         log_start,
@@ -59,7 +59,7 @@ fn anomalies(findings: impl IntoIterator<Item = Finding>) -> Vec<Anomaly> {
     anomalies
 }
 
-/// Three brokers with one topic.
+/// A test scenario: the model of three brokers with one topic.
 struct Story(Model);
 
 impl Story {
@@ -73,7 +73,7 @@ impl Story {
         story
     }
 
-    /// With `value(1, 1)` at offset 0 and `value(2, 2)` at offset 1.
+    /// Starts a scenario with `value(1, 1)` at offset 0 and `value(2, 2)` at offset 1.
     fn of_two(spec: TopicSpec) -> Self {
         let mut story = Self::new(spec);
         story.acked(value(1, 1), 0);
@@ -274,7 +274,7 @@ fn only_a_retention_that_was_chosen_removes_records() {
     assert_eq!(story.judge(served(2, 2, &[])), CLEAN);
 }
 
-/// A change that is acknowledged at `now_ms`.
+/// Changes the topic's cleanup policy and retention, acknowledged at `now_ms`.
 fn alter(
     story: &mut Story,
     now_ms: u64,

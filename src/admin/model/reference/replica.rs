@@ -1,4 +1,4 @@
-//! Judges what one replica serves, at both isolation levels.
+//! Checks what one replica serves, at both isolation levels.
 //!
 //! From its log start on, a replica must serve every known record that was written while the topic was not compacted. With
 //! compaction it must serve the last committed record of each key, or nothing if that is a tombstone. Only a trim or
@@ -14,11 +14,12 @@ use crate::model::step::{Outcome, Partition};
 use crate::types::{NodeId, Offset};
 
 impl Model {
-    /// Judges replicas of a partition once all transactions have ended. What one of them shows of an unknown outcome
-    /// binds the others, and all later calls.
+    /// Checks the replicas of a partition once all transactions have ended. If one replica reveals the result of a step
+    /// with an unknown outcome, the other replicas and all later calls must agree.
     ///
-    /// Markers are written after a transaction has ended, and the cleaner can overtake a reader. So a driver reads again
-    /// for a while before it believes [`Anomaly::StuckStableOffset`], and once more before it believes the others.
+    /// Markers are written after a transaction has ended, and the cleaner can overtake a reader. So a driver must keep
+    /// rereading for a while before it trusts [`Anomaly::StuckStableOffset`], and reread once before it trusts other
+    /// anomalies.
     pub fn judge_replicas(
         &mut self,
         partition: &Partition,
@@ -33,7 +34,7 @@ impl Model {
         findings
     }
 
-    /// Judges records that a `read_committed` consumer got at any time: a part of the log, in order.
+    /// Checks records that a `read_committed` consumer got at any time. They must be a part of the log, in order.
     pub fn judge_delivery(
         &self,
         partition: &Partition,
@@ -45,7 +46,7 @@ impl Model {
         findings
     }
 
-    /// Judges the log start that any replica has now, also one that is cut off or out of sync.
+    /// Checks the current log start offset of any replica, even one that is isolated or out of sync.
     pub fn judge_log_start(
         &self,
         partition: &Partition,
@@ -59,7 +60,7 @@ impl Model {
         findings
     }
 
-    /// Judges only a log start and a high watermark.
+    /// Checks only a log start offset and a high watermark, given as `offsets`.
     pub(super) fn judge_bounds(
         &self,
         partition: &Partition,
@@ -168,7 +169,7 @@ impl Judge<'_> {
         }
     }
 
-    /// Each record that is served was written, once, and where the model has it.
+    /// Checks that each served record was written, appears once, and is at the offset that the model expects.
     fn records(&mut self, records: &[Seen], is_committed: bool) {
         let (mut ids, mut last_offset) = (BTreeSet::new(), -1);
         for &Seen { offset, record } in records {
@@ -217,7 +218,8 @@ impl Judge<'_> {
         }
     }
 
-    /// No acknowledged record lies beyond the end, or before the start without a reason that applies by `by_ms`.
+    /// Checks that no acknowledged record lies beyond the high watermark, or below the log start offset unless it may
+    /// have been deleted by `by_ms`.
     fn bounds(&mut self, served: &Served, by_ms: u64) {
         let (log, topic) = (self.log, &self.partition.topic);
         for (offset, entry) in placed(log).filter(|(_, it)| it.outcome == Outcome::Ok) {
@@ -236,14 +238,14 @@ impl Judge<'_> {
         }
     }
 
-    /// Whether compaction must keep it.
+    /// Returns true if the record is the last committed value of its key, which compaction must keep.
     fn is_last_value(&self, offset: Offset, entry: &Entry) -> bool {
         entry.record.size.is_some()
             && self.model.fate(entry.transaction) == Fate::Committed
             && self.successors(offset, entry).next().is_none()
     }
 
-    /// The records of the same key that may be committed after it.
+    /// The other records with the same key that may be committed at a later offset.
     fn successors(&self, offset: Offset, entry: &Entry) -> impl Iterator<Item = &Entry> {
         let (id, key) = (entry.record.id, entry.record.key);
         self.log.entries.values().filter(move |it| {

@@ -1,4 +1,4 @@
-//! Which topics exist, with how many partitions and replicas.
+//! Tracks which topics exist, and their partition counts and replication factors.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,10 @@ use crate::model::tier::TierChange;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Presence {
-    /// It is to be created, and may exist.
+    /// The topic's creation is not confirmed, so the topic may or may not exist.
     Creating,
     Present,
-    /// It is to be deleted, and may be gone.
+    /// The topic's deletion is not confirmed, so the topic may or may not be gone.
     Deleting,
 }
 
@@ -24,13 +24,13 @@ pub(super) struct Topic {
     pub(super) partitions: i32,
     /// Every replication factor that a partition may have.
     pub(super) factors: BTreeSet<usize>,
-    /// The last one that was accepted.
+    /// The replication factor that was last requested and not refused.
     factor: usize,
-    /// One request sets both.
+    /// The history of the cleanup policy and the retention, which one request sets together.
     pub(super) cleanups: Timeline<(Policy, Retention)>,
-    /// A change with an unknown outcome may still reach the next topic of this name.
+    /// True if a config change had an unknown outcome, and so may still reach the next topic of this name.
     has_late_change: bool,
-    /// It was created, deleted or grown since the metadata was copied.
+    /// True if the topic was created, deleted or given partitions since the `OldMetadata` fault copied the metadata.
     pub(super) is_newer_than_copy: bool,
 }
 
@@ -46,7 +46,7 @@ impl Model {
         partitions
     }
 
-    /// How the topic was created.
+    /// The spec with which the topic was created.
     pub fn spec(&self, topic: &str) -> Option<&TopicSpec> {
         self.topics.get(topic).map(|it| &it.spec)
     }
@@ -64,7 +64,7 @@ impl Model {
         self.topics.get(topic).map_or(1, |it| it.factor)
     }
 
-    /// The steps that make every topic exist.
+    /// The operations that complete unconfirmed deletions and creations, so that every topic exists.
     pub(in crate::model) fn unsettled_topics(&self) -> Vec<Op> {
         let mut ops = Vec::new();
         for (name, topic) in &self.topics {
@@ -79,13 +79,13 @@ impl Model {
         ops
     }
 
-    /// The default replication factor. A broker that is down or drained still counts.
+    /// The range that the default replication factor may be in. A broker that is down or drained still counts.
     pub(super) fn default_factors(&self) -> std::ops::RangeInclusive<usize> {
         let brokers = self.setup.shape.brokers;
         brokers.saturating_sub(self.leaving.len()).min(3)..=brokers.min(3)
     }
 
-    /// Whether it may have been compacted at one time, and not at another.
+    /// Returns true if the topic may have been compacted at one time, and not at another.
     #[doc(hidden)]
     pub fn has_mixed_policies(&self, topic: &str) -> bool {
         self.may_be_compacted(topic)
@@ -99,7 +99,7 @@ impl Model {
             .is_some_and(|it| it.cleanups.values().any(|it| it.0 != Policy::Delete))
     }
 
-    /// Turning tiering off is a trim that goes no further than the records that exist.
+    /// Records the outcome of a tiering change. Turning tiering off counts as a possible trim of the records that exist.
     pub fn end_tier_change(&mut self, change: &TierChange, outcome: Outcome) {
         self.note(None, &format!("{}: {:?}: {outcome:?}", change.topic, change.configs));
         if change.turns_off && outcome == Outcome::Unknown {

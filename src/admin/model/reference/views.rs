@@ -1,4 +1,4 @@
-//! Judges what the healed cluster tells about its logs: the contents of a partition, and the stored transactions.
+//! Checks what the healed cluster reports about its logs: the contents of a partition, and the stored transactions.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,9 @@ use crate::model::step::{FaultKind, Outcome, Partition};
 use crate::types::Offset;
 
 impl Model {
-    /// The leader had the log start and high watermark `before` the description, and served `after` it. Retention and late
-    /// writes may have moved both meanwhile.
+    /// Checks the `contents` from a partition's description. `before` is the leader's log start offset and high
+    /// watermark before the description, and `after` is what it served afterwards. Retention and late writes may have
+    /// moved both offsets in between.
     #[doc(hidden)]
     pub fn judge_contents(
         &self,
@@ -46,12 +47,12 @@ impl Model {
         findings
     }
 
-    /// A request with an unknown outcome may have reached the successor of its topic.
+    /// Returns true if a transaction marker may have reached a recreated topic, through a late request with an unknown outcome.
     fn may_have_late_markers(&self) -> bool {
         !self.transactions.is_empty() && self.deleted.values().any(|is_unknown| *is_unknown)
     }
 
-    /// By producer, once all transactions have ended.
+    /// Checks the stored transaction state of each producer. All transactions must have ended.
     #[doc(hidden)]
     pub fn judge_stored_transactions(
         &self,

@@ -1,7 +1,7 @@
-//! The schema registry in the model. An id names one schema for ever, every broker has what was acknowledged, the versions
-//! of a subject are compatible, and no reference dangles.
+//! The model of the schema registry. It checks that an id always names the same schema, that every broker has the
+//! acknowledged changes, that the versions of a subject are compatible, and that no reference dangles.
 //!
-//! Each schema is registered once, and is left alone after an unknown outcome. So it only moves forward through its stages.
+//! Each schema is registered once, and gets no further request after an unknown outcome. So its stage only moves forward.
 
 mod registrar;
 #[cfg(test)]
@@ -29,25 +29,25 @@ struct Entry {
     subject: String,
     schema: Value,
     has_reference: bool,
-    /// Its id and version, once they were seen.
+    /// The schema's id and version, once they are known.
     place: Option<(i64, i64)>,
-    /// The stages that it may be in.
+    /// The earliest stage that the schema may be in. `most` is the latest.
     least: Stage,
     most: Stage,
-    /// A request about it may still arrive.
+    /// True if a delayed request about this schema may still arrive.
     is_doubtful: bool,
-    /// Records carry its id, so it is never deleted.
+    /// True if records carry the schema's id. Such a schema is never deleted.
     is_in_use: bool,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Schemas {
     entries: Vec<Entry>,
-    /// Also those that the origin of a copy has given since.
+    /// The schema ids that were assigned. In the model of a copy, this includes those that the origin assigned since.
     ids: BTreeSet<i64>,
 }
 
-/// One request to one broker.
+/// One schema registry request, to be sent to one broker.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct SchemaStep {
@@ -58,7 +58,7 @@ pub struct SchemaStep {
 #[derive(Debug, Clone)]
 enum Effect {
     Register(Entry),
-    /// Entries by their index.
+    /// Moves the entries at these indexes to the given stage.
     Delete(Vec<usize>, Stage),
     List,
 }
@@ -158,7 +158,8 @@ fn broken_rule(row: &Value, rows: &[Value]) -> Option<Finding> {
 }
 
 impl Model {
-    /// `answer` is the body, or how the step failed. What it shows is among [`Model::take_findings`].
+    /// Records the result of a registry request. `answer` is the response body, or how the request failed. Anomalies
+    /// are reported through [`Model::take_findings`].
     pub fn end_schema_step(&mut self, step: &SchemaStep, answer: Result<&str, Outcome>) {
         let outcome = answer.err().unwrap_or(Outcome::Ok);
         let Call { method, target, .. } = &step.call;
@@ -202,7 +203,8 @@ impl Model {
         self.schemas.entries.iter().rfind(is_usable)?.place?.0.try_into().ok()
     }
 
-    /// Judges an answer to [`Registrar::list`]. Learns only from a sound one, so that a mirror can be asked until it has caught up.
+    /// Checks a response to [`Registrar::list`]. Only a response without findings updates the model, so that a mirror
+    /// can be polled until it has caught up.
     pub fn judge_schemas(&mut self, body: &str) -> Vec<Finding> {
         let Ok(rows) = serde_json::from_str::<Vec<Value>>(body) else {
             return vec![finding(Anomaly::Phantom, format!("this is no list: {body}"))];
@@ -215,12 +217,12 @@ impl Model {
         findings
     }
 
-    /// This is the model of a copy, which must not give an id that its origin has given since.
+    /// In the model of a copied cluster, reserves the schema ids that `origin` has assigned, which the copy must not reuse.
     pub fn reserve_schema_ids(&mut self, origin: &Self) {
         self.schemas.ids.extend(&origin.schemas.ids);
     }
 
-    /// A rollback has brought the other cluster's changes here.
+    /// Adopts the schemas of `other`, after a rollback has brought that cluster's changes to this one.
     pub fn take_over_schemas(&mut self, other: &Self) {
         self.schemas.clone_from(&other.schemas);
     }

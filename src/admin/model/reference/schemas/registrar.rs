@@ -1,4 +1,4 @@
-//! Draws requests to the schema registry between the generator's steps, from a random stream of its own.
+//! Draws schema registry requests between the generator's steps, from a separate random stream.
 
 use kontiki_schemas::registry::Call;
 use serde_json::json;
@@ -7,44 +7,46 @@ use super::{Effect, Entry, SchemaStep, Stage};
 use crate::model::{FaultKind, Model, Setup};
 use crate::types::random::Seeded;
 
-/// The clients of the registry.
+/// Generates the requests of the schema registry's clients.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Registrar {
     random: Seeded,
-    /// Those that get new versions. One is replaced when its deletion is drawn, which may arrive late.
+    /// The subjects that get new versions. A subject is replaced once its deletion is drawn, because the deletion may
+    /// arrive late.
     subjects: [String; 3],
 }
 
 impl Registrar {
-    /// Configs of `_schemas` with which it is compacted during a run. The last one removes tombstones too.
+    /// The configs that make `_schemas` compact during a run. The last config makes compaction remove tombstones too.
     pub const COMPACTION: [(&str, &str); 3] = [
         ("segment.ms", "200"),
         ("min.cleanable.dirty.ratio", "0"),
         ("delete.retention.ms", "1000"),
     ];
 
-    /// Whether the seed has a registry by default. Older metadata could forget `_schemas`.
+    /// Returns true if this seed runs a schema registry by default. Seeds that restore older metadata do not, because
+    /// that could forget `_schemas`.
     pub fn suits(setup: &Setup) -> bool {
         setup.seed % 13 < 5 && !setup.faults.contains(&FaultKind::OldMetadata)
     }
 
-    /// At the start of a run.
+    /// Creates the registrar for a new run.
     pub fn new(seed: u64) -> Self {
         Self { random: Seeded(seed ^ 0x7363_6865), subjects: ["a", "b", "c"].map(str::to_owned) }
     }
 
-    /// All versions, also the deleted ones.
+    /// A request that lists all schema versions, including deleted ones.
     pub fn list() -> SchemaStep {
         SchemaStep { call: Call::get("/schemas?deleted=true"), effect: Effect::List }
     }
 
-    /// A registration that nothing forbids.
+    /// A request that registers a schema under a new subject, which the registry has no reason to refuse.
     pub fn new_subject(model: &Model) -> SchemaStep {
         register(model, &format!("new{}", model.schemas.entries.len()), "int", None)
     }
 
-    /// As [`Registrar::new_subject`], of a schema that is never deleted. Its subject is its record name.
+    /// Like [`Registrar::new_subject`], but for a schema that is never deleted. Its subject equals its record name.
     pub fn for_producers(model: &Model) -> SchemaStep {
         let mut step = Self::new_subject(model);
         if let Effect::Register(entry) = &mut step.effect {
@@ -53,7 +55,7 @@ impl Registrar {
         step
     }
 
-    /// Sometimes a step. The model must have the end of the one before.
+    /// Draws the next registry request, if any. The previous request must already have ended in `model`.
     pub fn draw(&mut self, model: &Model) -> Option<SchemaStep> {
         let entries = &model.schemas.entries;
         let is_there = |it: &Entry| it.most != Stage::Absent && it.least != Stage::Gone;
@@ -96,7 +98,8 @@ impl Registrar {
     }
 }
 
-/// Two schemas of a subject are compatible if they have the same `kind`.
+/// Builds a request that registers a new schema, optionally with a reference to `target`. Two schemas of a subject are
+/// compatible if they have the same `kind`.
 pub(super) fn register(
     model: &Model,
     subject: &str,

@@ -1,4 +1,4 @@
-//! The model against the registry's decisions, and against answers that break each promise.
+//! Tests the model against the real registry's decisions, and against responses that violate each guarantee.
 
 use kontiki_schemas::registry::{Context, Request, State};
 use serde_json::json;
@@ -64,7 +64,7 @@ fn a_sound_registry_passes_although_requests_arrive_late() {
     assert_eq!(stages.len(), 4);
 }
 
-/// Returns the row of a list.
+/// Registers a schema in the model under `id`, and returns its entry as a schema listing would show it.
 fn acknowledge(model: &mut Model, (subject, kind): (&str, &str), id: i64) -> Value {
     let step = register(model, subject, kind, None);
     let mut row: Value = serde_json::from_str(&step.call.body).unwrap();
