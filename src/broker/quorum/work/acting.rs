@@ -1,4 +1,5 @@
-//! The active controller's part: it gives the judge its contacts, and carries out the verdicts.
+//! The active controller's side of partial failure detection: it feeds its contacts with the nodes to the judge, and
+//! carries out the verdicts.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -20,19 +21,20 @@ use crate::types::log::{debug, info, warn};
 use crate::types::probes::mark;
 use crate::types::{NodeId, random, time};
 
-/// Sessions between two handovers by one node, in case they do not help.
+/// The minimum time between two controller handovers by one node, in broker sessions, in case handovers do not help.
 const HANDOVER_PAUSE: u32 = 8;
-/// Sessions for which a new controller keeps the patience of the last one, whose own stall it has not heard of yet.
+/// For how many broker sessions a new active controller keeps at least its predecessor's patience with silent nodes. It
+/// has not yet heard of the predecessor's own stall.
 const PATIENCE_KEPT: u32 = 4;
 
-/// One term as the active controller.
+/// The failure detection state for one term as the active controller.
 #[derive(Debug)]
 pub(super) struct Term {
     pub(super) judge: Judge,
     pub(super) has_majority: bool,
     number: u64,
     began: Instant,
-    /// Before this, the nodes sent no reports, so silence proves nothing.
+    /// The time from which nodes are expected to send reports. Silence before it proves nothing.
     listening_since: Instant,
     patience: Duration,
     ruling: Option<oneshot::Receiver<Answer>>,
@@ -69,7 +71,7 @@ impl Term {
 }
 
 impl ControllerLoop {
-    /// `None` when this node is deposed.
+    /// Starts judging nodes in the Raft term `number`, or stops if it is `None` because this node was deposed.
     pub(in crate::quorum) fn set_judging_term(&self, number: Option<u64>) {
         let (work, now) = (&self.tools.contacts.work, time::now());
         *work.term.lock() = number.map(|number| Term {
@@ -83,7 +85,7 @@ impl ControllerLoop {
         });
     }
 
-    /// Whether the judge deals with a stalled disk of this broker, in place of its heartbeats.
+    /// Returns true if a stalled disk of this broker is handled by the judge, rather than through the broker's heartbeats.
     pub(in crate::quorum) fn is_judged(&self, node: NodeId) -> bool {
         let term = self.tools.contacts.work.term.lock();
         self.image().demotes() && term.as_ref().is_some_and(|it| it.judge.watches(node))
@@ -167,7 +169,7 @@ impl ControllerLoop {
         answer
     }
 
-    /// Whether a handover to one of these nodes has begun.
+    /// Tries to transfer the active controller to a caught-up voter among `successors`. Returns true if the transfer began.
     fn hand_over(&mut self, successors: &[NodeId], now: Instant) -> bool {
         if successors.is_empty() || now < self.next_handover || self.is_changing_members() {
             return false;

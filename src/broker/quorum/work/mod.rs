@@ -1,6 +1,7 @@
-//! The shell around [`Judge`]: every node reports its work, and the active controller acts on the verdicts.
+//! Connects [`Judge`] to the quorum: every node reports its work, and the active controller acts on the verdicts.
 //!
-//! A report or a question is the payload of a `DescribeQuorum` call. Any node but the active controller answers `None`.
+//! Reports and requests for findings travel as the payload of a `DescribeQuorum` call. Any node but the active
+//! controller answers `None`.
 
 mod acting;
 mod permits;
@@ -37,20 +38,22 @@ use crate::types::{HostPort, MetadataIndex, NodeId, RaftNodeId, TopicIdPartition
 
 const RETRY: Duration = Duration::from_millis(50);
 
-/// The broker of this node. No call may wait for a disk.
+/// The quorum's interface to the broker of this node. No method may wait for a disk.
 pub trait Worker: Debug + Send + Sync {
     fn work(&self) -> BrokerWork;
 
     fn outcomes(&self) -> BrokerOutcomes;
 
-    /// The metadata whose configs all logs have. `None` while the broker knows that it may miss newer metadata.
+    /// The metadata index whose configs all logs have applied. `None` while the broker knows that it may be missing
+    /// newer metadata.
     fn applied_index(&self) -> Option<MetadataIndex>;
 
-    /// See [`Standing::still_led`].
+    /// Restricts the broker to serving the partitions in `still_led`, or lifts the restriction. See [`Standing::still_led`].
     fn serve_only(&self, still_led: Option<BTreeSet<TopicIdPartition>>);
 }
 
-/// Between two reports. Whole grains, so that they share their wake-ups with other timers.
+/// The interval between two work reports. It is rounded like the heartbeat period, so that reports share their wake-ups
+/// with other timers.
 pub(crate) fn report_period(session: Duration) -> Duration {
     super::pacer::heartbeat_period(session / 3)
 }
@@ -58,7 +61,7 @@ pub(crate) fn report_period(session: Duration) -> Duration {
 #[derive(Debug, Default)]
 pub(super) struct Work {
     worker: OnceLock<Weak<dyn Worker>>,
-    /// When each node last sent a frame.
+    /// When this node last received a frame from each other node.
     calls: Mutex<BTreeMap<NodeId, Instant>>,
     /// Set while this node is the active controller.
     term: Mutex<Option<Term>>,
@@ -66,7 +69,7 @@ pub(super) struct Work {
     permits: Permits,
 }
 
-/// To a report of this node.
+/// The active controller's answer to a work report of this node.
 #[derive(Debug, Clone, Copy)]
 struct Answer {
     at: Instant,
@@ -84,7 +87,7 @@ impl Work {
         &self.permits.clock
     }
 
-    /// Empty on the active controller, which all nodes call.
+    /// The nodes that called this node within the last `length`. Empty on the active controller, which all nodes call.
     fn callers_within(&self, length: Duration) -> BTreeSet<NodeId> {
         let (now, is_active) = (time::now(), self.term.lock().is_some());
         let calls = self.calls.lock();
@@ -122,31 +125,31 @@ impl Quorum {
         let _ = self.inner.contacts.work.worker.set(worker);
     }
 
-    /// The time that the nodes agree on, and whether this node may expire data.
+    /// The cluster clock: the time that the nodes agree on, and whether this node may expire data.
     #[doc(hidden)]
     pub fn clock(&self) -> Arc<ClusterClock> {
         self.inner.contacts.work.clock().clone()
     }
 
-    /// How long the present sync of this node's metadata log has been running.
+    /// How long the current sync of this node's metadata log has been running.
     #[doc(hidden)]
     pub fn disk_stall(&self) -> Duration {
         self.inner.store.stall()
     }
 
-    /// Whether this node's metadata log is being written to its preallocated space.
+    /// Returns true if this node's metadata disk is full, so that the metadata log is written to its preallocated space.
     #[doc(hidden)]
     pub fn is_disk_full(&self) -> bool {
         self.inner.store.is_overflowing()
     }
 
-    /// Empty unless this node is the active controller.
+    /// The partial failures that this node's judge has found. Empty unless this node is the active controller.
     #[doc(hidden)]
     pub fn own_findings(&self) -> Vec<Finding> {
         self.inner.contacts.work.findings().unwrap_or_default()
     }
 
-    /// Asks the active controller which nodes fail in part. Empty below format level 7.
+    /// Asks the active controller which nodes have partial failures. Empty below format level 7.
     #[doc(hidden)]
     pub async fn findings(&self, within: Duration) -> Result<Vec<Finding>, Error> {
         let (node, question) = (&self.inner, Sealed::new(&ListFindings));
@@ -195,8 +198,8 @@ impl Inner {
         Some((standing?, is_confirmed.then_some(permit)))
     }
 
-    /// Whether a majority has just followed this node. After a pause of the process, the controller loop may not know yet
-    /// that another node leads.
+    /// Returns true if a majority of voters has recently acknowledged this node as leader. After a pause of the
+    /// process, the controller loop may not know yet that another node leads.
     fn was_just_confirmed(&self) -> bool {
         let acked = self.raft.data_metrics().borrow_watched().last_quorum_acked;
         acked.is_some_and(|at| at.elapsed() < self.config.broker_session / 2)

@@ -11,12 +11,13 @@ use crate::types::{MetadataIndex, TimestampMs, time};
 #[derive(Debug, Default)]
 pub(super) struct Permits {
     pub(super) clock: Arc<ClusterClock>,
-    /// Permits whose metadata this node has not applied yet, each with its end by the monotonic clock.
+    /// Permits whose metadata this node has not applied yet, each with its expiry time by the monotonic clock.
     pending: Mutex<Vec<(Permit, TimestampMs)>>,
 }
 
 impl Permits {
-    /// `until_ms` counts from the sending of the report, so a late answer permits nothing.
+    /// Stores a permit until its metadata is applied. Its expiry time `until_ms` counts from when the report was sent,
+    /// so a late answer permits nothing.
     pub(super) fn add(&self, permit: Permit, until_ms: TimestampMs) {
         let now_ms = time::steady_ms();
         if now_ms >= until_ms {
@@ -33,7 +34,7 @@ impl Permits {
         pending.push((permit, until_ms));
     }
 
-    /// All logs of this node have the configs of `applied_index`.
+    /// Activates the pending permits up to `applied_index`, whose configs all logs of this node must have applied.
     pub(super) fn on_applied(&self, applied_index: MetadataIndex) {
         self.pending.lock().retain(|(permit, until_ms)| {
             let is_applied = permit.metadata_index <= applied_index;

@@ -1,4 +1,4 @@
-//! Sends this node's reports. Their answers also name the active controller to a node that Raft does not reach.
+//! Sends this node's work reports. Their answers also identify the active controller to a node that Raft does not reach.
 
 use std::collections::VecDeque;
 use std::sync::Weak;
@@ -17,10 +17,11 @@ use crate::types::tasks::{self, Ticks, boxed};
 use crate::types::{MetadataIndex, RaftNodeId, TimestampMs, time};
 
 const STALLS_MAX: usize = 8;
-/// With a longer broker session, a permit still ends before a change is acknowledged without this node, which takes 5 s.
+/// The longest validity of a permit. Even with a longer broker session, a permit must expire before a change is
+/// acknowledged without this node, which takes 5 s.
 const PERMIT_MAX: Duration = Duration::from_secs(3);
 
-/// Runs until the node is gone.
+/// Sends periodic work reports until the node is dropped.
 pub(in crate::quorum) async fn run(node: Weak<Inner>, session: Duration) {
     let period = report_period(session.min(PERMIT_MAX));
     let (mut ticks, mut last_tick) = (Ticks::aligned(period), time::now());
@@ -59,16 +60,17 @@ pub(in crate::quorum) async fn run(node: Weak<Inner>, session: Duration) {
     }
 }
 
-/// What an answer needs to know of its report.
+/// The details of a sent report that are needed to handle its answer.
 #[derive(Clone, Copy)]
 struct Sent {
     applied_index: MetadataIndex,
-    /// The end of a permit, by the monotonic clock.
+    /// When a permit in the answer expires, by the monotonic clock.
     until_ms: TimestampMs,
 }
 
 impl Work {
-    /// `own_index` is that of the quorum's image, which is all that a dedicated controller has.
+    /// Activates the permits whose metadata the broker has applied. A node without a broker goes by `own_index`, the
+    /// index of the quorum's image.
     fn grant_applied_permits(&self, own_index: MetadataIndex) {
         let worker = self.worker.get().and_then(Weak::upgrade);
         if let Some(index) = worker.map_or(Some(own_index), |it| it.applied_index()) {
@@ -95,8 +97,8 @@ impl Inner {
         time::steady_ms().saturating_add(TimestampMs::try_from(length.as_millis()).unwrap_or(0))
     }
 
-    /// Below format level 8 no controller gives permits. A node then trusts its own clock, and its metadata unless its broker
-    /// has lost contact.
+    /// Activates pending permits. Below format level 8, where the controller gives none, the node first issues its own:
+    /// it trusts its own clock, and its metadata unless its broker has lost contact.
     fn renew_permit(&self, image: &MetadataImage) {
         let work = &self.contacts.work;
         if image.format_level() < OUTCOMES_LEVEL
@@ -119,7 +121,7 @@ impl Inner {
         self.contacts.work.last_answer.lock().filter(|it| time::now() < it.at + age)
     }
 
-    /// As [`Inner::leader`], unless a controller that Raft does not know of answers the reports.
+    /// Like [`Inner::leader`], but prefers a controller that answers the work reports and that Raft does not know of yet.
     pub(in crate::quorum) fn answering_controller(&self) -> Option<(RaftNodeId, Member)> {
         let (known, server) = (self.leader(), self.raft.server_metrics());
         let server = server.borrow_watched();
@@ -131,7 +133,7 @@ impl Inner {
             .or(known)
     }
 
-    /// To the active controller, or to all voters if the last report got no answer.
+    /// Sends a work report to the active controller, or to all voters if the last report got no answer.
     fn send_report(&self, report: &WorkReportV2, is_v2: bool, period: Duration) {
         let sent =
             Sent { applied_index: report.work.applied_index, until_ms: self.end_of_permit_ms() };
