@@ -1,10 +1,10 @@
-//! Brokers that have just returned, and the elections that follow.
+//! Tracks the brokers that have just returned, and waits for the leader elections that follow.
 //!
 //! After all replicas of a partition have restarted, it has no leader until their logs are compared, a moment after the
-//! last one is unfenced. librdkafka caches "no leader" for 15 minutes, and its offset queries do not ask again. So
-//! readiness and metadata wait for such an election, for a bounded time.
+//! last broker is unfenced. librdkafka caches "no leader" for 15 minutes, and its offset queries do not ask again. So
+//! readiness checks and metadata responses wait for such an election, for a bounded time.
 //!
-//! Invariant: only what clients are told depends on this, never who leads.
+//! Invariant: this affects only what clients are told, never which replica leads.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -17,9 +17,10 @@ use crate::metadata::{MetadataImage, PartitionImage};
 use crate::types::simulation::tokio;
 use crate::types::{NodeId, TopicIdPartition, time};
 
-/// From the return of a partition's last replica. An election that takes longer needs more than a comparison.
+/// How long an election is expected after a partition's last replica has returned. One that takes longer needs more
+/// than a comparison of logs.
 const ELECTION_WAIT: Duration = Duration::from_secs(3);
-/// The longest wait of one request, and of a broker for others that were started with it.
+/// The longest time that a request waits for an election, and that a broker waits for brokers started together with it.
 const METADATA_WAIT: Duration = Duration::from_secs(1);
 
 /// When each broker last registered or was unfenced.
@@ -27,7 +28,7 @@ const METADATA_WAIT: Duration = Duration::from_secs(1);
 pub(in crate::broker) struct Arrivals(Mutex<BTreeMap<NodeId, Instant>>);
 
 impl Arrivals {
-    /// Call it before `new` is published.
+    /// Notes the brokers that registered again or were unfenced between `old` and `new`. Call it before `new` is published.
     pub(in crate::broker) fn follow(&self, old: &MetadataImage, new: &MetadataImage) {
         for (id, now) in &new.brokers {
             let Some(before) = old.broker(*id) else { continue };
@@ -37,14 +38,14 @@ impl Arrivals {
         }
     }
 
-    /// Whether `me` has just returned, and one of its partitions is about to get a leader.
+    /// Returns true if broker `me` has just returned, and one of its partitions is about to get a leader.
     pub(in crate::broker) fn awaits_election(&self, image: &MetadataImage, me: NodeId) -> bool {
         let recent = self.within(ELECTION_WAIT);
         recent.contains(&me)
             && electable(image).any(|it| it.replicas.contains(&me) && is_back(image, it, &recent))
     }
 
-    /// Returns when no election is imminent.
+    /// Waits until no leader election is imminent, or for at most [`METADATA_WAIT`].
     pub(in crate::broker) async fn settled(&self, publication: &Publication, me: NodeId) {
         let (mut applied, deadline) = (publication.applied(), time::now() + METADATA_WAIT);
         while self.is_unsettled(&publication.image(), me) {
@@ -82,7 +83,7 @@ fn electable(image: &MetadataImage) -> impl Iterator<Item = &PartitionImage> {
     })
 }
 
-/// Whether all replicas run, and one has only just returned.
+/// Returns true if every replica's broker is active or has just returned, and at least one has just returned.
 fn is_back(image: &MetadataImage, partition: &PartitionImage, recent: &[NodeId]) -> bool {
     partition.replicas.iter().any(|node| recent.contains(node))
         && partition.replicas.iter().all(|node| recent.contains(node) || image.is_active(*node))

@@ -1,9 +1,10 @@
-//! Brokers that the controller is taking out of their ISRs in steps (`controller::steps`).
+//! Tracks the brokers that the controller is removing from their ISRs in steps (`controller::steps`).
 //!
-//! Such a broker is active in the image until the last step, and is caught up on every idle partition. Leaders would
-//! propose it again at once, and wait for it until the controller refuses. So they treat it as inactive meanwhile.
+//! Such a broker is active in the metadata image until the last step, and is caught up on every idle partition. Leaders
+//! would propose it for the ISR again at once, and wait for it until the controller refuses. So leaders treat it as
+//! inactive meanwhile.
 //!
-//! Invariant: this only delays ISR expansions. A wrong guess costs [`PATIENCE`].
+//! Invariant: this only delays ISR expansions. A wrong guess delays them by [`PATIENCE`].
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -25,7 +26,7 @@ pub(in crate::broker) struct Evictions {
 }
 
 impl Evictions {
-    /// Call before partitions follow `delta`.
+    /// Updates the running evictions from the ISR removals in `delta`. Call it before partitions apply `delta`.
     pub(in crate::broker) fn follow(&self, delta: &MetadataDelta, me: NodeId, now: Instant) {
         let mut removals = BTreeMap::<NodeId, usize>::new();
         for PartitionDelta { old, new, .. } in &delta.partitions {
@@ -41,7 +42,7 @@ impl Evictions {
         until.retain(|node, end| now < *end && delta.brokers.iter().all(|it| it.node_id != *node));
     }
 
-    /// Call before partitions follow `image`.
+    /// Updates the list of slow brokers from the demotions in `image`. Call it before partitions apply `image`.
     pub(in crate::broker) fn follow_demotions(&self, image: &MetadataImage) {
         let slow = image.demotions().into_iter().filter(|(_, it)| it.symptom.delays_writes());
         *self.slow.lock() = slow.map(|(node, _)| node).collect();
@@ -65,7 +66,7 @@ mod tests {
     use crate::metadata::{BrokerDelta, PartitionImage};
     use crate::types::TopicIdPartition;
 
-    /// Broker 3 leaves so many ISRs.
+    /// Builds a metadata delta in which broker 3 leaves `count` ISRs.
     fn step(count: usize) -> MetadataDelta {
         let old = partition(&[1, 2, 3]);
         let new = PartitionImage { isr: nodes(&[1, 2]), ..old.clone() };

@@ -1,9 +1,10 @@
-//! Names the lifetime of the page cache behind the log directories. Unsynced writes outlive a process, but neither a
-//! reboot nor a volume that is detached and mounted again.
+//! Identifies the lifetime of the page cache behind the log directories. Unsynced writes survive a process restart, but
+//! neither a reboot nor a remount of their volume.
 
 use std::path::{Path, PathBuf};
 
-/// Stays the same until the machine reboots or one of `dirs` is mounted again. `None` where the system does not tell.
+/// Returns an id that stays the same until the machine reboots or one of `dirs` is remounted. `None` if the operating
+/// system does not provide this information.
 pub(in crate::broker) fn page_cache_id(dirs: &[PathBuf]) -> Option<String> {
     #[cfg(feature = "simulation")]
     if let Some(machine) = crate::types::simulation::machine() {

@@ -1,4 +1,4 @@
-//! What this broker reports about its work.
+//! Supplies the broker's part of the work reports that this node sends to the active controller.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -65,13 +65,13 @@ impl Worker for Work {
 }
 
 impl Broker {
-    /// The time that this broker goes by, and its permission to expire data.
+    /// The cluster clock: the time that this broker uses, and its permission to expire data.
     #[doc(hidden)]
     pub fn clock(&self) -> &ClusterClock {
         &self.work.clock
     }
 
-    /// Lets the quorum of this node see the broker's work, and its recent writes.
+    /// Gives this node's quorum access to the broker's work status and its recent writes.
     #[doc(hidden)]
     pub fn report_to(&self, quorum: &Quorum) {
         quorum.prioritize(self.recent_writes.clone());

@@ -1,7 +1,7 @@
-//! What becomes of the writes and reads that this broker is asked for as leader (`docs/partial-failures.md`).
+//! Tracks the outcomes of the writes and reads that this broker serves as leader (`docs/partial-failures.md`).
 //!
-//! An error counts as a failure of the broker unless its code is known to have another cause. So a fault that no other check
-//! knows still raises a condition, and the controller still moves the partition's leader.
+//! An error counts as a failure of the broker unless its code is known to have another cause. So even a fault that no
+//! other check detects raises a condition, and makes the controller move the partition's leader.
 
 mod incomplete;
 mod series;
@@ -25,7 +25,8 @@ pub(in crate::broker) struct Outcomes {
     node_id: NodeId,
     publication: Arc<Publication>,
     isolation: Arc<Isolation>,
-    /// As last told. Partitions keep this struct alive, so it must not keep the log directories open.
+    /// Whether a log directory was full at the last check. It is cached because partitions keep this struct alive, so
+    /// it must not keep the log directories open.
     has_full_disk: AtomicBool,
     failures: Failures,
     pub(in crate::broker) incomplete: IncompleteFollowers,
