@@ -1,7 +1,7 @@
-//! Tells a broker that cannot use the bucket from an outage of the bucket.
+//! Distinguishes a broker that cannot use the tiered storage bucket from an outage of the bucket itself.
 //!
-//! Brokers notice the start and the end of an outage at different times. So a broker is at fault only if its checks kept
-//! failing during a time in which those of another kept passing.
+//! Brokers notice the start and the end of an outage at different times. So a broker is at fault only if its checks
+//! kept failing while another broker's checks kept passing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::metadata::tier::BucketFault;
 use crate::types::NodeId;
 use crate::types::gather::Gather;
 
-/// In sessions: how long a fault, or its repair, must have lasted. A report may be one session old.
+/// How long a bucket fault, or its repair, must have lasted, in broker sessions. A report may be one session old.
 const LASTS: u32 = 4;
 
 fn overlap(one: BucketChecks, other: BucketChecks) -> Duration {
@@ -27,7 +27,7 @@ impl Views<'_> {
         all.filter(move |it| it.1.passed == passed)
     }
 
-    /// The brokers whose last check has passed.
+    /// The brokers whose last bucket check passed.
     pub(super) fn with_bucket(&self) -> BTreeSet<NodeId> {
         self.checks(true).map(|it| it.0).gather()
     }

@@ -11,15 +11,15 @@ use crate::types::{NodeId, TimestampMs};
 
 #[derive(Debug, Default)]
 pub(super) struct Clocks {
-    /// Each node's wall clock minus the judge's time, by its last report. A report's delay makes a clock look slower.
+    /// Each node's wall clock minus the judge's time, according to its last report. A delayed report makes a clock appear behind.
     offsets_ms: BTreeMap<NodeId, i64>,
-    /// `None` while no majority agrees.
+    /// The clock offset that a majority of nodes agrees on. `None` while there is no such majority.
     agreed_offset_ms: Option<i64>,
 }
 
-/// The nodes whose clocks count.
+/// The nodes whose clocks take part in the comparison.
 pub(super) struct Electorate {
-    /// Those with a recent report.
+    /// The nodes with a recent report.
     pub(super) reporting: BTreeSet<NodeId>,
     /// The unfenced brokers. One that has not reported yet may still disagree.
     pub(super) unfenced: BTreeSet<NodeId>,
@@ -48,7 +48,8 @@ impl Clocks {
         offsets.is_some_and(|(own, agreed)| own.abs_diff(agreed) <= SKEW_MAX_MS)
     }
 
-    /// The running nodes decide. If they cannot, the last reports of silent nodes count too.
+    /// Updates the agreed time, and returns a finding for each reporting node whose clock is skewed. The reporting
+    /// nodes decide; if they have no majority, the last reports of silent nodes count too.
     pub(super) fn compare(&mut self, nodes: &Electorate) -> Vec<Finding> {
         self.offsets_ms.retain(|node, _| nodes.members.contains(node));
         let known = self.offsets_ms.keys().copied().collect();
@@ -57,7 +58,8 @@ impl Clocks {
         nodes.reporting.iter().filter_map(|node| self.finding(*node)).collect()
     }
 
-    /// The lower median of these clocks, if most nodes are near it. In a cluster of several nodes, one clock is never enough.
+    /// The lower median of the clock offsets of the nodes in `among`, if most nodes are near it. In a cluster of
+    /// several nodes, one clock is never enough.
     fn majority(&self, among: &BTreeSet<NodeId>, nodes: &Electorate) -> Option<i64> {
         let mut offsets = Vec::from_iter(among.iter().filter_map(|it| self.offsets_ms.get(it)));
         offsets.sort_unstable();
@@ -86,7 +88,7 @@ impl Clocks {
     }
 }
 
-/// Coarse, so that the text does not change with the delay of each report.
+/// Formats a duration in whole minutes, hours or days, so that the text does not change with the delay of each report.
 fn rounded(length_ms: u64) -> String {
     let units = [("day", 86_400_000), ("hour", 3_600_000)];
     let is_reached = |(_, unit_ms): &(&str, u64)| length_ms >= unit_ms * 19 / 10;
@@ -101,8 +103,8 @@ mod tests {
 
     const DAY: i64 = 86_400_000;
 
-    /// Takes the clocks of nodes 1, 2, ... of which the first `running` still report. Returns the agreed time, and the
-    /// named nodes with their blame.
+    /// Compares the `clocks` of nodes 1, 2, ..., of which the first `running` still report. Returns the agreed time,
+    /// and each node that has a finding with whether it is blamed.
     fn compare(clocks: &[i64], running: usize, members: usize) -> (Option<i64>, Vec<(i32, bool)>) {
         let first = |count| BTreeSet::from_iter((1..).map(NodeId).take(count));
         let mut all = Clocks::default();

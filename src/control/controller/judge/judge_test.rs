@@ -1,4 +1,4 @@
-//! The judge against reports that are made up, in steps of 100 ms.
+//! Tests the judge against synthetic reports, in time steps of 100 ms.
 
 use super::*;
 use crate::codec::testing::Golden;
@@ -17,7 +17,7 @@ struct World {
     image: MetadataImage,
     judge: Judge,
     now: Duration,
-    /// Follower and leader.
+    /// The broken replica streams, as (follower, leader) pairs.
     cuts: Vec<(i32, i32)>,
     sync_ms: [u64; 3],
     disk_stall_ms: [u64; 3],
@@ -277,7 +277,8 @@ fn a_controller_that_most_nodes_cannot_call_hands_over() {
     assert_eq!(world.findings(), [(3, Symptom::Unreachable, true)]);
 }
 
-/// Node 1 is the controller of seven. The `mute` do not call it, the `deaf` do not answer it, and the others hear `callers`.
+/// Judges seven nodes with node 1 as the active controller. The `mute` nodes do not call it, the `deaf` nodes do not
+/// answer it, and the reporting nodes get calls from `callers`. Returns whether it hands over, and the findings.
 fn judge_calls(mute: &[i32], deaf: &[i32], callers: &[i32]) -> (bool, Vec<(i32, Symptom, bool)>) {
     let mut world = World { judge: Judge::new(NodeId(1), ms(700)), ..World::new() };
     let since = |all: &[i32], id| if all.contains(&id) { ms(2000) } else { ms(0) };
@@ -344,7 +345,8 @@ impl World {
         apply(&mut self.image, vec![MetadataRecord::Config { resource, key, value }]);
     }
 
-    /// For each broker: whether its checks passed, and the ages of the first and the last in seconds.
+    /// Runs the judge with each broker's bucket checks: whether they passed, and the ages of the first and the last in
+    /// seconds. Returns the brokers that are unfit for tiered storage.
     fn check_buckets(&mut self, checks: [(bool, u64, u64); 3]) -> Vec<NodeId> {
         self.buckets = checks.map(|(passed, first, last)| {
             Some(BucketChecks { passed, first_age: ms(first * 1000), last_age: ms(last * 1000) })

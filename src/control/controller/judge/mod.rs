@@ -1,4 +1,4 @@
-//! Judges nodes by their work (`docs/partial-failures.md`).
+//! Detects partial failures of nodes from their work reports (`docs/partial-failures.md`).
 //!
 //! ```text
 //! reports, contacts -> symptoms -> those that last -> one demotion -> other leaders and ISRs
@@ -33,25 +33,27 @@ use crate::metadata::demotion::{Demotion, Symptom};
 use crate::types::gather::Gather;
 use crate::types::{MetadataIndex, NodeId, TimestampMs, TopicIdPartition};
 
-/// Longer than a broker remembers a sync, so that a single slow one demotes no broker.
+/// How long a disk must be slow before it is blamed. This is longer than a broker remembers a sync, so that a single
+/// slow sync demotes no broker.
 const SLOW_DISK_LASTS: Duration = Duration::from_secs(6);
-/// A demotion this soon after the end of another doubles the probation, up to so many times.
+/// A demotion this soon after the end of the previous one doubles the probation, at most [`RELAPSES_MAX`] times.
 const RELAPSE_WITHIN: Duration = Duration::from_secs(30);
 const RELAPSES_MAX: u32 = 3;
 
-/// Soft state of one term of the active controller. All times are since one start of the caller's choice.
+/// The in-memory failure detection state for one term of the active controller. All times are measured from one origin
+/// of the caller's choice.
 #[derive(Debug)]
 pub struct Judge {
     controller: NodeId,
     session: Duration,
     reports: BTreeMap<NodeId, Received>,
-    /// Since when each present symptom has shown, and since when with the blame.
+    /// For each current symptom of a node: when it appeared, and since when the node is blamed for it.
     since: BTreeMap<(NodeId, Symptom), (Duration, Option<Duration>)>,
-    /// When each node last was blamed, or did not report while it was demoted.
+    /// When each node was last blamed, or failed to report while it was demoted.
     last_failed: BTreeMap<NodeId, Duration>,
-    /// When each broker was last restored, and its relapses then.
+    /// When each broker was last restored, and its relapse count at that time.
     restored: BTreeMap<NodeId, (Duration, u32)>,
-    /// For these, no partition needs a change.
+    /// The metadata index and obstacles for which it is already known that no partition needs rerouting.
     routed: Option<(MetadataIndex, Obstacles)>,
     findings: Vec<Finding>,
     clocks: Clocks,
@@ -62,7 +64,7 @@ pub struct Judge {
 struct Received {
     at: Duration,
     report: WorkReport,
-    /// When its metadata last was current or advanced.
+    /// When the node's metadata was last current, or last advanced.
     advanced_at: Duration,
     outcomes: Option<BrokerOutcomes>,
 }
@@ -71,9 +73,9 @@ struct Received {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
     pub ruling: Option<Ruling>,
-    /// Another voter should be the active controller.
+    /// True if this node should hand the active controller role over to another voter.
     pub hands_over: bool,
-    /// These are not to be fenced for their silence.
+    /// The nodes that must not be fenced for their silence, because the controller is at fault.
     pub unheard: Vec<NodeId>,
     /// See [`Standing::patience`].
     pub patience: Duration,
@@ -114,8 +116,8 @@ impl Judge {
         self.reports.insert(node, Received { at: now, report, advanced_at, outcomes: None });
     }
 
-    /// Takes the rest of a [`WorkReportV2`], after [`Judge::on_report`]. The permit is valid only if the caller knows that it
-    /// is still the active controller.
+    /// Records the wall clock and outcomes of a [`WorkReportV2`]; call it after [`Judge::on_report`]. The returned
+    /// permit is valid only if the caller knows that it is still the active controller.
     pub fn on_outcomes(
         &mut self,
         image: &MetadataImage,
@@ -144,17 +146,17 @@ impl Judge {
         }
     }
 
-    /// Whether the broker's reports cover its disks.
+    /// Returns true if the node's last report includes its broker's work, and so the state of its disks.
     pub fn watches(&self, node: NodeId) -> bool {
         self.reports.get(&node).is_some_and(|it| it.report.broker.is_some())
     }
 
-    /// The symptoms that have lasted, and the demotions.
+    /// The findings of the last judgement: the symptoms that have persisted, and the demotions.
     pub fn findings(&self) -> &[Finding] {
         &self.findings
     }
 
-    /// Whether the node has worked for `length`, and is at no end of a broken link.
+    /// Returns true if the node is not blamed, has not failed within the last `length`, and is not an end of a broken link.
     pub fn trusts(&self, node: NodeId, length: Duration, now: Duration) -> bool {
         let concerns = |it: &Finding| match it.symptom {
             Symptom::BrokenLink => it.node == node || it.peers.contains(&node),
@@ -178,7 +180,8 @@ impl Judge {
             .then(|| image.with_min_isr().filter(|it| it.1.leader == node).map(|it| it.0).gather())
     }
 
-    /// `contacts` has every member of the quorum. A ruling is repeated until the image shows it.
+    /// Evaluates the latest reports, and decides what the active controller must do. `contacts` must have every member
+    /// of the quorum. A ruling is repeated until the image shows it.
     pub fn judge(
         &mut self,
         image: &MetadataImage,

@@ -1,4 +1,4 @@
-//! What leaders report about single partitions.
+//! Evaluates what leaders report about single partitions: failing requests and incomplete replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::metadata::incomplete::IncompleteReplicas;
 use crate::types::gather::Gather;
 use crate::types::{NodeId, TopicIdPartition};
 
-/// While a partition keeps failing, it returns to a broker on which it has failed only after this.
+/// How long a partition that keeps failing stays away from a broker on which it has already failed.
 const RETRY_AFTER: Duration = Duration::from_mins(5);
 
 /// When each failing partition was last reported by each of its leaders.
@@ -19,7 +19,7 @@ const RETRY_AFTER: Duration = Duration::from_mins(5);
 pub(super) struct Attempts(BTreeMap<(TopicIdPartition, NodeId), Duration>);
 
 impl Attempts {
-    /// Returns the brokers that are not to lead each partition.
+    /// Records the currently `failing` (partition, leader) pairs. Returns the pairs whose broker must not lead the partition.
     pub(super) fn update(
         &mut self,
         failing: &BTreeSet<(TopicIdPartition, NodeId)>,
@@ -37,7 +37,8 @@ impl Views<'_> {
         self.outcomes().flat_map(|(node, it)| it.failing.iter().map(move |id| (*id, node))).gather()
     }
 
-    /// Makes the rows of incomplete replicas say what their leaders do. The row of a silent leader stays.
+    /// Returns a ruling that updates the rows of incomplete replicas to match the leaders' reports, if they differ. The
+    /// row of a partition whose leader is silent stays.
     pub(super) fn incomplete_ruling(&self, image: &MetadataImage) -> Option<Ruling> {
         let rows = image.rows::<IncompleteReplicas>();
         let reports: BTreeMap<_, _> = self.outcomes().gather();

@@ -14,10 +14,10 @@ use crate::types::{BrokerEpoch, MetadataIndex, NodeId, TimestampMs, TopicIdParti
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkReport {
     pub applied_index: MetadataIndex,
-    /// The latest pauses of the process, oldest first.
+    /// The latest pauses of the node's process, oldest first.
     pub stalls: Vec<Stall>,
     pub broker: Option<BrokerWork>,
-    /// The nodes that have just called this one. A node calls all voters while the active controller does not answer.
+    /// The nodes that have recently called this node. A node calls all voters while the active controller does not answer it.
     pub callers: BTreeSet<NodeId>,
 }
 
@@ -37,37 +37,37 @@ impl Message for WorkReportV2 {
     const SCHEMA: Schema = Schema { version: 2, level: OUTCOMES_LEVEL, ..WorkReport::SCHEMA };
 }
 
-/// Whether a broker can serve its clients.
+/// The part of a report that says whether a broker can serve its clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerOutcomes {
-    /// The log directories that refuse clients for lack of space.
+    /// The log directories that refuse client writes for lack of space.
     pub full_directories: Vec<String>,
     pub are_all_full: bool,
-    /// Some log directory has no room even for the records of followers.
+    /// True if some log directory has no room even for replicated records.
     pub refuses_replication: bool,
     /// The partitions whose writes or reads have kept failing while this broker led them.
     pub failing: BTreeSet<TopicIdPartition>,
-    /// Of the partitions that it leads.
+    /// The incomplete replicas of the partitions that this broker leads.
     pub incomplete: BTreeMap<TopicIdPartition, IncompleteReplicas>,
 }
 
-/// Lets a node expire data for a short time from the sending of its report.
+/// Permission for a node to expire data. It is valid for a short time, counted from when the node sent its report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Permit {
-    /// The node must have applied this, which includes every acknowledged change.
+    /// The metadata index that the node must apply before it uses the permit. It includes every acknowledged change.
     pub metadata_index: MetadataIndex,
-    /// `None` while no majority of the clocks agrees.
+    /// The wall clock time that a majority of nodes agrees on. `None` while there is no such majority.
     pub agreed_time_ms: Option<TimestampMs>,
-    /// The clock that is furthest ahead.
+    /// The time of the clock that is furthest ahead.
     pub latest_time_ms: TimestampMs,
     pub clock: ClockVerdict,
 }
 
-/// About the wall clock of the reporting node.
+/// The controller's verdict on the wall clock of the reporting node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClockVerdict {
     Agrees,
-    /// It has only just stepped, or there is no majority.
+    /// The clock has only just jumped, or no majority of clocks agrees.
     Unsettled,
     Wrong,
 }
@@ -86,11 +86,11 @@ pub struct BrokerWork {
     /// The median time of recent syncs in the slowest log directory, and its path. `None` without recent syncs.
     pub sync_time: Option<(Duration, String)>,
     pub disk_stall: Duration,
-    /// `None` without tiered storage, and before the first check.
+    /// The latest checks of the tiered storage bucket. `None` without tiered storage, and before the first check.
     pub bucket: Option<BucketChecks>,
 }
 
-/// A broker's latest checks of the bucket that all had the same outcome.
+/// A broker's latest run of bucket checks that all had the same outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketChecks {
     pub passed: bool,
@@ -108,13 +108,13 @@ pub struct StreamFailure {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
     pub term: u64,
-    /// How long to wait for a silent node, because nodes of this cluster stall and come back.
+    /// How long to wait for a silent node. Nonzero if nodes of this cluster have recently stalled and come back.
     pub patience: Duration,
     /// For a broker that gets no metadata: the partitions that it still leads.
     pub still_led: Option<BTreeSet<TopicIdPartition>>,
 }
 
-/// Answered with an `Option<Vec<Finding>>`.
+/// Asks the active controller for its findings. It is answered with an `Option<Vec<Finding>>`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ListFindings;
 
@@ -129,7 +129,7 @@ pub struct Finding {
     pub symptom: Symptom,
     /// The other ends of the failing connections.
     pub peers: Vec<NodeId>,
-    /// False for a single link, and for a symptom that other nodes have too.
+    /// True if the node is considered at fault. False for a single broken link, and for a symptom that other nodes have too.
     pub is_blamed: bool,
     pub is_demoted: bool,
     pub cause: String,

@@ -7,7 +7,7 @@ use crate::metadata::demotion::Symptom;
 use crate::metadata::{InternalTopic, MetadataImage, PartitionImage};
 use crate::types::{NodeId, TopicIdPartition};
 
-/// Partitions in one ruling.
+/// The maximum number of partitions in one ruling.
 pub(super) const REROUTES_MAX: usize = 4000;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(super) struct Obstacles {
     pub(super) demoted: BTreeMap<NodeId, Symptom>,
     /// The brokers that report their work and would learn of a new leader.
     pub(super) informed: BTreeSet<NodeId>,
-    /// The failing streams by follower and leader, and whether each has failed for long enough to act on.
+    /// The failing replica streams by (follower, leader), each with whether it has failed long enough to act on.
     pub(super) streams: BTreeMap<(NodeId, NodeId), bool>,
     /// The partitions whose writes or reads have failed, each with the broker that led it.
     pub(super) failing: BTreeSet<(TopicIdPartition, NodeId)>,
@@ -40,7 +40,7 @@ impl Obstacles {
         all.take(REROUTES_MAX).collect()
     }
 
-    /// Whether the broker is at one end of a link that stays broken, and that no demotion deals with.
+    /// Returns true if the broker is one end of a persistently broken link, and neither end is demoted.
     fn lacks_link(&self, node: NodeId) -> bool {
         let lasting = self.streams.iter().filter(|(_, is_lasting)| **is_lasting);
         lasting.map(|(ends, _)| <[NodeId; 2]>::from(*ends)).any(|ends| {
@@ -48,7 +48,8 @@ impl Obstacles {
         })
     }
 
-    /// The old leader stays in the ISR, because replication needs no bucket.
+    /// Moves the leadership of a tiered partition from a broker that cannot use the bucket to one that can. The old
+    /// leader stays in the ISR, because replication needs no bucket.
     fn toward_bucket(
         &self,
         image: &MetadataImage,
@@ -152,7 +153,7 @@ impl Obstacles {
     }
 }
 
-/// The leader of such a partition calls, and is called by, every broker.
+/// Returns true for a partition of `__transaction_state`, whose leader calls, and is called by, every broker.
 fn coordinates_transactions(image: &MetadataImage, id: TopicIdPartition) -> bool {
     image.topic(InternalTopic::TransactionState.name()).is_some_and(|it| it.topic_id == id.topic_id)
 }

@@ -22,17 +22,17 @@ pub enum Ruling {
     Reroute(Vec<Reroute>),
     BucketFault(NodeId),
     EndBucketFault(NodeId),
-    /// From format level 8 on. `None` removes the row.
+    /// Sets the incomplete replicas of partitions; `None` removes a partition's row. Needs format level 8.
     Incomplete(Vec<(TopicIdPartition, Option<IncompleteReplicas>)>),
 }
 
-/// Has no effect if the partition has changed since.
+/// A change of one partition's leader or ISR. It has no effect if the partition epoch has changed since it was decided.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reroute {
     pub(super) partition: TopicIdPartition,
     pub(super) partition_epoch: PartitionEpoch,
     pub(super) leader: NodeId,
-    /// Leaves the ISR.
+    /// The replica to remove from the ISR, if any.
     pub(super) leaving: Option<NodeId>,
 }
 

@@ -12,9 +12,9 @@ use crate::types::probes::regressed;
 use crate::types::text::nodes;
 
 const SLOW_SYNC: Duration = Duration::from_millis(200);
-/// A disk is an outlier if it is so many times slower than the others.
+/// A disk is an outlier if it is at least this many times slower than the others.
 const OUTLIER_FACTOR: u32 = 4;
-/// A node keeps stalling if it had so many stalls within the window, and the last one is recent.
+/// A node keeps stalling if it had this many stalls within [`STALL_WINDOW`], and the last one is recent.
 const STALLS_MIN: usize = 3;
 const STALL_WINDOW: Duration = Duration::from_secs(30);
 const STALL_RECENT: Duration = Duration::from_secs(7);
@@ -22,23 +22,23 @@ const STALL_RECENT: Duration = Duration::from_secs(7);
 /// What the active controller's own connections show of another node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Contact {
-    /// Since the node last called the controller.
+    /// The time since the node last called the controller.
     pub since_call: Duration,
-    /// Since it last answered a Raft message of the controller.
+    /// The time since the node last answered a Raft message from the controller.
     pub since_answer: Duration,
 }
 
 #[derive(Debug)]
 pub(super) struct View<'a> {
     pub(super) contact: Contact,
-    /// Its last report is recent.
+    /// True if the node's last report is recent.
     pub(super) reports: bool,
-    /// Its calls reach a voter other than the active controller.
+    /// True if the node's calls reach a voter other than the active controller.
     pub(super) calls_others: bool,
-    /// How long its metadata has been behind without any progress.
+    /// How long the node's metadata has been behind without any progress.
     pub(super) stuck_for: Duration,
     pub(super) stalls: Vec<Stall>,
-    /// From the recent report of an unfenced broker.
+    /// The broker's work, if the node is an unfenced broker with a recent report.
     pub(super) work: Option<&'a BrokerWork>,
     pub(super) outcomes: Option<&'a BrokerOutcomes>,
 }
@@ -68,7 +68,7 @@ pub(super) fn finding(
 }
 
 impl Views<'_> {
-    /// Sorted by node, with causes before their effects.
+    /// The current symptoms of all nodes, sorted by node, with causes before their effects.
     pub(super) fn findings(&self) -> Vec<Finding> {
         let all = [
             self.of_calls(),
@@ -96,14 +96,14 @@ impl Views<'_> {
         brokers.filter_map(|(node, view)| Some((*node, view.outcomes?)))
     }
 
-    /// Follower, leader and failure.
+    /// The failing replica streams, as (follower, leader, failure).
     pub(super) fn failing_streams(&self) -> impl Iterator<Item = (NodeId, NodeId, &StreamFailure)> {
         self.brokers().filter(|_| !regressed!(IgnoreFailingStreams)).flat_map(|(follower, work)| {
             work.failing_streams.iter().map(move |(leader, failure)| (follower, *leader, failure))
         })
     }
 
-    /// The nodes that run, and whose calls have not arrived for `length`.
+    /// The nodes that are running, but whose calls have not reached the controller for `length`.
     fn mute_for(&self, length: Duration) -> Vec<NodeId> {
         self.those(|View { contact, calls_others, .. }| {
             (*calls_others || contact.since_answer < self.session.min(contact.since_call))
@@ -111,7 +111,8 @@ impl Views<'_> {
         })
     }
 
-    /// The nodes that cannot call the controller, if it is at fault: they are most of the nodes, or two can call others.
+    /// The nodes that cannot call the controller, if the controller is at fault; otherwise empty. It is at fault if
+    /// they are most of the nodes, or if two of them can call other voters.
     pub(super) fn unheard(&self) -> Vec<NodeId> {
         let mute = self.mute_for(self.session / 2);
         let calling = self.those(|view| view.contact.since_call <= self.session / 2).len();
@@ -272,7 +273,7 @@ impl Views<'_> {
         found
     }
 
-    /// How long a silent node is waited for. After two short stalls, the next silence is most likely another.
+    /// How long to wait for a silent node. After two short stalls, the next silence is most likely another stall.
     pub(super) fn patience(&self) -> Duration {
         let stalls = self
             .nodes
