@@ -1,4 +1,4 @@
-//! Brokers that run but cannot do all of their work, as rows of a private table (`docs/partial-failures.md`).
+//! Demotions of brokers that run but cannot do all their work, stored as rows of a private table (`docs/partial-failures.md`).
 
 use std::collections::BTreeMap;
 
@@ -15,12 +15,12 @@ const LEVEL: i16 = 7;
 /// From this format level on, reports include the wall clock, full disks and failing partitions.
 pub const OUTCOMES_LEVEL: i16 = 8;
 
-/// The first version of a message about the work of nodes.
+/// The schema for version 1 of a message or row about work reports and demotions.
 pub const fn schema(name: &'static str, number: u16) -> Schema {
     Schema { name, number, version: 1, level: LEVEL }
 }
 
-/// How a node fails in part. An earlier symptom can be the cause of a later one.
+/// A kind of partial failure of a node. An earlier variant can be the cause of a later one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Symptom {
     Stalls,
@@ -30,7 +30,7 @@ pub enum Symptom {
     CannotConnect,
     NoMetadata,
     BrokenLink,
-    /// A log directory refuses clients. This and the following symptoms need [`OUTCOMES_LEVEL`].
+    /// A log directory is so full that it refuses client writes. This and the following symptoms need [`OUTCOMES_LEVEL`].
     FullDisk,
     ClockSkew,
     /// A log directory is so full that it also refuses replication.
@@ -85,21 +85,22 @@ impl Symptom {
         }
     }
 
-    /// Whether any number of brokers can be demoted for it. The others are inferred from several views, which can mislead.
+    /// Returns true if the symptom is observed directly, so that any number of brokers can be demoted for it. Other
+    /// symptoms are inferred from the views of several nodes, which can mislead.
     pub fn is_certain(self) -> bool {
         matches!(self, Self::StalledDisk | Self::FullDisk | Self::ExhaustedDisk | Self::ClockSkew)
     }
 
-    /// Whether the node would rejoin ISRs, and then delay their writes.
+    /// Returns true if a node with this symptom would rejoin ISRs, and then delay writes to those partitions.
     pub fn delays_writes(self) -> bool {
         matches!(self, Self::Stalls | Self::SlowDisk | Self::CannotConnect | Self::ExhaustedDisk)
     }
 }
 
-/// The broker leads only the partitions that no other can lead.
+/// The demotion of a broker. A demoted broker leads only the partitions that no other broker can lead.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Demotion {
-    /// A restart ends the demotion.
+    /// The broker epoch to which the demotion applies, so that a restart ends it.
     pub broker_epoch: BrokerEpoch,
     pub symptom: Symptom,
     pub cause: String,
@@ -129,7 +130,7 @@ impl MetadataImage {
         self.format_level() >= LEVEL
     }
 
-    /// Whether the active controller acts on those reports.
+    /// Returns true if the active controller demotes brokers based on their work reports.
     #[doc(hidden)]
     pub fn demotes(&self) -> bool {
         let dynamic =
@@ -149,7 +150,8 @@ impl MetadataImage {
 }
 
 impl PartitionImage {
-    /// Whether the ISR has its minimum, and two copies, without this replica. A move ends only with a full ISR.
+    /// Returns true if the ISR still has `min_isr` members, and at least two, without `node`. Always false during a
+    /// reassignment, which ends only with a full ISR.
     #[doc(hidden)]
     pub fn can_spare(&self, node: NodeId, min_isr: usize) -> bool {
         !self.is_moving() && self.isr.iter().filter(|it| **it != node).count() >= min_isr.max(2)

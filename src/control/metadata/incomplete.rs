@@ -12,7 +12,7 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::types::text::nodes;
 use crate::types::{NodeId, TopicIdPartition};
 
-/// They are elected only if no other replica can lead.
+/// The incomplete replicas of one partition. They are elected only if no other replica can lead.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IncompleteReplicas(pub BTreeSet<NodeId>);
 
@@ -38,7 +38,8 @@ impl Row for IncompleteReplicas {
 }
 
 impl MetadataImage {
-    /// A row does not count once the partition is tiered, because the metadata then has its log start.
+    /// Returns true if the replica on `node` lacks its leader's first records. Always false once the partition is
+    /// tiered, because the metadata then has its log start offset.
     pub(crate) fn is_incomplete(&self, node: NodeId, id: TopicIdPartition) -> bool {
         let rows = self.rows::<IncompleteReplicas>();
         !rows.is_empty()
