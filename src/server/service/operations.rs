@@ -1,4 +1,4 @@
-//! What a node answers from its own metadata about operations and about stopping a node.
+//! Answers requests that describe operations, or ask whether a node is safe to stop, from this node's own metadata.
 //!
 //! Invariant: no answer names a topic, so Describe on the cluster covers all of them.
 
@@ -26,17 +26,17 @@ use crate::types::tasks::sleep;
 use crate::types::text::{count, nodes};
 use crate::types::{NodeId, time};
 
-/// For the active controller's answer, and for this node to have applied as much.
+/// How long to wait for the active controller's answer, and for this node's metadata to catch up with it.
 const FRESHNESS_TIMEOUT: Duration = Duration::from_secs(2);
 const APPLY_POLL: Duration = Duration::from_millis(5);
 const NO_ANSWER: &str = "no active controller answers, so the state of the other nodes is unknown";
 
 impl Service {
-    /// The reason of a [`StopCheck`] that another node can do better.
+    /// The reason in a [`StopCheck`] when this node's metadata is stale, so that the caller should ask another node.
     pub const METADATA_BEHIND: &str =
         "the metadata of the node that was asked is behind; ask another node";
 
-    /// For the requests that [`OperationRequest::is_describe`].
+    /// Answers a request for which [`OperationRequest::is_describe`] is true.
     pub(super) async fn describe_operations(
         &self,
         context: &RequestContext,
@@ -63,7 +63,7 @@ impl Service {
         Ok(ControllerReply::Operation { reply, index: image.index })
     }
 
-    /// Of this node by default. Needs no permission, as probes have no credentials.
+    /// Checks whether `node`, or this node if `None`, is safe to stop. Needs no permission, because probes have no credentials.
     pub async fn check_stop(&self, node: Option<NodeId>) -> Result<StopCheck, Refusal> {
         let unknown = |reason: &str| {
             Ok(StopCheck { safe: false, reasons: vec![reason.to_owned()], warnings: Vec::new() })
@@ -100,8 +100,8 @@ impl Service {
         Ok(check)
     }
 
-    /// The fault of another node that forbids the stop, and the controller's findings. A half-working node is not fenced, so the
-    /// metadata alone would count it as a replica and a voter that can stand in.
+    /// Returns the fault of another node that forbids stopping `node`, and the controller's findings. A partly failed
+    /// node is not fenced, so the metadata alone would count it as a working replica and voter.
     async fn faulty_node_beside(&self, node: NodeId) -> (Option<String>, Vec<Finding>) {
         let Some(monitor) = &self.policy.monitor else { return (None, Vec::new()) };
         let (blockers, full) =
@@ -112,14 +112,14 @@ impl Service {
         }
     }
 
-    /// Asks the disks, because the controller learns of a full one only after a second or two. Stopping a broker that is full
-    /// itself takes no room away.
+    /// Reports a full disk on a broker other than `node`. It probes the disks, because the controller learns of a full
+    /// disk only after a second or two. Returns `None` if `node` is full too, since stopping it takes no space away.
     async fn full_disk_beside(&self, node: NodeId) -> Option<String> {
         let full = Vec::from_iter(self.probe_space().await.into_observations());
         other_fault(&full, node).filter(|_| full.iter().all(|it| it.nodes != [node]))
     }
 
-    /// The active controller's view, once the local image is as new.
+    /// Returns the active controller's quorum status, after waiting for the local metadata image to catch up with it.
     async fn current_quorum(&self) -> Result<QuorumStatus, &'static str> {
         let deadline = time::now() + FRESHNESS_TIMEOUT;
         let asked = self.node.admin("probe", ControllerRequest::DescribeQuorum, FRESHNESS_TIMEOUT);
@@ -135,7 +135,7 @@ impl Service {
         Ok(quorum)
     }
 
-    /// As [`Service::readiness`], and this broker's replicas have rejoined their ISRs.
+    /// Like [`Service::readiness`], but also requires that this broker's replicas have rejoined their ISRs.
     pub fn in_sync_readiness(&self) -> Result<(), String> {
         self.readiness()?;
         match self.node.image().lagging_replicas(self.node.quorum_status().node_id) {
@@ -145,7 +145,8 @@ impl Service {
     }
 }
 
-/// The voters that follow the active controller can elect its successor only if one of them reaches a majority.
+/// Returns a reason not to stop the active controller if, because of broken links, none of the other voters could reach
+/// a majority and be elected.
 fn split_voters(roll: &RollCall, findings: &[Finding], controller: NodeId) -> Option<String> {
     let others = roll.voters.iter().filter(|(id, absence)| *id != controller && absence.is_none());
     let others = Vec::from_iter(others.map(|(id, _)| *id));
@@ -165,7 +166,8 @@ fn split_voters(roll: &RollCall, findings: &[Finding], controller: NodeId) -> Op
     Some(format!("the other voters could not elect a controller: {}", link.cause))
 }
 
-/// Even a faulty node may hold up a majority or an ISR, if another fails too.
+/// Describes the first blocking fault of a node other than `node`. Even if `node` is faulty itself, it may be needed
+/// for a majority or an ISR when another node fails too.
 fn other_fault(blockers: &[Observation], node: NodeId) -> Option<String> {
     let other = blockers.iter().find(|it| it.nodes != [node])?;
     let is_alone = blockers.iter().all(|it| it.nodes == other.nodes);
@@ -173,7 +175,7 @@ fn other_fault(blockers: &[Observation], node: NodeId) -> Option<String> {
     Some(format!("{remedy} node {} first: {}", nodes(&other.nodes), other.cause))
 }
 
-/// The operations. A cancelled one lists only those of its moves that are still in progress.
+/// Lists the operations. An operation that is no longer running keeps only those of its moves that are still in progress.
 fn without_ended_moves(image: &MetadataImage) -> Vec<Operation> {
     let mut operations = image.operations();
     for operation in operations.iter_mut().filter(|it| it.state != OperationState::Running) {
@@ -223,7 +225,7 @@ fn stop_check(image: &MetadataImage, roll: &RollCall, node: NodeId) -> StopCheck
     StopCheck { safe: reasons.is_empty(), reasons, warnings }
 }
 
-/// `None` while the operation only copies data.
+/// Describes what the running operation is waiting for. `None` while it only copies data.
 fn waits_for(
     image: &MetadataImage,
     operation: &Operation,

@@ -1,4 +1,5 @@
-//! Limits that refuse clients, or soon will. The texts hold no current figure, so that the log has each once.
+//! Conditions for limits that refuse clients, or soon will. Their messages contain no current usage figure, so that
+//! each is logged only once.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,15 +11,16 @@ use crate::types::NodeId;
 use crate::types::quota::Quota;
 
 const REMEMBERED_FOR: Duration = Duration::from_mins(1);
-/// Limits per address or group can have any number of values. Each of the two kinds keeps so many.
+/// The maximum number of remembered limits, counted separately for group limits and for others. Limits per address or
+/// group could otherwise be unbounded in number.
 const LIMITS_MAX: usize = 16;
 
 /// The recent refusals of one node.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
-    /// When each limit last refused a client, with the group that its text names.
+    /// For each limit's description: when the limit last refused a client, and the group that the description names, if any.
     last: BTreeMap<String, (Instant, Option<String>)>,
-    /// The refusals of each quota, and when that count last rose.
+    /// For each quota setting: the number of refusals, and when that number last rose.
     counted: BTreeMap<&'static str, (u64, Option<Instant>)>,
 }
 
@@ -74,7 +76,7 @@ impl Refusals {
     }
 }
 
-/// These refuse only administrative changes, so they stay warnings.
+/// Reports cluster-wide limits that are nearly or fully used. They refuse only administrative changes, so they are only warnings.
 pub(super) fn observe_cluster(image: &MetadataImage, found: &mut Observations) {
     let mut check = |used: usize, max: usize, limit: String| {
         if is_near(used as u64, max as u64) {

@@ -30,7 +30,7 @@ use crate::types::text::nodes;
 /// Appended to the cause of a demoted broker's condition.
 pub(super) const DEMOTED: &str = "; it is demoted, and leads only what no other broker can";
 
-/// From a client to any broker.
+/// A client's request to any broker for the observations of all nodes.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ObserveCluster {
     /// Limits the answer to this topic, the controller's findings, and what was not checked.
@@ -58,7 +58,8 @@ impl ClientCall for ObserveCluster {
 }
 
 impl Service {
-    /// What a client's metadata does not show. The caller must have checked the access of [`ObserveCluster`].
+    /// Gathers the observations that a client cannot derive from its own metadata. The caller must have checked the
+    /// access that [`ObserveCluster`] requires.
     pub async fn observe_cluster(
         &self,
         context: &RequestContext,
@@ -85,7 +86,7 @@ impl Service {
     }
 }
 
-/// Partitions, and the limits of the whole cluster.
+/// Derives from the metadata the conditions of partitions and of cluster-wide limits.
 pub fn observe_metadata(image: &MetadataImage) -> Vec<Observation> {
     let mut found = Observations::default();
     for topic in image.topics.values() {
@@ -112,7 +113,7 @@ pub fn unresponsive_voter(voter: NodeId) -> Observation {
     Observation::new(&kinds::VOTER_UNRESPONSIVE, cause).on(voter)
 }
 
-/// Topics that a decommission has cost replicas, once there are brokers for more.
+/// Reports topics that got fewer replicas because of a decommission, once there are enough brokers for more.
 fn observe_low_factors(image: &MetadataImage, found: &mut Observations) {
     let brokers = image.placeable_brokers().count();
     for (topic_id, WantedFactor(wanted)) in image.rows::<WantedFactor>().iter() {
@@ -129,12 +130,13 @@ fn observe_low_factors(image: &MetadataImage, found: &mut Observations) {
     }
 }
 
-/// Whether it is the active controller's judgement. As an error, it blames its node.
+/// Returns true if this kind of condition comes from a finding of the active controller. As an error, it blames its node.
 pub fn is_finding(kind: &ConditionKind) -> bool {
     Symptom::ALL.iter().any(|it| it.code() == kind.code)
 }
 
-/// Keeps the first `disk-full` of each node. The broker's own report has the figures, so it comes before the controller's.
+/// Keeps only the first `disk-full` observation of each node. The broker's own observation has the figures, so it comes
+/// before the controller's.
 pub fn merge_full_disks(found: &mut Vec<Observation>) {
     let mut named = BTreeSet::new();
     found.retain(|it| !it.kind.is(&kinds::DISK_FULL) || named.insert(it.nodes.clone()));
@@ -174,7 +176,7 @@ fn hide_names(found: &mut Observation, is_visible: impl Fn(Resource<'_>) -> bool
     };
 }
 
-/// Causes have addresses, paths and the names of links.
+/// Replaces the cause by a generic text, because causes contain addresses, paths and the names of cluster links.
 fn hide_cause(found: &mut Observation) {
     let of = if found.nodes.is_empty() {
         String::new()

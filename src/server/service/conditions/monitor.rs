@@ -32,7 +32,8 @@ use crate::types::{HostPort, NodeId, time};
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const METADATA_STALL_MAX: Duration = Duration::from_secs(3);
 
-/// Between nodes. Dedicated controllers serve it too, so it is not in the brokers' registry, whose numbers it shares.
+/// One node's request for another node's observations. Dedicated controllers serve it too, so it is not in the brokers'
+/// registry of calls, although it shares their message numbers.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ObserveNode;
 
@@ -40,14 +41,14 @@ impl Message for ObserveNode {
     const SCHEMA: Schema = Schema { name: "ObserveNode", number: 81, version: 1, level: 7 };
 }
 
-/// Names its sender, because an advertised address can lead to another node.
+/// The reply to [`ObserveNode`]. It names its sender, because an advertised address can lead to another node.
 type Answer = Result<(NodeId, Vec<Observation>), Refusal>;
 
 #[derive(Debug)]
 pub struct Monitor {
     node_id: NodeId,
     pub(in crate::service) quorum: Quorum,
-    /// Connections of its own, opened on first use: a large frame that is lost must not hold up Raft and heartbeats.
+    /// Separate peer connections, opened on first use, so that a lost large frame does not hold up Raft and heartbeats.
     pub(in crate::service) peers: Peers,
     data: Handle,
     /// Held while observing, so that polls do not pile up threads on a hung disk.
@@ -90,7 +91,7 @@ impl Monitor {
         self.broker.get()?.upgrade()
     }
 
-    /// `None` if the frame is another call.
+    /// Answers the frame if it is an [`ObserveNode`] call. Returns `None` for any other call.
     pub fn serve(self: &Arc<Self>, frame: &Frame) -> Option<BoxFuture<'static, Reply>> {
         Sealed::is_in(frame)
             .then(|| Sealed::from_frame(frame))?
@@ -101,7 +102,8 @@ impl Monitor {
         Some(Box::pin(async move { Reply::new(&Answer::Ok((this.node_id, this.observe().await))) }))
     }
 
-    /// For this node's log and metric. It includes what a health check learns from probes and from the controller.
+    /// Observes this node without asking others, for its log and metric. The result includes what a health check would
+    /// learn from probes and from the controller.
     pub async fn observe_alone(self: &Arc<Self>) -> Vec<Observation> {
         let mut found = self.observe().await;
         if self.broker().is_some_and(|it| it.has_full_directory()) {
@@ -112,7 +114,7 @@ impl Monitor {
         found
     }
 
-    /// The voters that cannot vote now. A fenced broker has a condition of its own.
+    /// Reports the voters that cannot vote now. Fenced brokers are left out, because they have a condition of their own.
     pub async fn observe_voters(&self) -> Vec<Observation> {
         let voters = match Box::pin(self.quorum.roll_call()).await {
             Ok(roll) => roll.voters,
@@ -131,7 +133,7 @@ impl Monitor {
         voters.into_iter().filter_map(observe).collect()
     }
 
-    /// What the nodes observe, the controller's findings, and the state of the voters.
+    /// Gathers the observations of all nodes, the controller's findings, and the state of the voters.
     pub(super) async fn gather(self: &Arc<Self>) -> Vec<Observation> {
         let (mut found, findings, voters) =
             join3(self.ask_nodes(), self.findings(), self.observe_voters()).await;
@@ -143,8 +145,8 @@ impl Monitor {
         found
     }
 
-    /// The faults of running nodes that forbid stopping another, and all of the controller's findings. The error says why they
-    /// are unknown.
+    /// Returns the faults of running nodes that forbid stopping another node, and all of the controller's findings.
+    /// Fails with the reason if the findings are unknown.
     pub(in crate::service) async fn stop_blockers(
         self: &Arc<Self>,
     ) -> Result<(Vec<Observation>, Vec<Finding>), String> {
@@ -165,7 +167,7 @@ impl Monitor {
             .map_err(|error| format!("the controller's judgement of the nodes is unknown: {error}"))
     }
 
-    /// The live brokers and the dedicated voters.
+    /// Collects the observations of this node, the unfenced brokers and the dedicated controllers that vote.
     async fn ask_nodes(self: &Arc<Self>) -> Vec<Observation> {
         let (image, voters) = (self.quorum.image(), self.quorum.status().voters);
         if let Err(refusal) = require_level(&image, ObserveNode::SCHEMA.level) {
@@ -232,7 +234,7 @@ impl Monitor {
         found.into_vec()
     }
 
-    /// Limits, the metadata disk, certificates, signing keys and the schema registry.
+    /// Adds this node's observations about limits, the metadata disk, certificates, signing keys and the schema registry.
     fn observe_node(&self, found: &mut Observations) {
         let (node, broker) = (self.node_id, self.broker());
         let quotas =
@@ -274,14 +276,15 @@ impl Monitor {
 }
 
 impl Policy {
-    /// For a limit that is not a quota of the broker.
+    /// Records that `limit` refused a client. Use it for limits that are not quotas of the broker, which count their
+    /// own refusals.
     pub(crate) fn note_refusal(&self, limit: &str) {
         if let Some(monitor) = &self.monitor {
             monitor.refusals.lock().note(limit, None, time::now());
         }
     }
 
-    /// Takes the error of a member that tried to join, and the setting that limits the size of its group.
+    /// Records a refusal if a member's join failed because its group is full. `setting` names the limit on the group's size.
     pub(crate) fn note_failed_join(&self, group: &str, setting: &str, code: ErrorCode) {
         if let (Some(monitor), ErrorCode::GroupMaxSizeReached) = (&self.monitor, code) {
             let limit = format!("group {group} has reached {setting}");
