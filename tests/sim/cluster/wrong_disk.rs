@@ -1,7 +1,7 @@
-//! Disks that are not their node's newest: restored from an old copy, or missing a file.
+//! Faults that give a node outdated disks: restored from an old copy, or missing a file.
 //!
-//! One node is affected at a time, and only after the cluster has healed. All nodes may die with it, and one other may
-//! have fallen behind first.
+//! One node is affected at a time, and only after the cluster has healed. All nodes may be killed together with it, and
+//! one other node may have fallen behind first.
 
 use std::fs;
 use std::path::Path;
@@ -35,7 +35,7 @@ impl Cluster {
         self.state.lock().backup = backup;
     }
 
-    /// Of a random node; `None` unless that node is running.
+    /// Backs up the disks of a random node. Returns `None` if that node is not running, or has an offline log directory.
     fn back_up(&self) -> Option<Backup> {
         let node = self.any_node();
         self.broker(node).filter(|broker| broker.logs().offline().is_empty())?;
@@ -47,7 +47,7 @@ impl Cluster {
         Some(Backup { node, directory, metadata_log: database::back_up(&self.meta(node)), granted })
     }
 
-    /// Takes one node down, or all, spoils the disk of one, and starts them in any order.
+    /// Kills one node or all, rolls back or damages the disk of one, and restarts the nodes in random order.
     pub(crate) async fn spoil_disk(&self) {
         let backup = self.state.lock().backup.take();
         let backup = backup.or_else(|| self.back_up()).expect("a healed cluster runs");
@@ -120,7 +120,7 @@ pub(crate) fn lose_file(root: &Path) -> Option<PathBuf> {
     path.strip_prefix(root).ok().map(Path::to_owned)
 }
 
-/// Sorted, so that a seed replays.
+/// Lists a directory in sorted order, so that a seed replays identically.
 fn entries(directory: &Path) -> Vec<PathBuf> {
     let listing = fs::read_dir(directory).expect("listed");
     let mut paths: Vec<PathBuf> = listing.map(|entry| entry.expect("listed").path()).collect();

@@ -1,4 +1,4 @@
-//! The rounds of a mixed run: steps under faults, then the end of all faults, then the verdict.
+//! Drives the rounds of a mixed run. A round takes steps under faults, heals all faults, and then checks the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,9 +23,9 @@ use crate::nemesis::pick;
 use crate::world::Cluster;
 
 const ROUNDS: usize = 2;
-/// Steps of a round. Short-lived producers come in bursts, and count as one.
+/// The number of steps per round. A burst of short-lived producers counts as one step.
 const STEPS: usize = 70;
-/// Virtual time in which a cluster without faults must do what it is asked.
+/// The virtual time within which a cluster without faults must complete a request.
 pub(super) const HEALED_WITHIN: Duration = Duration::from_secs(30);
 /// The longest wait of [`Step::Settle`].
 const SETTLE_MAX: Duration = Duration::from_secs(4);
@@ -35,7 +35,7 @@ pub(super) struct Driver<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) setup: &'a Setup,
     pub(super) model: &'a mut Model,
-    /// Of the topics that were created last under each name.
+    /// The id of the most recently created topic of each name.
     pub(super) topic_ids: BTreeMap<String, TopicId>,
     pub(super) producers: Producers,
     pub(super) findings: Vec<Finding>,
@@ -43,7 +43,7 @@ pub(super) struct Driver<'a> {
     pub(super) tails: Vec<super::tails::Tail>,
     pub(super) tiering: Option<Tiering>,
     pub(super) registrar: Option<Registrar>,
-    /// The image that `facts` are from.
+    /// The metadata image from which `facts` were taken.
     pub(super) image: Arc<MetadataImage>,
 }
 
@@ -69,7 +69,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Ends with the first round that has findings.
+    /// Runs the rounds and returns their findings. Stops after the first round that has any.
     pub(super) async fn run(
         mut self,
         only: Option<Part>,
@@ -268,7 +268,8 @@ impl<'a> Driver<'a> {
         self.model.set_time_ms(u64::try_from(elapsed().as_millis()).expect("a short run"));
     }
 
-    /// No replica may have deleted a record too early, even if it could copy the record again.
+    /// Checks the log start offset of every replica. None may have deleted a record too early, even if it could copy
+    /// the record again.
     fn judge_log_starts(&mut self) {
         // Evictions move the start of a local log too. `Bucket` judges those.
         if self.tiering.is_some() || self.model.is_rolled_back() {
@@ -302,7 +303,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Whether each registered broker that is not lost is running, and is neither fenced nor demoted in its present life.
+    /// Returns true if every registered broker that is not lost is ready, and is neither fenced nor demoted in its
+    /// current incarnation.
     pub(super) fn are_brokers_ready(&self) -> bool {
         self.image.brokers.iter().all(|(node, registered)| {
             let is_ready = |broker: Arc<Broker>| {

@@ -1,4 +1,4 @@
-//! Begins and ends the faults that the generator draws. Where a kind has several forms, the seed picks one.
+//! Injects and heals the faults that the generator draws. If a kind of fault has several variants, the seed picks one.
 
 use std::fs;
 use std::time::Duration;
@@ -18,9 +18,9 @@ use crate::cluster::wrong_disk::{copy_tree, lose_file};
 use crate::nemesis::{crash, pick};
 use crate::world::{Cluster, FREE_BYTES, HOUSEKEEPING_MS};
 
-/// What another program leaves of a disk: nothing, or room for followers but not for clients.
+/// The free bytes that a full disk may have left: none, or enough for replication but not for client writes.
 const FULL_LEFT: [u64; 2] = [0, 600 << 10];
-/// A supervisor kills a node that has not stopped by then.
+/// How long a node may take to shut down before it is killed, as by a supervisor.
 const STOP_MAX: Duration = Duration::from_secs(10);
 
 impl Cluster {
@@ -57,7 +57,8 @@ impl Cluster {
         }
     }
 
-    /// A broker that has not learned of a move may lead again without the later records (`docs/known-gaps.md`).
+    /// Waits until all brokers have the latest metadata. A broker that has not learned of a move may lead again without
+    /// the later records (`docs/known-gaps.md`).
     async fn until_brokers_know_all(&self) {
         let mut known = None;
         loop {
@@ -166,7 +167,7 @@ impl Cluster {
         self.update_machine(node, |host| host.clock_ahead_ms = ahead_ms);
     }
 
-    /// SIGTERM. `Ok` if every node has closed its logs.
+    /// Shuts the nodes down, as SIGTERM does. Returns `Ok` if every broker has closed its logs.
     pub(super) async fn stop(&self, nodes: &[NodeId]) -> Outcome {
         let mut outcome = Outcome::Ok;
         let mut exits = Vec::new();

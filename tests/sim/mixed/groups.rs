@@ -27,7 +27,7 @@ fn check(code: i16) -> Result<(), ErrorCode> {
     if code == 0 { Ok(()) } else { Err(ErrorCode::from_code(code)) }
 }
 
-/// By topic id, so that a late request spares the next topic of the name.
+/// Builds an OffsetCommit request. It uses the topic id, so that a late request spares the next topic of the same name.
 pub(super) fn commit_request(
     group: &str,
     id: TopicIdPartition,
@@ -78,7 +78,7 @@ impl Cluster {
         .await
     }
 
-    /// The stable offset of a group.
+    /// Fetches a group's stable committed offset in a partition.
     pub(super) async fn fetch_offset(
         &self,
         group: &str,
@@ -145,7 +145,8 @@ impl Driver<'_> {
         Ok(())
     }
 
-    /// A member that fails does not leave, and its session expires.
+    /// Joins the group, reads and commits the assigned partitions, and leaves. After a failure the member does not
+    /// leave, and its session expires.
     pub(super) async fn consume(&mut self, group: &str, topic: &str) -> Result<(), Failed> {
         let member_id = Text::from(random::uuid().to_string());
         let member = ConsumerGroupHeartbeatRequest {

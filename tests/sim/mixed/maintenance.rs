@@ -1,7 +1,7 @@
-//! An operator who stops one node after the other, each as soon as `safe-to-stop` allows it.
+//! Simulates an operator who stops one node after the other, each as soon as `safe-to-stop` allows it.
 //!
-//! A stopped node may come back with empty disks, and another node may have a fault meanwhile. A stop that was allowed
-//! must cost no write and no change of the metadata.
+//! A stopped node may come back with empty disks, and another node may have a fault meanwhile. After a stop that was
+//! allowed, writes and metadata changes must still succeed.
 
 use std::time::Duration;
 
@@ -19,12 +19,12 @@ use crate::nemesis::pick;
 use crate::world::Cluster;
 
 const TURNS: usize = 3;
-/// While a fault lasts, the operator gives up after this, and repairs the fault.
+/// How long the operator polls `safe-to-stop` during a fault, before giving up and repairing the fault.
 const ASKED_DURING_FAULT: Duration = Duration::from_secs(1);
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    /// Needs a healthy cluster, and leaves one.
+    /// Runs the rolling maintenance scenario. The cluster must be healthy before, and is healthy afterwards.
     pub(super) async fn judge_maintenance(&self) -> Result<(), String> {
         self.create_probe(TOPICS[0]).await?;
         self.until_whole("at the start").await?;
@@ -78,7 +78,8 @@ impl Cluster {
         self.end_fault(fault).await;
     }
 
-    /// No check can know of a fault before the cluster has had the time to notice it.
+    /// Keeps writing until the cluster reports the fault of `victim`, or should have. `safe-to-stop` cannot know of a
+    /// fault before then.
     async fn write_until_named(&self, victim: NodeId) -> Result<(), String> {
         let due = elapsed() + NOTICED_WITHIN;
         while !self.is_named(victim).await? && elapsed() < due {
@@ -88,7 +89,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Fails with the last reason.
+    /// Polls `safe-to-stop` until it allows stopping `node`. After `patience`, fails with the last reason.
     async fn until_safe_to_stop(&self, node: NodeId, patience: Duration) -> Result<(), String> {
         let (due, pause) = (elapsed() + patience, Duration::from_millis(pick(&[10, 50, 300])));
         loop {

@@ -76,7 +76,7 @@ const OF_TIERS: [Regression; 10] = [
     Regression::CommitUnmarkedObjects,
 ];
 
-/// The part of a seed that finds a regression, and the subject that it needs, where not the whole of every seed is needed.
+/// The part of a seed's run that finds `regression`, and the subject that the seed needs. `(None, "")` runs all of every seed.
 fn shortcut(regression: Regression) -> (Option<Part>, &'static str) {
     match regression {
         Regression::ExpireByOldConfigs => (Some(Part::Steps), "retention"),
@@ -87,10 +87,11 @@ fn shortcut(regression: Regression) -> (Option<Part>, &'static str) {
     }
 }
 
-/// So many seeds with a link must reach all of [`link::PATHS`]; likewise with tiered storage and with a registry.
+/// A run with this many seeds that have a link must reach all of [`link::PATHS`]. The same holds for tiered storage and
+/// the schema registry.
 const FULL_RUN: u64 = 200;
 
-/// Which seeds have a feature that runs beside the generator.
+/// Which seeds enable an optional feature, such as a link, that runs alongside the generator.
 #[derive(Clone, Copy)]
 enum Share {
     None,
@@ -117,12 +118,12 @@ impl Share {
     }
 }
 
-/// What can run alone of a seed.
+/// A part of a seed's run that can be run on its own.
 #[derive(Clone, Copy)]
 enum Part {
-    /// Progress and truth under one lasting fault.
+    /// Checks that the cluster makes progress, and blames the right node, under one lasting partial fault.
     Partial,
-    /// The operator who asks `safe-to-stop`.
+    /// Stops nodes one after the other, as `safe-to-stop` allows.
     Stops,
     /// The generator's steps.
     Steps,
@@ -162,7 +163,7 @@ impl Extras {
     }
 }
 
-/// Every seed that is a multiple of this runs twice, and must take the same steps.
+/// Every seed that is a multiple of this runs twice, and must take the same steps both times.
 const REPLAYED: u64 = 10;
 
 fn capabilities() -> Capabilities {
@@ -186,7 +187,7 @@ fn capabilities() -> Capabilities {
     }
 }
 
-/// How one seed ended.
+/// The result of running one seed.
 struct Run {
     findings: Vec<Finding>,
     model: Model,
@@ -200,7 +201,7 @@ struct Run {
 }
 
 impl Run {
-    /// The first finding, if there is one.
+    /// A one-line summary of the first finding, if there is one.
     fn failure(&self) -> Option<String> {
         let text = self.findings.first()?.to_string().replace('\n', " ");
         Some(format!("({}) {text:.300}", self.subject))
@@ -271,7 +272,7 @@ impl Wake for Woken {
     }
 }
 
-/// Runs the world until `driver` ends. The driver is no task of the world, so it may borrow.
+/// Runs the simulated world until `driver` completes. The driver is not a task of that world, so it may borrow.
 fn block_on<T>(cluster: &Cluster, driver: impl Future<Output = T>, steps: &mut u64) -> T {
     let woken = Arc::new(Woken(AtomicBool::new(true)));
     let (waker, mut driver) = (Waker::from(woken.clone()), pin!(driver));
@@ -290,7 +291,7 @@ fn block_on<T>(cluster: &Cluster, driver: impl Future<Output = T>, steps: &mut u
     }
 }
 
-/// Runs one seed, and tells all that happened if it fails.
+/// Runs one seed. If it fails, prints its full history and exits.
 pub(crate) fn tell(seed: u64) {
     let logs = std::env::var_os("RUST_LOG").is_some();
     if logs {
@@ -388,7 +389,7 @@ pub(crate) fn regressions() -> impl Iterator<Item = Regression> {
     Regression::every().filter(|it| !OUT_OF_REACH.contains(it) && !crate::OF_STORAGE.contains(it))
 }
 
-/// Whether one of `count` seeds fails with the regression and holds without it.
+/// Returns true if one of `count` seeds fails with the regression and passes without it.
 pub(crate) fn finds(regression: Regression, count: u64) -> bool {
     let started = Instant::now();
     let share = |of: &[Regression]| if of.contains(&regression) { Share::All } else { Share::None };

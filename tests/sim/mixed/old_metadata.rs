@@ -12,7 +12,8 @@ use super::operator::alter_configs;
 use super::{elapsed, note};
 
 impl Driver<'_> {
-    /// Tiers every topic again, and repairs it. Offsets that this brings back must not have counted as deleted.
+    /// Enables tiering again on every topic, and repairs its partitions. Offsets that the repair brings back must not
+    /// have been reported as deleted before.
     pub(super) async fn repair_tiers(&mut self) {
         if self.tiering.is_none() || !self.model.is_rolled_back() {
             return;

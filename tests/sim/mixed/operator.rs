@@ -24,7 +24,7 @@ use crate::world::Cluster;
 const RATES: [&str; 2] =
     ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 
-/// A step that could not be sent.
+/// The failure of a step whose request could not be sent.
 const UNSENT: Failed = Failed { code: NO_ANSWER, outcome: Outcome::Refused };
 
 pub(super) fn alter_configs(
@@ -69,18 +69,19 @@ fn first_refusal(reply: ControllerReply) -> Result<(), Refusal> {
     }
 }
 
-/// Takes a refusal with this code for a success.
+/// Treats a failure with this error code as a success.
 fn accept(result: Result<(), Failed>, code: ErrorCode) -> Result<(), Failed> {
     result.or_else(|failed| if failed.code == code { Ok(()) } else { Err(failed) })
 }
 
 impl Cluster {
-    /// All attempts carry one idempotency key, so a refusal holds for each of them.
+    /// Sends a request to the controller, with retries. All attempts carry the same idempotency key, so a refusal holds
+    /// for each of them.
     pub(super) async fn administer(&self, request: ControllerRequest) -> Result<(), Failed> {
         self.administer_counting(request).await.map(drop)
     }
 
-    /// Returns the number of attempts.
+    /// Like [`Cluster::administer`], but returns the number of attempts.
     async fn administer_counting(&self, request: ControllerRequest) -> Result<usize, Failed> {
         let once = request.must_happen_once().then(random::uuid);
         let call = ControllerCall { once, ..ControllerCall::new("operator", request) };
@@ -112,7 +113,8 @@ impl Cluster {
         accept(self.administer(request).await, ErrorCode::NoReassignmentInProgress)
     }
 
-    /// Also removes the rates themselves: a move that has replaced one of an operation can outlast it.
+    /// Lifts the running operation's throttle, and deletes all throttle rate configs. A reassignment that has replaced
+    /// a move of an operation can outlast that operation.
     pub(super) async fn unthrottle(&self) -> Result<(), Failed> {
         let request =
             |id| OperationRequest::SetThrottle { id, throttle: None, validate_only: false };

@@ -24,7 +24,7 @@ use super::{elapsed, note};
 use crate::nemesis::pick;
 use crate::world::Cluster;
 
-/// How long a write that is to stay in flight is waited for.
+/// The possible times to wait for a write that is meant to stay in flight.
 const IN_FLIGHT_MICROS: [u64; 4] = [1000, 3000, 10_000, 30_000];
 
 /// The transactional id and the protocol of a transactional write.
@@ -35,7 +35,7 @@ pub(super) struct Producers {
     idempotent: BTreeMap<u32, Session>,
     transactional: BTreeMap<u32, Session>,
     protocols: BTreeMap<u32, TransactionProtocol>,
-    /// The last acknowledged batch of each lasting producer in each partition.
+    /// The last acknowledged batch of each long-lived producer in each partition.
     pub(super) last_batches: BTreeMap<(Partition, u32), Sent>,
 }
 
@@ -47,7 +47,7 @@ pub(super) struct Sent {
     pub(super) base_offset: Offset,
 }
 
-/// A producer id and epoch that is in a known state.
+/// A producer id and epoch whose sequence numbers are known.
 pub(super) struct Session {
     pub(super) producer: Producer,
     sequences: BTreeMap<TopicIdPartition, i32>,
@@ -87,7 +87,7 @@ impl Session {
 }
 
 impl Cluster {
-    /// One attempt with `acks=all`.
+    /// Makes one attempt to produce `batch` with `acks=all`.
     pub(super) async fn produce(
         &self,
         leader: NodeId,
@@ -114,7 +114,8 @@ impl Cluster {
         self.at(leader, produce).await
     }
 
-    /// Lets a broker abort, in the background, every transaction that it takes for hanging. The model notices a live one.
+    /// Makes a broker abort, in the background, every transaction that it considers hanging. The model detects the
+    /// abort of a live transaction.
     pub(super) fn abort_hanging_transactions(&self) {
         let Ok(node) = self.any_broker() else { return };
         let abort = |broker: Arc<Broker>| async move {
@@ -147,13 +148,13 @@ impl Cluster {
     }
 }
 
-/// Nothing of the step was sent.
+/// Marks a failure as a definite refusal, because the step's own request was never sent.
 fn unsent(failed: Failed) -> Failed {
     Failed { outcome: model::Outcome::Refused, ..failed }
 }
 
 impl Driver<'_> {
-    /// A producer keeps its session only if the write succeeds.
+    /// Produces a batch. The producer keeps its session only if the write succeeds.
     pub(super) async fn write(&mut self, write: &Write) -> Result<(), Failed> {
         let id = self.id(&write.partition)?;
         match write.producer {
@@ -259,7 +260,7 @@ impl Driver<'_> {
         (format!("producer-{slot}").into(), protocol)
     }
 
-    /// InitProducerId, which aborts the open transaction of the id.
+    /// Sends InitProducerId, which aborts the open transaction of the transactional id, and returns a new session.
     pub(super) async fn init(&self, id: &Arc<str>) -> Result<Session, Failed> {
         let timeout_ms = self.setup.transaction_timeout_ms;
         let init = move |broker: Arc<Broker>, id| async move {
@@ -268,7 +269,7 @@ impl Driver<'_> {
         self.cluster.ask_coordinator(id, init).await.map(Session::new)
     }
 
-    /// Takes the session of a transaction that is about to write to `partition`.
+    /// Takes the producer's session, or starts one, and adds `partition` to the transaction if its protocol requires that.
     pub(super) async fn enter(
         &mut self,
         transaction: Transaction,
@@ -289,7 +290,7 @@ impl Driver<'_> {
         Ok((session, (id, protocol)))
     }
 
-    /// Returns the session that [`Driver::enter`] took, after a step that succeeded.
+    /// Puts back the session that [`Driver::enter`] took, after a step that succeeded.
     pub(super) fn keep_session(&mut self, transaction: Transaction, session: Session) {
         self.producers.transactional.insert(transaction.producer, session);
     }

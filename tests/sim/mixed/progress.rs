@@ -1,6 +1,6 @@
-//! Judges a cluster while one node half works, has a wrong clock or has a full disk.
+//! Checks a cluster while one node has a partial failure, a wrong clock or a full disk.
 //!
-//! Progress: every partition takes writes again, at its usual speed. Truth: the findings name that node, and blame no other.
+//! Progress: every partition accepts writes again, at its usual speed. Truth: the findings name that node, and blame no other.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,15 +19,15 @@ use crate::nemesis::pick;
 use crate::world::Cluster;
 
 pub(super) const WRITABLE_WITHIN: Duration = Duration::from_secs(5);
-/// For a node that is slow, and for the findings.
+/// The time within which a finding must name the faulty node, and writes must recover from a slow node.
 pub(super) const NOTICED_WITHIN: Duration = Duration::from_secs(15);
 const WHOLE_WITHIN: Duration = Duration::from_secs(12);
-/// Above any write of a healthy cluster, and below a slow sync.
+/// The latency limit of a probe write. It is above any write in a healthy cluster, and below a slow sync.
 const WRITE_MAX: Duration = Duration::from_millis(200);
 pub(super) const TOPICS: [&str; 2] = ["before-fault", "during-fault"];
 
 impl Cluster {
-    /// Needs a healthy cluster, and leaves one.
+    /// Injects one lasting fault, and checks progress and blame. The cluster must be healthy before, and is healthy afterwards.
     pub(super) async fn judge_partial_fault(&self) -> Result<(), String> {
         self.create_probe(TOPICS[0]).await?;
         self.until_whole("at the start").await?;
@@ -42,7 +42,7 @@ impl Cluster {
         self.delete_probes().await
     }
 
-    /// A fault of one node that keeps running, which the cluster must name and work around.
+    /// Draws a fault under which one node keeps running, and which the cluster must report and work around.
     pub(super) fn draw_lasting_fault(&self) -> Fault {
         use FaultKind::{ClockAhead, ClockBehind, FullDisk};
         let kind = pick(
@@ -97,7 +97,7 @@ impl Cluster {
         }
     }
 
-    /// Whether the node is blamed or fenced, or reports failing writes. It is an error if another node is blamed or fenced.
+    /// Returns true if `victim` is blamed or fenced, or reports failing writes. Fails if another node is blamed or fenced.
     pub(super) async fn is_named(&self, victim: NodeId) -> Result<bool, String> {
         let mut own = Observations::default();
         if let Some(broker) = self.broker(victim) {
@@ -115,7 +115,7 @@ impl Cluster {
         }
     }
 
-    /// Each broker is the preferred leader of one partition.
+    /// Creates a probe topic in which each broker is the preferred leader of one partition.
     pub(super) async fn create_probe(&self, name: &str) -> Result<(), String> {
         let brokers = self.broker_ids();
         let replicas = |first| brokers.iter().copied().cycle().skip(first).take(3).collect();
@@ -164,7 +164,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// One attempt, with a record that needs a jumbo frame.
+    /// Makes one attempt to write a record that needs a jumbo frame. Fails if the write is slower than [`WRITE_MAX`].
     async fn write_probe(&self, id: TopicIdPartition) -> Result<(), String> {
         let state = self.image().and_then(|it| it.partition(id).cloned());
         let leader = state

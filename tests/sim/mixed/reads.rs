@@ -16,7 +16,7 @@ use kontiki_storage::storage::Aborted;
 use super::elapsed;
 use crate::nemesis::pick;
 
-/// What a read answers while records are loaded from the bucket.
+/// The error code of a read whose records are still being loaded from the bucket.
 const LOADING: ErrorCode = ErrorCode::KafkaStorageError;
 const LOADED_WITHIN: Duration = Duration::from_millis(600);
 
@@ -58,7 +58,7 @@ impl<'a> Reader<'a> {
         Ok(Self { broker, id, limits, next, seen: Vec::new() })
     }
 
-    /// Goes on to the end, or to the first records that are not loaded.
+    /// Reads on to the end of the log. Fails with [`LOADING`] at the first records that are not loaded from the bucket yet.
     fn advance(&mut self) -> Result<Fetched, ErrorCode> {
         let partition = self.broker.partition(self.id).ok_or(ErrorCode::NotLeaderOrFollower)?;
         loop {
@@ -93,7 +93,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// From `from`, or from the log start if `from` is out of range, to the end of what the isolation level allows.
+/// Reads from offset `from`, or from the log start if that is out of range, to the end that the isolation level allows.
 pub(super) async fn read(
     broker: &Broker,
     id: TopicIdPartition,
@@ -112,7 +112,7 @@ pub(super) async fn read(
     }
 }
 
-/// Adds the records of one response from offset `from` on. Returns the end of its last batch.
+/// Appends the records of one fetch response to `seen`, from offset `from` on. Returns the end offset of the last batch.
 fn decode(
     bytes: &[u8],
     mut aborted: Vec<Aborted>,
@@ -152,7 +152,7 @@ fn decode(
     end
 }
 
-/// All that the leader serves at one moment. Fails until its high watermark has caught up.
+/// Reads everything that the leader serves at one moment. Fails until the leader's high watermark has caught up.
 pub(super) async fn served(broker: &Broker, id: TopicIdPartition) -> Result<Served, ErrorCode> {
     let at_once = || {
         let (log_start, high_watermark) =

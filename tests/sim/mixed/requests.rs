@@ -17,15 +17,15 @@ use crate::clients::CLIENT;
 use crate::nemesis::pick;
 use crate::world::Cluster;
 
-/// The time-out in a request.
+/// The timeout that requests carry.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a client waits for an answer.
 const PATIENCE: Duration = Duration::from_millis(700);
-/// After this, no attempt begins.
+/// The time after the first attempt within which a request is retried.
 const RETRIES_WITHIN: Duration = Duration::from_millis(1200);
 const BACKOFF: Duration = Duration::from_millis(40);
 
-/// Stands for a missing answer.
+/// The error code that stands for a missing response.
 pub(super) const NO_ANSWER: ErrorCode = ErrorCode::NetworkException;
 
 /// A request that did not succeed.
@@ -71,7 +71,7 @@ pub(super) async fn retry<T>(
 }
 
 impl Cluster {
-    /// Runs `work` in a broker. It goes on there after the client has stopped waiting.
+    /// Runs `work` on a broker, as a client request. The work continues there after the client has stopped waiting.
     pub(super) async fn at<R, F>(
         &self,
         node: NodeId,
@@ -98,14 +98,15 @@ impl Cluster {
         if running.is_empty() { Err(NO_ANSWER) } else { Ok(pick(&running)) }
     }
 
-    /// By the metadata of any broker, which may be old.
+    /// Looks up a partition's leader in the metadata of a random broker, which may be stale.
     pub(super) fn leader(&self, id: TopicIdPartition) -> Result<NodeId, ErrorCode> {
         let image = self.broker(self.any_broker()?).ok_or(NO_ANSWER)?.image();
         let leader = image.partition(id).and_then(|state| state.leader.known());
         leader.ok_or(ErrorCode::LeaderNotAvailable)
     }
 
-    /// As [`Cluster::at`], in the coordinator of a group or transactional id. The first call creates the internal topic.
+    /// Like [`Cluster::at`], on the coordinator of the group or transactional id `key`. The first call creates the
+    /// internal topic.
     pub(super) async fn at_coordinator<R, F>(
         &self,
         topic: InternalTopic,

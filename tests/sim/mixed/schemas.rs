@@ -14,7 +14,8 @@ use super::operator::alter_configs;
 use super::{elapsed, note};
 
 impl Driver<'_> {
-    /// In most runs, `_schemas` is created at once and compacted eagerly. In the others, it is created under faults.
+    /// Starts using the schema registry. In most runs, `_schemas` is created at once and compacted eagerly. In the
+    /// others, it is created later, under faults.
     pub(super) async fn open_registry(&mut self) {
         self.registrar = Some(Registrar::new(self.setup.seed));
         if self.setup.seed % 13 < 10 {
@@ -40,7 +41,7 @@ impl Driver<'_> {
         }
     }
 
-    /// Returns whether it succeeded.
+    /// Sends a registry request to a random broker, and records its result in the model. Returns true if it succeeded.
     pub(super) async fn take_schema_step(&mut self, step: &SchemaStep) -> bool {
         let Ok(node) = self.cluster.any_broker() else { return false };
         let answer = self.ask_registry(node, step).await;
@@ -48,14 +49,14 @@ impl Driver<'_> {
         answer.is_ok()
     }
 
-    /// Between two of the generator's steps.
+    /// Sometimes sends a registry request. Called between two of the generator's steps.
     pub(super) async fn use_registry(&mut self) {
         if let Some(step) = self.registrar.as_mut().and_then(|it| it.draw(self.model)) {
             self.take_schema_step(&step).await;
         }
     }
 
-    /// A healed cluster must take a new schema.
+    /// Registers a schema, with retries. Reports a finding if the healed cluster does not accept it in time.
     pub(super) async fn register_schema(&mut self, step: fn(&Model) -> SchemaStep) {
         let deadline = elapsed() + HEALED_WITHIN;
         while self.registrar.is_some()
@@ -69,7 +70,7 @@ impl Driver<'_> {
         }
     }
 
-    /// Every broker must list what the model has.
+    /// Checks that every broker lists the schemas that the model expects.
     pub(super) async fn judge_schemas(&mut self) {
         let deadline = elapsed() + HEALED_WITHIN;
         for node in self.cluster.running_brokers() {

@@ -1,4 +1,4 @@
-//! A bucket in memory, which fails, vanishes for one broker, and loses or damages objects.
+//! An in-memory bucket that can fail, become unmounted for one broker, and lose or corrupt objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -31,9 +31,9 @@ enum Condition {
     Corrupting,
     /// Half of the new objects are lost once they are read back.
     Forgetting,
-    /// This broker sees a bare mount point.
+    /// The bucket's volume is unmounted on this broker, which sees the bare mount point instead.
     Unmounted(NodeId),
-    /// Each broker does so now and then, for less than a health check would notice.
+    /// Each broker occasionally sees the bare mount point, too briefly for a health check to notice.
     Remounting,
 }
 
@@ -41,37 +41,37 @@ enum Condition {
 pub(super) struct Objects {
     condition: Condition,
     pub(super) stored: BTreeMap<String, Bytes>,
-    /// What was written to a bare mount point.
+    /// The objects that were written to a bare mount point instead of the bucket.
     hidden: BTreeMap<String, Bytes>,
-    /// Until when each life sees one.
+    /// Until when each node process sees the bare mount point.
     remounts: BTreeMap<Group, Duration>,
-    /// The names at the last change of the condition.
+    /// The names of the objects that were stored when the condition last changed.
     earlier: BTreeSet<String>,
-    /// The objects that each life has found in the bucket.
+    /// The objects that each node process has read from the bucket.
     found: BTreeSet<(Group, String)>,
-    /// Likewise in a listing, which is enough for a skip.
+    /// The objects that each node process has seen in a listing, which is enough for a replica to skip their records.
     listed: BTreeSet<(Group, String)>,
     /// The names that were ever stored in the bucket itself.
     arrived: BTreeSet<String>,
-    /// What was first sent under each name.
+    /// The contents first sent under each object name.
     sent: BTreeMap<String, Bytes>,
     pub(super) rewritten: Option<String>,
-    /// Noted before a repair can hide it.
+    /// A referenced object that never reached the bucket, recorded before a repair can hide it.
     never_stored: Option<String>,
-    /// These are lost at their next read.
+    /// The objects that will be lost at their next read.
     doomed: BTreeSet<String>,
-    /// Until they are uploaded again, or an operator puts them back at the end of the round.
+    /// The lost objects, until they are uploaded again or an operator restores them at the end of the round.
     pub(super) lost: BTreeMap<String, Bytes>,
-    /// These may have come back after their deletion, which only the daily sweep finds.
+    /// The objects that may have reappeared after their deletion. Only the daily sweep finds those.
     pub(super) stored_twice: BTreeSet<String>,
-    /// Their repair is not corrupted too, because an eviction reads only the index.
+    /// The objects that were lost before. Their repair upload is never corrupted, because an eviction reads only the index.
     once_lost: BTreeSet<String>,
     pub(super) evicted_while_lost: Option<String>,
-    /// The ids that mirror topics have had. A resync keeps the objects of the old one.
+    /// All topic ids that mirror topics have had. A resync keeps the objects of the old id.
     mirrors: BTreeSet<TopicId>,
 }
 
-/// Cheap to clone.
+/// A handle to the simulated bucket. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Bucket(pub(super) Arc<Mutex<Objects>>, Cluster);
 
@@ -80,7 +80,8 @@ fn running() -> Group {
 }
 
 impl Objects {
-    /// Pins stay, because a sweep would rightly delete the objects of a lost one.
+    /// Loses the objects that match `is_hit`, or only their second half. Backup pins are spared, because a sweep would
+    /// rightly delete the objects of a lost pin.
     fn lose(&mut self, is_hit: impl Fn(&String) -> bool, leaves_half: bool) {
         let hit = self.stored.extract_if(.., |name, _| !name.contains("/backups/") && is_hit(name));
         for (name, bytes) in Vec::from_iter(hit) {
@@ -90,7 +91,8 @@ impl Objects {
         }
     }
 
-    /// Writes and reads flip different bits, so that two faults never cancel.
+    /// Passes an object's bytes through, and sometimes flips `bit` in one byte. Writes and reads flip different bits,
+    /// so that two faults never cancel out.
     fn transfer(&self, name: &str, bytes: Bytes, bit: u8) -> Bytes {
         let is_hit = self.condition == Condition::Corrupting && pick(&[true, false, false]);
         if !is_hit || bytes.is_empty() || name.contains("/identity/") {
@@ -107,7 +109,7 @@ impl Bucket {
         Self(Arc::default(), cluster.clone())
     }
 
-    /// Draws the next condition. Sometimes objects are lost too.
+    /// Draws the bucket's next condition. Sometimes also loses objects.
     pub(super) fn change(&self) {
         use Condition::{Away, Corrupting, Flaky, Forgetting, Remounting, Slow, Unmounted, Well};
         let (objects, unmounted) = (&mut *self.0.lock(), Unmounted(pick(&self.1.broker_ids())));
@@ -138,7 +140,7 @@ impl Bucket {
         ));
     }
 
-    /// For the broker that is running.
+    /// Returns true if the broker whose task is running sees the bare mount point.
     fn is_unmounted(&self) -> bool {
         let (node, mut objects) = (self.1.node_of(running()), self.0.lock());
         if objects.condition != Condition::Remounting {
@@ -151,7 +153,8 @@ impl Bucket {
         elapsed() < *until
     }
 
-    /// At each upload, because a topic id can come and go within one step of the driver.
+    /// Remembers the object's topic id if the topic is a mirror. Called at each upload, because a topic id can come and
+    /// go within one step of the driver.
     fn note_mirror(&self, name: &str) {
         let Some(topic_id) = name.split('/').nth(1).and_then(|it| it.parse().ok()) else { return };
         let id = TopicIdPartition { topic_id, partition: 0 };
@@ -167,7 +170,7 @@ impl Bucket {
         replaced.map(|id| format!("/{id}/")).collect()
     }
 
-    /// The request outlives its sender.
+    /// Runs `effect` as a bucket request, with the delays and failures of the current condition. The request outlives its sender.
     fn request<T: Send + 'static>(
         &self,
         effect: impl FnOnce(&mut Objects) -> Result<T, Error> + Send + 'static,
@@ -254,7 +257,7 @@ impl Bucket {
         objects.stored.append(&mut objects.lost);
     }
 
-    /// An object that `image` refers to, and that only a bare mount point has ever had.
+    /// Finds an object that `image` refers to, but that was only ever written to a bare mount point.
     pub(super) fn find_never_stored(&self, image: &MetadataImage) -> Option<String> {
         let objects = self.0.lock();
         if objects.never_stored.is_some() {
@@ -265,7 +268,8 @@ impl Bucket {
         referenced(image, &get).err()
     }
 
-    /// INV-32. A replica cannot know of a loss after its last look, so it must have found each object at least once.
+    /// Builds the check of INV-32. A replica cannot know of a loss after its last read, so the check requires only that
+    /// it has found each object at least once.
     pub(super) fn eviction_check(&self) -> EvictionCheck {
         let objects = self.0.clone();
         Box::new(move |eviction| {

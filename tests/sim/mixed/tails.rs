@@ -1,4 +1,4 @@
-//! Trims a leader's log to where the diverged tail of an absent replica ends, so that epochs cannot tell them apart.
+//! Trims a leader's log to where the diverged tail of an absent replica ends, so that leader epochs cannot reveal the divergence.
 
 use kontiki_admin::model::{Anomaly, Generator, Op, Outcome, Partition, Step};
 use kontiki_protocol::types::{NodeId, Offset, ProducerId, TopicIdPartition};
@@ -7,7 +7,7 @@ use super::driver::Driver;
 use crate::nemesis::pick;
 use crate::world::Cluster;
 
-/// The last batch of such a tail.
+/// The last batch of a replica's diverged tail.
 pub(super) struct Tail {
     partition: Partition,
     id: TopicIdPartition,
@@ -17,7 +17,7 @@ pub(super) struct Tail {
 }
 
 impl Tail {
-    /// `None` if the node has no replica now.
+    /// Returns whether the producer state on `node` has this batch. `None` if the node has no replica now.
     fn is_known_to(&self, cluster: &Cluster, node: NodeId) -> Option<bool> {
         let producers = cluster.broker(node)?.partition(self.id)?.log().producers();
         Some(
@@ -29,7 +29,7 @@ impl Tail {
 }
 
 impl Driver<'_> {
-    /// With the number of committed offsets beyond it.
+    /// Finds a replica with a diverged tail. Also returns the number of committed offsets beyond the tail's end.
     fn find_tail(&self, partition: Partition) -> Option<(Tail, Offset)> {
         let (cluster, id) = (self.cluster, self.id(&partition).ok()?);
         let leader =
@@ -51,7 +51,7 @@ impl Driver<'_> {
         Some((Tail { partition, id, node, producer, end }, leader.high_watermark() - end))
     }
 
-    /// Before a fault is healed.
+    /// Trims most partitions that have a diverged tail to the end of that tail. Called before a fault is healed.
     pub(super) async fn trim_to_tails(&mut self, generator: &mut Generator) {
         for partition in self.model.partitions() {
             let found = self.find_tail(partition.clone());
@@ -67,7 +67,8 @@ impl Driver<'_> {
         }
     }
 
-    /// As leader, a replica that still knows the batch would take its retry for a duplicate.
+    /// Checks that no in-sync replica keeps the producer state of a diverged batch. As leader, it would mistake a retry
+    /// of the batch for a duplicate.
     pub(super) fn judge_tails(&mut self) {
         for tail in std::mem::take(&mut self.tails) {
             let Some(state) = self.cluster.image().and_then(|it| it.partition(tail.id).cloned())

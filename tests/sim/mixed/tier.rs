@@ -1,4 +1,4 @@
-//! Tiered storage beside the mixed workload: changes of tiering, pins, and the verdict on the bucket.
+//! Runs tiered storage alongside the mixed workload: tiering changes, backup pins, and the final check of the bucket.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub(super) const PATHS: &[&str] = &[
     "retention deletes tiered records",
 ];
 
-/// The tiered side of one run.
+/// The tiered storage state of one run.
 pub(super) struct Tiering {
     pub(super) bucket: Bucket,
     pub(super) tiers: Tiers,
@@ -46,7 +46,8 @@ pub(super) struct Tiering {
     pub(super) pins: Vec<[String; 2]>,
 }
 
-/// A partition whose row in `later` does not follow from the one in `earlier`. Each commit takes a higher generation.
+/// Describes a partition whose tiered storage row in `later` cannot follow from its row in `earlier`. Each commit must
+/// take a higher generation.
 pub(super) fn find_step_back(earlier: &MetadataImage, later: &MetadataImage) -> Option<String> {
     let topics = later.topics.values().filter(|_| earlier.index < later.index);
     let mut partitions =
@@ -65,7 +66,8 @@ pub(super) fn find_step_back(earlier: &MetadataImage, later: &MetadataImage) -> 
 }
 
 impl Driver<'_> {
-    /// Between two steps of the generator.
+    /// Sometimes writes a pin, changes the bucket's condition, or changes a topic's tiering. Called between two steps
+    /// of the generator.
     pub(super) async fn change_tiers(&mut self, mirrors: &[String]) {
         let bucket = self.tiering.as_ref().map(|it| &it.bucket);
         if let Some(problem) = bucket.and_then(|it| it.find_never_stored(&self.image)) {
@@ -99,7 +101,7 @@ impl Driver<'_> {
         self.model.end_tier_change(&change, outcome);
     }
 
-    /// As a scheduled backup does.
+    /// Pins the current tiered objects, as a scheduled backup does.
     async fn pin(&mut self) {
         let node = self.cluster.any_broker().ok();
         let cluster_id = self.cluster.controller().map(|it| it.quorum().status().cluster_id);
@@ -124,7 +126,7 @@ impl Driver<'_> {
         }
     }
 
-    /// Removes all but the newest `kept`. Each must have all its objects until then.
+    /// Removes all but the newest `kept` pins, and checks that each removed pin still had all its objects.
     fn release_pins(&mut self, kept: usize) {
         let Some(Tiering { bucket, pins, .. }) = &mut self.tiering else { return };
         let (mut objects, mut problems) = (bucket.0.lock(), Vec::new());
@@ -142,7 +144,7 @@ impl Driver<'_> {
         }
     }
 
-    /// The bucket has all that the metadata refers to, and soon nothing else.
+    /// Checks that the bucket has every object that the metadata refers to, and that all other objects are soon deleted.
     pub(super) async fn judge_bucket(&mut self) {
         let Some(bucket) = self.tiering.as_ref().map(|it| it.bucket.clone()) else { return };
         self.release_pins(0);

@@ -23,7 +23,7 @@ pub(super) const PATHS: &[&str] = &[WAITS, REFUSED];
 
 pub(super) const SCHEMA_HEADER: &str = "__value_schema_id";
 
-/// With subjects that are named after records, one schema serves all topics.
+/// The topic configs that enable validation. Subjects are named after records, so that one schema serves all topics.
 const CONFIGS: [(&str, &str); 2] = [
     (VALUE_VALIDATION, "true"),
     (
@@ -37,7 +37,7 @@ pub(super) fn schema_header(id: i32) -> Vec<u8> {
 }
 
 impl Driver<'_> {
-    /// For a new topic. They never change later, so that every leader of the topic has them.
+    /// Draws the validation configs of a new topic. They never change later, so that every leader of the topic has them.
     pub(super) fn validation_configs(&self) -> Vec<(&'static str, String)> {
         if self.model.schema_of_producers().is_none() || pick(&[true, false, false]) {
             return Vec::new();
@@ -45,7 +45,8 @@ impl Driver<'_> {
         CONFIGS.map(|(key, value)| (key, value.to_owned())).into()
     }
 
-    /// Between two of the generator's steps.
+    /// Sometimes registers a schema, writes an invalid record, or reads the newest schema. Called between two of the
+    /// generator's steps.
     pub(super) async fn test_validation(&mut self) {
         if self.registrar.is_none() {
             return;
@@ -58,7 +59,7 @@ impl Driver<'_> {
         }
     }
 
-    /// As a consumer does.
+    /// Looks up the newest producer schema by its id, as a consumer does, and reports a broker that denies it.
     async fn read_newest_schema(&mut self) -> Option<()> {
         let (id, node) = (self.model.schema_of_producers()?, self.cluster.any_broker().ok()?);
         let request =

@@ -1,4 +1,4 @@
-//! Judges the healed cluster. Each replica of every partition leads in turn, those of the internal topics too.
+//! Checks the healed cluster. Each replica of every partition, including those of internal topics, is made the leader in turn.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,9 +16,9 @@ use super::link::Link;
 use super::reads::served;
 use super::requests::retry;
 
-/// Markers follow the end of a transaction within this.
+/// The time within which markers must be written after a transaction ends.
 const MARKERS_WITHIN: Duration = Duration::from_secs(6);
-/// Brokers restart with older metadata, and elect leaders, within this.
+/// The time within which brokers restart and elect leaders after older metadata was restored.
 const ELECTED_WITHIN: Duration = Duration::from_secs(4);
 
 type Replicas = BTreeMap<Partition, Vec<(NodeId, Served)>>;
@@ -120,7 +120,7 @@ impl Driver<'_> {
         }
     }
 
-    /// The partitions that have a leader, with their replicas.
+    /// The partitions that have a leader, as (partition, replicas, leader).
     fn led(&self) -> Vec<(TopicIdPartition, Vec<NodeId>, NodeId)> {
         let mut led = Vec::new();
         for topic in self.image.topics.values() {
@@ -168,7 +168,8 @@ impl Driver<'_> {
         Some((id, self.image.partition(id)?.leader.known()?))
     }
 
-    /// A broker whose connections broke during a fault can still be fenced after its end.
+    /// Returns true if a broker other than `leader` now leads the partition. A broker whose connections broke during a
+    /// fault can still be fenced after the fault has ended.
     fn was_deposed(&mut self, id: TopicIdPartition, leader: NodeId) -> bool {
         self.look();
         self.image.partition(id).is_some_and(|it| it.leader != leader && it.leader != NodeId::NONE)

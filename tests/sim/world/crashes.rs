@@ -1,7 +1,8 @@
-//! Crashes between two operations on a disk.
+//! Simulates crashes between two disk operations.
 //!
-//! An *interruption* ends a node there. A *rehearsal* opens a copy of what a power loss there would leave, and compares it
-//! with the running node. So it also finds a loss that replication would have repaired unnoticed.
+//! An *interruption* kills a node at such a point. A *rehearsal* opens a copy of what a power loss at that point would
+//! leave, and compares it with the running node. So it also finds a loss that replication would have repaired
+//! unnoticed.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,24 +25,24 @@ const REHEARSAL_EVERY_MS: usize = 1500;
 
 #[derive(Clone, Copy)]
 pub(super) struct Interruption {
-    /// The operations that reach the disk.
+    /// The number of recorded disk operations that take effect before the node is killed.
     len: usize,
     crash: Option<Crash>,
-    /// The node starts again at once. If it is not due yet, it lapses when the logs are open.
+    /// If true, the node restarts at once, and the interruption is cancelled if the node opens its logs before it is due.
     restarts: bool,
 }
 
-/// A node's disk at the last look.
+/// The state of a node's disk when it was last examined.
 #[derive(Default)]
 pub(super) struct Watch {
-    /// The last epoch and the end of each log.
+    /// The last leader epoch and the end offset of each log.
     logs: BTreeMap<TopicIdPartition, (Weak<PartitionLog>, LeaderEpoch, Offset)>,
     operations: usize,
-    /// The syncer has stopped within the first flush of a life, which also syncs new directories.
+    /// True if the syncer has paused within the first flush since the node started, which also syncs new directories.
     pub(super) is_in_first_flush: bool,
 }
 
-/// After these, a missing sync shows only until the next flush.
+/// An event in a log after which a missing sync is detectable only until the next flush.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
     Truncated,
@@ -77,7 +78,7 @@ impl Cluster {
         self.host(node, |host| host.tape.as_ref().map_or(0, Tape::len))
     }
 
-    /// As [`Cluster::kill`], within one of the next storage calls.
+    /// Like [`Cluster::kill`], but kills the node in the middle of one of its next storage calls.
     pub(crate) fn interrupt(&self, node: NodeId, crash: Option<Crash>) {
         self.plan_interruption(node, crash, false);
     }
@@ -100,13 +101,14 @@ impl Cluster {
         self.state.lock().interrupted.contains(&life)
     }
 
-    /// No message is lost any more, no flush stalls, and no node is interrupted.
+    /// Ends the background faults: no more messages are lost, no flush stalls, and no node is interrupted.
     pub(crate) fn calm_down(&self) {
         self.links.lock().is_calm = true;
         self.state.lock().interruptions.clear();
     }
 
-    /// One step of the world. False when nothing can happen any more.
+    /// Runs one step of the simulated world, and carries out the interruptions that are due. Returns false when nothing
+    /// can happen any more.
     pub(crate) fn step(&self) -> bool {
         let goes_on = World::step();
         self.watch_last_step();
@@ -134,7 +136,8 @@ impl Cluster {
         goes_on
     }
 
-    /// Runs a round of a storage thread, which never cuts off the end of a log.
+    /// Runs `work`, one round of a storage thread, and sometimes rehearses a power loss within it. `work` must not
+    /// truncate the end of a log.
     pub(super) fn rehearse_sometimes(
         &self,
         node: NodeId,
@@ -158,7 +161,7 @@ impl Cluster {
         }
     }
 
-    /// Truncations and recoveries are too rare to be met by chance.
+    /// Rehearses a power loss if the last step truncated or recovered a log. Those events are too rare to be hit by chance.
     fn watch_last_step(&self) -> Option<()> {
         let node = self.node_of(with_world(|world| world.last_group()))?;
         let (broker, after) = (self.broker(node)?, self.tape_len(node));
@@ -220,7 +223,8 @@ impl Cluster {
     }
 }
 
-/// The recovered log must be a beginning of the live one, with all that was flushed.
+/// Describes how the recovered log `found` differs from `live`. It must be a prefix of the live log, and contain
+/// everything that was flushed.
 fn find_difference(
     live: &PartitionLog,
     flushed: Offset,

@@ -1,4 +1,4 @@
-//! The nodes of a run: their settings, their machines, and the start and end of each life.
+//! The nodes of a run: their settings, their machines, and the start and end of each life (one run of a node's process).
 
 mod crashes;
 pub(crate) mod network;
@@ -36,17 +36,17 @@ use self::crashes::{Interruption, Watch};
 use self::network::{Links, Wire, peer_address};
 use crate::nemesis::pick;
 
-/// Dedicated controllers have the ids from here on.
+/// The node id of the first dedicated controller.
 const FIRST_CONTROLLER: i32 = 11;
-/// Of a disk that is not full.
+/// The free space of a disk that is not full.
 pub(crate) const FREE_BYTES: u64 = 1 << 30;
 /// The longest pause between two rounds of a housekeeper.
 pub(crate) const HOUSEKEEPING_MS: usize = 200;
 
-/// What a workload decides of its cluster.
+/// The cluster parameters that a workload chooses.
 pub(crate) struct Layout {
     pub(crate) shape: Shape,
-    /// Without dedicated controllers.
+    /// The number of brokers that are voters, if there are no dedicated controllers.
     pub(crate) voters: usize,
     /// The longest pause between two rounds of a flusher.
     pub(crate) flush_pause_ms: usize,
@@ -54,7 +54,7 @@ pub(crate) struct Layout {
     pub(crate) interrupts_truncations: bool,
 }
 
-/// Cheap to clone.
+/// A handle to the simulated cluster. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Cluster(Arc<Inner>);
 
@@ -71,9 +71,9 @@ pub(crate) struct Inner {
     pub(crate) root: PathBuf,
     pub(crate) links: Mutex<Links>,
     pub(crate) state: Mutex<State>,
-    /// It never runs.
+    /// A Tokio runtime that is passed to the nodes, but never run.
     pub(crate) idle: Runtime,
-    /// Of each broker.
+    /// The number of log directories per broker.
     log_dirs: usize,
     snapshot_entries: u64,
     /// The settings of every node.
@@ -85,7 +85,7 @@ pub(crate) struct State {
     hosts: BTreeMap<NodeId, Host>,
     last_group: Group,
     interruptions: BTreeMap<NodeId, Interruption>,
-    /// Lives that ended within a step. Nothing that they sent in it arrives.
+    /// The node processes that were killed in the middle of a step. Nothing that they sent in that step arrives.
     interrupted: BTreeSet<Group>,
     /// The node whose quorum was opened last.
     pub(crate) opened: Option<NodeId>,
@@ -93,7 +93,7 @@ pub(crate) struct State {
     pub(crate) vote: Option<(NodeId, Vote)>,
     /// The nodes that a decommission has named. They may exit.
     pub(crate) leaving: BTreeSet<NodeId>,
-    /// Older metadata was put back: any node may exit, and is then restarted.
+    /// True if older metadata was restored. Any node may then exit, and is restarted.
     pub(crate) is_rolled_back: bool,
     pub(crate) findings: Vec<Finding>,
 }
@@ -101,28 +101,29 @@ pub(crate) struct State {
 /// The machine of a node.
 #[derive(Default)]
 pub(crate) struct Host {
-    /// Of the present life.
+    /// The task group of the node's running process, if any.
     pub(crate) group: Option<Group>,
-    /// `None` until the quorum of the present life is open.
+    /// The running node. `None` until its process has opened the quorum.
     node: Option<Arc<SimulatedNode>>,
     /// The parent of the metadata directory.
     pub(crate) home: PathBuf,
     /// The parent of the log directories.
     pub(crate) logs: PathBuf,
-    /// It outlives a killed process, as the page cache does. Drop it before changing the files.
+    /// The recording of the node's disk operations. It outlives a killed process, as the page cache does. Drop it
+    /// before changing the files.
     pub(crate) tape: Option<Tape>,
     /// The last vote that the node must remember.
     pub(crate) granted: Option<Vote>,
     watch: Watch,
     pub(crate) machine: Machine,
     pub(crate) clock_ahead_ms: i64,
-    /// It has no power, so it neither refuses nor closes a connection.
+    /// True if the machine has no power, so that it neither refuses nor closes connections.
     pub(crate) is_off: bool,
-    /// A disk was made to fail, so the node may exit.
+    /// True if a disk was made to fail, so that the node may exit.
     pub(crate) is_failing: bool,
-    /// Syncs of the log directory do not complete.
+    /// If true, syncs of the log directories do not complete.
     pub(crate) is_frozen: bool,
-    /// Lost or decommissioned.
+    /// True if the node was lost or decommissioned.
     pub(crate) is_gone: bool,
     /// An earlier copy of the log directory.
     pub(crate) old_logs: Option<PathBuf>,
@@ -186,12 +187,12 @@ impl Cluster {
         [self.broker_ids(), self.controller_ids()].concat()
     }
 
-    /// `change` must not use the cluster.
+    /// Runs `change` on the node's host under the state lock, so `change` must not use the cluster.
     pub(crate) fn host<R>(&self, node: NodeId, change: impl FnOnce(&mut Host) -> R) -> R {
         change(self.state.lock().hosts.get_mut(&node).expect("a node of this cluster"))
     }
 
-    /// A directory that is new in this run. Its name has a fixed length, because paths can reach the metadata.
+    /// Creates a new directory for this run. Its name has a fixed length, because paths can end up in the metadata.
     pub(crate) fn new_directory(&self) -> PathBuf {
         let path = self.root.join(format!("{:016x}", random(|random| random.number())));
         fs::create_dir_all(&path).expect("a directory");
@@ -253,7 +254,7 @@ impl Cluster {
         Config::load(None, &settings).unwrap_or_else(|problems| panic!("{problems}"))
     }
 
-    /// Begins another life of a node, unless it has one or is gone.
+    /// Starts a node's process, unless it is already running or the node is gone.
     pub(crate) fn start(&self, node: NodeId) {
         if self.host(node, |host| host.group.is_some() || host.is_gone) {
             return;
@@ -279,7 +280,7 @@ impl Cluster {
         with_world(|world| world.spawn_in(group, life));
     }
 
-    /// Changes the clock or the disk space of a node, for this life and the next ones.
+    /// Changes the clock or the disk space of a node's machine, for its current process and later ones.
     pub(crate) fn update_machine(&self, node: NodeId, change: impl FnOnce(&mut Host)) {
         self.host(node, |host| {
             change(host);
@@ -324,7 +325,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The process ends by itself. A supervisor starts it again, unless its disk has failed.
+    /// Handles a process that exits by itself. Like a supervisor, restarts it unless its disk has failed or the node is gone.
     fn on_exit(&self, node: NodeId, group: Group, reason: &str) {
         let reason = reason.replace(&*self.root.to_string_lossy(), "");
         let cluster = self.clone();
@@ -350,12 +351,12 @@ impl Cluster {
         with_world(|world| world.spawn_in(0, exit));
     }
 
-    /// Ends the process, or with a `crash` cuts the power of its machine.
+    /// Kills the node's process or, if `crash` is given, cuts the power of its machine.
     pub(crate) fn kill(&self, node: NodeId, crash: Option<Crash>) {
         self.kill_at(node, crash, None);
     }
 
-    /// The disk keeps only the first `len` operations.
+    /// Like [`Cluster::kill`], but if `len` is given, only the first `len` disk operations take effect.
     fn kill_at(&self, node: NodeId, crash: Option<Crash>, len: Option<usize>) {
         self.state.lock().interruptions.remove(&node);
         let Some((group, life)) =
@@ -383,7 +384,7 @@ impl Cluster {
         note(format!("{node} ends: {:?}", crash.unwrap_or(Crash::Killed)));
     }
 
-    /// Drops every life, so that nothing of the run holds the cluster.
+    /// Kills all node processes, so that nothing from the run keeps the cluster alive.
     pub(crate) fn end(&self) {
         install(None);
         let hosts = std::mem::take(&mut self.state.lock().hosts);
@@ -392,7 +393,7 @@ impl Cluster {
         }
     }
 
-    /// The present life of a node. Only tasks of its group may hold it over a wait.
+    /// The node's running process and its task group. Only tasks of that group may hold the node across an await.
     pub(crate) fn life(&self, node: NodeId) -> Option<(Group, Arc<SimulatedNode>)> {
         self.state.lock().hosts.get(&node).and_then(|host| host.group.zip(host.node.clone()))
     }
@@ -433,7 +434,7 @@ pub(crate) fn note(text: String) {
     with_world(|world| world.note(|| text));
 }
 
-/// Logs with the virtual time and the life that is running.
+/// Sets up logging, with the virtual time and the running node process on each line.
 pub(crate) fn init_logging() {
     let timer: fn(&mut Writer<'_>) -> std::fmt::Result = |out| {
         let life = with_world(|world| world.current_group());

@@ -23,7 +23,7 @@ use super::{Cluster, elapsed};
 use crate::cluster::pause_up_to;
 use crate::nemesis::pick;
 
-/// The socket buffer of a replica stream.
+/// The socket buffer size of a replica stream.
 const BUFFER_SIZE: usize = 64 << 10;
 /// A connection ends when sent bytes stay unacknowledged for this long.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(2);
@@ -31,7 +31,7 @@ const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(2);
 const BACKOFF_MAX: Duration = Duration::from_secs(120);
 const RETRANSMISSION: Duration = Duration::from_millis(100);
 
-/// No socket is opened there.
+/// The peer address of a node. No socket is opened there.
 pub(crate) fn peer_address(node: NodeId) -> HostPort {
     HostPort {
         host: "127.0.0.1".to_owned(),
@@ -57,17 +57,17 @@ pub(crate) struct Links {
     delay_us_max: usize,
     loss_permille: usize,
     repeated_permille: usize,
-    /// The faults have ended, and no message is lost or much delayed.
+    /// True once the faults have ended, so that no message is lost or much delayed.
     pub(crate) is_calm: bool,
-    /// Messages from the first to the second are lost. A pair is listed once for each fault that cuts it.
+    /// The (from, to) pairs between which messages are lost. A pair is listed once for each fault that cuts it.
     pub(crate) cuts: Vec<(NodeId, NodeId)>,
     pub(crate) slow: BTreeSet<NodeId>,
     pub(crate) partial: BTreeMap<NodeId, Partial>,
     /// Until when a lost large packet holds up the calls of the first node to the second.
     clogged: BTreeMap<(NodeId, NodeId), Duration>,
-    /// The lives that have called a node: by the caller's life and the life that was called.
+    /// The open connections, keyed by the calling and the called node process.
     connections: BTreeMap<(Group, Group), (NodeHello, NodeId)>,
-    /// Lives that ended with the power of their machine.
+    /// The node processes that ended with a power loss of their machine.
     powerless: BTreeSet<Group>,
 }
 
@@ -91,7 +91,7 @@ fn refused(address: HostPort) -> Error {
 }
 
 impl Cluster {
-    /// A message is under way. False: it is lost.
+    /// Waits for the network delay of one message. Returns false if the message is lost.
     pub(crate) async fn travel(&self, from: NodeId, to: NodeId) -> bool {
         let (delay_us_max, is_lost) = {
             let links = self.links.lock();
@@ -105,14 +105,14 @@ impl Cluster {
         !is_lost && !self.links.lock().cuts.contains(&(from, to))
     }
 
-    /// As [`Cluster::travel`]; a lost message never completes, and the caller's deadline ends the wait.
+    /// Like [`Cluster::travel`], but never completes if the message is lost. The caller's deadline ends the wait.
     async fn arrive(&self, from: NodeId, to: NodeId) {
         if !self.travel(from, to).await {
             pending::<()>().await;
         }
     }
 
-    /// Passes the firewalls between two nodes.
+    /// Connects to `address`. A firewall fault between the two nodes refuses the connection, or never answers.
     async fn dial(&self, from: NodeId, address: &HostPort, is_stream: bool) -> Result<(), Error> {
         self.arrive(from, node_at(address)).await;
         match self.dial_cut(from, node_at(address), is_stream) {
@@ -122,7 +122,8 @@ impl Cluster {
         }
     }
 
-    /// Calls share a connection, so none completes behind a message that is too large. The kernel then ends it.
+    /// Models head-of-line blocking. Calls share a connection, so none completes behind a message that is too large,
+    /// until the kernel closes the connection.
     async fn queue(&self, connection: (NodeId, NodeId), is_too_large: bool) -> Result<(), Error> {
         let left = {
             let mut links = self.links.lock();
@@ -139,7 +140,7 @@ impl Cluster {
         Err(Error::Lost("closed before the reply".to_owned()))
     }
 
-    /// What a caller gets where no process listens.
+    /// Returns the error for an address at which no process listens. Never completes if the machine has no power.
     async fn find_nobody(&self, address: HostPort) -> Error {
         if self.host(node_at(&address), |host| host.is_off) {
             pending::<()>().await;
@@ -147,7 +148,7 @@ impl Cluster {
         refused(address)
     }
 
-    /// Has a node serve a frame in its own time. `None` if it is not running.
+    /// Spawns the handling of a frame on node `to`, and returns the future of its reply. `None` if the node is not running.
     fn serve(
         &self,
         (caller, from): (Group, NodeHello),
@@ -176,7 +177,8 @@ impl Cluster {
         Some(async move { reply.await.ok().filter(|_| !receiver.was_interrupted(group)) })
     }
 
-    /// Tells the nodes that a life has called that its connections have ended; late, if it lost its power.
+    /// Tells the nodes that the process `caller` was connected to that its connections have closed. After a power loss,
+    /// they learn it only after a timeout.
     pub(crate) fn close_connections(&self, caller: Group, has_lost_power: bool) {
         let mut links = self.links.lock();
         links.powerless.extend(has_lost_power.then_some(caller));
@@ -194,7 +196,7 @@ impl Cluster {
         }
     }
 
-    /// One direction of a replica stream, from the life `sender`: the ends to write to and to read from.
+    /// Creates one direction of a replica stream from the process `sender`. Returns the ends to write to and to read from.
     fn pipe(
         &self,
         sender: Group,
@@ -309,7 +311,7 @@ impl Network for Cluster {
     }
 }
 
-/// The way of one node's quorum into the network.
+/// The router that connects one node's quorum to the simulated network.
 pub(crate) struct Wire {
     pub(crate) from: Arc<Identity>,
     pub(crate) cluster: Cluster,

@@ -1,4 +1,4 @@
-//! Faults under which a node half works.
+//! Partial failures: faults under which a node keeps running, but works only in part.
 
 use std::time::Duration;
 
@@ -11,14 +11,14 @@ use super::Cluster;
 use super::note;
 use crate::nemesis::pick;
 
-/// Larger messages need a jumbo frame.
+/// The largest message that needs no jumbo frame.
 const PACKET_SIZE: usize = 1400;
 
 /// One fault of one node, in the form that the seed has picked.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Partial {
     pub(crate) kind: FaultKind,
-    /// A cut connection is refused, instead of getting no answer.
+    /// If true, a cut connection is refused. Otherwise it gets no answer.
     pub(crate) refuses: bool,
     /// The active controller when the fault began.
     controller: Option<NodeId>,

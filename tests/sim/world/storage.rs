@@ -1,4 +1,4 @@
-//! The flusher, the syncer, the housekeeper and the cleaner, which are threads in a process.
+//! Runs the flusher, the syncer, the housekeeper and the cleaner as simulated tasks. In a real process they are threads.
 
 use std::sync::Arc;
 
@@ -43,7 +43,8 @@ impl Cluster {
         self.repeat(node, pick(&[40, 200]), broker.logs().cleaner());
     }
 
-    /// For how many rounds of the flusher the syncer stops in the middle of a flush. The first also syncs new directories.
+    /// Draws for how many flusher rounds the syncer pauses in the middle of a flush. The first flush also syncs new
+    /// directories, and pauses more often.
     fn draw_stall(&self, is_first: bool) -> usize {
         match random(|random| random.below(if is_first { 2 } else { 40 })) {
             _ if self.links.lock().is_calm => 0,

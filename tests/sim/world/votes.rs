@@ -1,4 +1,4 @@
-//! A node must remember each vote that it has granted.
+//! Checks that a node remembers each Raft vote that it has granted.
 
 use kontiki_broker::quorum::log_store::LogStore;
 use kontiki_broker::quorum::raft::TypeConfig;

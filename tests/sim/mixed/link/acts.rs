@@ -1,4 +1,4 @@
-//! What happens at the source, and what the link's operator does, while the generator's faults come and go.
+//! Actions of the source cluster and of the link's operator, taken while the generator injects and heals faults.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub(super) enum Act {
     Trim,
     Compact,
     Trouble,
-    /// Lets the delete horizons pass.
+    /// Waits for the topic's `delete.retention.ms`, so that delete horizons pass.
     Wait,
     // At the mirror.
     Pause,
@@ -71,7 +71,7 @@ impl Link {
         (pick(&self.acts), self.partitions[index].clone())
     }
 
-    /// Follows a step of the generator.
+    /// Starts a cut-over if one is due, and takes two acts. Called after a step of the generator.
     pub(in super::super) async fn act(&mut self, driver: &mut Driver<'_>) {
         self.steps += 1;
         self.note_rejoined(driver);
@@ -94,7 +94,8 @@ impl Link {
         }
     }
 
-    /// Precedes a fault. If that hits a mirror's leader, its successor may find a source that has lost records.
+    /// Called before a fault is injected. If the fault hits a mirror's leader, the source may lose records at the same
+    /// time, for the next leader to discover.
     pub(in super::super) fn meet(&mut self, driver: &mut Driver<'_>, fault: &Fault) {
         for partition in self.partitions.clone() {
             let leader = driver.facts.find_partition(&partition).and_then(|it| it.leader);
@@ -160,7 +161,8 @@ impl Link {
         self.queue.extend(acts.into_iter().map(|act| (act, partition.clone())));
     }
 
-    /// False if nothing has changed. Once its cut-over was sent, a log only grows, so that its start still bounds the copy.
+    /// Applies `act` to the source, and returns false if nothing changed. Once a topic's cut-over was sent, its source
+    /// logs only grow, so that their start offsets still bound the copy.
     pub(super) fn change_source(
         &mut self,
         driver: &mut Driver<'_>,
@@ -222,7 +224,8 @@ impl Link {
         true
     }
 
-    /// The keys move on with the log, so that the last record or tombstone of an old key decides.
+    /// Appends a batch to the source's log. The keys advance with the log, so that the last record or tombstone of an
+    /// old key stays final.
     pub(super) fn write_at_source(&mut self, partition: &Partition, is_transactional: bool) {
         let id = if is_transactional { pick(&self.transactional) } else { pick(&IDEMPOTENT) };
         self.source.change(partition, |log| {

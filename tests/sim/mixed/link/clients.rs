@@ -1,4 +1,4 @@
-//! The clients of a mirror. Its producers have ids that the source has handed out too.
+//! The clients of a mirror topic. Their producer ids deliberately collide with ids that the source has assigned.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,17 +20,17 @@ use super::truth::{LOCAL_IDS, Objection};
 use super::{GROUPS, IDEMPOTENT, Link, find_mirror, tell};
 use crate::nemesis::pick;
 
-/// Its producer is none of the generator's.
+/// The transaction of the mirror's clients. Its producer is distinct from those of the generator.
 pub(super) const TRANSACTION: Transaction = Transaction { producer: 99, number: 0 };
-/// What clients of the mirror commit. The source never does.
+/// The offset that clients of the mirror commit. The source never commits this value.
 pub(super) const LOCAL_COMMIT: Offset = 1_000_000;
 
 #[derive(Default)]
 pub(super) struct Clients {
     writers: BTreeMap<(Partition, ProducerId), Writer>,
-    /// In the order of their ids, from [`LOCAL_IDS`] on.
+    /// The records that clients have sent, in the order of their ids, which start at [`LOCAL_IDS`].
     written: Vec<Written>,
-    /// The transactional producer may have left a transaction open.
+    /// True if the transactional producer may have left a transaction open.
     pub(super) is_unended: bool,
     /// For each partition that a commit was sent for, whether one was acknowledged.
     pub(super) commits: BTreeMap<TopicIdPartition, bool>,
@@ -39,9 +39,9 @@ pub(super) struct Clients {
 struct Written {
     id: TopicIdPartition,
     record: Record,
-    /// Once it is acknowledged and committed.
+    /// The record's offset, once the record is acknowledged and committed.
     offset: Option<Offset>,
-    /// No commit was sent for its transaction.
+    /// True if the record must not be visible: no commit was sent for its transaction, or a truncation removed it.
     is_aborted: bool,
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn transactional_id(driver: &mut Driver<'_>) -> ProducerId {
 }
 
 impl Clients {
-    /// Its key is its own, so compaction never removes it.
+    /// Creates a record with a unique key, so that compaction never removes it.
     fn new_record(&mut self, id: TopicIdPartition, is_aborted: bool) -> Record {
         let number = LOCAL_IDS + self.written.len() as u64;
         let record = Record { id: number, key: number.try_into().expect("a few"), size: Some(5) };
@@ -60,7 +60,7 @@ impl Clients {
         record
     }
 
-    /// After a truncation, no record of a client may come back, and producers begin anew.
+    /// Notes that the partition was truncated: no client record may reappear, and its producers restart with a new epoch.
     pub(super) fn forget(&mut self, topic: &str, id: TopicIdPartition) {
         for it in self.written.iter_mut().filter(|it| it.id == id) {
             (it.offset, it.is_aborted) = (None, true);
@@ -74,7 +74,7 @@ impl Clients {
         self.written.last_mut().expect("a record was made")
     }
 
-    /// Clients may write from `own_from` on.
+    /// Checks the clients' records in `served`. Clients may write only from offset `own_from` on.
     pub(super) fn judge(
         &self,
         id: TopicIdPartition,
@@ -126,7 +126,7 @@ impl Link {
         tell(driver, Some(partition), &format!("local commit: {result:?}"));
     }
 
-    /// Whether a record was written.
+    /// Tries to write a record to the mirror as a client. Returns true if it was written.
     pub(super) async fn write_locally(
         &mut self,
         driver: &mut Driver<'_>,

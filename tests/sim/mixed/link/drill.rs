@@ -1,4 +1,4 @@
-//! Ends a drill: a cut-over topic loses what clients have written, and follows its source again.
+//! Ends a failover drill: a cut-over topic loses what clients have written, and mirrors its source again.
 
 use kontiki_broker::broker::simulated_link::Command;
 use kontiki_protocol::types::simulation::mark;
@@ -8,7 +8,7 @@ use super::{Link, command, find_mirror};
 use crate::nemesis::pick;
 
 impl Link {
-    /// Like the command, it waits for local transactions to end.
+    /// Asks for a cut-over topic to become a mirror again. Like the CLI command, it waits for local transactions to end.
     pub(super) async fn rejoin(&mut self, driver: &mut Driver<'_>, topic: &str) {
         let Some(rejoin) = driver.cluster.image().and_then(|it| Command::rejoin(&it, topic)) else {
             return;
@@ -24,7 +24,7 @@ impl Link {
         let _ = command(driver, rejoin).await;
     }
 
-    /// Judges the topics that have rejoined as mirrors again, and plans their next cut-over.
+    /// Treats the topics that have rejoined their source as mirrors again, and schedules their next cut-over.
     pub(super) fn note_rejoined(&mut self, driver: &Driver<'_>) {
         for topic in self.rejoining.clone() {
             let own = self.partitions.iter().filter(|it| it.topic == topic);

@@ -1,7 +1,7 @@
-//! A cluster link beside the mixed workload. Between the generator's steps, the source changes and an operator acts.
+//! Runs a cluster link alongside the mixed workload. Between the generator's steps, the source changes and an operator acts.
 //!
-//! The generator's faults and operations hit the mirrors like any other topic. The model does not know them: `truth` and
-//! `verdict` judge them by what the source has written.
+//! The generator's faults and operations hit the mirrors like any other topic. The model does not know the mirrors:
+//! `truth` and `verdict` check them against what the source has written.
 
 mod acts;
 mod clients;
@@ -62,35 +62,36 @@ pub(super) const PATHS: &[&str] = &[
 
 const NAME: &str = "sim";
 const DAY_MS: i64 = 86_400_000;
-/// The producers of the source's plain writes. Clients of the mirror have the same ids.
+/// The producer ids of the source's non-transactional writes. Clients of the mirror use the same ids.
 const IDEMPOTENT: [ProducerId; 3] = [900_000, 900_001, 900_002];
-/// Clients of the mirror commit only for the last one.
+/// The source's consumer groups. Clients of the mirror commit offsets only for the last one.
 const GROUPS: [&str; 2] = ["synced", "shared"];
 
 pub(super) struct Link {
     source: Source,
     partitions: Vec<Partition>,
-    /// The acts of this seed, each as often as its weight.
+    /// The acts enabled for this seed, each repeated according to its weight.
     acts: Vec<Act>,
-    /// Acts that were drawn together with an earlier one.
+    /// Acts that are already drawn, but not yet taken.
     queue: VecDeque<(Act, Partition)>,
     /// The source's transactional producers. The first has the id of a client of the mirror.
     transactional: [ProducerId; 2],
-    /// A link compares the times of several brokers, which a clock fault sets further apart than the retentions here.
+    /// True if the run has no clock faults. A link compares the times of several brokers, and a clock fault skews them
+    /// by more than the retention times used here.
     has_true_clocks: bool,
-    /// The generator's steps so far.
+    /// The number of generator steps so far.
     steps: usize,
     /// The step from which each topic is due for its cut-over.
     due: BTreeMap<String, usize>,
     /// The topics whose cut-over was sent.
     stopping: BTreeSet<String>,
-    /// Those of them that are to become mirrors again.
+    /// The topics in `stopping` that are to become mirrors again.
     rejoining: BTreeSet<String>,
-    /// A cut-over got no answer in this round, so a paused broker may still carry it out.
+    /// True if a cut-over got no answer in this round, so that a paused broker may still carry it out.
     has_late_cut_over: bool,
-    /// The highest high watermark that a replica has had.
+    /// The highest high watermark that any replica of each mirror has had.
     reached: BTreeMap<TopicIdPartition, Offset>,
-    /// The partitions whose failed mirror was replaced, and when, until the new one is judged.
+    /// When each failed mirror was replaced by a resync. An entry is removed once the new mirror is checked.
     resynced: BTreeMap<Partition, Duration>,
     /// The id of the source's last record.
     record_id: u64,
@@ -114,7 +115,7 @@ fn draw_source() -> State {
 }
 
 impl Link {
-    /// Starts a source that has a past, and links the cluster to it.
+    /// Starts a source cluster, usually with existing records, and links the simulated cluster to it.
     pub(super) async fn create(driver: &mut Driver<'_>) -> Self {
         let state = draw_source();
         let is_clock =
@@ -177,7 +178,7 @@ impl Link {
     }
 }
 
-/// By the active controller's metadata.
+/// Looks up a mirror partition in the active controller's metadata.
 fn find_mirror(cluster: &Cluster, of: &Partition) -> Option<(TopicIdPartition, MirrorFacts)> {
     let image = cluster.image()?;
     let id = TopicIdPartition { topic_id: image.topic(&of.topic)?.topic_id, partition: of.index };

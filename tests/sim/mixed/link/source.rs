@@ -1,4 +1,4 @@
-//! A Kafka cluster in memory, which answers a link's requests. It can be slow, unreachable or wrong.
+//! An in-memory Kafka cluster that answers a link's requests. It can be slow or unreachable, or send corrupt responses.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -35,12 +35,12 @@ use crate::nemesis::pick;
 
 pub(super) const BROKERS: [i32; 2] = [1, 2];
 pub(super) const CLUSTER_ID: &str = "scripted-source";
-/// The broker that has all groups.
+/// The broker that coordinates all groups.
 const COORDINATOR: i32 = 2;
-/// The origin of a config that is set on the topic.
+/// The DescribeConfigs source of a config that is set on the topic.
 const OF_TOPIC: i8 = 1;
 
-/// The port is the broker's id. No socket is opened there.
+/// The address of a source broker, whose id serves as the port. No socket is opened there.
 pub(super) fn address(broker: i32) -> HostPort {
     HostPort { host: "source.invalid".to_owned(), port: broker.try_into().expect("a few") }
 }
@@ -53,11 +53,11 @@ pub(super) struct Topic {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trouble {
-    /// Connections are refused, and the present ones end.
+    /// New connections are refused, and existing ones are closed.
     Down,
-    /// Nothing arrives, and the connection ends after seconds.
+    /// No response arrives, and the connection times out after some seconds.
     Silent,
-    /// Some answers are cut short or are noise, and some batches fail their checksum.
+    /// Some responses are truncated or are random bytes, and some batches fail their checksum.
     Garbled,
 }
 
@@ -65,20 +65,20 @@ pub(super) enum Trouble {
 pub(super) struct State {
     pub(super) topics: BTreeMap<String, Topic>,
     pub(super) logs: BTreeMap<Partition, SourceLog>,
-    /// Every commit, by group.
+    /// Every committed offset, by group and partition.
     pub(super) commits: BTreeMap<&'static str, BTreeMap<Partition, Vec<Offset>>>,
-    /// With the time at which it ends.
+    /// The source's latest fault, and the time at which it ends.
     pub(super) trouble: Option<(Trouble, Duration)>,
-    /// The bytes of records in one answer, apart from its first batch.
+    /// The limit on record bytes in one fetch response. The first batch may exceed it.
     pub(super) response_size: usize,
 }
 
-/// Cheap to clone.
+/// A handle to the scripted source cluster. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Source {
     state: Arc<Mutex<State>>,
     news: Arc<Notify>,
-    /// It has the versions of Kafka 2.7, without topic ids.
+    /// If true, the source has the API versions of Kafka 2.7, without topic ids.
     is_old: bool,
 }
 
@@ -91,7 +91,7 @@ impl Source {
         self.state.lock()
     }
 
-    /// Also wakes the fetches that wait.
+    /// Applies `change` to a partition's log, and wakes the waiting fetches.
     pub(super) fn change<R>(&self, of: &Partition, change: impl FnOnce(&mut SourceLog) -> R) -> R {
         let result = change(self.state().logs.get_mut(of).expect("a partition of the source"));
         self.news.notify_waiters();
@@ -215,7 +215,7 @@ impl State {
         }
     }
 
-    /// The log, if this broker leads it in the epoch that the client knows. Otherwise the error code.
+    /// Returns the partition's log, or an error code if `broker` is not its leader or the client's leader `epoch` is stale.
     fn led(&self, broker: i32, topic: &str, index: i32, epoch: i32) -> Result<&SourceLog, i16> {
         let log = &self.logs[&Partition { topic: topic.to_owned(), index }];
         if (0..log.epoch).contains(&epoch) {
@@ -282,7 +282,7 @@ impl State {
         FetchResponse { responses, ..Default::default() }
     }
 
-    /// As in Kafka, only the first batch of a response is sure to be whole.
+    /// Reads one partition for a fetch. As in Kafka, only the first batch of a response is guaranteed to be complete.
     fn read(
         &self,
         log: &SourceLog,
@@ -396,7 +396,7 @@ impl State {
         ListGroupsResponse { groups: groups.collect(), ..Default::default() }
     }
 
-    /// In both forms. The version decides which is sent.
+    /// Answers OffsetFetch in both the single-group and the multi-group form. The API version decides which is encoded.
     fn offsets(&self, request: OffsetFetchRequest) -> OffsetFetchResponse {
         let rows = |group: &Text| {
             self.commits.get(group.as_str()).into_iter().flatten().map(|(partition, commits)| {

@@ -1,4 +1,4 @@
-//! One partition of the scripted source: its batches, its leader epochs, and the truth about every offset.
+//! One partition of the scripted source: its batches, its leader epochs, and a record of what was written at every offset.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,10 +15,10 @@ use super::super::elapsed;
 use super::truth::{Content, Entry, Lineage};
 use crate::nemesis::pick;
 
-/// Higher than the epoch of any coordinator of the simulated cluster.
+/// The coordinator epoch in the source's markers. It is higher than that of any coordinator of the simulated cluster.
 const COORDINATOR_EPOCH: i32 = 1000;
 
-/// Who writes a batch.
+/// The producer state with which a batch is written.
 #[derive(Clone, Copy)]
 pub(super) struct Writer {
     pub(super) id: ProducerId,
@@ -55,7 +55,7 @@ impl Stored {
     }
 }
 
-/// What others still believe for a moment after an election.
+/// The stale leader, epoch and high watermark that the source still reports for a moment after an election.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Handover {
     pub(super) until: Duration,
@@ -73,12 +73,12 @@ pub(super) struct SourceLog {
     pub(super) lineage: Lineage,
     /// The log as it was before each unclean election.
     pub(super) lost: Vec<Lineage>,
-    /// Compaction has removed something.
+    /// True if compaction has removed a record.
     pub(super) is_thinned: bool,
     handover: Handover,
-    /// Each with its first offset.
+    /// The leader epochs, each with its first offset.
     epochs: Vec<(i32, Offset)>,
-    /// No election loses records below it.
+    /// The offset below which compaction relies on the records, so that no election may lose them.
     cleaned_end: Offset,
     writers: BTreeMap<ProducerId, Writer>,
 }
@@ -109,7 +109,8 @@ impl SourceLog {
         self.batches.push(stored);
     }
 
-    /// A transactional producer begins above the epochs that its namesake at the mirror reaches.
+    /// Appends a batch from producer `id`. A transactional producer starts at an epoch above any that the mirror's
+    /// producer with the same id reaches.
     pub(super) fn write(&mut self, id: ProducerId, is_transactional: bool, records: &[Record]) {
         let epoch = if is_transactional { 500 } else { 0 };
         let known =
@@ -172,7 +173,7 @@ impl SourceLog {
         (floor.map_or(asked, |(epoch, _)| *epoch), *end)
     }
 
-    /// The new start may lie inside a batch.
+    /// Deletes all but the last `keep` offsets below the high watermark. The new log start offset may lie inside a batch.
     pub(super) fn trim(&mut self, keep: Offset) {
         self.start = self.start.max(self.high_watermark() - keep);
         let start = self.start;
@@ -182,7 +183,7 @@ impl SourceLog {
         self.epochs[0].1 = self.epochs[0].1.max(start);
     }
 
-    /// One round of Kafka's cleaner. Without `expires`, tombstones and markers outlive their delete horizon.
+    /// Runs one round of Kafka's log cleaner. If `expires` is false, tombstones and markers outlive their delete horizon.
     pub(super) fn compact(&mut self, delete_retention_ms: i64, expires: bool) {
         let open = self.lineage.open_transactions().into_values();
         let stable = open.min().unwrap_or(Offset::MAX).min(self.high_watermark());

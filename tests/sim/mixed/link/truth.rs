@@ -7,7 +7,7 @@ use kontiki_protocol::types::{Offset, ProducerId};
 
 use super::source_log::SourceLog;
 
-/// Records with ids from here on are written by clients of the mirror.
+/// The lowest record id that clients of the mirror use. The source's records have lower ids.
 pub(super) const LOCAL_IDS: u64 = 1_000_000;
 
 pub(super) type Objection = (Anomaly, String);
@@ -22,17 +22,17 @@ pub(super) enum Content {
 pub(super) struct Entry {
     pub(super) content: Content,
     pub(super) transaction_of: Option<ProducerId>,
-    /// By compaction.
+    /// True if compaction has removed the entry.
     pub(super) is_removed: bool,
 }
 
-/// An entry for each offset from 0 on, also for those that were deleted.
+/// The full history of a source log: an entry for each offset from 0 on, including deleted offsets.
 #[derive(Clone, Default)]
 pub(super) struct Lineage(pub(super) Vec<Entry>);
 
 /// The mirrored part of what one replica serves.
 struct Copy {
-    /// What lies below may be on its way out.
+    /// The source's log start offset. The mirror may be about to delete the records below it.
     start: Offset,
     stable: Offset,
     end: Offset,
@@ -54,7 +54,7 @@ impl Lineage {
         self.at(offset).is_some_and(|it| it.content == Content::Record(record))
     }
 
-    /// The first offset of each, by producer.
+    /// The first offset of each open transaction, by producer id.
     pub(super) fn open_transactions(&self) -> BTreeMap<ProducerId, Offset> {
         self.open_before(self.end())
     }
@@ -146,7 +146,8 @@ impl SourceLog {
         [&self.lineage].into_iter().chain(&self.lost)
     }
 
-    /// What holds at any moment: the source had each record at its offset, and has committed those that are served as such.
+    /// Checks what must hold at any moment: the source had each served record at its offset, and has committed those
+    /// that are served as committed.
     pub(super) fn judge_delivery(&self, served: &Served) -> Result<(), Objection> {
         let is_foreign = |seen: &&Seen| {
             let is_known = |it: Record| self.lineages().any(|of| of.has(seen.offset, it));
@@ -166,7 +167,8 @@ impl SourceLog {
         }
     }
 
-    /// The records below `end` must be a copy of the source's log. Unless `is_current`, an earlier form of it will do.
+    /// Checks that the records below `end` are a copy of the source's log. Unless `is_current`, a copy of the log from
+    /// before an unclean election is accepted too.
     pub(super) fn judge_copy(
         &self,
         served: &Served,

@@ -27,7 +27,7 @@ use super::{DAY_MS, GROUPS, Link, command, find_mirror, tell};
 use crate::nemesis::pick;
 use crate::world::Cluster;
 
-/// A mirror that has come to rest, as its leader serves it.
+/// A mirror that has reached a stable state, with what its leader serves.
 struct Rested {
     id: TopicIdPartition,
     facts: MirrorFacts,
@@ -40,13 +40,13 @@ impl Rested {
         self.facts.state == "ACTIVE"
     }
 
-    /// Of the mirrored records.
+    /// The end offset of the mirrored records.
     fn end(&self) -> Offset {
         self.facts.cut_over.map_or(self.served.high_watermark, |(offset, _)| offset)
     }
 }
 
-/// Repeats `attempt` until it succeeds, or a cluster without faults should have let it.
+/// Repeats `attempt` until it succeeds, or for at most [`HEALED_WITHIN`].
 async fn eventually<T>(
     mut attempt: impl AsyncFnMut() -> Result<T, Objection>,
 ) -> Result<T, Objection> {
@@ -64,7 +64,7 @@ fn unavailable<T>(text: String) -> Result<T, Objection> {
     Err((Anomaly::Unavailable, text))
 }
 
-/// The logs of a partition that a broker has set aside.
+/// Counts the logs of a partition that a broker has set aside.
 fn stray_count(cluster: &Cluster, node: NodeId, partition: &Partition) -> usize {
     let dirs = cluster.dirs_in(&cluster.host(node, |host| host.logs.clone()));
     let entries = dirs.iter().flat_map(|dir| fs::read_dir(dir).expect("a directory"));
@@ -73,7 +73,7 @@ fn stray_count(cluster: &Cluster, node: NodeId, partition: &Partition) -> usize 
 }
 
 impl Link {
-    /// Ends the source's troubles and all transactions, and sends the commands that are due.
+    /// Heals the source, ends all transactions, and sends the commands that are due until every mirror is stable.
     pub(in super::super) async fn wind_down(&mut self, driver: &mut Driver<'_>) {
         self.queue.clear();
         self.source.state().trouble = None;
@@ -115,7 +115,7 @@ impl Link {
         }
     }
 
-    /// Has most failed mirrors copied again. The others meet the next round's faults, and perhaps a cut-over.
+    /// Resyncs most of the failed mirrors. The others stay failed for the next round's faults, and perhaps a cut-over.
     pub(in super::super) async fn repair(&mut self, driver: &mut Driver<'_>) {
         for partition in self.partitions.clone() {
             let mirror = find_mirror(driver.cluster, &partition);
@@ -168,7 +168,8 @@ impl Link {
         eventually(async || self.try_rest(driver, partition).await).await
     }
 
-    /// A mirror rests once it has failed, has stopped, or has the source's start and end.
+    /// Returns the mirror if it is stable: it has failed, has stopped, or has the source's start and end offsets.
+    /// Otherwise sends any command that is due, and fails.
     async fn try_rest(
         &mut self,
         driver: &mut Driver<'_>,
@@ -279,7 +280,8 @@ impl Link {
         Ok(())
     }
 
-    /// A mirror fails only for what has happened at the source, and not in a first copy that was quick enough.
+    /// Checks that a mirror's failure is justified by what happened at the source. A new copy that was quick enough
+    /// must not fail.
     fn judge_failure(&mut self, partition: &Partition, rested: &Rested) -> Result<(), Objection> {
         let copied_for = self.resynced.remove(partition).map(|began| elapsed() - began);
         let Some(failure) = &rested.facts.failure else { return Ok(()) };
