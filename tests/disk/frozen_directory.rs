@@ -1,4 +1,4 @@
-//! One of a broker's two log directories is on a frozen file system.
+//! Tests a broker with two log directories, one of which is on a frozen file system.
 
 use kontiki::client::NewTopic;
 use kontiki::types::{NodeId, time};
@@ -8,7 +8,8 @@ use crate::harness::Cluster;
 use crate::volume::Volume;
 use crate::workload::Load;
 
-/// Thaws before the cluster is dropped: a process that waits for a frozen disk cannot be killed.
+/// Thaws the volume when dropped. That must precede the cluster's drop, because a process that waits for a frozen disk
+/// cannot be killed.
 struct Frozen<'a>(&'a Volume);
 
 impl Drop for Frozen<'_> {

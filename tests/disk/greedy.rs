@@ -1,4 +1,4 @@
-//! Another program takes the last block and inode of every node's only disk, and then whatever is freed.
+//! Tests nodes whose only disk is filled by another program, which takes the last block and inode, and then whatever is freed.
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
@@ -19,7 +19,7 @@ use crate::volume::Volume;
 use crate::workload::write;
 
 const RECORDS: i64 = 6;
-/// Two fill a segment of 1 MiB.
+/// The record size at which two records fill a segment of 1 MiB.
 const RECORD_SIZE: usize = 500_000;
 
 fn run(command: &mut Command) -> String {
@@ -29,7 +29,7 @@ fn run(command: &mut Command) -> String {
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 
-/// A volume that `mkfs` has formatted. XFS needs 300 MiB.
+/// Creates a volume, and formats it with the command `mkfs`. Its size is 300 MiB, which XFS needs.
 fn volume(mkfs: &[&str]) -> Volume {
     let volume = Volume::new(300, "defaults", None).expect(POSSIBLE);
     let device = run(Command::new("findmnt").args(["-no", "SOURCE"]).arg(volume.path()));
@@ -39,14 +39,14 @@ fn volume(mkfs: &[&str]) -> Volume {
     volume
 }
 
-/// The other program. It stops when dropped, and leaves its files.
+/// The program that fills the disks. It stops when dropped, and leaves its files behind.
 struct Greedy {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Greedy {
-    /// The disks are full when this returns.
+    /// Starts filling the disks of the nodes `ids`. They are full when this returns.
     fn start(disks: &Disks, ids: &[i32], takes_blocks: bool) -> Self {
         let mut hoards = Vec::from_iter(ids.iter().map(|id| Hoard::new(hoard_path(disks, *id))));
         let mut take = move || hoards.iter_mut().for_each(|hoard| hoard.take(takes_blocks));
@@ -102,7 +102,7 @@ impl Hoard {
     }
 }
 
-/// The space of the files in all directories of `topic`, including deleted ones.
+/// The disk space used by all partition directories of `topic`, including those marked as deleted.
 fn used(logs: &Path, topic: &str) -> u64 {
     let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
     let dirs = entries(logs).filter(|it| it.file_name().to_string_lossy().starts_with(topic));

@@ -1,4 +1,4 @@
-//! A fail-back on disks that lack the room to save the records that it cuts off.
+//! Tests a fail-back on disks that lack the space to save the records that it truncates.
 
 use serde_json::json;
 
@@ -8,7 +8,7 @@ use crate::harness::{Cluster, eventually};
 use crate::volume::Volume;
 use crate::workload::write;
 
-/// Above `log.dirs.min.free`, and less than the drill writes.
+/// The free space left on each disk: more than `log.dirs.min.free`, and less than the failover drill writes.
 const LEFT: u64 = 9 << 20;
 
 async fn await_partition(cluster: &Cluster, leads: impl Fn(i64) -> bool, in_sync: &[i32]) {

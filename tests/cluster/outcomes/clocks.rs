@@ -1,4 +1,4 @@
-//! Wall clocks that step, on one node and on all.
+//! Tests wall clocks that jump, on one node and on all nodes.
 
 use kontiki::client::NewTopic;
 use kontiki::types::{NodeId, TopicIdPartition};
@@ -20,7 +20,7 @@ async fn create(cluster: &Cluster, name: &str, replicas: &[i32]) {
     write(cluster, name).await;
 }
 
-/// Of each replica.
+/// Returns the log start offset of each replica of the topic's first partition.
 async fn log_starts(cluster: &Cluster, name: &str) -> Result<Vec<i64>, String> {
     let admin = cluster.client().await.admin();
     let topic = admin.describe_topic(name).await.map_err(|it| it.to_string())?;

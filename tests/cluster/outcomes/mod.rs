@@ -1,4 +1,5 @@
-//! One node has a wrong clock or cannot write: it deletes nothing, is named, and another leads.
+//! Tests a node that has a wrong clock or cannot write: it deletes nothing, a condition names it, and another broker
+//! takes over as leader.
 
 mod clocks;
 mod writes;

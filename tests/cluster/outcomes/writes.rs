@@ -1,4 +1,4 @@
-//! Brokers that cannot write, for a known or an unknown cause.
+//! Tests brokers that cannot write, for a known or an unknown cause.
 
 use kontiki::storage::Space;
 
