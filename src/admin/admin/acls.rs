@@ -25,7 +25,7 @@ pub(super) struct Filter {
     resource_name: Option<String>,
     /// `Match` selects every ACL that applies to `resource_name`. Default: `Any`, which compares names exactly.
     pattern_type: Option<PatternFilter>,
-    /// As in `User:alice`.
+    /// The principal, such as `User:alice`.
     principal: Option<String>,
     host: Option<String>,
     operation: Option<AclOperation>,
@@ -55,7 +55,7 @@ pub(super) async fn list(
 pub(super) struct AddAcls {
     #[schemars(length(min = 1))]
     acls: Vec<AclBinding>,
-    /// Ignored, so that a listing can be sent back.
+    /// Ignored. It is accepted so that the response of an ACL listing can be sent back as a request.
     #[serde(rename = "total")]
     _total: Option<usize>,
 }
@@ -76,7 +76,8 @@ pub(super) async fn add(
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Force {
-    /// Also remove ACLs without naming a principal or a resource, or a resource's last ACL where that opens it to all.
+    /// Allows a filter that names neither a principal nor a resource, and the removal of a resource's last ACL when
+    /// that opens the resource to all clients.
     #[serde(default)]
     force: bool,
 }
@@ -109,13 +110,13 @@ pub(super) async fn remove(
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct AccessQuery {
-    /// As in `User:alice`.
+    /// The principal, such as `User:alice`.
     principal: String,
     operation: AclOperation,
     resource_type: ResourceType,
-    /// `kafka-cluster` for the cluster.
+    /// The name of the resource. Use `kafka-cluster` for the cluster.
     resource_name: String,
-    /// The client's address. Without it, only ACLs for every host apply.
+    /// The client's IP address. If omitted, only ACLs that cover all hosts apply.
     host: Option<IpAddr>,
 }
 

@@ -33,13 +33,13 @@ listing!(BrokerList { brokers: BrokerView });
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct BrokerFilter {
-    /// Only brokers of this rack.
+    /// Lists only the brokers in this rack.
     rack: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct WithDisk {
-    /// Also ask the brokers for their disk use.
+    /// If true, includes each broker's disk usage.
     #[serde(default)]
     disk: bool,
 }
@@ -104,7 +104,7 @@ pub(super) async fn upgrade(call: Call, (): ()) -> Reply<Warned<UpgradeStatus>> 
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Level {
-    /// The format level. Default: the newest.
+    /// The format level to finalize. Default: the newest level.
     level: Option<i16>,
 }
 
@@ -117,7 +117,7 @@ pub(super) async fn finalize(
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct TopicChoice {
-    /// Only this topic. Default: all.
+    /// Limits the request to this topic. Default: all topics.
     pub(super) topic: Option<String>,
 }
 
@@ -131,12 +131,12 @@ pub(super) async fn metadata(
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct LogQuery {
-    /// The `next` of the previous page. Default: the newest change.
+    /// The `next` value of the previous page. By default, the page starts at the newest change.
     from: Option<u64>,
-    /// A page ends with the batch that reaches this many entries. Default: 100.
+    /// The page size in entries. The page includes the whole batch in which this count is reached. Default: 100.
     #[schemars(range(min = 1, max = METADATA_LOG_LIMIT_MAX))]
     limit: Option<u32>,
-    /// Only entries whose principal, request or changes contain this text.
+    /// Lists only the entries whose principal, request or changes contain this text.
     contains: Option<String>,
 }
 

@@ -20,10 +20,11 @@ use crate::types::ConfigResource;
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "AlterTopic")]
 pub(super) struct AlterBody {
-    /// Null deletes a key, so that its default applies. Durations and sizes may have a unit: `7d`, `1GB`.
+    /// The new value of each config. Null deletes a config, so that its default applies. Durations and sizes may have a
+    /// unit, as in `7d` or `1GB`.
     #[serde(deserialize_with = "super::scalars::configs")]
     configs: BTreeMap<String, Option<String>>,
-    /// The same as the parameter `dry_run`.
+    /// Has the same effect as the query parameter `dry_run`.
     #[serde(default)]
     validate_only: bool,
 }
@@ -67,14 +68,14 @@ pub(super) async fn alter_topic(
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct WithWarnings {
-    /// Answer 200 with the warnings, instead of 204.
+    /// If true, the response has status 200 and lists the warnings. Otherwise it has status 204 and no body.
     #[serde(default)]
     warnings: bool,
 }
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct ConfigWarnings {
-    /// Values of the request that are legal, but probably a mistake.
+    /// Warnings about values in the request that are valid, but probably a mistake.
     warnings: Vec<String>,
 }
 
@@ -107,9 +108,9 @@ listing!(ConfigList { configs: ShownConfig });
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct ConfigFilter {
-    /// Only configs whose name contains this text.
+    /// Lists only the configs whose name contains this text.
     name: Option<String>,
-    /// Leave out the configs that have their built-in default.
+    /// If true, omits the configs that use their built-in default.
     #[serde(default)]
     changed: bool,
 }

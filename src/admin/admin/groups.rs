@@ -20,9 +20,9 @@ use crate::service::cluster::transactions::{
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Filter {
-    /// Only those whose id contains this text.
+    /// Lists only the groups or transactions whose id contains this text.
     name: Option<String>,
-    /// Only those in this state, such as `Stable`, `Empty` or `Ongoing`.
+    /// Lists only the groups or transactions in this state, such as `Stable`, `Empty` or `Ongoing`.
     state: Option<String>,
 }
 
@@ -71,7 +71,7 @@ listing!(GroupList { groups: GroupSummary });
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct WithLag {
-    /// Add the total lag of each group on the page.
+    /// If true, includes the total lag of each group on the page.
     #[serde(default)]
     lag: bool,
 }
@@ -105,18 +105,18 @@ pub(super) async fn delete(
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ResetOffsets {
-    /// Give one of `topic`, `topics` and `all_topics`.
+    /// The topic whose offsets are reset. Give exactly one of `topic`, `topics` and `all_topics`.
     topic: Option<String>,
     #[schemars(length(min = 1))]
     topics: Option<Vec<String>>,
-    /// Every partition in which the group has an offset.
+    /// If true, resets every partition in which the group has a committed offset.
     #[serde(default)]
     all_topics: bool,
-    /// `earliest`, `latest`, an offset, a time (`2026-03-14T15:09:26Z`) or an age (`10m`).
+    /// The position to reset to: `earliest`, `latest`, an offset, a time (`2026-03-14T15:09:26Z`) or an age (`10m`).
     to: Option<String>,
-    /// Instead of `to`: add this to each committed offset. A negative number rewinds.
+    /// The amount to add to each committed offset, as an alternative to `to`. A negative number rewinds.
     shift_by: Option<i64>,
-    /// Of each topic. Default: all.
+    /// The partitions to reset in each topic. Default: all partitions.
     partitions: Option<Vec<i32>>,
 }
 

@@ -187,7 +187,7 @@ impl<A: Input, B: Input> Input for (A, B) {
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(super) struct DryRun {
-    /// Check the request and show its effect, but change nothing.
+    /// If true, validates the request and shows its effect, but changes nothing.
     #[serde(default)]
     pub(super) dry_run: bool,
 }
@@ -197,10 +197,10 @@ pub(super) type Change<T> = (Body<T>, Query<DryRun>);
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(super) struct Page {
-    /// At most this many items. Default: all.
+    /// The maximum number of items to return. Default: no limit.
     #[schemars(range(min = 1))]
     limit: Option<usize>,
-    /// Skip this many items.
+    /// The number of items to skip.
     #[serde(default)]
     offset: usize,
 }

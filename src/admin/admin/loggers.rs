@@ -23,7 +23,8 @@ pub(super) async fn list(call: Call, (): ()) -> Reply<Loggers> {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AlterLoggers {
-    /// `OFF`, `ERROR`, `WARN`, `INFO`, `DEBUG` or `TRACE`. Null restores the level of the node's start.
+    /// The new level of each logger: `OFF`, `ERROR`, `WARN`, `INFO`, `DEBUG` or `TRACE`. Null restores the level that
+    /// the node started with.
     loggers: BTreeMap<String, Option<String>>,
 }
 

@@ -36,9 +36,9 @@ async fn start(
 pub(super) struct MoveBroker {
     from: NodeId,
     to: NodeId,
-    /// Default: all topics.
+    /// Moves only the replicas of this topic. Default: all topics.
     topic: Option<String>,
-    /// Bytes per second and broker, or a text such as `50MB`. Default: no limit.
+    /// The replication throttle per broker, in bytes per second or as a string such as `50MB`. Default: no limit.
     #[serde(default, deserialize_with = "crate::types::units::throttle")]
     #[schemars(extend("type" = ["integer", "string", "null"]))]
     throttle: Option<NonZeroU64>,
@@ -55,9 +55,9 @@ pub(super) async fn move_broker(
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct MovePartition {
-    /// The preferred leader first.
+    /// The partition's new replicas, with the preferred leader first.
     replicas: Vec<NodeId>,
-    /// Bytes per second and broker, or a text such as `50MB`. Default: no limit.
+    /// The replication throttle per broker, in bytes per second or as a string such as `50MB`. Default: no limit.
     #[serde(default, deserialize_with = "crate::types::units::throttle")]
     #[schemars(extend("type" = ["integer", "string", "null"]))]
     throttle: Option<NonZeroU64>,
@@ -88,7 +88,7 @@ pub(super) async fn elect_preferred(
 pub(super) struct UncleanElection {
     topic: String,
     partition: i32,
-    /// Default: the reachable replica with the most recent log.
+    /// The replica to elect. Default: the reachable replica with the most recent log.
     leader: Option<NodeId>,
 }
 

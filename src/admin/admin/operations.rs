@@ -18,7 +18,7 @@ listing!(OperationList { operations: OperationView });
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct OperationFilter {
-    /// Only the running operation, or only ended ones.
+    /// If true, lists only the running operation. If false, lists only operations that have ended.
     running: Option<bool>,
 }
 
@@ -47,7 +47,7 @@ pub(super) async fn describe(call: Call, (): ()) -> Reply<OperationView> {
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Throttle {
-    /// Bytes per second and broker, or a text such as `50MB`. Default: no limit.
+    /// The replication throttle per broker, in bytes per second or as a string such as `50MB`. Default: no limit.
     #[serde(default, deserialize_with = "crate::types::units::throttle")]
     #[schemars(extend("type" = ["integer", "string", "null"]))]
     throttle: Option<NonZeroU64>,
@@ -56,7 +56,7 @@ pub(super) struct Throttle {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ThrottleChange {
-    /// Bytes per second and broker; null removes the limit. Must be present.
+    /// The new replication throttle per broker, in bytes per second. Null removes the limit. The field must be present.
     #[serde(deserialize_with = "crate::types::units::throttle")]
     #[schemars(extend("type" = ["integer", "string", "null"]))]
     throttle: Option<NonZeroU64>,
@@ -98,10 +98,10 @@ pub(super) async fn balance(
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Decommission {
-    /// Further brokers that leave in the same operation, so that no replica moves twice.
+    /// Other brokers to decommission in the same operation, so that no replica moves twice.
     #[serde(default)]
     together_with: Vec<NodeId>,
-    /// Bytes per second and broker, or a text such as `50MB`. Default: no limit.
+    /// The replication throttle per broker, in bytes per second or as a string such as `50MB`. Default: no limit.
     #[serde(default, deserialize_with = "crate::types::units::throttle")]
     #[schemars(extend("type" = ["integer", "string", "null"]))]
     throttle: Option<NonZeroU64>,
@@ -119,7 +119,7 @@ pub(super) async fn decommission(
 #[serde(deny_unknown_fields)]
 pub(super) struct ReplicationFactor {
     replication_factor: u16,
-    /// Bytes per second and broker, or a text such as `50MB`. Default: no limit.
+    /// The replication throttle per broker, in bytes per second or as a string such as `50MB`. Default: no limit.
     #[serde(default, deserialize_with = "crate::types::units::throttle")]
     #[schemars(extend("type" = ["integer", "string", "null"]))]
     throttle: Option<NonZeroU64>,

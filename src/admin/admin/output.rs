@@ -114,7 +114,7 @@ macro_rules! listing {
         #[derive(serde::Serialize, schemars::JsonSchema)]
         pub(super) struct $name {
             $field: Vec<$item>,
-            /// Items that match the filter, on all pages.
+            /// The number of items that match the filter, across all pages.
             total: usize,
         }
 

@@ -14,14 +14,14 @@ use crate::metadata::security::{QuotaEntity, QuotaKey, QuotaName};
 use crate::security::quota::Subject;
 use crate::service::cluster::quotas::{NewQuota, QuotaUpdate, QuotaView};
 
-/// An entity in a query.
+/// A quota entity, given as query parameters.
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Entity {
-    /// Without `User:`.
+    /// The user name, without the `User:` prefix.
     user: Option<String>,
     client_id: Option<String>,
     ip: Option<String>,
-    /// The entity types whose default is meant: `user`, `client-id` or `ip`.
+    /// The entity types for which the default entity is selected: `user`, `client-id` or `ip`.
     #[serde(default)]
     default: Vec<String>,
 }
@@ -64,13 +64,13 @@ pub(super) async fn list(
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SetQuotas {
-    /// Names by entity type: `user`, `client-id` or `ip`. Null is the default entity.
+    /// The quota entity, as a name for each entity type (`user`, `client-id` or `ip`). A null name selects the type's default.
     entity: BTreeMap<String, Option<String>>,
-    /// Values by Kafka's name, such as `producer_byte_rate`.
+    /// The values to set, keyed by Kafka's quota name, such as `producer_byte_rate`.
     quotas: BTreeMap<String, QuotaAmount>,
 }
 
-/// A number, or for a byte rate a text such as `10MB`.
+/// A quota value: a number or, for a byte rate, a string such as `10MB`.
 #[derive(Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "a quota must be a number, or a text such as \"10MB\"")]
 enum QuotaAmount {
@@ -103,7 +103,7 @@ pub(super) async fn set(
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Keys {
-    /// The quotas to delete. Default: all of the entity.
+    /// The names of the quotas to delete. Default: all quotas of the entity.
     #[serde(default)]
     key: Vec<String>,
 }
@@ -122,11 +122,11 @@ pub(super) async fn delete(
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Client {
-    /// Without `User:`. Default: `ANONYMOUS`.
+    /// The user name, without the `User:` prefix. Default: `ANONYMOUS`.
     user: Option<String>,
-    /// Default: one that has no quota of its own.
+    /// The client id. Default: a client id that has no quota of its own.
     client_id: Option<String>,
-    /// Also show the quota of this address.
+    /// Also shows the quota that applies to this IP address.
     ip: Option<IpAddr>,
 }
 

@@ -10,7 +10,7 @@ use crate::service::cluster::subject_views::{Subject, SubjectVersion};
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Filter {
-    /// A part of the name, in any case.
+    /// Lists only the subjects whose name contains this text, ignoring case.
     name: Option<String>,
 }
 
@@ -19,7 +19,7 @@ pub(super) struct SubjectList {
     /// Whether the built-in schema registry is on.
     enabled: bool,
     subjects: Vec<SubjectSummary>,
-    /// Items that match the filter, on all pages.
+    /// The number of items that match the filter, across all pages.
     total: usize,
 }
 

@@ -36,7 +36,7 @@ listing!(UserList { users: UserView });
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Filter {
-    /// Only users whose name contains this text.
+    /// Lists only the users whose name contains this text.
     name: Option<String>,
 }
 
@@ -58,9 +58,9 @@ pub(super) async fn describe(call: Call, (): ()) -> Reply<UserView> {
 pub(super) struct Password {
     #[schemars(length(min = 1), extend("format" = "password"))]
     password: String,
-    /// Default: both for a new user, else those that the user has.
+    /// The SCRAM mechanism to set the password for. Default: both for a new user, and otherwise those that the user already has.
     mechanism: Option<Mechanism>,
-    /// Rounds of password hashing. Default: the current count, or 4096.
+    /// The number of password hashing iterations. Default: the user's current count, or 4096.
     #[schemars(range(min = ITERATIONS_MIN, max = ITERATIONS_MAX))]
     iterations: Option<u32>,
 }
@@ -90,7 +90,7 @@ impl Password {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct CreateUser {
-    /// Without `User:`.
+    /// The user name, without the `User:` prefix.
     name: String,
     credential: Password,
 }
@@ -125,9 +125,9 @@ pub(super) async fn set_password(
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Deletion {
-    /// Delete only this credential.
+    /// Deletes only the credential for this SCRAM mechanism.
     mechanism: Option<Mechanism>,
-    /// Also delete the caller's own user.
+    /// Allows callers to delete their own user.
     #[serde(default)]
     force: bool,
 }

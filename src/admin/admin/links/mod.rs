@@ -41,11 +41,11 @@ pub(super) async fn describe(call: Call, (): ()) -> Reply<LinkView> {
 #[serde(deny_unknown_fields)]
 pub(super) struct LinkCreation {
     name: String,
-    /// The source's bootstrap servers, as `HOST:PORT,...`.
+    /// The source cluster's bootstrap servers, as `HOST:PORT,...`.
     source: String,
-    /// Kafka's client properties for the source. Keys and certificates are inline PEM.
+    /// The Kafka client properties for connecting to the source cluster. Give keys and certificates as inline PEM.
     source_config: Option<BTreeMap<String, String>>,
-    /// Names, or prefixes followed by `*`. Default: all.
+    /// The topics to mirror, as names or as prefixes followed by `*`. Default: all topics.
     topics: Option<Vec<String>>,
     exclude_topics: Option<Vec<String>>,
     groups: Option<Vec<String>>,
@@ -53,13 +53,14 @@ pub(super) struct LinkCreation {
     /// Link settings, such as `acl.sync.enable`.
     #[serde(default)]
     configs: BTreeMap<String, String>,
-    /// To reverse a link: the local topics that the source has mirrored and cut over.
+    /// For reversing a link: the local topics that the source cluster has mirrored and cut over, by topic name.
     #[serde(default)]
     reverses: BTreeMap<String, Reversed>,
-    /// Allows a reversed topic with records beyond its cut-over to be set aside and copied again.
+    /// Allows a reversed topic that has records beyond its cut-over offsets to be set aside and copied again.
     #[serde(default)]
     set_aside: bool,
-    /// Saves and cuts off only those records, where that is possible.
+    /// If a reversed topic has records beyond its cut-over offsets, saves and truncates only those records, where
+    /// possible. Cannot be combined with `set_aside`.
     #[serde(default)]
     truncate: bool,
 }
@@ -134,7 +135,7 @@ pub(super) async fn delete(
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct MirrorTopics {
-    /// Names of mirror topics, or prefixes followed by `*`. Default: all of the link.
+    /// The mirror topics, as names or as prefixes followed by `*`. Default: all mirror topics of the link.
     #[serde(default)]
     topics: Vec<String>,
 }
@@ -166,10 +167,11 @@ pub(super) async fn resume(
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Resync {
-    /// Names of the link's topics, or prefixes followed by `*`.
+    /// The topics to resync, as names or as prefixes followed by `*`. Must not be empty.
     #[serde(default)]
     topics: Vec<String>,
-    /// Also takes cut-over topics. What was written to them here is saved and cut off.
+    /// If true, also accepts topics that were cut over. Only the records written to them in this cluster are saved and
+    /// truncated. A working mirror is left unchanged.
     #[serde(default)]
     truncate: bool,
 }
@@ -193,7 +195,7 @@ pub(super) async fn resync(
 #[serde(deny_unknown_fields)]
 pub(super) struct GroupResync {
     group: String,
-    /// Default: all mirrors of the link.
+    /// The mirror topics in which the group's offsets are resynced. Default: all mirror topics of the link.
     #[serde(default)]
     topics: Vec<String>,
 }
@@ -231,13 +233,13 @@ pub(super) async fn unfence(
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Promotion {
-    /// Names of mirror topics, or prefixes followed by `*`. Default: all of the link.
+    /// The mirror topics, as names or as prefixes followed by `*`. Default: all mirror topics of the link.
     #[serde(default)]
     topics: Vec<String>,
-    /// First adds an ACL at the source that denies all users to write to the topics.
+    /// If true, first adds an ACL in the source cluster that denies all users write access to the topics.
     #[serde(default)]
     fence_source: bool,
-    /// Promotes mirrors that have deleted records which the source still has.
+    /// If true, promotes mirrors even if they have deleted records that the source cluster still has.
     #[serde(default)]
     accept_loss: bool,
 }
@@ -276,7 +278,7 @@ pub(super) async fn roll_back(
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct VerifiedTopic {
-    /// Only this mirror topic.
+    /// Verifies only this mirror topic.
     topic: Option<String>,
 }
 

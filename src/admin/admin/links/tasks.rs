@@ -45,16 +45,18 @@ pub(super) enum Step {
 #[schemars(rename = "LinkTaskRequest")]
 pub(in crate::admin) struct TaskRequest {
     pub(super) step: Step,
-    /// Names of mirror topics, or prefixes followed by `*`. Default: all of the link.
+    /// The mirror topics, as names or as prefixes followed by `*`. Default: all mirror topics of the link.
     #[serde(default)]
     pub(super) topics: Vec<String>,
-    /// For `promote`.
+    /// If true, first adds an ACL in the source cluster that denies all users write access to the topics. Valid only
+    /// for the `promote` step.
     #[serde(default)]
     pub(super) fence_source: bool,
-    /// For `promote`.
+    /// If true, promotes mirrors even if they have deleted records that the source cluster still has. Valid only for
+    /// the `promote` step.
     #[serde(default)]
     pub(super) accept_loss: bool,
-    /// How long `promote` and `rollback` wait for writes to stop. Default: 15.
+    /// How many seconds the `promote` and `rollback` steps wait for writes to stop. Default: 15.
     pub(super) timeout_seconds: Option<u16>,
 }
 
@@ -64,15 +66,15 @@ impl TaskRequest {
     }
 }
 
-/// Once it is done, it has an error or the result of its step.
+/// A background task that runs one step of a cluster link. Once `done` is true, it has an error or the step's result.
 #[derive(Debug, Clone, Default, Serialize, JsonSchema)]
 pub(in crate::admin) struct LinkTask {
     id: String,
     link: String,
     done: bool,
-    /// The records that a rollback has written, or the bytes that a verification has compared.
+    /// The number of records that a rollback has written, or of bytes that a verification has compared.
     progress: u64,
-    /// What a promotion last waited for.
+    /// The most recent reason why a running promotion had to wait.
     waiting_for: Option<String>,
     error: Option<String>,
     pub(super) promotion: Option<CutOverReport>,

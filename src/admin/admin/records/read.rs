@@ -25,42 +25,43 @@ pub(in crate::admin) struct Browse {
     /// The partitions to read. Default: all.
     #[serde(default)]
     partition: Vec<i32>,
-    /// `earliest` (the default), `latest`, an offset, a time (`2026-03-14T15:09:26Z`) or an age (`10m`).
+    /// The position to start at: `earliest` (the default), `latest`, an offset, a time (`2026-03-14T15:09:26Z`) or an
+    /// age (`10m`).
     from: Option<String>,
-    /// Begin this many offsets before `from`, in each partition.
+    /// Starts this many offsets before `from` in each partition.
     back: Option<u32>,
-    /// End before this position, written as `from`. `latest` is the end at the first request.
+    /// Stops before this position, which has the same format as `from`. `latest` means the end at the time of the first request.
     until: Option<String>,
-    /// Continue after the response that had this cursor. It replaces `from`, `back` and `until`.
+    /// The `cursor` of the previous response, to continue from there. Cannot be combined with `from`, `back` or `until`.
     cursor: Option<String>,
-    /// At most this many records. Default: 100.
+    /// The maximum number of records to return. Default: 100.
     #[schemars(range(min = 1, max = LIMIT_MAX))]
     limit: Option<usize>,
-    /// Only records with exactly this key.
+    /// Returns only records with exactly this key.
     key: Option<String>,
-    /// The same, for a key that is not text.
+    /// Returns only records with exactly this key, given in Base64. Use it for keys that are not text.
     key_base64: Option<String>,
-    /// Only records that contain this text.
+    /// Returns only records that contain this text.
     grep: Option<String>,
-    /// `grep` is a regular expression, without look-around and backreferences.
+    /// If true, `grep` is a regular expression. Look-around and backreferences are not supported.
     #[serde(default)]
     regex: bool,
-    /// `grep` ignores case.
+    /// If true, `grep` ignores case.
     #[serde(default)]
     ignore_case: bool,
-    /// Where `grep` looks. Default: everywhere.
+    /// The parts of a record that `grep` searches. Default: the key, the value and the headers.
     #[serde(default, rename = "in")]
     scopes: Vec<Scope>,
-    /// Only records whose JSON value has each `PATH=VALUE`, such as `customer.name=Ada` or `items.*.id=7`.
+    /// Returns only records whose JSON value matches every given `PATH=VALUE`, such as `customer.name=Ada` or `items.*.id=7`.
     #[serde(default)]
     field: Vec<String>,
-    /// Decode keys and values that have a schema. `grep` and `field` then apply to their JSON.
+    /// If true, decodes keys and values that have a schema. `grep` and `field` then apply to the decoded JSON.
     #[serde(default)]
     decode: bool,
-    /// Skip aborted transactions, and stop before open ones.
+    /// If true, skips the records of aborted transactions, and stops before open transactions.
     #[serde(default)]
     read_committed: bool,
-    /// If there is nothing to read, wait this long for new records.
+    /// How many milliseconds to wait for new records if there is nothing to read.
     #[serde(default)]
     #[schemars(range(max = WAIT_MAX_MS))]
     wait_ms: u64,
@@ -68,11 +69,11 @@ pub(in crate::admin) struct Browse {
 
 #[derive(Serialize, JsonSchema)]
 pub(in crate::admin) struct RecordPage {
-    /// In the order of their offsets within each partition.
+    /// The records, in offset order within each partition.
     records: Vec<StoredRecord>,
-    /// Where the next request continues. Give it the same partitions and filters.
+    /// The position at which the next request continues. Send it with the same partitions and filters.
     cursor: String,
-    /// False if more records may follow at once, even when this page is empty.
+    /// False if more offsets remain to be scanned, which is possible even when this page is empty.
     at_end: bool,
     progress: ScanProgress,
     /// Why records or matches may be missing from this page.
@@ -80,7 +81,7 @@ pub(in crate::admin) struct RecordPage {
     warnings: Vec<String>,
 }
 
-/// Bytes that are not UTF-8 are in the `_base64` field, and the text field is then null.
+/// A record read from a partition. If a key or value is not UTF-8, it is in the `_base64` field, and the text field is null.
 #[derive(Serialize, JsonSchema)]
 struct StoredRecord {
     partition: i32,
@@ -109,7 +110,7 @@ struct StoredRecord {
 struct DecodedPart {
     format: Format,
     schema_id: Option<u32>,
-    /// JSON as text, so that parsing the response keeps 64-bit integers exact.
+    /// The decoded JSON as a string, so that 64-bit integers stay exact when the response is parsed.
     json: String,
 }
 

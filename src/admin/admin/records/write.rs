@@ -22,9 +22,9 @@ use crate::types::{Offset, TimestampMs};
 pub(in crate::admin) struct ProduceRecords {
     #[schemars(length(min = 1, max = LIMIT_MAX))]
     records: Vec<NewRecord>,
-    /// Each key is JSON text, which is encoded with this schema.
+    /// If set, each key must be JSON text, and is encoded with this schema.
     key_schema: Option<SchemaChoice>,
-    /// The same for each value.
+    /// If set, each value must be JSON text, and is encoded with this schema.
     value_schema: Option<SchemaChoice>,
 }
 
@@ -32,30 +32,31 @@ pub(in crate::admin) struct ProduceRecords {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct SchemaChoice {
-    /// An id, `SUBJECT` for its latest version, or `SUBJECT:VERSION`.
+    /// A schema id, `SUBJECT` for the subject's latest version, or `SUBJECT:VERSION`.
     schema: String,
-    /// The Protobuf message. Default: the first.
+    /// The Protobuf message type. Default: the first message in the schema.
     message: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct NewRecord {
-    /// Default: by the hash of the key as in Kafka's Java client, or any without a key.
+    /// The partition to write to. By default, it is chosen by the hash of the key as in Kafka's Java client, and a
+    /// record without a key can go to any partition.
     partition: Option<i32>,
     #[serde(default, deserialize_with = "crate::admin::scalars::payload")]
     key: Option<String>,
     key_base64: Option<String>,
-    /// Without this and `value_base64`, the record is a tombstone.
+    /// The record's value. If neither `value` nor `value_base64` is given, the record is a tombstone.
     #[serde(default, deserialize_with = "crate::admin::scalars::payload")]
     value: Option<String>,
     value_base64: Option<String>,
     #[serde(default)]
     headers: Vec<Header>,
-    /// Default: now.
+    /// The record's timestamp. Default: the current time.
     #[schemars(range(min = 0))]
     timestamp_ms: Option<TimestampMs>,
-    /// Ignored, so that a record that was read can be sent again.
+    /// Ignored. It is accepted so that a record that was read can be sent again.
     #[serde(rename = "offset")]
     _offset: Option<Offset>,
 }
@@ -79,17 +80,18 @@ impl NewRecord {
 
 #[derive(Serialize, JsonSchema)]
 pub(in crate::admin) struct ProducedRecords {
-    /// In the order of the request.
+    /// The result for each record, in the order of the request.
     records: Vec<ProducedRecord>,
 }
 
-/// Where the record is, or an error.
+/// The partition and offset to which a record was written, or an error.
 #[derive(Serialize, JsonSchema)]
 struct ProducedRecord {
     partition: Option<i32>,
-    /// Null in a dry run.
+    /// The record's offset. Null in a dry run, or if the write failed.
     offset: Option<Offset>,
-    /// The records of a partition fail together, and a record number in the text counts among those.
+    /// Why the write failed. The records of one partition fail together, and a record number in the message counts only
+    /// that partition's records.
     error: Option<String>,
 }
 
