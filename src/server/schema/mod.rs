@@ -48,7 +48,7 @@ pub(crate) const STACK_SIZE: usize = kontiki_schemas::language::common::STACK_SI
 
 type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// What a record was decoded from.
+/// The format from which a key or value was decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 #[schemars(rename = "SchemaFormat")]

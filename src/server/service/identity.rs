@@ -8,11 +8,11 @@ use super::{RequestContext, Resource, Service};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Identity {
-    /// `User:ANONYMOUS` without a login.
+    /// The caller's principal. It is `User:ANONYMOUS` if the caller did not authenticate.
     principal: String,
     /// The node that answered.
     node_id: i32,
-    /// The release of that node.
+    /// The Kontiki version of the node that answered.
     version: String,
     /// Whether the caller has Describe on the cluster.
     pub may_describe_cluster: bool,

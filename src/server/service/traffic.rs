@@ -19,17 +19,17 @@ pub struct ClusterTraffic {
     missing: Vec<MissingTraffic>,
 }
 
-/// Totals since the broker started, without replication.
+/// A broker's traffic counters. They are totals since the broker started, and exclude replication traffic.
 #[derive(Debug, Serialize, JsonSchema)]
 struct BrokerTraffic {
     node_id: NodeId,
-    /// Changes with a restart. Compare only readings of one incarnation.
+    /// The broker's incarnation id, which changes with each restart. Compare only readings of the same incarnation.
     incarnation: String,
     /// The broker's monotonic clock at this reading.
     clock_ms: i64,
     produced_bytes: u64,
     fetched_bytes: u64,
-    /// A histogram of produce requests, fastest first. It is not cumulative.
+    /// A histogram of produce request latency, fastest bucket first. The counts are not cumulative.
     produce_latency: Vec<LatencyBucket>,
 }
 

@@ -12,9 +12,9 @@ use crate::security::sasl::scram::random_salt;
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct UserView {
     pub name: String,
-    /// The name in ACLs and `super.users`.
+    /// The user's principal, as it is written in ACLs and `super.users`.
     pub principal: String,
-    /// Empty after a deletion.
+    /// The user's SCRAM credentials. Empty after the user is deleted.
     pub credentials: Vec<CredentialView>,
 }
 

@@ -35,7 +35,7 @@ pub struct AccessExplanation {
     /// False if any broker denies the access.
     pub allowed: bool,
     pub reason: Reason,
-    /// The allowing ACL, or every denying one.
+    /// The ACL that allows the access, or all ACLs that deny it.
     pub acls: Vec<AclBinding>,
     /// The ACL to add, if none allows the access.
     pub missing: Option<AclBinding>,

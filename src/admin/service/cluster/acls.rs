@@ -19,10 +19,10 @@ const REMOVALS_MAX: usize = 10_000;
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct AclChange {
-    /// What was added or removed, or would be in a dry run.
+    /// The ACLs that were added or removed. In a dry run, the ACLs that would be.
     pub acls: Vec<AclBinding>,
     pub changed: bool,
-    /// The removal leaves a resource without ACLs, which `allow.everyone.if.no.acl.found` opens to every client.
+    /// True if the removal leaves a resource without ACLs, so that `allow.everyone.if.no.acl.found` opens it to every client.
     #[serde(skip)]
     pub opens_resources: bool,
     #[serde(skip)]

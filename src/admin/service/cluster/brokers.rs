@@ -13,7 +13,8 @@ use crate::service::inventory::DiskUse;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::NodeId;
 
-/// `id`, `state`, `epoch`, `kafka` and `leads` are older names of `node_id`, `status`, `broker_epoch`, `client` and `leaders`.
+/// A registered broker. `id`, `state`, `epoch`, `kafka` and `leads` are older names of `node_id`, `status`,
+/// `broker_epoch`, `client` and `leaders`.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct BrokerSummary {
     node_id: NodeId,
@@ -30,13 +31,13 @@ pub struct BrokerSummary {
     admin: String,
     pub rack: Option<String>,
     is_controller: bool,
-    /// Partitions that it leads.
+    /// The number of partitions that the broker leads.
     pub leads: usize,
     pub replicas: usize,
     pub offline_replicas: u64,
     /// Failed log directories with their errors.
     pub offline_directories: BTreeMap<String, String>,
-    /// Only in `kontiki broker list`.
+    /// The broker's disk usage. Present only in the output of `kontiki broker list`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk: Option<DiskUse>,
 }

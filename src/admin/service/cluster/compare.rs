@@ -28,12 +28,12 @@ const CHUNK_SIZE_MAX: u32 = 8 << 20;
 /// The most record keys of one replica that are held in memory at once, at about 40 bytes each.
 const KEYS_MAX: usize = 500_000;
 
-/// The result for one partition.
+/// The result of comparing the replicas of one partition.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct Comparison {
     topic: String,
     pub partition: i32,
-    /// The others are compared with the first.
+    /// The partition's replicas. The first is the reference with which the others are compared.
     pub replicas: Vec<NodeId>,
     pub start_offset: Offset,
     pub end_offset: Offset,

@@ -20,10 +20,10 @@ use crate::types::{ConfigResource, settings};
 pub struct ShownConfig {
     #[serde(flatten)]
     config: ConfigView,
-    /// The value with a unit, such as `7d` or `1MB/s`, if one is exact.
+    /// The value with a unit, such as `7d` or `1MB/s`. Present only if a unit expresses the value exactly.
     #[serde(skip_serializing_if = "Option::is_none")]
     display: Option<String>,
-    /// Its value is null even if it is set.
+    /// True if the config is secret. The value of a secret config is null even if it is set.
     secret: bool,
 }
 

@@ -21,7 +21,7 @@ pub struct Drain {
     dry_run: bool,
     pub was_drained: bool,
     pub fenced: bool,
-    /// Partitions that it led before.
+    /// The number of partitions that the broker led before the request.
     pub leaders: usize,
     pub replicas: usize,
 }

@@ -23,7 +23,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct Diagnosis {
     #[serde(flatten)]
     pub explanation: Explanation,
-    /// What the metadata does not show: faults of its brokers, its tiered storage, its mirror and its transactions.
+    /// Conditions that the metadata does not show: faults of the partition's brokers, tiered storage, mirror and transactions.
     pub conditions: Vec<Condition>,
     #[serde(skip)]
     pub warning: Option<String>,

@@ -38,7 +38,7 @@ pub struct GroupSummary {
     pub state: String,
     r#type: String,
     protocol_type: String,
-    /// The total lag, as in the description of the group. Present only if it was asked for.
+    /// The group's total lag, as in the group's description. Present only with `lag=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     lag: Option<Option<i64>>,
 }
@@ -54,10 +54,10 @@ pub struct GroupDescription {
     protocol: String,
     pub members: Vec<Member>,
     pub offsets: Vec<PartitionLag>,
-    /// Further offsets, of topics that the caller may not describe.
+    /// The number of offsets that are omitted because the caller may not describe their topics.
     pub omitted_offsets: usize,
-    /// The sum over the partitions with a committed offset, or over all of a share group; `None` if there is none, if a
-    /// leader does not answer, or if offsets are omitted.
+    /// The total lag over the partitions with a committed offset or, for a share group, over all partitions. Null if
+    /// there is no such partition, if a leader does not answer, or if offsets are omitted.
     pub lag: Option<i64>,
 }
 
@@ -84,9 +84,9 @@ pub struct Member {
 pub struct PartitionLag {
     topic: Arc<str>,
     partition: i32,
-    /// `None` until the group commits. Of a share group, the start offset.
+    /// The committed offset or, for a share group, the start offset. Null until the group commits.
     offset: Option<Offset>,
-    /// The high watermark; `None` if no leader answers.
+    /// The high watermark. Null if no leader answers.
     end: Option<Offset>,
     lag: Option<i64>,
 }

@@ -35,18 +35,19 @@ const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Health {
     cluster_id: Option<String>,
     pub healthy: bool,
-    /// All that is wrong, worst first.
+    /// All conditions found in the cluster, worst first.
     pub conditions: Vec<Condition>,
     /// The messages of the conditions that are errors.
     pub problems: Vec<String>,
-    /// The messages of the others. They do not hold up a rolling restart, and so do not make the cluster unhealthy.
+    /// The messages of the conditions that are warnings. Warnings do not block a rolling restart, and so do not make
+    /// the cluster unhealthy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// Advice that does not make the cluster unhealthy.
     pub remark: Option<String>,
     /// The active controller, if it answers.
     pub controller: Option<NodeId>,
-    /// This and `partitions` include what the caller may not describe.
+    /// The number of topics. Like `partitions`, it includes topics that the caller may not describe.
     pub topics: usize,
     pub partitions: usize,
     pub brokers: Vec<BrokerSummary>,

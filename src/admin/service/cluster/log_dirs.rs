@@ -33,7 +33,7 @@ pub(super) struct BrokerDirs {
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct LogDirs {
     pub directories: Vec<LogDir>,
-    /// Moves between them that are queued or in progress.
+    /// The queued and running replica moves between the broker's log directories.
     pub moves: Vec<LogMove>,
 }
 
@@ -43,7 +43,7 @@ pub struct LogDir {
     pub offline: bool,
     pub replicas: usize,
     pub bytes: u64,
-    /// Of its file system.
+    /// The free space on the directory's file system.
     pub free_bytes: Option<u64>,
 }
 
@@ -62,16 +62,17 @@ pub struct LogMoves {
     pub moves: Vec<LogMove>,
 }
 
-/// Needs `from`, `topic`, or both.
+/// A request to move replicas to the log directory `to` of the same broker. Give `from`, `topic`, or both.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LogMoveRequest {
     pub to: String,
-    /// Only replicas in this directory.
+    /// Moves only the replicas in this log directory.
     pub from: Option<String>,
     pub topic: Option<String>,
     pub partition: Option<i32>,
-    /// Bytes per second, or a text such as `50MB`. Sets the broker's `replica.alter.log.dirs.io.max.bytes.per.second`, which stays set.
+    /// The copy rate limit, in bytes per second or as a string such as `50MB`. It sets the broker's
+    /// `replica.alter.log.dirs.io.max.bytes.per.second`, which stays set after the move.
     #[serde(default, deserialize_with = "crate::types::units::throttle")]
     #[schemars(extend("type" = ["integer", "string", "null"]))]
     pub throttle: Option<NonZeroU64>,

@@ -27,13 +27,13 @@ pub struct MetadataSnapshot {
     pub warnings: Vec<String>,
 }
 
-/// A dynamic config.
+/// A dynamic broker config.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct BrokerConfig {
-    /// Null for a default of all brokers.
+    /// The broker to which the config applies. Null for a cluster-wide default.
     pub broker: Option<NodeId>,
     pub name: String,
-    /// Null for a password.
+    /// The config's value. Null for a password.
     pub value: Option<String>,
 }
 
@@ -41,7 +41,7 @@ pub struct BrokerConfig {
 pub struct TopicMetadata {
     pub name: String,
     pub topic_id: String,
-    /// Overrides only.
+    /// The configs set on the topic itself, without defaults.
     pub configs: BTreeMap<String, String>,
     pub partitions: Vec<PartitionMetadata>,
 }

@@ -23,9 +23,9 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub struct MoveProgress {
     pub moving: Vec<MovingPartition>,
-    /// Further moving partitions, of topics that the caller may not describe. Null if that is unknown.
+    /// The number of moving partitions that are omitted because the caller may not describe their topics. Null if unknown.
     pub omitted: Option<usize>,
-    /// Null if a leader does not answer, or if moves may be omitted.
+    /// The total bytes still to copy. Null if a leader does not answer, or if moves may be omitted.
     pub bytes_left: Option<u64>,
     pub bytes_per_second: Option<u64>,
     pub seconds_left: Option<u64>,
@@ -40,9 +40,9 @@ pub struct MovingPartition {
     pub adding: Vec<NodeId>,
     pub removing: Vec<NodeId>,
     pub waits_for: Vec<NodeId>,
-    /// Those of them whose copy has stopped to keep `log.dirs.min.free` free.
+    /// The brokers that have paused copying this partition to keep `log.dirs.min.free` free.
     pub short_of_space: Vec<NodeId>,
-    /// `None` if the leader does not answer.
+    /// The bytes still to copy. Null if the leader does not answer.
     pub bytes_left: Option<u64>,
 }
 

@@ -37,7 +37,7 @@ pub enum MoveScope {
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub struct MovePlan {
     pub moves: Vec<Move>,
-    /// Replicas that stay on their broker, because the target already holds their partitions.
+    /// The number of replicas that are not moved, because the target broker already holds their partitions.
     pub skipped: usize,
     #[serde(skip)]
     pub warnings: Vec<String>,
@@ -54,7 +54,7 @@ pub struct Move {
     /// The replicas before any reassignment in progress.
     #[serde(skip)]
     settled: Vec<NodeId>,
-    /// With those that a reassignment in progress is adding.
+    /// The current replicas, including those that a reassignment in progress is adding.
     #[serde(skip)]
     pub(super) assigned: Vec<NodeId>,
 }
@@ -68,7 +68,7 @@ pub struct CancelledMove {
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct Election {
     pub moved: usize,
-    /// The reason for each leader that could not move.
+    /// The reason for each partition whose preferred leader could not be elected.
     pub refused: Vec<String>,
 }
 

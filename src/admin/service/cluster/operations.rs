@@ -38,17 +38,17 @@ pub struct OperationView {
     pub principal: String,
     pub started_ms: TimestampMs,
     pub ended_ms: Option<TimestampMs>,
-    /// Bytes per second and broker.
+    /// The replication throttle per broker, in bytes per second.
     pub throttle: Option<u64>,
     pub moves_total: usize,
     pub moves_done: usize,
-    /// Their partition was deleted, or reassigned by another request.
+    /// The number of moves skipped because their partition was deleted, or reassigned by another request.
     pub moves_skipped: usize,
     pub moves_active: usize,
-    /// By the partition sizes when the moves were planned.
+    /// The total bytes to copy, based on the partition sizes when the moves were planned.
     pub bytes_total: u64,
     pub bytes_left: u64,
-    /// What it waits for, why it failed, or which moves a cancel could not revert.
+    /// What the operation is waiting for, why it failed, or which moves its cancellation could not revert.
     pub detail: Option<String>,
 }
 
@@ -56,18 +56,18 @@ pub struct OperationView {
 pub struct BalancerSettings {
     enabled: bool,
     pub interval_seconds: Option<u32>,
-    /// Bytes per second and broker.
+    /// The replication throttle per broker, in bytes per second.
     pub throttle: Option<u64>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BalancerChange {
-    /// Whether the active controller balances the cluster by itself.
+    /// Whether the active controller balances the cluster automatically.
     pub enabled: bool,
-    /// Between checks. Default: 300.
+    /// The number of seconds between balance checks. Default: 300.
     pub interval_seconds: Option<NonZeroU32>,
-    /// Bytes per second and broker, or a text such as `50MB`. Default: no limit.
+    /// The replication throttle per broker, in bytes per second or as a string such as `50MB`. Default: no limit.
     #[serde(default, deserialize_with = "crate::types::units::throttle")]
     #[schemars(extend("type" = ["integer", "string", "null"]))]
     pub throttle: Option<NonZeroU64>,

@@ -36,13 +36,13 @@ pub enum Goal {
     Reassignment(ReassignmentFile),
 }
 
-/// The format of `kafka-reassign-partitions --reassignment-json-file`.
+/// A reassignment plan, in the format of `kafka-reassign-partitions --reassignment-json-file`.
 #[derive(Debug, Deserialize, JsonSchema)]
 pub struct ReassignmentFile {
-    /// Always 1.
+    /// The version of the file format. If given, it must be 1.
     version: Option<i32>,
     partitions: Vec<ReassignmentEntry>,
-    /// Ignored with a warning. Kafka's tool ignores them too.
+    /// Unknown fields are ignored with a warning. Kafka's tool ignores them too.
     #[serde(flatten)]
     others: BTreeMap<String, Value>,
 }
@@ -51,9 +51,9 @@ pub struct ReassignmentFile {
 struct ReassignmentEntry {
     topic: String,
     partition: i32,
-    /// The preferred leader first.
+    /// The partition's new replicas, with the preferred leader first.
     replicas: Vec<NodeId>,
-    /// For each replica, an absolute path or `any`.
+    /// The log directory of each replica: an absolute path, or `any`.
     log_dirs: Option<Vec<String>>,
     #[serde(flatten)]
     others: BTreeMap<String, Value>,
@@ -87,13 +87,13 @@ impl ReassignmentFile {
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct Plan {
-    /// Null after a dry run, or if no replica has to move to another broker.
+    /// The id of the started operation. Null after a dry run, or if no replica has to move to another broker.
     pub operation_id: Option<u64>,
     pub dry_run: bool,
-    /// To be copied between brokers.
+    /// The total bytes to copy between brokers.
     pub bytes: u64,
     pub moves: Vec<PlanMove>,
-    /// Replicas that a reassignment plan places in a named log directory.
+    /// The number of replicas that a reassignment plan places in a named log directory.
     pub log_dir_placements: usize,
     pub brokers: Vec<BrokerOutlook>,
     pub warnings: Vec<String>,

@@ -45,7 +45,7 @@ pub struct Member {
     pub id: NodeId,
     raft_node_id: String,
     pub peer: String,
-    /// Entries behind the leader, if known.
+    /// The number of log entries by which the member is behind the quorum leader, if known.
     pub lag: Option<u64>,
 }
 

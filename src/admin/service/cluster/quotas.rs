@@ -40,11 +40,11 @@ impl NewQuota {
 /// One quota of one entity.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct QuotaView {
-    /// Names by Kafka's entity type. `None` is the default entity.
+    /// The quota entity, as a name for each Kafka entity type. A null name stands for the type's default.
     pub entity: BTreeMap<&'static str, Option<String>>,
     pub key: &'static str,
     pub value: f64,
-    /// The value with a unit, such as `7d` or `1MB/s`, if one is exact.
+    /// The value with a unit, such as `7d` or `1MB/s`. Present only if a unit expresses the value exactly.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub display: Option<String>,
 }
@@ -65,7 +65,7 @@ impl QuotaView {
 pub struct QuotaUpdate {
     pub quotas: Vec<QuotaView>,
     pub dry_run: bool,
-    /// Values of the request that are legal, but probably a mistake.
+    /// Warnings about values in the request that are valid, but probably a mistake.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

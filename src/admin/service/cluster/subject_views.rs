@@ -15,11 +15,11 @@ use crate::service::{AclOperation, RequestContext};
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Subject {
     name: String,
-    /// The level in force, such as `BACKWARD`.
+    /// The effective compatibility level, such as `BACKWARD`.
     compatibility: String,
-    /// The mode in force, such as `READWRITE`.
+    /// The effective mode, such as `READWRITE`.
     mode: String,
-    /// Oldest first, without deleted ones.
+    /// The subject's versions, oldest first, without deleted versions.
     versions: Vec<i32>,
 }
 

@@ -89,7 +89,7 @@ pub struct PartitionIncrease {
     partition_count: i32,
     /// The older name of `partition_count`.
     partitions: i32,
-    /// Of the new partitions.
+    /// The replication factor of the new partitions.
     pub replication_factor: usize,
     changed: bool,
 }

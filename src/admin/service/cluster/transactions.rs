@@ -29,7 +29,7 @@ pub struct TransactionSummary {
     pub id: String,
     pub state: String,
     pub producer_id: i64,
-    /// Partitions that hold a transaction of this producer open which no coordinator will end.
+    /// The partitions in which this producer has a hanging transaction: an open one that no coordinator will end.
     pub hanging_partitions: Vec<String>,
 }
 
@@ -43,9 +43,9 @@ pub struct TransactionDescription {
     /// The age of the open transaction, if there is one.
     pub open_ms: Option<i64>,
     pub partitions: Vec<String>,
-    /// Further partitions, of topics that the caller may not describe.
+    /// The number of partitions that are omitted because the caller may not describe their topics.
     pub omitted_partitions: usize,
-    /// Partitions that hold a transaction of this producer open which no coordinator will end.
+    /// The partitions in which this producer has a hanging transaction: an open one that no coordinator will end.
     pub hanging_partitions: Vec<String>,
 }
 
@@ -55,9 +55,9 @@ pub struct TransactionAbort {
     open: bool,
     /// False if no transaction was open.
     pub aborted: bool,
-    /// The partitions in which it was hanging.
+    /// The partitions in which the transaction was hanging.
     pub hanging_partitions: Vec<String>,
-    /// What could not be checked, and hanging records that may have been committed.
+    /// Warnings about checks that could not be made, and about hanging records that may have been committed.
     pub warnings: Vec<String>,
 }
 

@@ -109,7 +109,7 @@ pub struct BrokerOutlook {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BrokerLoad {
     pub replicas: u64,
-    /// Partitions of which it is the preferred leader.
+    /// The number of partitions for which the broker is the preferred leader.
     pub leaders: u64,
     pub bytes: u64,
 }
@@ -118,9 +118,9 @@ pub struct BrokerLoad {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StopCheck {
     pub safe: bool,
-    /// What to wait for.
+    /// The reasons why the node is not safe to stop yet.
     pub reasons: Vec<String>,
-    /// Outages that waiting cannot prevent, such as of partitions with one replica.
+    /// Outages that waiting cannot prevent, such as those of partitions with a single replica.
     pub warnings: Vec<String>,
 }
 

@@ -58,7 +58,7 @@ kafka_enum! {
 }
 
 kafka_enum! {
-    /// How the resource name of a binding is read. The literal name `*` stands for every resource.
+    /// How an ACL's resource name is matched. The literal name `*` stands for every resource.
     PatternType {
         Literal = 3 "LITERAL",
         Prefixed = 4 "PREFIXED",
@@ -66,7 +66,8 @@ kafka_enum! {
 }
 
 kafka_enum! {
-    /// `Match` selects the bindings that apply to the named resource. The others compare names exactly.
+    /// How a filter matches resource names. `Match` selects all ACLs that apply to the named resource. The other values
+    /// compare names exactly.
     PatternFilter {
         Any = 1 "ANY",
         Match = 2 "MATCH",
@@ -101,7 +102,7 @@ kafka_enum! {
     }
 }
 
-/// One access rule.
+/// One ACL, which allows or denies a principal an operation on a resource.
 #[derive(
     Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
@@ -109,9 +110,9 @@ pub struct AclBinding {
     pub resource_type: ResourceType,
     pub resource_name: String,
     pub pattern_type: PatternType,
-    /// `User:alice`, or `User:*` for every principal.
+    /// The principal, such as `User:alice`, or `User:*` for every principal.
     pub principal: String,
-    /// An IP address, a CIDR range, or `*`.
+    /// The client addresses that the ACL applies to: an IP address, a CIDR range, or `*` for all.
     pub host: String,
     pub operation: AclOperation,
     pub permission: AclPermission,

@@ -20,9 +20,9 @@ pub struct MetadataLogRequest {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MetadataLogPage {
-    /// Newest first. A page of a search may be empty although `next` is set.
+    /// The entries, newest first. In a search, a page may be empty even though `next` is set.
     pub entries: Vec<MetadataLogEntry>,
-    /// Where older entries continue; null at the start of the retained log.
+    /// The `from` value for the next page of older entries. Null at the start of the retained log.
     pub next: Option<MetadataIndex>,
 }
 
@@ -32,10 +32,10 @@ pub struct MetadataLogEntry {
     pub index: MetadataIndex,
     pub time_ms: TimestampMs,
     pub controller_epoch: u64,
-    /// A user, `controller` or `broker-ID`.
+    /// The origin of the request: a user's principal, `controller` or `broker-ID`.
     pub principal: String,
     pub request: String,
     pub changes: Vec<String>,
-    /// Changes that are left out of `changes`.
+    /// The number of further changes that are omitted from `changes`.
     pub more_changes: u64,
 }

@@ -26,18 +26,18 @@ pub struct ClusterView {
     node_id: i32,
     controller_id: Option<i32>,
     metadata_index: u64,
-    /// This node has no contact with an active controller, so the other fields may be out of date.
+    /// True if this node has no contact with an active controller, so that the other fields may be out of date.
     stale: bool,
     brokers: Counts,
     topics: usize,
-    /// Those of `topics` that hold the state of groups and transactions.
+    /// The number of internal topics, which hold the state of groups and transactions. They are included in `topics`.
     internal_topics: usize,
     partitions: usize,
-    /// Partitions that nobody leads: neither readable nor writable.
+    /// The number of partitions without a leader. They can be neither read nor written.
     leaderless_partitions: usize,
-    /// Partitions with a replica out of sync, apart from those that a reassignment is adding.
+    /// The number of partitions with an out-of-sync replica, not counting replicas that a reassignment is adding.
     under_replicated_partitions: usize,
-    /// Partitions that refuse `acks=all` because too few replicas are in sync.
+    /// The number of partitions that refuse `acks=all` writes because too few replicas are in sync.
     under_min_isr_partitions: usize,
 }
 
@@ -63,10 +63,10 @@ pub struct QuorumView {
 #[derive(Debug, Serialize, JsonSchema)]
 struct MemberView {
     node_id: i32,
-    /// As text: it does not fit into a JavaScript number.
+    /// The member's Raft node id. It is a string because it does not fit into a JavaScript number.
     raft_node_id: String,
     peer: String,
-    /// Entries behind the leader, where the answering node is the leader.
+    /// The number of log entries by which the member is behind the quorum leader. Known only if the leader answers the request.
     lag: Option<u64>,
 }
 
@@ -76,7 +76,7 @@ pub struct BrokerView {
     /// `active`, `fenced`, `shutting-down` for a broker that is drained or stopping, or `unknown` while this node has no
     /// contact with an active controller.
     state: &'static str,
-    /// As `state`, with `draining` for `shutting-down`. It is the same in the CLI and in `/v1/health`.
+    /// The same as `state`, but with `draining` in place of `shutting-down`, as in the CLI and in `/v1/health`.
     status: &'static str,
     pub rack: Option<String>,
     client: String,
@@ -84,14 +84,14 @@ pub struct BrokerView {
     admin: String,
     broker_epoch: i64,
     incarnation: String,
-    /// Partitions that it leads, and that it has a replica of.
+    /// The number of partitions that the broker leads.
     leaders: usize,
     replicas: usize,
-    /// Replicas that it cannot serve: their directory is offline, or their log is damaged.
+    /// The number of replicas that the broker cannot serve, because their log directory is offline or their log is damaged.
     offline_replicas: usize,
-    /// Log directories that failed, and why.
+    /// The failed log directories, each with its error.
     offline_directories: BTreeMap<String, String>,
-    /// Present only if it was asked for.
+    /// The broker's disk usage. Present only with `disk=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk: Option<DiskUse>,
 }

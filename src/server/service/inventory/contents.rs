@@ -5,33 +5,33 @@ use serde::Serialize;
 
 use crate::types::Offset;
 
-/// A number is null unless it covers every partition.
+/// The size, record count and traffic of a topic. A number is null unless it covers every partition.
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub struct TopicContents {
-    /// Of one copy: the leaders' segments, as compressed.
+    /// The size of one copy of the topic: the sum of the leaders' segments, after compression.
     pub size_bytes: Option<u64>,
-    /// In the bucket of tiered storage. Null unless the topic is tiered.
+    /// The topic's size in the tiered storage bucket. Null unless the topic is tiered.
     pub remote_bytes: Option<u64>,
-    /// End offsets minus start offsets. Consumers get at most this many records.
+    /// The sum of end offset minus start offset over all partitions. Consumers get at most this many records.
     pub record_count: Option<i64>,
-    /// The known reasons why consumers may get fewer: `compaction` while the topic is compacted, and `transactions`
-    /// while a leader remembers a transactional producer.
+    /// The known reasons why consumers may get fewer records than `record_count`: `compaction` while the topic is
+    /// compacted, and `transactions` while a leader has the state of a transactional producer.
     pub overcounts: Vec<&'static str>,
-    /// Rates cover the last 10 seconds, without replication.
+    /// The produce rate. All rates cover the last 10 seconds, and exclude replication traffic.
     pub produced_bytes_per_second: Option<u64>,
     pub produced_records_per_second: Option<f64>,
     pub fetched_bytes_per_second: Option<u64>,
-    /// Why numbers are null.
+    /// The reason why numbers are null, if they could not be determined.
     pub unknown: Option<String>,
 }
 
-/// All null if no leader answers.
+/// The offsets and size of a partition. All fields are null if no leader answers.
 #[derive(Debug, Clone, Copy, Default, Serialize, JsonSchema)]
 pub struct PartitionContents {
     pub start_offset: Option<Offset>,
     /// The high watermark.
     pub end_offset: Option<Offset>,
-    /// An upper bound, like that of the topic.
+    /// The end offset minus the start offset. Consumers get at most this many records.
     pub record_count: Option<i64>,
     pub size_bytes: Option<u64>,
     pub remote_bytes: Option<u64>,
@@ -39,9 +39,9 @@ pub struct PartitionContents {
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct TopicConsumers {
-    /// The groups with offsets in the topic that the caller may describe, sorted by name.
+    /// The groups that have offsets in the topic and that the caller may describe, sorted by name.
     pub groups: Vec<TopicGroup>,
-    /// Why further groups may be missing.
+    /// The reason why `groups` may be incomplete.
     pub unknown: Option<String>,
 }
 
@@ -50,18 +50,19 @@ pub struct TopicGroup {
     pub name: String,
     pub r#type: String,
     pub state: String,
-    /// The sum over this topic's partitions with a committed offset, or over all for a share group; null if one is unknown.
+    /// The group's total lag over this topic's partitions with a committed offset or, for a share group, over all its
+    /// partitions. Null if the lag of one partition is unknown.
     pub lag: Option<i64>,
 }
 
-/// Of a broker's online log directories.
+/// The disk usage of a broker's online log directories.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct DiskUse {
-    /// The segments of all its replicas.
+    /// The total size of the segments of all the broker's replicas.
     pub log_bytes: Option<u64>,
-    /// Summed over its file systems. One of them can be full while others have room.
+    /// The free space, summed over the broker's file systems. One file system can be full while others have room.
     pub free_bytes: Option<u64>,
     pub total_bytes: Option<u64>,
-    /// Why the numbers are null.
+    /// The reason why numbers are null, if they could not be determined.
     pub unknown: Option<String>,
 }

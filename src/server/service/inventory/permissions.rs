@@ -6,13 +6,13 @@ use serde::Serialize;
 use crate::security::acl::operations_of;
 use crate::service::{AclOperation, RequestContext, Resource, Service};
 
-/// The operations that this node allows the caller, by Kafka's names, with the implied ones.
+/// The ACL operations that this node allows the caller, including implied operations. They have Kafka's names.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct Permissions {
     cluster: Vec<AclOperation>,
-    /// On the named topic. Without a name, on at least one topic name.
+    /// The operations allowed on the named topic. If no topic is named, those allowed on at least one topic name.
     topic: Vec<AclOperation>,
-    /// On the named group; null without a name.
+    /// The operations allowed on the named group. Null if no group is named.
     group: Option<Vec<AclOperation>>,
 }
 

@@ -16,12 +16,12 @@ use crate::types::ConfigResource;
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct CreatedView {
     pub name: String,
-    /// Absent if the request was only validated.
+    /// The new topic's id. Absent if the request was only validated.
     #[serde(skip_serializing_if = "Option::is_none")]
     topic_id: Option<String>,
     partition_count: i32,
     pub replication_factor: i16,
-    /// Values of the request that are legal, but probably a mistake.
+    /// Warnings about values in the request that are valid, but probably a mistake.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

@@ -26,10 +26,10 @@ pub struct TopicSummary {
     pub replication_factor: usize,
     leaderless_partitions: usize,
     pub under_replicated_partitions: usize,
-    /// The link that copies it, while it is a read-only mirror. Only with Describe on the cluster.
+    /// The cluster link that copies the topic, while the topic is a read-only mirror. Shown only with Describe on the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mirrored_by: Option<String>,
-    /// Present only if it was asked for.
+    /// The topic's size, record count and traffic. Present only with `contents=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub contents: Option<TopicContents>,
 }
@@ -63,7 +63,7 @@ pub struct TopicDetail {
     #[serde(flatten)]
     pub summary: TopicSummary,
     pub partitions: Vec<PartitionView>,
-    /// Present with `contents`.
+    /// The groups that consume the topic. Present only with `contents=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consumers: Option<TopicConsumers>,
 }
@@ -72,15 +72,15 @@ pub struct TopicDetail {
 pub struct TopicView {
     #[serde(flatten)]
     pub detail: TopicDetail,
-    /// Effective values, defaults included; empty without DescribeConfigs on the topic.
+    /// The effective configs, including defaults. Empty if the caller lacks DescribeConfigs on the topic.
     configs: BTreeMap<String, ConfigValue>,
     /// Why `configs` is not shown.
     #[serde(skip_serializing_if = "Option::is_none")]
     configs_hidden: Option<&'static str>,
-    /// Only in the response to a change of configs that loses groups or transactions.
+    /// Present only in the response to a config change that lets retention delete the state of groups or transactions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
-    /// Values of the request that are legal, but probably a mistake.
+    /// Warnings about values in the request that are valid, but probably a mistake.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -88,7 +88,7 @@ pub struct TopicView {
 #[derive(Debug, Serialize, JsonSchema)]
 struct ConfigValue {
     value: Option<String>,
-    /// The value with a unit, such as `7d` or `1MB/s`, if one is exact.
+    /// The value with a unit, such as `7d` or `1MB/s`. Present only if a unit expresses the value exactly.
     #[serde(skip_serializing_if = "Option::is_none")]
     display: Option<String>,
     source: String,
@@ -103,7 +103,7 @@ pub struct PartitionView {
     pub replicas: Vec<NodeId>,
     pub isr: Vec<NodeId>,
     pub elr: Vec<NodeId>,
-    /// Present only if it was asked for.
+    /// The partition's offsets and size. Present only with `contents=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub contents: Option<PartitionContents>,
 }

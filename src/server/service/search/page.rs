@@ -25,17 +25,17 @@ const WORK_MAX: usize = 64 << 20;
 const WARNINGS_MAX: usize = 20;
 const NO_REGISTRY: &str = "this looks like Confluent's wire format; set schema.registry.url";
 
-/// The work done for one page, and what is left.
+/// How much was scanned for one page of records, and how much is left.
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub struct ScanProgress {
     pub(crate) scanned_records: usize,
-    /// Of their keys, values and headers, decompressed.
+    /// The decompressed size of the keys, values and headers of the scanned records.
     pub scanned_bytes: usize,
-    /// Includes transaction markers and the gaps of compaction.
+    /// The number of offsets scanned, including transaction markers and gaps left by compaction.
     pub(crate) scanned_offsets: Offset,
-    /// Records with a key or value that could not be decoded. It was searched as stored.
+    /// The number of records with a key or value that could not be decoded. Such a key or value was searched as raw bytes.
     pub(crate) undecoded_records: usize,
-    /// From the cursor to the end, in all partitions.
+    /// The number of offsets from the cursor to the end, summed over all partitions being read.
     pub remaining_offsets: Offset,
 }
 

@@ -37,18 +37,18 @@ impl Severity {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Condition {
-    /// Stable; docs/troubleshooting.md lists the codes.
+    /// A stable code for the kind of condition. docs/troubleshooting.md lists the codes.
     pub code: String,
-    /// An error makes the cluster unhealthy.
+    /// A condition with severity `error` makes the cluster unhealthy.
     pub severity: Severity,
-    /// The nodes at fault, if that is known. Of a broken link, both ends.
+    /// The nodes at fault, if known. For a broken network link, the nodes at both ends.
     pub nodes: Vec<NodeId>,
     /// The affected topics that the caller may describe.
     pub topics: Vec<String>,
     /// What is wrong, and why.
     pub message: String,
     pub remedy: String,
-    /// Stopping a node that is not at fault may stop writes or the quorum. `safe-to-stop` decides for one node.
+    /// True if stopping a node that is not at fault may stop writes or the quorum. Use `safe-to-stop` to check a specific node.
     pub blocks_stop: bool,
 }
 

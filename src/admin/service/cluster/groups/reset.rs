@@ -41,7 +41,7 @@ pub enum ResetTarget {
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct OffsetReset {
     name: String,
-    /// `None` if there are several.
+    /// The topic whose offsets are reset. Null if there are several topics.
     topic: Option<String>,
     reset: bool,
     pub offsets: Vec<NewOffset>,
@@ -53,7 +53,7 @@ pub struct OffsetReset {
 pub struct NewOffset {
     topic: String,
     partition: i32,
-    /// `None` if the group had no offset here.
+    /// The committed offset before the reset. Null if the group had none in this partition.
     previous: Option<Offset>,
     offset: Offset,
 }

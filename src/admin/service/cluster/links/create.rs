@@ -26,20 +26,20 @@ use crate::types::{Offset, TimestampMs};
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 
-/// What an operator sets of a link. It holds credentials, so it has no `Debug`.
+/// The configurable settings of a cluster link.
 #[derive(Default, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LinkSettings {
-    /// The source's bootstrap servers, as `HOST:PORT,...`.
+    /// The source cluster's bootstrap servers, as `HOST:PORT,...`.
     pub source: Option<String>,
-    /// Kafka's client properties for the source. Keys and certificates are inline PEM.
+    /// The Kafka client properties for connecting to the source cluster. Give keys and certificates as inline PEM.
     pub source_config: Option<BTreeMap<String, String>>,
-    /// Names, or prefixes followed by `*`. Default: all.
+    /// The topics to mirror, as names or as prefixes followed by `*`. Default: all topics.
     pub topics: Option<Vec<String>>,
     pub exclude_topics: Option<Vec<String>>,
     pub groups: Option<Vec<String>>,
     pub exclude_groups: Option<Vec<String>>,
-    /// Allows a change to `mirror.retention=source` that deletes records here.
+    /// Allows a change to `mirror.retention=source` even if it deletes records in this cluster.
     #[serde(default)]
     pub accept_loss: bool,
     /// Link settings, such as `acl.sync.enable`.
@@ -47,11 +47,11 @@ pub struct LinkSettings {
     pub configs: BTreeMap<String, String>,
 }
 
-/// A local topic that was the source of a topic which is now to be its source.
+/// A local topic whose link is reversed: the other cluster mirrored it and cut over, and now becomes its source.
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Reversed {
-    /// Of each partition, from the other cluster's link.
+    /// The cut-over offset of each partition, as reported by the other cluster's link.
     pub(crate) cut_over_offsets: Vec<Offset>,
     pub(crate) cut_over_ms: TimestampMs,
 }
@@ -72,13 +72,13 @@ pub struct LinkPlan {
     pub topics: Vec<PlannedTopic>,
     pub group_count: usize,
     pub acl_count: usize,
-    /// For all replicas here. Null if the source does not tell its sizes.
+    /// The disk space that all replicas need in this cluster. Null if the source cluster does not report its sizes.
     pub bytes_needed: Option<u64>,
-    /// Of all brokers here.
+    /// The total free disk space of this cluster's brokers.
     pub bytes_free: Option<u64>,
-    /// Why the link would be refused. Only a dry run returns any.
+    /// The reasons why the link would be refused. Always empty except in a dry run.
     pub problems: Vec<String>,
-    /// What will not carry over.
+    /// Warnings, such as about what will not be copied from the source cluster.
     pub warnings: Vec<String>,
 }
 
@@ -86,9 +86,9 @@ pub struct LinkPlan {
 pub struct PlannedTopic {
     pub name: String,
     pub partitions: usize,
-    /// Of one replica at the source.
+    /// The size of one copy of the topic in the source cluster.
     pub bytes: Option<u64>,
-    /// `create`, `continue` an existing topic, `truncate` it first, or `replace` it.
+    /// What the link does with the local topic: `create` it, `continue` the existing topic, `truncate` it first, or `replace` it.
     pub action: &'static str,
 }
 

@@ -43,7 +43,7 @@ pub struct CutOverReport {
     pub dry_run: bool,
     pub topics: Vec<String>,
     pub partitions: Vec<MirrorView>,
-    /// What the command would wait for. Only a dry run returns any.
+    /// The problems that the cut-over would wait for. Always empty except in a dry run.
     pub problems: Vec<String>,
     pub warnings: Vec<String>,
 }

@@ -37,11 +37,12 @@ use crate::types::{Offset, TopicIdPartition, TopicPartition};
 pub struct Rollback {
     pub link: String,
     pub dry_run: bool,
-    /// Empty if no topic was cut over. Then only the source's fence is lifted.
+    /// The partitions that are rolled back. If empty, no topic was cut over, and only the source cluster's write fence is lifted.
     pub partitions: Vec<ReturnedPartition>,
     /// The groups whose offsets are set at the source.
     pub groups: Vec<String>,
-    /// How long clients must stay stopped, by the round trips to the source. A slow network adds to it.
+    /// An estimate of how long clients must stay stopped, based on the round-trip time to the source cluster. A slow
+    /// network makes it longer.
     pub estimated_seconds: u64,
     pub warnings: Vec<String>,
 }
@@ -51,11 +52,12 @@ pub struct ReturnedPartition {
     pub topic: String,
     pub partition: i32,
     pub cut_over_offset: Offset,
-    /// Committed here since the cut-over.
+    /// The number of records committed in this cluster since the cut-over.
     pub records: i64,
-    /// False if markers, aborted records or gaps here shift the offsets. Group offsets are then translated.
+    /// False if transaction markers, aborted records or gaps in this cluster give the records different offsets in the
+    /// source cluster. Group offsets are then translated.
     pub same_offsets: bool,
-    /// Of the batches that were still to be written.
+    /// The size of the batches that still had to be written to the source cluster.
     pub bytes: u64,
     #[serde(skip)]
     pub(super) round_trips: u32,

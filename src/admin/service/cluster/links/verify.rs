@@ -44,7 +44,7 @@ pub struct Verification {
     pub partitions: Vec<VerifiedPartition>,
     /// Topics and partitions of the source that could not be compared.
     pub problems: Vec<String>,
-    /// Selected topics that have no mirror by the operator's choice.
+    /// Warnings about selected topics that the operator has chosen not to mirror.
     pub warnings: Vec<String>,
 }
 
@@ -52,7 +52,7 @@ pub struct Verification {
 pub struct VerifiedPartition {
     pub topic: String,
     pub partition: i32,
-    /// The range that was compared.
+    /// The start of the offset range that was compared.
     pub start_offset: Offset,
     pub end_offset: Offset,
     pub bytes: u64,

@@ -11,7 +11,7 @@ use crate::metadata::link::MirrorState;
 use crate::types::text::count;
 use crate::types::{Offset, ProducerId, TimestampMs, time};
 
-/// Holds no credentials.
+/// A cluster link and its progress. Credentials are never included.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct LinkView {
     pub name: String,
@@ -19,9 +19,9 @@ pub struct LinkView {
     pub source: String,
     pub source_cluster_id: String,
     pub security_protocol: String,
-    /// The state of its mirrors that most needs attention.
+    /// The most urgent state among the link's mirrors.
     pub state: MirrorState,
-    /// Names, or prefixes followed by `*`. An empty list selects all.
+    /// The selected topics, as names or as prefixes followed by `*`. An empty list selects all topics.
     pub topics: Vec<String>,
     pub exclude_topics: Vec<String>,
     pub groups: Vec<String>,
@@ -31,23 +31,24 @@ pub struct LinkView {
     pub configs: BTreeMap<String, String>,
     pub topic_count: usize,
     pub partition_count: usize,
-    /// Offsets that the mirrors lack, also beyond a cut-over. Null while it is unknown for some of them.
+    /// The number of source offsets that the mirrors lack, including those beyond a cut-over. Null while the lag of
+    /// some mirror is unknown.
     pub lag: Option<i64>,
-    /// The longest time since an active mirror had all of its source.
+    /// The longest time since any active mirror was last caught up with its source.
     pub lag_ms: TimestampMs,
-    /// Offsets that the mirrors have. With `lag`, this gives the progress.
+    /// The number of offsets that the mirrors hold. Together with `lag`, it gives the progress.
     pub copied: i64,
-    /// Groups at the source with offsets in mirror topics.
+    /// The number of groups in the source cluster that have offsets in mirrored topics.
     pub group_count: usize,
-    /// The age of the group offsets that were copied last.
+    /// The age of the most recently copied group offsets.
     pub group_offsets_age_ms: Option<TimestampMs>,
     /// Why newer group offsets are not committed yet.
     pub group_offsets_held_by: Option<String>,
-    /// What keeps records, topics, offsets or ACLs from being copied.
+    /// The problems that prevent records, topics, offsets or ACLs from being copied.
     pub problems: Vec<String>,
-    /// What does not carry over by design.
+    /// Warnings, such as about what the link does not copy by design.
     pub warnings: Vec<String>,
-    /// Empty in a list of links.
+    /// The link's mirror partitions. Empty when links are listed.
     pub mirrors: Vec<MirrorView>,
 }
 
@@ -56,16 +57,16 @@ pub struct MirrorView {
     pub topic: String,
     pub partition: i32,
     pub state: MirrorState,
-    /// This and `end_offset` are null without a leader.
+    /// The mirror's log start offset. Like `end_offset`, it is null if the partition has no leader.
     pub start_offset: Option<Offset>,
     pub end_offset: Option<Offset>,
     pub source_end_offset: Option<Offset>,
-    /// After the cut-over: the offsets that the source has beyond it.
+    /// The number of offsets that the mirror lacks. After a cut-over, the number that the source has beyond the cut-over offset.
     pub lag: Option<i64>,
     pub lag_ms: Option<TimestampMs>,
-    /// The source deleted these before they were copied.
+    /// The number of offsets that the source deleted before they were copied.
     pub(crate) skipped_offsets: i64,
-    /// From message formats 0 and 1.
+    /// The number of batches converted from message formats 0 and 1.
     pub(crate) converted_batches: u64,
     pub cut_over_offset: Option<Offset>,
     /// The source's transactions that were open at the cut-over; at most 100.

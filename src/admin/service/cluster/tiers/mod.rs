@@ -26,38 +26,38 @@ use crate::types::{NodeId, Offset, TimestampMs, TopicId, TopicIdPartition};
 pub struct TieredStorage {
     pub brokers: Vec<BrokerBucket>,
     pub partitions: Vec<TieredPartition>,
-    /// Null unless a broker that answers takes scheduled backups.
+    /// The status of scheduled backups. Null unless a responding broker takes them.
     pub backups: Option<ScheduledBackups>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct ScheduledBackups {
-    /// The broker that takes them.
+    /// The broker that takes the backups.
     pub node_id: NodeId,
     pub(crate) interval_ms: u64,
-    /// The newest complete one. Null before the first.
+    /// The generation of the newest complete backup. Null before the first backup.
     pub generation: Option<u32>,
     pub taken_ms: Option<TimestampMs>,
-    /// Why the last attempt failed, or what its generation lacks.
+    /// Why the last backup attempt failed, or what is missing from that backup.
     pub problem: Option<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct BrokerBucket {
     pub node_id: NodeId,
-    /// Its `remote.storage.url`. Null if it has none, or does not answer.
+    /// The broker's `remote.storage.url`. Null if the broker has none, or does not answer.
     pub url: Option<String>,
     pub problem: Option<String>,
 }
 
-/// The numbers are null if no leader answers.
+/// The tiered storage status of a partition. Offsets and sizes are null if no leader answers.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct TieredPartition {
     pub topic: String,
     pub partition: i32,
     pub leader: Option<NodeId>,
     pub start_offset: Option<Offset>,
-    /// The leader reads lower offsets from the bucket.
+    /// The first offset on the leader's local disk. The leader reads lower offsets from the bucket.
     pub local_start_offset: Option<Offset>,
     /// The first offset that is not uploaded.
     pub tiered_end_offset: Option<Offset>,
@@ -65,10 +65,10 @@ pub struct TieredPartition {
     pub end_offset: Option<Offset>,
     pub remote_bytes: Option<u64>,
     pub local_bytes: Option<u64>,
-    /// Of closed segments that are not uploaded.
+    /// The size of the closed segments that are not uploaded yet.
     pub lag_bytes: Option<u64>,
     pub objects: Option<u64>,
-    /// It was restored or cloned, and has not copied all objects of its original yet.
+    /// True if the partition was restored or cloned, and has not yet copied all objects of the original partition.
     pub borrows: Option<bool>,
     pub problem: Option<String>,
 }
