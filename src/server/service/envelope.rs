@@ -15,7 +15,7 @@ use super::controller::for_nodes_only;
 use super::hanging_calls::{AbortHanging, ListHanging};
 use super::hidden_offsets::CountHiddenOffsets;
 use super::hidden_topics::CountHiddenTopics;
-use super::link_calls::added::{
+use super::link_calls::since_level_7::{
     AskSourceV2, CheckTruncation, DescribeLinksV2, ReadWriteRules, ReleaseGroup,
 };
 use super::link_calls::{AskSource, DescribeLinks, ListMirrorTopics};

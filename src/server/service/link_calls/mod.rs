@@ -1,7 +1,7 @@
 //! The native calls with which a client asks one broker about cluster links. `cluster::links` builds
 //! its commands from these calls.
 
-pub mod added;
+pub mod since_level_7;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -19,7 +19,7 @@ use crate::metadata::security::SecretBytes;
 use crate::protocol::ErrorCode;
 use crate::service::cluster::{ClusterService, Error, Result, refused};
 use crate::service::link_calls::DescribeLinks;
-use crate::service::link_calls::added::DescribeLinksV2;
+use crate::service::link_calls::since_level_7::DescribeLinksV2;
 use crate::service::{AclOperation, RequestContext};
 use crate::types::units::Size;
 use crate::types::{Offset, TimestampMs};

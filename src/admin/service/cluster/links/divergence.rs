@@ -17,7 +17,7 @@ use crate::metadata::config::schemas::SCHEMAS_TOPIC;
 use crate::metadata::link::Start;
 use crate::protocol::ErrorCode;
 use crate::service::cluster::Result;
-use crate::service::link_calls::added::CheckTruncation;
+use crate::service::link_calls::since_level_7::CheckTruncation;
 use crate::types::text::count;
 use crate::types::{Offset, TopicIdPartition, TopicPartition};
 

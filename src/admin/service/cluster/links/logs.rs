@@ -14,7 +14,7 @@ use crate::protocol::ErrorCode;
 use crate::record::{Batch, BatchHeader, DECOMPRESSED_SIZE_MAX, Refusal, select};
 use crate::service::cluster::{Error, Result, refused};
 use crate::service::link_calls::AskSource;
-use crate::service::link_calls::added::AskSourceV2;
+use crate::service::link_calls::since_level_7::AskSourceV2;
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition, TopicPartition};
 
 /// How long a request to the source cluster is retried after transient errors.

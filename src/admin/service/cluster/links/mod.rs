@@ -36,7 +36,7 @@ use crate::metadata::link::{LinkOptions, MirrorState};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
 use crate::service::envelope::ClientCall;
-use crate::service::link_calls::added::DescribeLinksV2;
+use crate::service::link_calls::since_level_7::DescribeLinksV2;
 use crate::service::link_calls::{AskSource, DescribeLinks, hide};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{NodeId, TopicIdPartition, TopicPartition, random};

@@ -13,7 +13,7 @@ use crate::link::plan::NOT_MIRRORED;
 use crate::metadata::link::{LinkOptions, MirrorState, Start};
 use crate::protocol::ErrorCode;
 use crate::service::cluster::{ClusterService, Result, refused};
-use crate::service::link_calls::added::ReleaseGroup;
+use crate::service::link_calls::since_level_7::ReleaseGroup;
 use crate::service::{AclOperation, RequestContext};
 
 const UNCHANGED: &str = "nothing was changed";

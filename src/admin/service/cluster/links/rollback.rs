@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::cut_over::{CutOverRequest, QUIET};
 use super::logs::{SOURCE_PATIENCE, Side, is_passing};
 use super::transfer::{Mode, Transfer, aborted_batches};
-use crate::service::link_calls::added::ReadWriteRules;
+use crate::service::link_calls::since_level_7::ReadWriteRules;
 
 use super::{Calls, Ends, POLL, lacks_format_level, refusal, relay};
 use crate::broker::link::questions::{Answer, Question, WriteRules};
