@@ -150,7 +150,7 @@ impl Request {
 
     /// Returns true if a successful answer is correct even from a stale state, because a schema id
     /// always names the same schema.
-    pub fn is_timeless(&self) -> bool {
+    pub fn has_immutable_answer(&self) -> bool {
         matches!(
             self.operation,
             Operation::Root | Operation::Types | Operation::ById(_, View::Whole | View::Text)

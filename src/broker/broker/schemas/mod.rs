@@ -172,7 +172,7 @@ impl Broker {
     ) -> Result<String, Failure> {
         // In an outage, a schema with many references must not wait once for each.
         let is_outage = || self.may_be_outdated() || self.schemas.has_stalled();
-        if (request.is_timeless() || request.accepts_old_state() && is_outage())
+        if (request.has_immutable_answer() || request.accepts_old_state() && is_outage())
             && self.publication.with_image(schemas::is_on)
             && let Ok(known) = self.decide(self.schemas.snapshot(), request, is_visible).await
         {
