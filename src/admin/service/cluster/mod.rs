@@ -103,8 +103,8 @@ impl ClusterService {
         stale.map_or(Ok(()), |stale| Err(refused(ErrorCode::LeaderNotAvailable, stale)))
     }
 
-    /// Returns a warning if the caller may not describe every topic. It gives the number of hidden topics only to a caller
-    /// with Describe on the cluster.
+    /// Returns a warning about topics that the caller may not describe, or `None` if there are known to be none. A caller
+    /// without Describe on the cluster always gets the warning, without the number of hidden topics.
     pub async fn omitted_topics(&self, context: &RequestContext) -> Option<String> {
         let is_told = self.may_describe(context, Resource::Cluster);
         omission(self.source.hidden_topics(context).await.filter(|_| is_told).as_ref())

@@ -15,7 +15,7 @@ use crate::service::search::{Criteria, Filter, Load, use_only_idle_time};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{Offset, time};
 
-/// The longest time spent reading one page of records.
+/// The longest time spent reading one page of records, unless the request waits for new ones.
 const SCAN_TIME_MAX: Duration = Duration::from_secs(5);
 /// The longest time spent on one page of a search. It is short, to show progress and to let other
 /// searches take their turn.

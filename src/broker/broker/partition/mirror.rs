@@ -72,8 +72,8 @@ impl Partition {
         self.truncation().is_some_and(|it| self.log.latest_epoch() < it.leader_epoch)
     }
 
-    /// Refuses a client's write or trim if the partition is a mirror that is not cut over. Call it on the leader,
-    /// under the partition's lock.
+    /// Refuses a client's write or trim if the partition is a mirror that is not cut over, or was rolled back.
+    /// Call it on the leader, under the partition's lock.
     pub(in crate::broker) fn check_not_mirror(&self) -> Result<(), PartitionError> {
         let role = self.mirror.load();
         let Some(role) = &*role else { return Ok(()) };

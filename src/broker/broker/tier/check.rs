@@ -43,7 +43,8 @@ pub struct Damage {
     pub name: String,
 }
 
-/// Returns the `parts` of `folder` that are missing from `listed` or have the wrong size there, each with its error.
+/// Returns the `parts` that are missing from `listed` or have the wrong size there, each with its error. Skips parts
+/// that `folder` does not own, such as those of a restored cluster.
 pub(super) fn lacking(folder: Folder, parts: &[Part], listed: &[Listed]) -> Vec<(Part, Error)> {
     let mut sizes =
         Vec::from_iter(listed.iter().filter(|it| it.is_whole).map(|it| (it.id, it.size)));

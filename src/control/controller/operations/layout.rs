@@ -181,8 +181,8 @@ impl<'a> Layout<'a> {
             && self.rack_mates(replicas, from, to) <= self.rack_mates(replicas, from, from)
     }
 
-    /// Makes the replica whose broker leads the fewest partitions the preferred leader of partition `index`, if that
-    /// broker leads at least two fewer than the current preferred leader.
+    /// Makes the replica whose broker has the fewest preferred leaders the first replica of partition `index`, if that
+    /// broker has at least two fewer than the current first one. Only target brokers are considered.
     pub(super) fn lead_evenly(&mut self, index: usize) {
         let mut replicas = self.partitions[index].replicas.clone();
         let leaders = |position: &usize| self.brokers[replicas[*position]].load.leaders;
