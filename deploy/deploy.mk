@@ -10,7 +10,7 @@ dist:
 install-test:
 	tests/install/run
 
-# Type-checks the workspace for macOS. Needs jq, and Rust's library for aarch64-apple-darwin or micromamba.
+# Type-checks the workspace and its tests for macOS. Needs jq, and Rust's library for aarch64-apple-darwin or micromamba.
 macos-check:
 	deploy/package/macos-check $(ARGS)
 

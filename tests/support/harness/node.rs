@@ -7,7 +7,9 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use kontiki::types::time;
-use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
+use rustix::process::{Pid, Signal, kill_process};
+#[cfg(target_os = "linux")]
+use rustix::process::{Resource, Rlimit, getrlimit, prlimit};
 
 use super::wait::DEADLINE;
 
@@ -137,6 +139,7 @@ impl Node {
     }
 
     /// Limits the running process; `None` takes the limit away.
+    #[cfg(target_os = "linux")]
     pub(crate) fn set_limit(&self, resource: Resource, current: Option<u64>) {
         let maximum = getrlimit(resource).maximum;
         let limit = Rlimit { current: current.or(maximum), maximum };
