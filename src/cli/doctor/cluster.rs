@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::{Finding, Status};
@@ -16,6 +15,7 @@ use crate::cli::session::Session;
 use crate::client::{self, Admin, Client, ClusterView};
 use crate::config::Topology;
 use crate::metadata::config::{MIN_ISR, MinIsr};
+use crate::net::http::connect_to_host;
 use crate::protocol::native::{BrokerView, PartitionView, TopicView};
 use crate::service::cluster::conditions::Severity;
 use crate::service::cluster::health::Health;
@@ -214,7 +214,7 @@ struct Probed {
 async fn probe(admin: &Admin, view: &ClusterView) -> Probed {
     let probes = live(view).map(|broker| async move {
         let address = &broker.endpoints.client;
-        let connecting = TcpStream::connect((address.host.as_str(), address.port));
+        let connecting = connect_to_host(address);
         let is_open = matches!(timeout(CONNECT_TIMEOUT, connecting).await, Ok(Ok(_)));
         let answer = match is_open {
             true => Some(timeout(ANSWER_TIMEOUT, admin.ping(address)).await),

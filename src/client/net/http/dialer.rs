@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::connection::Connection;
-use super::{Proxy, is_https, parse_http};
+use super::{Proxy, connect_to_host, is_https, parse_http};
 use crate::net::tls::Tls;
 use crate::net::{BoxFuture, Stream};
 
@@ -39,7 +39,7 @@ impl Dialer {
             parse_http(&uri.to_string()).ok_or_else(|| io::Error::other("invalid URL"))?;
         let socket = match &self.proxy {
             Some(proxy) => proxy.connect(is_https(uri).then_some(&to)).await?,
-            None => TcpStream::connect((to.host.as_str(), to.port)).await?,
+            None => connect_to_host(&to).await?,
         };
         tune(&socket)?;
         match &self.encryption {

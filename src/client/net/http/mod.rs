@@ -5,6 +5,7 @@
 //! Invariant: a request goes only to its URL or to the configured proxy. Redirects are not
 //! followed, and no environment variable is read.
 
+mod addresses;
 mod connection;
 mod dialer;
 mod proxy;
@@ -20,6 +21,7 @@ use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection}
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::time::{Instant, sleep, sleep_until};
 
+pub use self::addresses::connect_to_host;
 use self::connection::Activity;
 pub use self::dialer::{Dialer, Encryption};
 pub use self::proxy::Proxy;

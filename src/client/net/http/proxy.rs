@@ -63,7 +63,7 @@ impl Proxy {
 
     /// Connects to the proxy and, if `target` is given, opens a CONNECT tunnel to it.
     pub(super) async fn connect(&self, target: Option<&HostPort>) -> io::Result<TcpStream> {
-        let socket = TcpStream::connect((self.address.host.as_str(), self.address.port)).await;
+        let socket = super::connect_to_host(&self.address).await;
         let mut socket = socket.map_err(|error| self.failure(error))?;
         let Some(target) = target else { return Ok(socket) };
         match self.open_tunnel(&mut socket, target).await {
