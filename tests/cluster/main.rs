@@ -78,3 +78,5 @@ mod tools;
 mod topics;
 mod truthful;
 mod users;
+#[cfg(target_os = "linux")]
+mod workstation;

@@ -2,6 +2,7 @@
 //!
 //! Invariant: no directory is removed recursively, and no symbolic link is followed to delete.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::checkpoint::parse_topic_id;
@@ -99,6 +100,12 @@ pub(super) fn check_usable(path: &Path, topic_id: TopicId) -> Result<()> {
     } else if rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_err() {
         "is not writable"
     } else if find_topic_id(path).is_some_and(|found| found != topic_id) {
+        if let Some(other) = same_but_for_case(path) {
+            let reason = format!(
+                "is the directory of {other}, because this file system ignores case; delete the new topic and choose another name"
+            );
+            return Err(Error::malformed(path, reason));
+        }
         "belongs to another topic"
     } else if Contents::list(path)?.has_records() {
         "holds segments that this node did not write"
@@ -106,6 +113,19 @@ pub(super) fn check_usable(path: &Path, topic_id: TopicId) -> Result<()> {
         return Ok(());
     };
     Err(Error::malformed(path, format!("{obstacle}; move it away and restart the node")))
+}
+
+/// The name of an entry beside `path` that differs from its name only in case, and is the same directory.
+fn same_but_for_case(path: &Path) -> Option<String> {
+    let identity = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+    let name = path.file_name()?;
+    let other = path.parent()?.read_dir().ok()?.flatten().find(|entry| {
+        let other = entry.file_name();
+        other != name
+            && other.eq_ignore_ascii_case(name)
+            && identity(&entry.path()) == identity(path)
+    });
+    other?.file_name().into_string().ok()
 }
 
 /// Moves the log in `from` to the new directory `to`. Foreign files keep their path.
@@ -116,7 +136,11 @@ pub(super) fn move_log(from: &Path, to: &Path) -> Result<()> {
         listed => listed?,
     };
     if contents.foreign.is_empty() || from.is_symlink() {
-        return fs::rename(from, to);
+        match fs::rename(from, to) {
+            // Windows drives under WSL2 refuse to rename a directory that holds an open file, but rename the file.
+            Err(error) if error.is_denied() && !contents.own.is_empty() && !from.is_symlink() => {}
+            renamed => return renamed,
+        }
     }
     fs::create_dir(to)?;
     // `partition.metadata` sorts last and goes first: a crash must not leave part of a log that opens.
@@ -126,8 +150,12 @@ pub(super) fn move_log(from: &Path, to: &Path) -> Result<()> {
             renamed => renamed?,
         }
     }
+    fs::Change::of(from).needs_dir(to).needs_dir(to.parent().unwrap_or(to)).sync()?;
+    if contents.foreign.is_empty() {
+        return fs::remove_empty_dir(from);
+    }
     warn!(path = %from.display(), "foreign files kept in a former partition directory");
-    fs::Change::of(from).needs_dir(to).needs_dir(to.parent().unwrap_or(to)).sync()
+    Ok(())
 }
 
 /// Removes a file, or the log in a directory, and the directory if that leaves it empty.

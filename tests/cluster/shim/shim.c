@@ -3,6 +3,8 @@
  *   quota-node    the node whose appends to partitions of the topic t exceed a disk quota
  *   slow-node     the node on which those appends take 0.4 s
  *   resolver      0: names under .test resolve to 127.0.0.1; 1: they fail; 2: they hang
+ *   one-loopback  1: as on macOS, 127.0.0.1 is the only loopback address
+ *   windows-drive 1: as under WSL2, a directory that holds an open file cannot be renamed (`refused-renames` counts them)
  * It appends a line to `lookups` for each name, and to `user-timeouts` for each TCP_USER_TIMEOUT.
  * No name reaches the system's resolver. */
 #define _GNU_SOURCE
@@ -10,6 +12,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <netdb.h>
+#include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
@@ -85,4 +88,35 @@ int setsockopt(int fd, int level, int option, const void *value, socklen_t size)
     if (level == IPPROTO_TCP && option == TCP_USER_TIMEOUT && *(const int *)value != 0)
         record(SHIM_DIR "/user-timeouts", *(const int *)value);
     return REAL(setsockopt)(fd, level, option, value, size);
+}
+
+int bind(int fd, const struct sockaddr *address, socklen_t size) {
+    if (address->sa_family == AF_INET && setting(SHIM_DIR "/one-loopback")) {
+        in_addr_t host = ntohl(((const struct sockaddr_in *)address)->sin_addr.s_addr);
+        if (host != INADDR_LOOPBACK && host != INADDR_ANY) {
+            errno = EADDRNOTAVAIL;
+            return -1;
+        }
+    }
+    return REAL(bind)(fd, address, size);
+}
+
+static int holds_open_file(const char *directory) {
+    char link[64], path[4096];
+    size_t length = strlen(directory);
+    for (int fd = 0; fd < 1024; fd++) {
+        snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+        ssize_t size = readlink(link, path, sizeof path);
+        if (size > (ssize_t)length && !strncmp(path, directory, length) && path[length] == '/') return 1;
+    }
+    return 0;
+}
+
+int rename(const char *from, const char *to) {
+    if (setting(SHIM_DIR "/windows-drive") && holds_open_file(from)) {
+        record(SHIM_DIR "/refused-renames", getpid());
+        errno = EACCES;
+        return -1;
+    }
+    return REAL(rename)(from, to);
 }

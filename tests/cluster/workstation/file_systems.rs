@@ -1,0 +1,32 @@
+//! File systems that differ from those of Linux.
+
+use super::{command, printed};
+use crate::shim::Shim;
+
+#[test]
+fn a_topic_is_deleted_where_a_directory_with_an_open_file_cannot_be_renamed() {
+    let shim = Shim::build();
+    shim.set("windows-drive", 1);
+    let script = r#"for topic in gone kept gone; do
+          echo first | "$0" produce $topic
+          [ $topic = kept ] || "$0" topic delete $topic
+        done
+        echo second | "$0" produce kept && "$0" consume kept --until-end && "$0" cluster status"#;
+    let mut dev = command("dev --nodes 1 -- sh -ec");
+    let program = dev.get_program().to_owned();
+    let text = printed(dev.arg(script).arg(program).env("LD_PRELOAD", shim.library()), 0);
+    assert!(text.contains("first\nsecond\n"), "{text}");
+    assert!(!shim.recorded("refused-renames").is_empty());
+}
+
+#[test]
+fn a_topic_that_differs_only_in_case_names_the_owner_of_its_directory() {
+    // A link gives the directory its second name.
+    let script = r#"echo kept | "$0" produce Orders
+        ln -s Orders-0 "$KONTIKI_DEV_DATA/node-1/logs/orders-0"
+        echo refused | "$0" produce orders --timeout 3 || "$0" consume Orders --until-end"#;
+    let mut dev = command("dev --nodes 1 -- sh -ec");
+    let program = dev.get_program().to_owned();
+    let text = printed(dev.arg(script).arg(program), 0);
+    assert!(text.contains("is the directory of Orders-0") && text.contains("kept\n"), "{text}");
+}
