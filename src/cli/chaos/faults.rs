@@ -206,6 +206,10 @@ impl FaultKind {
 
     /// Why the victim cannot suffer it.
     pub(super) fn cannot(self, victim: &Victim) -> Option<String> {
+        let needs_proxy = matches!(self.partial(), Some(Partial::Network(_))) || self.mishap() == Some(Mishap::Clone);
+        if let Some(why) = victim.lacks_proxy().filter(|_| needs_proxy) {
+            return Some(why);
+        }
         if let Some(partial) = self.partial() {
             return partial.cannot(victim).map(str::to_owned);
         }

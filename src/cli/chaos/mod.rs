@@ -247,9 +247,9 @@ async fn run_own(
     let kinds = possible(&args.faults, &victim)?;
     say(format_args!("starting {} nodes in {}", args.nodes(), out.display()));
     let (nodes, base_port, set) = (args.nodes(), args.base_port, args.set.clone());
-    let is_secure = args.secure;
+    let (is_secure, has_proxy) = (args.secure, victim.lacks_proxy().is_none());
     let login = is_secure.then(|| Secrets::of(&data).client_file());
-    let dev = blocking(move || Dev::start(&data, nodes, base_port, &set, is_secure)).await?;
+    let dev = blocking(move || Dev::start(&data, nodes, base_port, &set, is_secure, has_proxy)).await?;
     let access = Access::new(&dev.bootstrap, login)?;
     let done = torment(args, seed, workloads, &mut victim, &kinds, access, recorder).await;
     victim.calm();
@@ -299,7 +299,10 @@ impl ChaosArgs {
 /// Our own cluster, before it is there.
 async fn own(args: &ChaosArgs, data: &Path) -> Result<Victim, Failure> {
     let ids: Vec<i32> = (1..=i32::from(args.nodes())).collect();
-    let network = Network::start(&peers(args.nodes(), args.base_port))?;
+    let network = match Network::check_addresses(args.nodes()) {
+        Ok(()) => Ok(Network::start(&peers(args.nodes(), args.base_port))?),
+        Err(why) => Err(why),
+    };
     let wanted = args.faults.iter().any(|kind| kind.is_none_or(FaultKind::needs_volumes));
     let disks = if wanted {
         let (data, ids, load) = (data.to_owned(), ids.clone(), args.load_mebibytes());

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,6 +48,22 @@ pub(super) struct Network {
 }
 
 impl Network {
+    /// Fails with the remedy if the proxies' loopback addresses do not exist. macOS configures only 127.0.0.1.
+    pub(super) fn check_addresses(nodes: u16) -> Result<(), String> {
+        let hosts = (1..=nodes).flat_map(|id| [apart::seen_at(id), apart::comes_from(id)]);
+        let is_missing = |host: &Ipv4Addr| {
+            std::net::TcpListener::bind((*host, 0)).is_err_and(|it| it.kind() == io::ErrorKind::AddrNotAvailable)
+        };
+        let missing = Vec::from_iter(hosts.chain([apart::CLONE]).filter(is_missing).map(|it| it.to_string()));
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "it needs more loopback addresses; on macOS, run `for a in {}; do sudo ifconfig lo0 alias $a; done`",
+            missing.join(" ")
+        ))
+    }
+
     /// `peers` are the peer listeners of the nodes, by id.
     pub(super) fn start(peers: &[(i32, SocketAddr)]) -> Result<Self, Failure> {
         let mut links = Links::new();
@@ -231,10 +247,8 @@ async fn pump(
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
-    use std::net::Ipv4Addr;
-
     use super::*;
 
     /// A node that sends back what it gets, and a connection to it as node 2 would make it.

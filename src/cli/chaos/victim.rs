@@ -59,7 +59,8 @@ pub(super) enum Ground {
 #[derive(Debug, Clone)]
 pub(super) struct Own {
     pub(super) data: PathBuf,
-    pub(super) network: Network,
+    /// Or why the nodes run without a proxy between them.
+    pub(super) network: Result<Network, String>,
     pub(super) is_secure: bool,
     /// Or why there are none that could fail.
     pub(super) disks: Result<Arc<Disks>, String>,
@@ -83,12 +84,20 @@ impl Victim {
             (Ground::Own(own), Means::Certificates) => {
                 (!own.is_secure).then(|| "it needs --secure".to_owned())
             }
-            (Ground::Own(_), Means::Network) => needs(2),
+            (Ground::Own(_), Means::Network) => needs(2).or_else(|| self.lacks_proxy()),
             (Ground::Own(_), Means::Directory) => needs(3),
             (Ground::Own(_), Means::Quorum) => {
                 Some("quorum changes need --protocol native".to_owned())
             }
             (Ground::Own(_), Means::Supervisor(_) | Means::Clock(_)) => None,
+        }
+    }
+
+    /// Why our own cluster has no network proxy; `None` if it has one.
+    pub(super) fn lacks_proxy(&self) -> Option<String> {
+        match &self.ground {
+            Ground::Own(own) => own.network.as_ref().err().cloned(),
+            Ground::Foreign { .. } => None,
         }
     }
 
@@ -108,7 +117,7 @@ impl Victim {
     ) -> Result<(), Failure> {
         match (&self.ground, act.means()) {
             (Ground::Own(own), Means::Network) => {
-                disturb(&own.network, act, ids, &self.ids);
+                disturb(own.network.as_ref().map_err(Failure::refused)?, act, ids, &self.ids);
                 return Ok(());
             }
             (_, Means::Quorum) => {
@@ -143,7 +152,7 @@ impl Victim {
     /// Whatever was broken in the middle must not keep the cluster from ending.
     pub(super) fn calm(&self) {
         if let Ground::Own(own) = &self.ground {
-            own.network.heal();
+            own.network.iter().for_each(Network::heal);
             if let Ok(disks) = &own.disks {
                 disks.calm();
             }
@@ -348,13 +357,13 @@ impl Dev {
         base_port: u16,
         configs: &[(String, String)],
         is_secure: bool,
+        has_proxy: bool,
     ) -> Result<Self, Failure> {
         let cannot = |error| Failure::refused(format!("cannot start `kontiki dev`: {error}"));
         let program = std::env::current_exe().map_err(cannot)?;
         let mut command = Command::new(program);
-        command
-            .args(["dev", "--exit-with-parent", "--peers-apart", "--output", "json", "--data"])
-            .arg(data);
+        command.args(["dev", "--exit-with-parent", "--output", "json", "--data"]).arg(data);
+        command.args(has_proxy.then_some("--peers-apart"));
         command.args(["--nodes", &nodes.to_string(), "--base-port", &base_port.to_string()]);
         command.args(is_secure.then_some("--secure"));
         for (key, value) in configs {

@@ -1,6 +1,7 @@
 //! A developer's own machine. macOS and WSL2 are imitated by their documented behaviour.
 
 mod file_systems;
+mod loopback;
 
 use std::process::Command;
 

@@ -97,6 +97,10 @@ impl Site {
             };
             (NodeId(number.into()), node)
         };
+        if count > 1 {
+            Network::check_addresses(count)
+                .map_err(|why| Failure::refused(format!("cannot run the mixed workload: {why}")))?;
+        }
         let ids: Vec<i32> = (1..=i32::from(count)).collect();
         let disks = setup
             .faults

@@ -158,10 +158,11 @@ impl<'a> Inquiry<'a> {
             |why: String| Failure::refused(format!("{} did not happen: {why}", self.title));
         match self.partial {
             Partial::Network(rule) => {
-                self.own.network.bar(self.faulty, rule);
+                let network = self.own.network.as_ref().map_err(|why| not_made(why.clone()))?;
+                network.bar(self.faulty, rule);
                 let done = work.await;
-                let has_matched = self.own.network.has_barred();
-                self.own.network.heal();
+                let has_matched = network.has_barred();
+                network.heal();
                 has_matched.then_some(done).ok_or_else(|| not_made("no traffic matched".to_owned()))
             }
             Partial::SlowSync => {
