@@ -201,6 +201,7 @@ mod tests {
     use crate::quorum::{MetaDirectory, Quorum};
     use crate::types::ConfigResource;
 
+    #[cfg(target_os = "linux")]
     #[test]
     fn clients_are_refused_until_they_are_served() {
         let any = |key: &str| (key.to_owned(), "127.0.0.1:0".to_owned());

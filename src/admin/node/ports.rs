@@ -96,7 +96,8 @@ impl Ports {
         for listener in listeners {
             let port = Port::bind(listener.key, &listener.addresses)?;
             if listener.addresses.advertised.port == 0 {
-                listener.addresses.advertised.port = port_of(&port.socket);
+                listener.addresses.advertised.port =
+                    port.socket.as_ref().map_or(port.address.port, port_of);
             }
             ports.push((listener.clone(), port));
         }
@@ -114,7 +115,8 @@ impl Ports {
 pub(super) struct Port {
     key: &'static str,
     address: HostPort,
-    socket: Socket,
+    /// `None` if the port was only checked, and is bound again for listening.
+    socket: Option<Socket>,
 }
 
 impl Port {
@@ -122,7 +124,13 @@ impl Port {
     pub(super) fn bind(key: &'static str, listener: &Listener) -> Result<Self, Error> {
         let address = listener.bind.clone();
         match bind(&address) {
-            Ok(socket) => Ok(Self { key, address, socket }),
+            Ok(socket) => {
+                // On macOS, a bound port that does not listen drops connection attempts instead of refusing them.
+                // A port that the system has chosen is kept all the same, because no client knows it yet.
+                let refuses = cfg!(all(target_os = "linux", not(feature = "portable")));
+                let socket = (refuses || address.port == 0).then_some(socket);
+                Ok(Self { key, address, socket })
+            }
             Err(source) => Err(Error::Listen { key, address, source }),
         }
     }
@@ -132,10 +140,9 @@ impl Port {
         /// The length of the accept queue. It is long because after a failure, all clients reconnect at once.
         const BACKLOG: i32 = 1024;
         let Self { key, address, socket } = self;
-        match socket.listen(BACKLOG) {
-            Ok(()) => Ok(socket.into()),
-            Err(source) => Err(Error::Listen { key, address, source }),
-        }
+        let socket = socket.map_or_else(|| bind(&address), Ok);
+        let listening = socket.and_then(|socket| socket.listen(BACKLOG).map(|()| socket.into()));
+        listening.map_err(|source| Error::Listen { key, address, source })
     }
 }
 
@@ -182,6 +189,23 @@ fn bind(address: &HostPort) -> io::Result<Socket> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_configured_port_refuses_connections_until_it_listens() {
+        let host = if cfg!(target_os = "linux") { "127.0.0.4" } else { "127.0.0.1" };
+        let free = TcpListener::bind((host, 0)).unwrap().local_addr().unwrap();
+        let address: HostPort = free.to_string().parse().unwrap();
+        let listener = Listener { bind: address.clone(), advertised: address };
+        let port = Port::bind("listeners", &listener).unwrap();
+        assert_eq!(
+            port.socket.is_some(),
+            cfg!(all(target_os = "linux", not(feature = "portable")))
+        );
+        let connect = || std::net::TcpStream::connect(free);
+        assert_eq!(connect().unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+        let _listening = port.listen().unwrap();
+        connect().unwrap();
+    }
 
     #[test]
     fn a_taken_admin_port_is_replaced_only_if_it_is_the_default() {
