@@ -61,6 +61,8 @@ pub(crate) use self::sasl::NodeSasl;
 pub(crate) use self::saved::{SAVED_SETTINGS, dynamic_threads};
 pub(crate) use self::settings::{ConnectionSettings, Settings};
 pub use self::sources::Sources;
+#[doc(hidden)]
+pub use self::variables::setting_of_variable;
 pub(crate) use self::tls::NodeTls;
 pub use crate::properties::read_properties;
 pub use crate::types::settings::keys::{KEYS, Key};

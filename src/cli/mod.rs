@@ -53,6 +53,7 @@ use std::process::ExitCode;
 use std::sync::LazyLock;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use kontiki_tools::cli::{bench, block_on, connect, consume, error, escape, output, pairs, produce};
 
 use self::connect::Connect;
@@ -121,6 +122,11 @@ pub fn run() -> ExitCode {
     let matches = Cli::command().get_matches();
     let cli = Cli::from_arg_matches(&matches)
         .unwrap_or_else(|error| error.format(&mut Cli::command()).exit());
+    // macOS allows 256 open files by default. The command that `dev` runs keeps the user's limit.
+    if !matches!(cli.command, Command::Dev(_)) {
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    }
     let done = match cli.command {
         Command::Server(args) => server::run(args),
         Command::Config(args) => config_check::run(&args),

@@ -112,6 +112,15 @@ pub(super) fn append(
     Ok(())
 }
 
+/// Returns the broker setting that `kontiki server` would read from an environment variable of this name.
+pub fn setting_of_variable(name: &str) -> Option<String> {
+    let key =
+        key_of([BITNAMI, KAFKA, KONTIKI].iter().find_map(|prefix| name.strip_prefix(prefix))?);
+    let is_of_clients = others().iter().any(|other| other.name == key);
+    let is_skipped = NOT_SETTINGS.iter().any(|pattern| is_match(pattern, name));
+    (is_known(&key) && !is_of_clients && !is_skipped).then_some(key)
+}
+
 fn key_of(name: &str) -> String {
     let key = name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
     // The images need `__` and `___` in these names, which is easily missed.

@@ -107,11 +107,15 @@ pub(super) fn socket_path(base_port: u16) -> io::Result<PathBuf> {
 
 /// A directory that only this user can write to.
 fn socket_directory() -> io::Result<PathBuf> {
+    /// With a socket's name, this stays within the 104 bytes that macOS allows for its path.
+    const LENGTH_MAX: usize = 84;
     let uid = getuid().as_raw();
     let directory = match std::env::var_os("XDG_RUNTIME_DIR").filter(|root| !root.is_empty()) {
         Some(root) if Path::new(&root).is_dir() => PathBuf::from(root).join("kontiki"),
         _ => std::env::temp_dir().join(format!("kontiki-{uid}")),
     };
+    let fits = directory.as_os_str().len() <= LENGTH_MAX;
+    let directory = if fits { directory } else { format!("/tmp/kontiki-{uid}").into() };
     DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
     if fs::symlink_metadata(&directory)?.uid() != uid {
         let refused = format!("{} belongs to another user", directory.display());

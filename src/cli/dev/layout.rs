@@ -268,6 +268,10 @@ impl Layout {
         let ports = self.ids().flat_map(|id| [self.client(id), self.peer(id), self.admin(id)]);
         let taken: Vec<String> = ports
             .filter(|port| {
+                // A proxy listens on the same port of another address.
+                if !(self.peers_apart && self.ids().any(|id| self.peer(id) == *port)) {
+                    return super::registry::is_busy(*port);
+                }
                 let bound = TcpListener::bind((Ipv4Addr::LOCALHOST, *port));
                 bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
             })

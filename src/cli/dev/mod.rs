@@ -35,7 +35,7 @@ use super::apply::Manifest;
 use super::pairs::parse_pair;
 use super::error::Failure;
 use super::lifeline;
-use super::output::{Output, columns};
+use super::output::{Output, columns, warn};
 use crate::types::text::shell_quote;
 use crate::types::tasks::boxed_local;
 use crate::types::{Uuid, random};
@@ -145,6 +145,15 @@ enum DevCommand {
     },
 }
 
+/// Warnings for the environment variables that `kontiki server` would read. The nodes of `dev` read none.
+fn ignored_variables(set: &[(String, String)]) -> impl Iterator<Item = String> {
+    std::env::vars_os().filter(|(_, value)| !value.is_empty()).filter_map(|(name, _)| {
+        let name = name.to_str()?;
+        let key = crate::config::setting_of_variable(name).filter(|key| set.iter().all(|it| it.0 != *key))?;
+        Some(format!("`kontiki dev` ignores the variable {name}; use --set {key}=VALUE"))
+    })
+}
+
 pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
     // One thread: a child takes the end of the thread that started it for the end of this process.
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -152,6 +161,9 @@ pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
         .build()
         .map_err(|error| Failure::refused(format!("cannot start: {error}")))?;
     let Some(command) = args.command else {
+        if !args.detached {
+            warn(ignored_variables(&args.set));
+        }
         if args.detached {
             let _ = rustix::process::setsid();
         } else if args.detach {

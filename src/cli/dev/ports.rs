@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 
 use tokio::net::TcpListener;
 
+use super::registry::is_busy;
 use crate::cli::error::Failure;
 use crate::types::HostPort;
 use crate::types::random::{self, Seeded};
@@ -16,7 +17,7 @@ const SLOTS: u16 = 250;
 /// Finds a base port with a free port range, and returns it with a listener that reserves it against
 /// other clusters. Ranges never overlap.
 pub(super) async fn reserve(host: Ipv4Addr) -> Result<(u16, TcpListener), Failure> {
-    let is_free = |port: u16| std::net::TcpListener::bind((host, port)).is_ok();
+    let is_free = |port: u16| !is_busy(port);
     for slot in
         (0..SLOTS).cycle().skip(Seeded(random::seed()).below(SLOTS.into())).take(SLOTS.into())
     {

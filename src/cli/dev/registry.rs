@@ -72,7 +72,7 @@ async fn listen_on_free_port(
 
 /// Returns true if the port is in use on any loopback or wildcard address. Binding just one address could succeed
 /// beside another server and take over its `localhost` clients.
-fn is_busy(port: u16) -> bool {
+pub(super) fn is_busy(port: u16) -> bool {
     let hosts: [IpAddr; 4] = [
         Ipv4Addr::LOCALHOST.into(),
         Ipv4Addr::UNSPECIFIED.into(),
