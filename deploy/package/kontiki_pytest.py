@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
 import shlex
 import shutil
 import subprocess
 import sysconfig
+import warnings
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -57,6 +59,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def kontiki_cluster(pytestconfig: pytest.Config) -> Iterator[Cluster]:
     """The cluster of `kontiki dev -- pytest`, or else a temporary one."""
     if os.environ.get("KONTIKI_DEV_RUN"):
+        if flags := shlex.join(pytestconfig.getini("kontiki_args")):
+            message = f"kontiki_args is not used under `kontiki dev -- pytest`; give `kontiki dev` these flags: {flags}"
+            warnings.warn(pytest.PytestConfigWarning(message), stacklevel=1)
         yield _described(subprocess.check_output([_program(), "dev", "status", "--output", "json"]))
         return
     command = [_program(), "dev", "--ephemeral", "--base-port", "0", "--exit-with-parent", "--output", "json"]
@@ -69,7 +74,10 @@ def kontiki_cluster(pytestconfig: pytest.Config) -> Iterator[Cluster]:
 @pytest.fixture
 def kontiki(kontiki_cluster: Cluster) -> Iterator[Cluster]:
     """The session's cluster. The faults that a test adds end with it."""
-    before = kontiki_cluster.fault_hits()
-    yield kontiki_cluster
-    for fault in kontiki_cluster.fault_hits().keys() - before.keys():
-        kontiki_cluster.run(f"dev fault clear {fault}")
+    with open(os.path.join(kontiki_cluster.data, "pytest.lock"), "w") as turn:
+        # Parallel workers that share a cluster take turns, because a fault hits every client.
+        fcntl.flock(turn, fcntl.LOCK_EX)
+        before = kontiki_cluster.fault_hits()
+        yield kontiki_cluster
+        for fault in kontiki_cluster.fault_hits().keys() - before.keys():
+            kontiki_cluster.run(f"dev fault clear {fault}")
