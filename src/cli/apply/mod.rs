@@ -10,6 +10,7 @@ mod steps;
 mod subjects;
 
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 
@@ -21,6 +22,7 @@ use super::output::{count, escape, warn};
 use crate::client::{Admin, Client};
 use crate::service::RequestContext;
 use crate::service::cluster::ClusterService;
+use crate::types::time;
 
 /// Make topics, subjects, ACLs, users and quotas match a YAML or JSON file
 #[derive(Debug, Args)]
@@ -38,6 +40,9 @@ pub(super) struct ApplyArgs {
     /// As --dry-run, but exit with 10 if the cluster differs
     #[arg(long, conflicts_with = "update_passwords")]
     check: bool,
+    /// First wait, within --timeout, until this many brokers are active, so that new topics get all their replicas
+    #[arg(long, value_name = "COUNT")]
+    wait_for_brokers: Option<usize>,
     #[command(flatten)]
     options: Options,
 }
@@ -104,9 +109,40 @@ pub(super) async fn converge(client: &Client, manifest: &Manifest) -> Result<(),
     target.carry_out(manifest, &mut target.plan(manifest, Options::default()).await?).await
 }
 
+async fn wait_for_brokers(
+    admin: &Admin,
+    wanted: usize,
+    start: Instant,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    const POLL: Duration = Duration::from_millis(250);
+    loop {
+        let is_late = time::now() - start >= timeout;
+        match admin
+            .describe_cluster()
+            .await
+            .map(|view| view.brokers.values().filter(|it| !it.fenced).count())
+        {
+            Ok(active) if active >= wanted => return Ok(()),
+            Ok(active) if is_late => {
+                let seconds = timeout.as_secs();
+                return Err(Failure::unreachable(format!(
+                    "only {active} of {wanted} brokers are active after {seconds} s; {UNCHANGED}"
+                )));
+            }
+            Err(error) if is_late || !error.may_be_outage() => return Err(error.into()),
+            _ => tokio::time::sleep(POLL).await,
+        }
+    }
+}
+
 pub(super) async fn run(args: ApplyArgs) -> Result<(), Failure> {
     let manifest = Manifest::read(&args.file)?;
+    let start = time::now();
     let target = Target::of(&args.connect.client().await?);
+    if let Some(wanted) = args.wait_for_brokers {
+        Box::pin(wait_for_brokers(&target.admin, wanted, start, args.connect.timeout())).await?;
+    }
     let mut plan = Box::pin(target.plan(&manifest, args.options)).await?;
     let outcome = if args.check {
         warn(&plan.problems);

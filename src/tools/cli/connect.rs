@@ -4,16 +4,19 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::error::Failure;
 use super::output::{Output, say};
 use super::schemas::{Properties, is_registry_key};
-use crate::client::{Client, ClientConfig, Security};
+use crate::client::{Client, ClientConfig, Error, Security};
 use crate::config::read_properties;
 use crate::types::listener::SecurityProtocol;
+use crate::types::time;
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+const TIMEOUT_DEFAULT_S: u64 = 30;
+const CONNECT_RETRY: Duration = Duration::from_millis(250);
 /// Bounds the check of the quorum after a failed command. An election takes less.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -36,15 +39,14 @@ pub struct Connect {
     #[arg(long, global = true, value_name = "FILE", help_heading = "Connection")]
     command_config: Option<PathBuf>,
 
-    /// Seconds to try before giving up
+    /// Seconds to try before giving up. If it is given, a cluster that cannot be reached yet is waited for too [default: 30]
     #[arg(
         long,
         global = true,
         value_name = "SECONDS",
-        default_value_t = 30,
         help_heading = "Connection"
     )]
-    timeout: u64,
+    timeout: Option<u64>,
 
     /// Output format
     #[arg(long, global = true, value_enum, default_value_t = Output::Table)]
@@ -87,7 +89,7 @@ impl Connect {
     }
 
     pub fn timeout(&self) -> Duration {
-        Duration::from_secs(self.timeout)
+        Duration::from_secs(self.timeout.unwrap_or(TIMEOUT_DEFAULT_S))
     }
 
     pub async fn client(&self) -> Result<Client, Failure> {
@@ -96,12 +98,12 @@ impl Connect {
 
     pub async fn client_and_security(&self) -> Result<(Client, Security), Failure> {
         let (config, security) = self.settings()?;
-        Ok((connect(config, &security).await?, security))
+        Ok((self.connect(config, &security).await?, security))
     }
 
     pub async fn client_and_properties(&self) -> Result<(Client, Properties), Failure> {
         let (config, security, properties) = self.settings_with(say)?;
-        Ok((connect(config, &security).await?, properties))
+        Ok((self.connect(config, &security).await?, properties))
     }
 
     /// Reads `--command-config` and the environment, without connecting.
@@ -147,10 +149,17 @@ impl Connect {
         config.deadline = self.timeout();
         Ok((config, security, properties))
     }
-}
 
-async fn connect(config: ClientConfig, security: &Security) -> Result<Client, Failure> {
-    Client::connect_secured(config, security).await.map_err(Failure::of_first_contact)
+    /// Without `--timeout`, a wrong address or a stopped cluster is reported after one attempt.
+    async fn connect(&self, config: ClientConfig, security: &Security) -> Result<Client, Failure> {
+        let (start, wait) = (time::now(), Duration::from_secs(self.timeout.unwrap_or(0)));
+        loop {
+            match Client::connect_secured(config.clone(), security).await {
+                Err(Error::Unreachable { .. }) if time::now() - start + CONNECT_RETRY < wait => sleep(CONNECT_RETRY).await,
+                connected => return connected.map_err(Failure::of_first_contact),
+            }
+        }
+    }
 }
 
 /// Returns the file's security settings and its `bootstrap.servers`.

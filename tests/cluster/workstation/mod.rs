@@ -1,5 +1,6 @@
 //! A developer's own machine. macOS and WSL2 are imitated by their documented behaviour.
 
+mod apply_job;
 mod dev;
 mod file_systems;
 mod loopback;

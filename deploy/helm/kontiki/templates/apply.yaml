@@ -6,6 +6,12 @@
 {{- range until (int .Values.replicas) }}
 {{- $brokers = append $brokers (printf "%s-%d.%s:9092" $name . (include "kontiki.domain" $)) }}
 {{- end }}
+{{- $flags := $apply.flags | default list }}
+{{- range $flag, $value := dict "--wait-for-brokers" (int .Values.replicas) "--timeout" 280 }}
+{{- if not (contains $flag (join " " $flags)) }}
+{{- $flags = append $flags (printf "%s=%d" $flag $value) }}
+{{- end }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -23,6 +29,11 @@ metadata:
     helm.sh/hook: post-install,post-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
+  # Another attempt cannot help with an invalid file or a refusal.
+  podFailurePolicy:
+    rules:
+      - action: FailJob
+        onExitCodes: { operator: In, values: [1, 2] }
   template:
     metadata:
       labels:
@@ -40,7 +51,7 @@ spec:
         - name: apply
           image: {{ include "kontiki.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: {{ concat (list "apply" "/etc/kontiki-apply/cluster.json") ($apply.flags | default list) | toJson }}
+          args: {{ concat (list "apply" "/etc/kontiki-apply/cluster.json") $flags | toJson }}
           env:
             - { name: KONTIKI_BOOTSTRAP, value: {{ join "," $brokers | quote }} }
             {{- if $security.enabled }}
