@@ -164,6 +164,8 @@ pub(super) struct ControllerLoop {
     pub(super) membership_change: Weak<()>,
     /// The last tick found that this controller was not served in time.
     pub(super) is_stalled: bool,
+    /// When this node was last elected, or last came back from a stall.
+    pub(super) resumed_at: Instant,
     role: Role,
     defaults: Option<ClusterDefaults>,
     queue: VecDeque<Waiting>,
@@ -195,6 +197,7 @@ impl ControllerLoop {
             patience: Patience::new(now),
             membership_change: Weak::new(),
             is_stalled: false,
+            resumed_at: time::now(),
             role: Role::Standby,
             defaults: None,
             queue: VecDeque::new(),
@@ -303,6 +306,7 @@ impl ControllerLoop {
             cluster_id,
         });
         self.role = Role::Active { term };
+        self.resumed_at = time::now();
         self.set_judging_term(Some(term));
         info!(term, "this node is the active controller");
         self.stranded = stranded(&self.image());
@@ -408,6 +412,10 @@ impl ControllerLoop {
                 if !self.is_active() || self.is_cut_off() {
                     let _ = answering.send(Err(Unanswered::NotController));
                     return;
+                }
+                // The broker may only have missed a controller. If the answer does not help, it asks again.
+                if self.has_just_resumed() && image.is_active(request.node_id) {
+                    request.want_fence = false;
                 }
                 match heartbeat_reply(&image, &self.liveness, request) {
                     Ok((reply, asked)) => {

@@ -85,6 +85,7 @@ impl ControllerLoop {
         let was_stalled = std::mem::replace(&mut self.is_stalled, is_stalled);
         if is_stalled {
             self.liveness.on_stall(self.now());
+            self.resumed_at = now;
         }
         if is_stalled && !was_stalled {
             warn!("controller stalled; session expiry suspended");
@@ -104,6 +105,12 @@ impl ControllerLoop {
         {
             self.balance(now, interval);
         }
+    }
+
+    /// Whether a heartbeat that arrives now may have been sent while no controller answered.
+    pub(super) fn has_just_resumed(&self) -> bool {
+        let now = time::now();
+        now > self.last_tick + self.session / 2 || now < self.resumed_at + self.session / 4
     }
 
     /// Gives leadership back to first replicas whose brokers have been there for a while, a limited number at a time:
