@@ -46,7 +46,7 @@ fn a_cluster_starts_and_is_found_in_a_long_temporary_directory() {
 
 #[test]
 fn a_command_raises_its_limit_of_open_files() {
-    let script = r#"ulimit -Sn 32 && "$0" bench produce t --sync --producers 40 --records 40"#;
+    let script = r#"ulimit -Sn 32 && "$0" bench produce --sync --producers 40 --records 40"#;
     let mut dev = command("dev --nodes 1 -- sh -ec");
     let program = dev.get_program().to_owned();
     printed(dev.arg(script).arg(program), 0);

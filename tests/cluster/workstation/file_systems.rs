@@ -8,6 +8,7 @@ fn a_topic_is_deleted_where_a_directory_with_an_open_file_cannot_be_renamed() {
     let shim = Shim::build();
     shim.set("windows-drive", 1);
     let script = r#"for topic in gone kept gone; do
+          "$0" topic create $topic
           echo first | "$0" produce $topic
           [ $topic = kept ] || "$0" topic delete $topic
         done
@@ -22,8 +23,9 @@ fn a_topic_is_deleted_where_a_directory_with_an_open_file_cannot_be_renamed() {
 #[test]
 fn a_topic_that_differs_only_in_case_names_the_owner_of_its_directory() {
     // A link gives the directory its second name.
-    let script = r#"echo kept | "$0" produce Orders
+    let script = r#""$0" topic create Orders && echo kept | "$0" produce Orders
         ln -s Orders-0 "$KONTIKI_DEV_DATA/node-1/logs/orders-0"
+        "$0" topic create orders || true
         echo refused | "$0" produce orders --timeout 3 || "$0" consume Orders --until-end"#;
     let mut dev = command("dev --nodes 1 -- sh -ec");
     let program = dev.get_program().to_owned();
