@@ -1,6 +1,6 @@
-//! Draws tiered storage changes between the generator's steps: tiering is turned on, reconfigured and turned off.
+//! Randomly enables, reconfigures or disables the tiering of topics between the steps of the test workload.
 //!
-//! The model does not know where a record is stored. Only turning tiering off may remove a record.
+//! The reference model treats local and tiered records alike. Of these changes, only disabling may remove records.
 
 use super::reference::Model;
 use crate::metadata::tier::{

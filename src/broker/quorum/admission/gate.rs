@@ -179,7 +179,8 @@ impl Gate {
         }
     }
 
-    /// Records that the member `disk` has stored the committed entries of an append that it sent or accepted.
+    /// Raises the highest committed index that the Raft member `disk` is known to store. `proof` comes from a successful
+    /// AppendEntries request that this member sent or accepted.
     pub(in crate::quorum) fn on_stored(&self, disk: RaftNodeId, proof: AppendProof) {
         if let Some(index) = proof.stored {
             let mut stored = self.stored.lock();

@@ -97,8 +97,9 @@ impl Inner {
         time::steady_ms().saturating_add(TimestampMs::try_from(length.as_millis()).unwrap_or(0))
     }
 
-    /// Activates pending permits. Below format level 8, where the controller gives none, the node first issues its own:
-    /// it trusts its own clock, and its metadata unless its broker has lost contact.
+    /// Activates the pending permits (short leases to delete expired data) whose metadata this node has applied. Below format
+    /// level 8 the controller gives none, so the node first issues its own: it trusts its own clock, and its metadata unless
+    /// its broker has lost contact.
     fn renew_permit(&self, image: &MetadataImage) {
         let work = &self.contacts.work;
         if image.format_level() < OUTCOMES_LEVEL

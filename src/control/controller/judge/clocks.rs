@@ -103,8 +103,8 @@ mod tests {
 
     const DAY: i64 = 86_400_000;
 
-    /// Compares the `clocks` of nodes 1, 2, ..., of which the first `running` still report. Returns the agreed time,
-    /// and each node that has a finding with whether it is blamed.
+    /// Compares wall `clocks` in a cluster of `members` nodes; the first `running` still report. Returns the majority's
+    /// time, if any, and each running node whose clock is skewed, with `true` if a majority contradicts it.
     fn compare(clocks: &[i64], running: usize, members: usize) -> (Option<i64>, Vec<(i32, bool)>) {
         let first = |count| BTreeSet::from_iter((1..).map(NodeId).take(count));
         let mut all = Clocks::default();

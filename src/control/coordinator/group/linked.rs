@@ -1,4 +1,5 @@
-//! Offsets that a cluster link copies from its source. They never replace what a client has committed on the mirror.
+//! Group offsets that a cluster link copies from its source. They replace a client's commit on the mirror only if that
+//! is at or below the log end at which mirroring began, or `release_offsets` has made it replaceable.
 
 use std::collections::BTreeSet;
 
