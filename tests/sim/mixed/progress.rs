@@ -22,6 +22,8 @@ pub(super) const WRITABLE_WITHIN: Duration = Duration::from_secs(5);
 /// The time within which a finding must name the faulty node, and writes must recover from a slow node.
 pub(super) const NOTICED_WITHIN: Duration = Duration::from_secs(15);
 const WHOLE_WITHIN: Duration = Duration::from_secs(12);
+/// `writes-failing` stays for 15 s after the last failure, and a demoted broker is not restored before it has ended.
+const FAILURES_FORGOTTEN_WITHIN: Duration = Duration::from_secs(16);
 /// The latency limit of a probe write. It is above any write in a healthy cluster, and below a slow sync.
 const WRITE_MAX: Duration = Duration::from_millis(200);
 pub(super) const TOPICS: [&str; 2] = ["before-fault", "during-fault"];
@@ -99,11 +101,7 @@ impl Cluster {
 
     /// Returns true if `victim` is blamed or fenced, or reports failing writes. Fails if another node is blamed or fenced.
     pub(super) async fn is_named(&self, victim: NodeId) -> Result<bool, String> {
-        let mut own = Observations::default();
-        if let Some(broker) = self.broker(victim) {
-            let _ = timeout(LOOK_EVERY, broker.observe(&mut own)).await;
-        }
-        let fails_writes = own.into_vec().iter().any(|it| it.kind.is(&kinds::WRITES_FAILING));
+        let fails_writes = self.reports_failing_writes(victim).await;
         let Some(controller) = self.controller() else { return Ok(false) };
         let (findings, image) = (controller.quorum().own_findings(), controller.quorum().image());
         let blamed = findings.into_iter().filter(|it| it.is_blamed).map(|it| (it.node, it.cause));
@@ -179,6 +177,14 @@ impl Cluster {
         }
     }
 
+    async fn reports_failing_writes(&self, node: NodeId) -> bool {
+        let mut found = Observations::default();
+        if let Some(broker) = self.broker(node) {
+            let _ = timeout(LOOK_EVERY, broker.observe(&mut found)).await;
+        }
+        found.into_vec().iter().any(|it| it.kind.is(&kinds::WRITES_FAILING))
+    }
+
     fn is_whole(&self) -> bool {
         let Some(controller) = self.controller() else { return false };
         let image = controller.quorum().image();
@@ -193,6 +199,15 @@ impl Cluster {
     }
 
     pub(super) async fn until_whole(&self, when: &str) -> Result<(), String> {
+        let forgotten_by = elapsed() + FAILURES_FORGOTTEN_WITHIN;
+        for node in self.broker_ids() {
+            while self.reports_failing_writes(node).await {
+                if elapsed() > forgotten_by {
+                    return Err(format!("node {node} still reports failing writes {when}"));
+                }
+                sleep(LOOK_EVERY).await;
+            }
+        }
         let due = elapsed() + WHOLE_WITHIN;
         while !self.is_whole() {
             if elapsed() > due {
