@@ -23,10 +23,11 @@ fn a_topic_is_deleted_where_a_directory_with_an_open_file_cannot_be_renamed() {
 #[test]
 fn a_topic_that_differs_only_in_case_names_the_owner_of_its_directory() {
     // A link gives the directory its second name.
-    let script = r#""$0" topic create Orders && echo kept | "$0" produce Orders
+    let script = r#""$0" topic create Orders && "$0" topic create orders
+        echo kept | "$0" produce Orders
         ln -s Orders-0 "$KONTIKI_DEV_DATA/node-1/logs/orders-0"
-        "$0" topic create orders || true
-        echo refused | "$0" produce orders --timeout 3 || "$0" consume Orders --until-end"#;
+        echo refused | "$0" produce orders --timeout 5 || "$0" topic delete orders
+        "$0" consume Orders --until-end"#;
     let mut dev = command("dev --nodes 1 -- sh -ec");
     let program = dev.get_program().to_owned();
     let text = printed(dev.arg(script).arg(program), 0);
