@@ -352,7 +352,7 @@ class Start(unittest.TestCase):
         for source in container.get("envFrom", []):
             environment |= secrets[source["secretRef"]["name"]]
         command, files = ENTRYPOINT + container["args"], mounted_files(pod, named, secrets)
-        self.assertIn("--wait-for-brokers=3", command)
+        self.assertIn(f"--wait-for-brokers={len(nodes)}", command)
         job = Container(self.directory, "job", command, user, "/", [], environment, files)
         job.resolve(nodes)
         self.assertIn("Applied 2 changes", run(*job.inside(*command)))
