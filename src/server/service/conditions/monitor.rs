@@ -30,6 +30,8 @@ use crate::types::tasks::{spawn_on, timeout};
 use crate::types::{HostPort, NodeId, time};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The controller's findings are asked for again if the other answers take longer than this.
+const FINDINGS_AGE_MAX: Duration = Duration::from_millis(250);
 const METADATA_STALL_MAX: Duration = Duration::from_secs(3);
 
 /// One node's request for another node's observations. Dedicated controllers serve it too, so it is not in the brokers'
@@ -135,11 +137,19 @@ impl Monitor {
 
     /// Gathers the observations of all nodes, the controller's findings, and the state of the voters.
     pub(super) async fn gather(self: &Arc<Self>) -> Vec<Observation> {
+        let began = time::now();
         let (mut found, findings, voters) =
             join3(self.ask_nodes(), self.findings(), self.observe_voters()).await;
         found.extend(voters);
         match findings {
-            Ok(findings) => found.extend(findings.into_iter().map(of_finding)),
+            Ok(mut findings) => {
+                // A slow node delays the other answers, and the controller may have found it meanwhile.
+                if time::now() > began + FINDINGS_AGE_MAX {
+                    findings =
+                        Box::pin(self.quorum.findings(FINDINGS_AGE_MAX)).await.unwrap_or(findings);
+                }
+                found.extend(findings.into_iter().map(of_finding));
+            }
             Err(unknown) => found.push(Observation::new(&kinds::NOT_CHECKED, unknown)),
         }
         found
