@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
@@ -95,9 +95,6 @@ impl ClusterService {
             },
             peer: voter.peer.to_string(),
         });
-        if stale.is_none() && view.brokers.len() > 1 {
-            found.extend(observe_authorizers(self.authorizers(context).await));
-        }
         let counted = self.source.hidden_topics(context).await;
         found.extend(counted.is_none().then(|| Observation::new(&kinds::TOPICS_UNKNOWN, UNJUDGED)));
         let hidden = counted.unwrap_or_default();
@@ -154,7 +151,13 @@ impl ClusterService {
             let found = observed.await;
             return Ok((stale, view, found));
         }
-        let (found, mut probes) = join(observed, Box::pin(self.source.probe_brokers(&view))).await;
+        // Each of these waits for a broker that does not answer, so they run side by side.
+        let probing = Box::pin(self.source.probe_brokers(&view));
+        let comparing = Box::pin(async {
+            if view.brokers.len() > 1 { self.authorizers(context).await } else { Vec::new() }
+        });
+        let (mut found, mut probes, authorizers) = join3(observed, probing, comparing).await;
+        found.extend(observe_authorizers(authorizers));
         if probes.failed.is_empty() && probes.silent.is_empty() {
             return Ok((stale, view, found));
         }
