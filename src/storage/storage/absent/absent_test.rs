@@ -134,6 +134,24 @@ fn a_log_tells_evicted_from_deleted_records_without_the_metadata() {
     }
 }
 
+#[test]
+fn a_deletion_of_evicted_records_outlasts_a_crash_without_the_metadata() {
+    let root = tempfile::tempdir().unwrap();
+    let dirs = open(root.path(), &["a"]);
+    let before = log(&dirs, 0, 6);
+    before.learn_tier(KnownTier { generation: 3, start: 1, end: 5 });
+    before.raise_start_offset(4).unwrap();
+    wait_until("the start is stored", || before.durable_start_offset() == 4);
+    let stored = || fs::read(root.path().join("a").join(super::evicted::EVICTED)).unwrap();
+    let old = stored();
+    let row = Tier { generation: 2, start: 3, ..Tier::default() };
+    before.set_tier(Some(TierState { is_enabled: true, row }));
+    wait_until("the deletion is stored", || stored() != old);
+    drop(dirs);
+    let dirs = open(root.path(), &["a"]);
+    assert_eq!(log(&dirs, 0, 0).unlisted(), Some(3..4));
+}
+
 fn in_epoch(epoch: i32, state: PartitionImage) -> PartitionImage {
     PartitionImage { partition_epoch: PartitionEpoch(epoch), ..state }
 }

@@ -78,7 +78,11 @@ impl PartitionLog {
         let (was_tiered, known) = (self.is_tiered(), self.known_tier());
         self.change_base(|base| base.state = state);
         // An earlier release has evicted without recording it, and an idle log writes no checkpoint.
-        if known.is_none() && self.first_offset() < self.start_offset() {
+        let has_unrecorded_evictions = known.is_none() && self.first_offset() < self.start_offset();
+        // A deletion of evicted records does not move the local start, but must outlast a rollback of the metadata.
+        let has_deleted =
+            known.zip(self.known_tier()).is_some_and(|(old, new)| old.start < new.start);
+        if has_unrecorded_evictions || has_deleted {
             self.on_start_moved();
         }
         if was_tiered && !self.is_tiered() {
