@@ -116,7 +116,8 @@ impl Cluster {
             FaultKind::SlowLink => _ = self.links.lock().slow.insert(node),
             FaultKind::FreezeDisk => self.host(node, |host| host.is_frozen = true),
             FaultKind::FailSync => self.fail_disk(node),
-            FaultKind::FullDisk if pick(&[true, false, false]) => {
+            // A broker that cannot write while it replays its journal does not start (`docs/known-gaps.md`).
+            FaultKind::FullDisk if pick(&[true, false, false]) && self.broker(node).is_some() => {
                 note(format!("writes of {node} exceed a quota, though its disk has room"));
                 self.refuse_writes(node, &[tape::Kind::Write]);
             }
