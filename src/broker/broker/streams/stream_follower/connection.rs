@@ -166,7 +166,16 @@ impl Stream {
                 backoff.reset();
                 continue;
             };
-            match self.connect(&peers, &target).await {
+            let connected = tokio::select! {
+                biased;
+                connected = self.connect(&peers, &target) => connected,
+                // An attempt to reach the leader's previous process may get no answer.
+                () = self.superseded(generation) => {
+                    backoff.reset();
+                    continue;
+                }
+            };
+            match connected {
                 Ok((reader, writer)) => {
                     backoff.reset();
                     self.serve(generation, reader, writer).await;
@@ -455,4 +464,59 @@ fn with_jitter(pause: Duration) -> Duration {
 
 fn malformed(reason: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::pin::pin;
+
+    use futures_util::FutureExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::net::{Identity, Limits};
+    use crate::types::HostPort;
+
+    #[tokio::test]
+    async fn an_unanswered_attempt_is_dropped_when_the_leader_registers_again() {
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = silent.local_addr().unwrap().port();
+        let new_process = || Target {
+            peer: HostPort { host: "127.0.0.1".to_owned(), port },
+            incarnation: random::uuid(),
+            is_unfenced: true,
+        };
+        let stream = Arc::new(Stream {
+            leader: NodeId(1),
+            number: StreamNumber::regular(0),
+            all: Weak::new(),
+            metrics: Metrics::default(),
+            next_slot: Arc::default(),
+            publication: Arc::new(Publication::new()),
+            tick: Duration::from_secs(1),
+            watchdog: Mutex::default(),
+            state: Mutex::new(Subscriptions { is_kept_open: true, ..Subscriptions::default() }),
+            acks: Arc::default(),
+            news: Notify::new(),
+            reconnect: Notify::new(),
+        });
+        stream.set_target(Some(new_process()));
+        let identity = Arc::new(Identity::new(NodeId(2), random::uuid(), None));
+        let mut connecting =
+            pin!(stream.clone().keep_connected(Peers::new(identity, Limits::DEFAULT)));
+        let attempt = tokio::select! {
+            accepted = silent.accept() => accepted.unwrap().0,
+            () = &mut connecting => unreachable!("the loop never ends"),
+        };
+
+        stream.set_target(Some(new_process()));
+        assert_eq!(connecting.as_mut().now_or_never(), None);
+
+        // The stream is not polled again, so its connection timeout cannot be what closes the socket.
+        let mut attempt = attempt.into_std().unwrap();
+        attempt.set_nonblocking(false).unwrap();
+        attempt.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        attempt.read_to_end(&mut Vec::new()).expect("the follower closes the attempt");
+    }
 }
