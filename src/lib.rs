@@ -13,10 +13,10 @@ pub use kontiki_admin::fuzzing;
 #[cfg(not(feature = "simulation"))]
 use kontiki_admin::model;
 use kontiki_admin::{backup, service};
-use kontiki_client::security;
+use kontiki_security as security;
 use kontiki_server::logging;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
-pub use {kontiki_admin::model, kontiki_client::link};
+pub use {kontiki_admin::model, kontiki_broker::link};
 
 pub use self::api::*;

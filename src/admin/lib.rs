@@ -16,9 +16,11 @@ pub mod node;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 
-use kontiki_broker::{broker, quorum};
-use kontiki_client::{client, link, net, properties, security};
+use kontiki_broker::{broker, link, quorum};
+use kontiki_client::client;
 use kontiki_control::{controller, coordinator, metadata};
+use kontiki_net::{self as net, properties};
 use kontiki_protocol::{protocol, record, types};
+use kontiki_security as security;
 use kontiki_server::{logging, schema, server};
 use kontiki_storage::storage;

@@ -2,11 +2,14 @@
 //!
 //! An internal crate without a stable interface: programs depend on `kontiki` or `kontiki-client`.
 
+pub mod link;
 pub mod quorum;
 
 pub mod broker;
 
-use kontiki_client::{link, net, security};
+use kontiki_client::client;
 use kontiki_control::{controller, coordinator, metadata, replication};
+use kontiki_net as net;
 use kontiki_protocol::{codec, protocol, record, types};
+use kontiki_security as security;
 use kontiki_storage::storage;

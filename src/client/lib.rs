@@ -22,22 +22,14 @@
 //! # }
 //! ```
 
-// The modules are for Kontiki's other crates, and have no stable interface.
-#[doc(hidden)]
-pub mod net;
-#[doc(hidden)]
-pub mod properties;
-#[doc(hidden)]
-pub mod security;
-
-#[doc(hidden)]
-pub mod link;
-
+// For Kontiki's other crates. It has no stable interface.
 #[doc(hidden)]
 pub mod client;
 
 use kontiki_control::{controller, metadata};
+use kontiki_net::{self as net, properties};
 use kontiki_protocol::{codec, protocol, record, types};
+use kontiki_security as security;
 
 pub use self::protocol::{ErrorCode, Refusal};
 pub use self::types::{ConfigResource, HostPort, NodeId, Offset, TimestampMs, TopicPartition};

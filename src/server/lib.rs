@@ -9,10 +9,12 @@ pub mod service;
 
 pub mod server;
 
-use kontiki_broker::{broker, quorum};
-use kontiki_client::{client, link, net, security};
+use kontiki_broker::{broker, link, quorum};
+use kontiki_client::client;
 use kontiki_control::{controller, coordinator, metadata};
+use kontiki_net as net;
 #[cfg(test)]
 use kontiki_protocol::codec;
 use kontiki_protocol::{protocol, record, types};
+use kontiki_security as security;
 use kontiki_storage::storage;

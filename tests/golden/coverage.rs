@@ -15,7 +15,7 @@ const JSON_MODULES: [&str; 15] = [
     "src/admin/backup",
     "src/admin/service/cluster",
     "src/cli",
-    "src/client/security/audit",
+    "src/security/audit",
     "src/schemas/registry/body.rs",
     "src/schemas/registry/constraints.rs",
     "src/schemas/registry/version.rs",

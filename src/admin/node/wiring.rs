@@ -85,7 +85,7 @@ pub(super) fn broker_setup(
         metrics,
     };
     let quotas = Some(settings.sizing.quotas.clone());
-    let make_connector = crate::client::source::connector;
+    let make_connector = crate::link::connect::connector;
     let bucket = settings.bucket.clone();
     BrokerSetup { config, settings: settings.broker.clone(), quotas, make_connector, bucket }
 }

@@ -60,7 +60,6 @@ mod security;
 mod security_admin;
 pub mod share;
 pub mod share_groups;
-pub mod source;
 pub mod subscriber;
 mod tools;
 mod transaction_watch;

@@ -5,9 +5,14 @@
 
 pub use tracing::field;
 
-const ROOT: &str = "kontiki";
+/// The module paths whose target differs by more than the crate's name, each with its target. The first match applies.
+const RENAMED: &[(&str, &str)] = &[
+    ("kontiki_net::properties", "kontiki::properties"),
+    ("kontiki_net", "kontiki::net"),
+    ("kontiki_security", "kontiki::security"),
+];
 
-/// A module path with `kontiki` in place of its crate, built at compile time.
+/// The target of a module's events, built at compile time.
 #[derive(Debug)]
 pub struct Target {
     bytes: [u8; 96],
@@ -16,15 +21,10 @@ pub struct Target {
 
 impl Target {
     pub const fn of(module_path: &str) -> Self {
-        let mut modules = module_path.as_bytes();
-        while let [first, rest @ ..] = modules
-            && *first != b':'
-        {
-            modules = rest;
-        }
-        let mut target = Self { bytes: [0; _], len: ROOT.len() + modules.len() };
-        let (start, end) = target.bytes.split_at_mut(target.len).0.split_at_mut(ROOT.len());
-        start.copy_from_slice(ROOT.as_bytes());
+        let (parent, modules) = split(module_path.as_bytes());
+        let mut target = Self { bytes: [0; _], len: parent.len() + modules.len() };
+        let (start, end) = target.bytes.split_at_mut(target.len).0.split_at_mut(parent.len());
+        start.copy_from_slice(parent.as_bytes());
         end.copy_from_slice(modules);
         target
     }
@@ -34,6 +34,32 @@ impl Target {
             Ok(text) => text,
             Err(_) => panic!("the path was cut at a colon"),
         }
+    }
+}
+
+/// Splits a module path into the start of its target and the rest of the path, which is kept.
+const fn split(mut path: &[u8]) -> (&'static str, &[u8]) {
+    let mut rows = RENAMED;
+    while let [(module, target), others @ ..] = rows {
+        if let Some(rest @ ([] | [b':', ..])) = strip_prefix(path, module.as_bytes()) {
+            return (target, rest);
+        }
+        rows = others;
+    }
+    while let [first, rest @ ..] = path
+        && *first != b':'
+    {
+        path = rest;
+    }
+    ("kontiki", path)
+}
+
+/// Like `slice::strip_prefix`, which is not `const`.
+const fn strip_prefix<'a>(text: &'a [u8], prefix: &[u8]) -> Option<&'a [u8]> {
+    match (text, prefix) {
+        (_, []) => Some(text),
+        ([a, text @ ..], [b, prefix @ ..]) if *a == *b => strip_prefix(text, prefix),
+        _ => None,
     }
 }
 
@@ -84,7 +110,10 @@ mod tests {
         for (path, target) in [
             ("kontiki_broker::quorum::store", "kontiki::quorum::store"),
             ("kontiki::cli", "kontiki::cli"),
-            ("kontiki_admin", "kontiki"),
+            ("kontiki_server", "kontiki"),
+            ("kontiki_net", "kontiki::net"),
+            ("kontiki_net::tls::reload", "kontiki::net::tls::reload"),
+            ("kontiki_net::properties", "kontiki::properties"),
         ] {
             assert_eq!(Target::of(path).as_str(), target);
         }

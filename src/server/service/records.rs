@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::FutureExt;
-use kontiki_client::link::source::CLIENT_ID as LINK_CLIENT_ID;
+use kontiki_broker::link::source::CLIENT_ID as LINK_CLIENT_ID;
 use serde_json::json;
 
 use super::AclOperation::{self, Alter, ClusterAction, Delete, Describe, Read, Write};

@@ -1,7 +1,7 @@
 //! Tests TLS on client, controller, inter-broker and admin listeners, and clients that connect to
 //! the wrong port.
 
-#[path = "../../../src/client/net/tls/authority_test.rs"]
+#[path = "../../../src/net/tls/authority_test.rs"]
 pub(crate) mod authority;
 mod client_logins;
 mod clients;

@@ -34,7 +34,7 @@ use kontiki_admin::model::{
 };
 use kontiki_broker::broker::simulated_tier::check_evictions;
 use kontiki_broker::quorum::database;
-use kontiki_client::net::bucket;
+use kontiki_net::bucket;
 use kontiki_protocol::types::mutants::Regression;
 use kontiki_protocol::types::simulation::{World, take_marks};
 use parking_lot::Mutex;
@@ -252,7 +252,7 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     cluster.end();
     bucket::simulated::install(None);
     check_evictions(None);
-    kontiki_client::link::simulated::install(None);
+    kontiki_broker::link::simulated::install(None);
     let (trace, history) = catch_unwind(World::end).unwrap_or_default();
     database::forget_all();
     Regression::put_back(None);

@@ -7,8 +7,8 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use kontiki_broker::quorum::transport::Router;
-use kontiki_client::net::simulated::{Network, Opened, frames};
-use kontiki_client::net::{BoxFuture, Error, Identity, ProbeOutcome, Reply};
+use kontiki_net::simulated::{Network, Opened, frames};
+use kontiki_net::{BoxFuture, Error, Identity, ProbeOutcome, Reply};
 use kontiki_protocol::protocol::native::{
     Frame, HelloReply, Kind, NodeHello, WhoAmIReply, WireError,
 };

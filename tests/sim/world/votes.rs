@@ -2,7 +2,7 @@
 
 use kontiki_broker::quorum::log_store::LogStore;
 use kontiki_broker::quorum::raft::TypeConfig;
-use kontiki_client::net::Reply;
+use kontiki_net::Reply;
 use kontiki_protocol::codec::decode;
 use kontiki_protocol::protocol::native::Frame;
 use kontiki_protocol::types::{NodeId, RaftNodeId};

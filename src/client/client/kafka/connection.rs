@@ -49,10 +49,7 @@ impl KafkaConnection {
     }
 
     /// As [`Self::open`], without a time limit.
-    pub(in crate::client) async fn connect(
-        connector: &Connector,
-        address: &HostPort,
-    ) -> Result<Self, Error> {
+    pub async fn connect(connector: &Connector, address: &HostPort) -> Result<Self, Error> {
         let opening = async {
             let (stream, route) = connector.open(address, Purpose::Client).await?;
             let (mut stream, versions) = shake_hands(stream).await?;
@@ -67,7 +64,7 @@ impl KafkaConnection {
     }
 
     /// Returns true if the SASL session expires soon, so the connection should be replaced.
-    pub(in crate::client) fn is_expiring(&self) -> bool {
+    pub fn is_expiring(&self) -> bool {
         self.renew_at.is_some_and(|at| at <= Instant::now())
     }
 
@@ -117,10 +114,7 @@ impl KafkaConnection {
         Err(Error::Protocol(message))
     }
 
-    pub(in crate::client) async fn round_trip(
-        &mut self,
-        request: &Encoded,
-    ) -> io::Result<BytesMut> {
+    pub async fn round_trip(&mut self, request: &Encoded) -> io::Result<BytesMut> {
         self.stream.send(&framed(request)).await?;
         read_frame(&mut self.stream).await
     }

@@ -6,7 +6,8 @@ use regex::Regex;
 
 use super::defs::{ConfigDef, ConfigKind};
 use super::group_defs::{bound_settings, group_def, group_defs};
-use super::value::{InvalidConfig, list_items, unknown, validate};
+use super::list_items;
+use super::value::{InvalidConfig, unknown, validate};
 use crate::metadata::MetadataImage;
 use crate::types::nearest;
 

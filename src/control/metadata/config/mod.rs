@@ -50,4 +50,4 @@ pub use subscriptions::{PUSH_INTERVAL_MS, SELECTORS, Subscription, subscription_
 pub(crate) use subscriptions::validate_subscription;
 pub use throttle::KEEP_THROTTLE;
 pub use topic_settings::{ACCEPTS_DEAD_LETTERS, TopicSettings};
-pub use value::list_items;
+pub use crate::types::settings::list_items;

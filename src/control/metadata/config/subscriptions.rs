@@ -5,7 +5,8 @@ use regex::Regex;
 
 use super::defs::ConfigKind::{Int, List};
 use super::defs::{ConfigDef, config};
-use super::value::{InvalidConfig, list_items, validate};
+use super::list_items;
+use super::value::{InvalidConfig, validate};
 use super::{ConfigSource, ConfigSynonym, DescribedConfig};
 use crate::metadata::MetadataImage;
 use crate::types::{ConfigResource, pattern};

@@ -1,6 +1,6 @@
 //! Throttles of replication, with Kafka's configs: which replicas are fed slowly while they catch up, and how slowly.
 
-use super::value::list_items;
+use super::list_items;
 use crate::metadata::MetadataImage;
 use crate::types::{ConfigResource, NodeId};
 

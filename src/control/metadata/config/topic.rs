@@ -8,7 +8,7 @@ use imbl::OrdMap;
 use super::defs::topic_def;
 use super::static_defaults::{MIN_ISR, UNCLEAN_ELECTION, is_inherited};
 use super::throttle::ThrottledReplicas;
-use super::value::list_items;
+use super::list_items;
 use crate::metadata::MetadataImage;
 use crate::record::Compression;
 use crate::types::{ConfigResource, NodeId, TimestampMs};

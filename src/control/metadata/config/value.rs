@@ -6,6 +6,7 @@ use super::defs::{
 };
 use super::throttle::ThrottledReplicas;
 use crate::protocol::kafka::STRING_SIZE_MAX;
+use crate::types::settings::list_items;
 use crate::types::{java_double, nearest, settings};
 
 /// Why a config was refused: a sentence for the one who set it.
@@ -37,11 +38,6 @@ pub fn validate_cluster(key: &str, value: &str) -> Result<String, InvalidConfig>
             || nearest(key, cluster_defs().filter_map(|def| def.cluster_name).chain(of_kafka)),
         );
     Err(unknown("broker", key, meant))
-}
-
-/// The items of a list value.
-pub fn list_items(value: &str) -> impl Iterator<Item = &str> {
-    value.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
 pub(super) fn unknown(what: &str, key: &str, meant: Option<&str>) -> InvalidConfig {

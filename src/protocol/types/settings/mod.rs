@@ -14,6 +14,11 @@ use std::sync::LazyLock;
 pub use self::kind::Kind;
 pub use self::reader::{INT_MAX, Reader};
 
+/// Splits a comma-separated value into its items. Empty items are left out.
+pub fn list_items(value: &str) -> impl Iterator<Item = &str> {
+    value.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
 /// One Kafka setting and Kontiki's support for it: a row of `kafka.txt` or `other.txt`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Setting {

@@ -4,7 +4,7 @@
     CLASSPATH=bcprov-jdk15on-1.68.jar tests/data/stores/matrix/generate.py
 
 Needs Java 17, NSS's tools, and OpenSSL 3.0; later versions no longer write version 1 certificates.
-Writes parts.txt (files, in Base64) and forms.txt (their combinations), which src/client/net/tls/matrix_test.rs reads.
+Writes parts.txt (files, in Base64) and forms.txt (their combinations), which src/net/tls/matrix_test.rs reads.
 """
 
 import base64

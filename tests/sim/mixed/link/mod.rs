@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use kontiki_admin::model::{FaultKind, Partition};
 use kontiki_broker::broker::simulated_link::{Command, MirrorFacts};
-use kontiki_client::link::simulated::install;
+use kontiki_broker::link::simulated::install;
 use kontiki_protocol::types::simulation::random;
 use kontiki_protocol::types::{Offset, ProducerId, TopicIdPartition};
 

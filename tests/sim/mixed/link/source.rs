@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use kontiki_admin::model::Partition;
-use kontiki_client::link::simulated::ScriptedSource;
-use kontiki_client::net::BoxFuture;
+use kontiki_broker::link::simulated::ScriptedSource;
+use kontiki_net::BoxFuture;
 use kontiki_protocol::protocol::ErrorCode;
 use kontiki_protocol::protocol::kafka::{
     Api, DescribeConfigsRequest, DescribeConfigsResponse, DescribeConfigsResult, DescribedConfig,
