@@ -9,14 +9,14 @@ mod api;
 pub mod cli;
 
 #[cfg(fuzzing)]
-pub use kontiki_admin::fuzzing;
+pub use kontiki_node::fuzzing;
 #[cfg(not(feature = "simulation"))]
-use kontiki_admin::model;
-use kontiki_admin::{backup, service};
+use kontiki_verify::model;
+use kontiki_cluster::{self as cluster, backup};
 use kontiki_security as security;
-use kontiki_server::logging;
+use kontiki_server::{logging, service};
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
-pub use {kontiki_admin::model, kontiki_broker::link};
+pub use {kontiki_verify::model, kontiki_broker::link};
 
 pub use self::api::*;

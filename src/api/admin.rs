@@ -1,4 +1,4 @@
 //! The admin HTTP port: health, metrics, and the cluster as JSON.
 
-internals!(kontiki_admin::admin);
-pub use kontiki_admin::admin::{AdminApi, Node, serve};
+internals!(kontiki_node::admin);
+pub use kontiki_node::admin::{AdminApi, Node, serve};

@@ -1,4 +1,4 @@
 //! The configuration settings of one node process.
 
-internals!(kontiki_admin::config);
-pub use kontiki_admin::config::{Config, KEYS, Key, Listener, Problems};
+internals!(kontiki_node::config);
+pub use kontiki_node::config::{Config, KEYS, Key, Listener, Problems};

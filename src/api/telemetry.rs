@@ -1,4 +1,4 @@
 //! Logs and metrics of the process.
 
-internals!(kontiki_admin::telemetry);
-pub use kontiki_admin::telemetry::{init_logging, registry};
+internals!(kontiki_node::telemetry);
+pub use kontiki_node::telemetry::{init_logging, registry};

@@ -10,8 +10,8 @@ use super::error::Failure;
 use super::output::{or_unknown, table, warn};
 use super::session::Session;
 use super::{drain, log_dirs, plan};
-use crate::service::cluster::brokers::BrokerSummary;
-use crate::service::cluster::plans::Goal;
+use crate::cluster::brokers::BrokerSummary;
+use crate::cluster::plans::Goal;
 use crate::types::units::Size;
 use crate::types::{ConfigResource, NodeId};
 

@@ -9,8 +9,8 @@ use super::output::{count, escape, table};
 use super::plan::{self, BalanceArgs};
 use super::session::Session;
 use super::upgrade::{self, UpgradeCommand};
-use crate::service::cluster::conditions::{Condition, Severity};
-use crate::service::cluster::health::Health;
+use crate::cluster::conditions::{Condition, Severity};
+use crate::cluster::health::Health;
 
 /// Check health, balance load, finalize upgrades and clone clusters
 #[derive(Debug, Args)]

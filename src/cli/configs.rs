@@ -7,7 +7,7 @@ use super::output::{columns, count, escape, warn};
 use super::pairs::parse_pair;
 use super::session::Session;
 use crate::controller::ConfigOperation;
-use crate::service::cluster::configs::ShownConfig;
+use crate::cluster::configs::ShownConfig;
 use crate::types::ConfigResource;
 
 #[derive(Debug, Args)]

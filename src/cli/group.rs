@@ -14,7 +14,7 @@ use super::moment::From;
 use super::output::{columns, count, escape, table, warn};
 use super::session::Session;
 use crate::client::share_groups::is_share;
-use crate::service::cluster::groups::{GroupDescription, Member, ResetRequest, ResetTarget};
+use crate::cluster::groups::{GroupDescription, Member, ResetRequest, ResetTarget};
 use crate::types::{ConfigResource, TopicPartition};
 
 /// Manage consumer, share and streams groups, their offsets and lag

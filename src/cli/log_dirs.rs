@@ -9,7 +9,7 @@ use super::bench::units::parse_throttle;
 use super::error::Failure;
 use super::output::{count, table, warn};
 use super::session::Session;
-use crate::service::cluster::log_dirs::{LogMove, LogMoveRequest};
+use crate::cluster::log_dirs::{LogMove, LogMoveRequest};
 use crate::types::NodeId;
 use crate::types::units::Size;
 

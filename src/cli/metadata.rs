@@ -7,8 +7,8 @@ use super::error::Failure;
 use super::output::{escape, table, warn};
 use super::session::Session;
 use super::utc::utc;
+use crate::cluster::metadata_views::{MetadataSnapshot, TopicMetadata};
 use crate::protocol::native::{METADATA_LOG_LIMIT_MAX, MetadataLogEntry, MetadataLogRequest};
-use crate::service::cluster::metadata::{MetadataSnapshot, TopicMetadata};
 use crate::types::NodeId;
 use crate::types::text::nodes;
 

@@ -12,8 +12,8 @@ use super::error::Failure;
 use super::output::{Progress, escape, say, table};
 use super::session::Session;
 use super::utc::utc;
+use crate::cluster::operations::OperationView;
 use crate::protocol::ErrorCode;
-use crate::service::cluster::operations::OperationView;
 use crate::types::units::Size;
 
 const POLL: Duration = Duration::from_millis(500);

@@ -13,7 +13,7 @@ use super::error::Failure;
 use super::output::count;
 use super::plan;
 use super::session::Session;
-use crate::service::cluster::plans::Goal;
+use crate::cluster::plans::Goal;
 
 /// Reassign, compare and recover replicas, and elect leaders
 #[derive(Debug, Args)]

@@ -12,9 +12,9 @@ use super::moment::age_ms;
 use super::operation;
 use super::output::{Output, count, escape, nodes, table, warn};
 use super::session::Session;
+use crate::cluster::operations::BalancerChange;
+use crate::cluster::plans::{Goal, Plan, ReassignmentFile};
 use crate::controller::BrokerLoad;
-use crate::service::cluster::operations::BalancerChange;
-use crate::service::cluster::plans::{Goal, Plan, ReassignmentFile};
 use crate::types::text_file::read_text;
 use crate::types::units::Size;
 

@@ -11,7 +11,7 @@ use super::output::{nodes, table, warn};
 use super::reset::{self, ResetArgs};
 use super::session::Session;
 use crate::quorum::recover::{self, Survivor};
-use crate::service::cluster::quorum::{Member, QuorumChange, QuorumDescription};
+use crate::cluster::quorum::{Member, QuorumChange, QuorumDescription};
 use crate::types::NodeId;
 
 /// Show and change the metadata quorum

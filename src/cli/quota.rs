@@ -9,9 +9,9 @@ use super::error::Failure;
 use super::output::{table, warn};
 use super::session::Session;
 use super::typos;
+use crate::cluster::quotas::{NewQuota, QuotaUpdate, QuotaView};
 use crate::metadata::security::{QuotaEntity, QuotaKey, QuotaName};
 use crate::security::quota::Subject;
-use crate::service::cluster::quotas::{NewQuota, QuotaUpdate, QuotaView};
 
 /// Limit the bytes, request time, topic changes and connections of clients
 #[derive(Debug, Args)]

@@ -4,8 +4,8 @@ use super::connect::Connect;
 use super::error::Failure;
 use super::output::{Output, warn};
 use crate::client::Client;
+use crate::cluster::ClusterService;
 use crate::service::RequestContext;
-use crate::service::cluster::ClusterService;
 
 pub(super) struct Session {
     pub(super) service: ClusterService,

@@ -16,8 +16,8 @@ use super::topic::confirm;
 use super::utc::utc;
 use crate::backup;
 use crate::broker::tier::check::Damage;
+use crate::cluster::tiers::{TierCheck, TierRepair, TieredStorage};
 use crate::controller::tier::ChangeTiers;
-use crate::service::cluster::tiers::{TierCheck, TierRepair, TieredStorage};
 use crate::types::TopicId;
 use crate::types::units::Size;
 

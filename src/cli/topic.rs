@@ -16,8 +16,8 @@ use super::pairs::parse_pair;
 use super::session::Session;
 use super::trim::{self, TrimArgs};
 use crate::client::NewTopic;
-use crate::service::cluster::plans::Goal;
-use crate::service::cluster::topics::{CreateRequest, DeleteRequest, retention_warning};
+use crate::cluster::plans::Goal;
+use crate::cluster::topics::{CreateRequest, DeleteRequest, retention_warning};
 use crate::types::{ConfigResource, NodeId};
 
 /// Create, describe, change and delete topics

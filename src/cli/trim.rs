@@ -7,7 +7,7 @@ use super::moment;
 use super::output::columns;
 use super::session::Session;
 use crate::client::StartAt;
-use crate::service::cluster::trim::TrimRequest;
+use crate::cluster::trim::TrimRequest;
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("end").required(true).args(["to", "before"])))]

@@ -6,7 +6,7 @@ use super::connect::Connect;
 use super::error::Failure;
 use super::output::{columns, count, escape, table, warn};
 use super::session::Session;
-use crate::service::cluster::transactions::TransactionDescription;
+use crate::cluster::transactions::TransactionDescription;
 
 /// List, describe and abort transactions
 #[derive(Debug, Args)]

@@ -124,7 +124,7 @@ function serveFromSource(route) {
     .request()
     .url()
     .replace(/^.*?\/console\/\w+\//, "");
-  const path = fileURLToPath(new URL(`../../src/admin/admin/console/${name}`, import.meta.url));
+  const path = fileURLToPath(new URL(`../../src/node/admin/console/${name}`, import.meta.url));
   return route.fulfill({ path });
 }
 

@@ -11,9 +11,9 @@ use crate::{files_under, repository};
 /// The modules that need no golden bytes, because they serialize to JSON, which identifies fields by
 /// name.
 const JSON_MODULES: [&str; 15] = [
-    "src/admin/admin",
-    "src/admin/backup",
-    "src/admin/service/cluster",
+    "src/node/admin",
+    "src/cluster/backup",
+    "src/cluster",
     "src/cli",
     "src/security/audit",
     "src/schemas/registry/body.rs",

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_admin::model::Shape;
-use kontiki_admin::node::simulated::SimulatedNode;
+use kontiki_verify::model::Shape;
+use kontiki_node::simulated::SimulatedNode;
 use kontiki_broker::broker::Broker;
 use kontiki_broker::quorum::database;
 use kontiki_control::metadata::MetadataImage;

@@ -11,11 +11,11 @@ use crate::cli::error::Failure;
 use crate::cli::output::{escape, warn};
 use crate::cli::session::Session;
 use crate::cli::typos;
+use crate::cluster::access::{AccessExplanation, Reason};
 use crate::metadata::security::{
     AclBinding, AclOperation, AclPermission, PatternType, ResourceType,
 };
 use crate::security::acl::Access;
-use crate::service::cluster::access::{AccessExplanation, Reason};
 use crate::service::wording::sentence;
 use crate::types::text::shell_quote;
 

@@ -11,8 +11,8 @@ use super::connect::Connect;
 use super::error::Failure;
 use super::output::{table, warn};
 use super::session::Session;
+use crate::cluster::acls::AclChange;
 use crate::metadata::security::AclBinding;
-use crate::service::cluster::acls::AclChange;
 use crate::service::wording::pattern;
 use crate::types::text::count;
 

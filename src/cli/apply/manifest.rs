@@ -12,14 +12,14 @@ use super::subjects::{self, Subjects};
 use crate::cli::error::Failure;
 use crate::cli::output::{escape, warn};
 use crate::client::NewTopic;
+use crate::cluster::acls::mistake;
+use crate::cluster::quotas::NewQuota;
 use crate::metadata::InternalTopic;
 use crate::metadata::config::validate_topic;
 use crate::metadata::security::{
     AclBinding, AclOperation, AclPermission, PatternType, QuotaEntity, QuotaKey, QuotaName,
     QuotaValue, QuotaValues, ResourceType,
 };
-use crate::service::cluster::acls::mistake;
-use crate::service::cluster::quotas::NewQuota;
 use crate::service::slips::slip;
 use crate::types::text_file::read_text;
 use crate::types::units::without_unit;

@@ -20,8 +20,8 @@ use super::connect::Connect;
 use super::error::Failure;
 use super::output::{count, escape, warn};
 use crate::client::{Admin, Client};
+use crate::cluster::ClusterService;
 use crate::service::RequestContext;
-use crate::service::cluster::ClusterService;
 use crate::types::time;
 
 /// Make topics, subjects, ACLs, users and quotas match a YAML or JSON file

@@ -15,13 +15,13 @@ use crate::cli::output::count;
 use crate::cli::password;
 use crate::cli::schema::remote::Remote;
 use crate::client::{NewTopic, StartAt};
+use crate::cluster::acls::sample_name;
 use crate::controller::{ConfigOperation, QuotaChange};
 use crate::metadata::security::{
     AclBinding, AclFilter, QuotaEntity, QuotaKey, QuotaValues, SecretBytes,
 };
 use crate::protocol::native::TopicView;
 use crate::security::acl::AclIndex;
-use crate::service::cluster::acls::sample_name;
 use crate::service::user_edit::NewPassword;
 use crate::service::wording::sentence;
 use crate::types::ConfigResource;

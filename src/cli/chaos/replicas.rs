@@ -12,8 +12,8 @@ use crate::cli::output::Progress;
 use crate::client::Admin;
 use crate::controller::ControllerRequest;
 use crate::protocol::native::TopicView;
-use crate::service::cluster::ClusterService;
-use crate::service::cluster::compare::ReplicaProblem;
+use crate::cluster::ClusterService;
+use crate::cluster::compare::ReplicaProblem;
 use crate::types::time;
 
 /// Whom a fault of one node meets.

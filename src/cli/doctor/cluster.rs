@@ -13,13 +13,13 @@ use crate::cli::error::Failure;
 use crate::cli::output::{count, nodes};
 use crate::cli::session::Session;
 use crate::client::{self, Admin, Client, ClusterView};
+use crate::cluster::conditions::Severity;
+use crate::cluster::health::Health;
+use crate::cluster::tiers::TieredStorage;
 use crate::config::Topology;
 use crate::metadata::config::{MIN_ISR, MinIsr};
 use crate::net::http::connect_to_host;
 use crate::protocol::native::{BrokerView, PartitionView, TopicView};
-use crate::service::cluster::conditions::Severity;
-use crate::service::cluster::health::Health;
-use crate::service::cluster::tiers::TieredStorage;
 use crate::service::conditions::kinds;
 use crate::types::{ConfigResource, NodeId};
 

@@ -10,8 +10,8 @@ use crate::cli::connect::Connect;
 use crate::cli::error::Failure;
 use crate::cli::output::warn;
 use crate::cli::session::Session;
+use crate::cluster::links::views::{LinkView, MirrorView};
 use crate::metadata::link::LinkOptions;
-use crate::service::cluster::links::views::{LinkView, MirrorView};
 
 /// List the mirror topics of cluster links, and copy a failed one again
 #[derive(Debug, Args)]

@@ -17,10 +17,10 @@ use super::error::Failure;
 use super::output::{Progress, count, escape, say, warn};
 use super::session::Session;
 use crate::client::{Client, ClientConfig};
+use crate::cluster::links::create::{LinkPlan, LinkSettings, NewLink, OnDivergence};
+use crate::cluster::links::cut_over::CutOverRequest;
+use crate::cluster::links::views::LinkView;
 use crate::metadata::link::MirrorState;
-use crate::service::cluster::links::create::{LinkPlan, LinkSettings, NewLink, OnDivergence};
-use crate::service::cluster::links::cut_over::CutOverRequest;
-use crate::service::cluster::links::views::LinkView;
 
 const POLL: Duration = Duration::from_millis(250);
 /// The interval between two messages about what a command is waiting for.

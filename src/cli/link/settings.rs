@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use crate::cli::error::Failure;
+use crate::cluster::links::create::LinkSettings;
 use crate::config::read_properties;
 use crate::metadata::link::LinkOptions;
 use crate::net::tls::inline_stores;
-use crate::service::cluster::links::create::LinkSettings;
 
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 pub(super) struct SettingsArgs {

@@ -3,12 +3,12 @@
 use std::fmt::Display;
 
 use crate::cli::output::{count, escape, or_unknown, table};
+use crate::cluster::links::create::LinkPlan;
+use crate::cluster::links::cut_over::CutOverReport;
+use crate::cluster::links::rollback::Rollback;
+use crate::cluster::links::verify::Verification;
+use crate::cluster::links::views::{LinkView, MirrorView};
 use crate::metadata::link::{LinkOptions, MirrorState};
-use crate::service::cluster::links::create::LinkPlan;
-use crate::service::cluster::links::cut_over::CutOverReport;
-use crate::service::cluster::links::rollback::Rollback;
-use crate::service::cluster::links::verify::Verification;
-use crate::service::cluster::links::views::{LinkView, MirrorView};
 use crate::types::units::Size;
 
 const BAR_WIDTH: usize = 20;

@@ -5,7 +5,7 @@ use clap::Args;
 use crate::cli::error::Failure;
 use crate::cli::output::{Progress, nodes, table};
 use crate::cli::session::Session;
-use crate::service::cluster::compare::Comparison;
+use crate::cluster::compare::Comparison;
 
 #[derive(Debug, Args)]
 pub(super) struct CompareArgs {

@@ -7,8 +7,8 @@ use clap::Args;
 use crate::cli::error::Failure;
 use crate::cli::output::{Progress, count, nodes, table, warn};
 use crate::cli::session::Session;
-use crate::service::cluster::move_progress::{MoveProgress, waiting_for_space};
-use crate::service::cluster::moves::{Move, MoveRequest, MoveScope};
+use crate::cluster::move_progress::{MoveProgress, waiting_for_space};
+use crate::cluster::moves::{Move, MoveRequest, MoveScope};
 use crate::types::NodeId;
 use crate::types::units::Unit;
 

@@ -5,7 +5,7 @@ use clap::Args;
 use crate::cli::error::Failure;
 use crate::cli::output::{escape, nodes, table};
 use crate::cli::session::Session;
-use crate::service::cluster::recovery::{RecoveryPlan, RecoveryRequest, SurvivingReplica};
+use crate::cluster::recovery::{RecoveryPlan, RecoveryRequest, SurvivingReplica};
 use crate::types::NodeId;
 
 #[derive(Debug, Args)]

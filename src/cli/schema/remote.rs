@@ -7,10 +7,10 @@ use serde_json::Value;
 
 use super::version::{Version, Versions, path};
 use crate::client::{Admin, Error};
+use crate::cluster::ClusterService;
 use crate::controller::Refusal;
 use crate::protocol::ErrorCode;
 use crate::service::Resource;
-use crate::service::cluster::ClusterService;
 use crate::service::schemas::{operation_of, topic_of};
 
 pub(in crate::cli) const LEVEL: &str = "compatibilityLevel";

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::cli::error::Failure;
 use crate::cli::output::{escape, nodes, or_unknown, table, warn};
 use crate::cli::session::Session;
-use crate::service::cluster::topics::TopicDescription;
+use crate::cluster::topics::TopicDescription;
 use crate::service::inventory::{PartitionView, TopicDetail, TopicSummary};
 use crate::service::inventory::{TopicConsumers, TopicContents};
 use crate::types::units::{Size, with_unit};

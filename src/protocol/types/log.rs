@@ -7,8 +7,14 @@ pub use tracing::field;
 
 /// The module paths whose target differs by more than the crate's name, each with its target. The first match applies.
 const RENAMED: &[(&str, &str)] = &[
+    ("kontiki_cluster::backup", "kontiki::backup"),
+    ("kontiki_cluster", "kontiki::service::cluster"),
     ("kontiki_net::properties", "kontiki::properties"),
     ("kontiki_net", "kontiki::net"),
+    ("kontiki_node::admin", "kontiki::admin"),
+    ("kontiki_node::config", "kontiki::config"),
+    ("kontiki_node::telemetry", "kontiki::telemetry"),
+    ("kontiki_node", "kontiki::node"),
     ("kontiki_security", "kontiki::security"),
 ];
 
@@ -112,6 +118,8 @@ mod tests {
             ("kontiki::cli", "kontiki::cli"),
             ("kontiki_server", "kontiki"),
             ("kontiki_net", "kontiki::net"),
+            ("kontiki_node::admin::connection", "kontiki::admin::connection"),
+            ("kontiki_node::configure", "kontiki::node::configure"),
             ("kontiki_net::tls::reload", "kontiki::net::tls::reload"),
             ("kontiki_net::properties", "kontiki::properties"),
         ] {

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_admin::model::{
-    Anomaly, Facts, FaultKind, Finding, Generator, Model, Op, Outcome, Partition, PartitionFacts,
-    Producer, Registrar, Setup, Step, Write,
-};
 use kontiki_broker::broker::Broker;
 use kontiki_control::metadata::{InternalTopic, MetadataDelta, MetadataImage};
 use kontiki_protocol::types::tasks::sleep;
 use kontiki_protocol::types::{ConfigResource, TopicId};
+use kontiki_verify::model::{
+    Anomaly, Facts, FaultKind, Finding, Generator, Model, Op, Outcome, Partition, PartitionFacts,
+    Producer, Registrar, Setup, Step, Write,
+};
 
 use super::link::Link;
 use super::operator::alter_configs;

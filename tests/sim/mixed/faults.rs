@@ -3,12 +3,12 @@
 use std::fs;
 use std::time::Duration;
 
-use kontiki_admin::model::{Fault, FaultKind, Outcome};
 use kontiki_broker::quorum::database;
 use kontiki_protocol::types::NodeId;
 use kontiki_protocol::types::simulation::{random, with_world};
 use kontiki_protocol::types::tasks::{sleep, timeout};
 use kontiki_storage::storage::tape;
+use kontiki_verify::model::{Fault, FaultKind, Outcome};
 use rustix::io::Errno;
 use tokio::sync::oneshot;
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use kontiki_admin::model::{Outcome, Partition, Transaction};
 use kontiki_broker::broker::Broker;
 use kontiki_control::coordinator::Producer;
 use kontiki_control::coordinator::group::Caller;
@@ -14,6 +13,7 @@ use kontiki_protocol::protocol::kafka::{
     OffsetFetchTopics, Text,
 };
 use kontiki_protocol::types::{Offset, TopicIdPartition, TopicPartition, random};
+use kontiki_verify::model::{Outcome, Partition, Transaction};
 
 use super::driver::Driver;
 use super::producers::Within;

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use kontiki_admin::model::{Fault, FaultKind};
 use kontiki_protocol::types::simulation::with_world;
 use kontiki_protocol::types::tasks::{sleep, timeout};
 use kontiki_protocol::types::{ConfigResource, NodeId};
+use kontiki_verify::model::{Fault, FaultKind};
 use tokio::sync::oneshot;
 
 use super::driver::{HEALED_WITHIN, LOOK_EVERY};

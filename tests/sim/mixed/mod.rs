@@ -1,4 +1,4 @@
-//! The mixed workload: real nodes in virtual time, driven by the generator and judged by the model of `kontiki_admin::model`.
+//! The mixed workload: real nodes in virtual time, driven by the generator and judged by the model of `kontiki_verify::model`.
 //!
 //! Clients call the broker directly, past the listeners and the request layer.
 
@@ -28,15 +28,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
-use kontiki_admin::model::{
-    Anomaly, Capabilities, Coverage, FaultKind, Finding, Model, OpKind, Registrar, Setup, Shape,
-    Tiers,
-};
 use kontiki_broker::broker::simulated_tier::check_evictions;
 use kontiki_broker::quorum::database;
 use kontiki_net::bucket;
 use kontiki_protocol::types::mutants::Regression;
 use kontiki_protocol::types::simulation::{World, take_marks};
+use kontiki_verify::model::{
+    Anomaly, Capabilities, Coverage, FaultKind, Finding, Model, OpKind, Registrar, Setup, Shape,
+    Tiers,
+};
 use parking_lot::Mutex;
 
 use self::driver::Driver;

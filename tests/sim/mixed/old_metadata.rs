@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_admin::model::Anomaly;
 use kontiki_control::metadata::tier::{COPY_DISABLE, ENABLE};
 use kontiki_protocol::types::ConfigResource;
 use kontiki_protocol::types::tasks::sleep;
+use kontiki_verify::model::Anomaly;
 
 use super::driver::{Driver, HEALED_WITHIN, LOOK_EVERY};
 use super::operator::alter_configs;

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_admin::model::{Op, Outcome, Partition, TopicSpec};
 use kontiki_broker::broker::Broker;
 use kontiki_control::controller::{
     ConfigChange, ConfigOperation, ControllerCall, ControllerReply, ControllerRequest,
@@ -16,6 +15,7 @@ use kontiki_protocol::protocol::native::OffsetQuery;
 use kontiki_protocol::types::{
     ConfigResource, LeaderEpoch, NodeId, TopicId, TopicIdPartition, random,
 };
+use kontiki_verify::model::{Op, Outcome, Partition, TopicSpec};
 
 use super::driver::Driver;
 use super::requests::{Failed, NO_ANSWER, REQUEST_TIMEOUT, retry};

@@ -5,9 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kontiki_admin::model::{
-    self, Anomaly, Ending, ID_HEADER, OLD_AGE_MS, Partition, Transaction, Write,
-};
 use kontiki_broker::broker::{Broker, TransactionProtocol};
 use kontiki_control::coordinator::Producer;
 use kontiki_control::metadata::InternalTopic;
@@ -16,6 +13,9 @@ use kontiki_protocol::record::{BatchBuilder, Compression};
 use kontiki_protocol::types::simulation::{mark, with_world};
 use kontiki_protocol::types::tasks::timeout;
 use kontiki_protocol::types::{NodeId, Offset, TopicIdPartition, TopicPartition, time};
+use kontiki_verify::model::{
+    self, Anomaly, Ending, ID_HEADER, OLD_AGE_MS, Partition, Transaction, Write,
+};
 
 use super::driver::{Driver, HEALED_WITHIN};
 use super::requests::{Failed, NO_ANSWER, REQUEST_TIMEOUT, retry};

@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki_admin::model::{Fault, FaultKind};
 use kontiki_broker::broker::conditions::{Observations, kinds};
 use kontiki_control::controller::{ControllerRequest, CreatableTopic, TopicSelector};
 use kontiki_protocol::record::{BatchBuilder, Compression};
 use kontiki_protocol::types::simulation::with_world;
 use kontiki_protocol::types::tasks::{sleep, timeout};
 use kontiki_protocol::types::{NodeId, TopicIdPartition, random, time};
+use kontiki_verify::model::{Fault, FaultKind};
 
 use super::driver::LOOK_EVERY;
 use super::elapsed;

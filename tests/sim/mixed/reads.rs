@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kontiki_admin::model::{ID_HEADER, Seen, Served};
 use kontiki_broker::broker::simulated_tier::position;
 use kontiki_broker::broker::{Broker, FetchLimits};
 use kontiki_protocol::protocol::ErrorCode;
@@ -12,6 +11,7 @@ use kontiki_protocol::record::{DECOMPRESSED_SIZE_MAX, batches, end_marker, recor
 use kontiki_protocol::types::tasks::sleep;
 use kontiki_protocol::types::{LeaderEpoch, Offset, TopicIdPartition};
 use kontiki_storage::storage::Aborted;
+use kontiki_verify::model::{ID_HEADER, Seen, Served};
 
 use super::elapsed;
 use crate::nemesis::pick;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_admin::model::Outcome;
 use kontiki_broker::broker::Broker;
 use kontiki_control::metadata::InternalTopic;
 use kontiki_protocol::protocol::ErrorCode;
 use kontiki_protocol::types::simulation::with_world;
 use kontiki_protocol::types::tasks::{sleep, timeout};
 use kontiki_protocol::types::{NodeId, TopicIdPartition};
+use kontiki_verify::model::Outcome;
 use tokio::sync::oneshot;
 
 use super::elapsed;

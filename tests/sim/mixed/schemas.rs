@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use kontiki_admin::model::{Anomaly, Model, Outcome, Registrar, SchemaStep};
 use kontiki_broker::broker::Broker;
 use kontiki_control::metadata::config::schemas::SCHEMAS_TOPIC;
 use kontiki_protocol::types::tasks::sleep;
 use kontiki_protocol::types::{ConfigResource, NodeId};
 use kontiki_schemas::registry::{Code, Request};
+use kontiki_verify::model::{Anomaly, Model, Outcome, Registrar, SchemaStep};
 
 use super::driver::{Driver, HEALED_WITHIN, LOOK_EVERY};
 use super::operator::alter_configs;

@@ -1,7 +1,7 @@
 //! Trims a leader's log to where the diverged tail of an absent replica ends, so that leader epochs cannot reveal the divergence.
 
-use kontiki_admin::model::{Anomaly, Generator, Op, Outcome, Partition, Step};
 use kontiki_protocol::types::{NodeId, Offset, ProducerId, TopicIdPartition};
+use kontiki_verify::model::{Anomaly, Generator, Op, Outcome, Partition, Step};
 
 use super::driver::Driver;
 use crate::nemesis::pick;

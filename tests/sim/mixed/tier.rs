@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_admin::model::{Anomaly, FaultKind, Outcome, Tiers};
 use kontiki_broker::broker::simulated_tier::{
     is_purging, note_rows, pin_names, pinned, position, referenced,
 };
@@ -11,6 +10,7 @@ use kontiki_control::metadata::MetadataImage;
 use kontiki_protocol::types::simulation::random;
 use kontiki_protocol::types::tasks::sleep;
 use kontiki_protocol::types::{ConfigResource, TopicIdPartition};
+use kontiki_verify::model::{Anomaly, FaultKind, Outcome, Tiers};
 
 use super::driver::{Driver, HEALED_WITHIN, LOOK_EVERY};
 use super::operator::alter_configs;

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use kontiki_admin::model::{Anomaly, Registrar};
 use kontiki_broker::broker::Broker;
 use kontiki_control::metadata::config::schemas::{VALUE_VALIDATION, validating_topics};
 use kontiki_protocol::protocol::ErrorCode;
@@ -12,6 +11,7 @@ use kontiki_protocol::record::{BatchBuilder, Compression};
 use kontiki_protocol::types::simulation::{mark, random};
 use kontiki_protocol::types::{TopicIdPartition, time};
 use kontiki_schemas::registry::{Call, Request};
+use kontiki_verify::model::{Anomaly, Registrar};
 
 use super::driver::Driver;
 use crate::nemesis::pick;

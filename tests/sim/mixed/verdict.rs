@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_admin::model::{Anomaly, Generator, Op, Partition, Served, Step};
 use kontiki_broker::broker::Broker;
 use kontiki_control::controller::{ControllerRequest, Reassignment};
 use kontiki_protocol::types::tasks::sleep;
 use kontiki_protocol::types::{NodeId, TopicIdPartition};
+use kontiki_verify::model::{Anomaly, Generator, Op, Partition, Served, Step};
 
 use super::driver::{Driver, HEALED_WITHIN, LOOK_EVERY};
 use super::elapsed;

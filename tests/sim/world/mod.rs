@@ -13,9 +13,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_admin::config::Config;
-use kontiki_admin::model::{Anomaly, Finding, Shape};
-use kontiki_admin::node::simulated::SimulatedNode;
 use kontiki_broker::broker::Broker;
 use kontiki_broker::quorum::database;
 use kontiki_broker::quorum::raft::Vote;
@@ -23,10 +20,13 @@ use kontiki_broker::quorum::state_machine::Fault;
 use kontiki_broker::quorum::transport::Transport;
 use kontiki_control::metadata::MetadataImage;
 use kontiki_net::simulated::install;
+use kontiki_node::config::Config;
+use kontiki_node::simulated::SimulatedNode;
 use kontiki_protocol::types::NodeId;
 use kontiki_protocol::types::simulation::{Group, Machine, random, with_world};
 use kontiki_protocol::types::tasks::sleep;
 use kontiki_storage::storage::tape::{Crash, Tape};
+use kontiki_verify::model::{Anomaly, Finding, Shape};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
 use tracing_subscriber::EnvFilter;
@@ -292,7 +292,7 @@ impl Cluster {
         });
     }
 
-    async fn live(&self, id: NodeId, group: Group) -> Result<(), kontiki_admin::node::Error> {
+    async fn live(&self, id: NodeId, group: Group) -> Result<(), kontiki_node::Error> {
         self.check_vote(id).await;
         let (cluster, snapshot_entries) = (self.clone(), self.snapshot_entries);
         let node = SimulatedNode::open(

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kontiki_admin::model::FaultKind;
 use kontiki_protocol::types::NodeId;
 use kontiki_protocol::types::simulation::with_world;
 use kontiki_protocol::types::tasks::sleep;
+use kontiki_verify::model::FaultKind;
 
 use super::Cluster;
 use super::note;

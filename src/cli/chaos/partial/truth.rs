@@ -7,8 +7,8 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use crate::client::Admin;
+use crate::cluster::ClusterService;
 use crate::metadata::demotion::Symptom;
-use crate::service::cluster::ClusterService;
 
 const ANSWER_MAX: Duration = Duration::from_secs(15);
 

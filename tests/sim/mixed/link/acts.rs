@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use kontiki_admin::model::{Fault, Outcome, Partition, Record};
 use kontiki_broker::broker::simulated_link::Command;
 use kontiki_control::controller::{ControllerRequest, Reassignment};
 use kontiki_protocol::types::simulation::{mark, random};
 use kontiki_protocol::types::tasks::sleep;
+use kontiki_verify::model::{Fault, Outcome, Partition, Record};
 
 use super::super::driver::Driver;
 use super::super::elapsed;

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_admin::model::{
-    Anomaly, Ending, Outcome, Partition, Producer, Record, Seen, Served, Transaction, Write,
-};
 use kontiki_broker::broker::Broker;
 use kontiki_protocol::protocol::ErrorCode;
 use kontiki_protocol::types::simulation::mark;
 use kontiki_protocol::types::{Offset, ProducerId, TopicIdPartition, TopicPartition};
+use kontiki_verify::model::{
+    Anomaly, Ending, Outcome, Partition, Producer, Record, Seen, Served, Transaction, Write,
+};
 
 use super::super::driver::Driver;
 use super::super::groups::commit_request;

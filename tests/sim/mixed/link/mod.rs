@@ -15,11 +15,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_admin::model::{FaultKind, Partition};
 use kontiki_broker::broker::simulated_link::{Command, MirrorFacts};
 use kontiki_broker::link::simulated::install;
 use kontiki_protocol::types::simulation::random;
 use kontiki_protocol::types::{Offset, ProducerId, TopicIdPartition};
+use kontiki_verify::model::{FaultKind, Partition};
 
 use self::acts::Act;
 use self::clients::Clients;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kontiki_admin::model::Partition;
 use kontiki_broker::link::simulated::ScriptedSource;
 use kontiki_net::BoxFuture;
 use kontiki_protocol::protocol::ErrorCode;
@@ -25,6 +24,7 @@ use kontiki_protocol::record::HEADER_SIZE;
 use kontiki_protocol::types::simulation::{mark, random};
 use kontiki_protocol::types::tasks::timeout;
 use kontiki_protocol::types::{HostPort, Offset, TopicId};
+use kontiki_verify::model::Partition;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kontiki_admin::model::{ID_HEADER, Record};
 use kontiki_protocol::record::{
     Batch, BatchBuilder, BatchHeader, Compression, DECOMPRESSED_SIZE_MAX, EndMarker, KeyedRecord,
     assign_offset, select, without_records,
 };
 use kontiki_protocol::types::simulation::{mark, random};
 use kontiki_protocol::types::{LeaderEpoch, Offset, ProducerId, time};
+use kontiki_verify::model::{ID_HEADER, Record};
 
 use super::super::elapsed;
 use super::truth::{Content, Entry, Lineage};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kontiki_admin::model::{Anomaly, Record, Seen, Served};
 use kontiki_protocol::types::{Offset, ProducerId};
+use kontiki_verify::model::{Anomaly, Record, Seen, Served};
 
 use super::source_log::SourceLog;
 

@@ -11,12 +11,12 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_admin::model::{Anomaly, Ending, Partition, Served};
 use kontiki_broker::broker::Broker;
 use kontiki_broker::broker::simulated_link::{Command, MirrorFacts};
 use kontiki_protocol::types::simulation::mark;
 use kontiki_protocol::types::tasks::sleep;
 use kontiki_protocol::types::{NodeId, Offset, TopicIdPartition};
+use kontiki_verify::model::{Anomaly, Ending, Partition, Served};
 
 use super::super::driver::{Driver, HEALED_WITHIN, LOOK_EVERY};
 use super::super::elapsed;

@@ -1,0 +1,25 @@
+//! How full the disks of brokers are.
+
+use super::survey::Survey;
+use crate::ClusterService;
+use crate::service::content_calls::ReportDisks;
+use crate::service::inventory::DiskUse;
+use crate::types::NodeId;
+
+impl ClusterService {
+    /// Fills in the disk use of each broker.
+    pub async fn add_disk_use(&self, brokers: Vec<(NodeId, &mut Option<DiskUse>)>) {
+        let mut survey = Survey::start(self).await;
+        survey.limit_to(&Vec::from_iter(brokers.iter().map(|(id, _)| *id)));
+        let reports = survey.ask(ReportDisks).await;
+        for (id, disk) in brokers {
+            let report = reports.get(&id);
+            *disk = Some(DiskUse {
+                log_bytes: report.map(|it| it.log_bytes),
+                free_bytes: report.map(|it| it.free_bytes),
+                total_bytes: report.map(|it| it.total_bytes),
+                unknown: report.is_none().then(|| survey.problem_of(id)),
+            });
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! What all connections of the admin port share.
+
+use std::sync::Arc;
+
+use hyper::HeaderMap;
+use prometheus_client::registry::Registry;
+use tokio::runtime::Handle;
+
+use super::problem::Problem;
+use super::{Access, AdminApi, Memory, origin};
+use crate::cluster::BrokerAccess;
+use crate::net::Connector;
+use crate::service::{Policy, Service};
+use crate::types::listener::ListenerName;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Front {
+    pub(crate) service: Service,
+    pub(crate) access: Arc<Access>,
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) brokers: Option<Arc<BrokerAccess>>,
+    /// The advertised host of the admin port. It is kept here because the cluster metadata lacks
+    /// that of a dedicated controller.
+    pub(crate) host: Option<Arc<str>>,
+    /// Runs the `/v1` handlers. `None` runs them on the listener's runtime.
+    pub(crate) api_runtime: Option<Handle>,
+    pub(crate) memory: Memory,
+    /// True if the port serves the schema registry instead of the admin API.
+    pub(crate) is_registry: bool,
+    pub(crate) link_tasks: Arc<super::links::tasks::Tasks>,
+}
+
+impl Front {
+    /// The state for a program that embeds the admin API: it has no authorizer, and connects to
+    /// brokers in plaintext.
+    pub(super) fn embedded(api: &AdminApi) -> Self {
+        let brokers = BrokerAccess::new(Connector::of_client(), ListenerName::default());
+        Self { brokers: Some(brokers), ..api.into() }
+    }
+
+    pub(super) fn check_origin(&self, headers: &HeaderMap) -> Result<(), Problem> {
+        origin::check(headers, &self.access.host_names, |name| self.is_own_host(name))
+    }
+
+    pub(super) fn is_own_host(&self, name: &str) -> bool {
+        self.host.as_ref().is_some_and(|host| host.eq_ignore_ascii_case(name))
+            || self.access.host_names.iter().any(|host| host.eq_ignore_ascii_case(name))
+            || self.service.is_cluster_host(name)
+    }
+}
+
+impl From<&AdminApi> for Front {
+    fn from(api: &AdminApi) -> Self {
+        Self {
+            service: Service::new(api.node.clone(), Policy::default()),
+            registry: api.registry.clone(),
+            access: Arc::default(),
+            brokers: None,
+            host: None,
+            is_registry: false,
+            api_runtime: None,
+            link_tasks: Arc::default(),
+            memory: Memory::default(),
+        }
+    }
+}
