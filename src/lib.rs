@@ -10,8 +10,6 @@ pub mod cli;
 
 #[cfg(fuzzing)]
 pub use kontiki_node::fuzzing;
-#[cfg(not(feature = "simulation"))]
-use kontiki_verify::model;
 use kontiki_cluster::{self as cluster, backup};
 use kontiki_security as security;
 use kontiki_server::{logging, service};

@@ -346,7 +346,7 @@ fn self_test_layers() {
     assert_eq!(check("src/broker/a.rs", "use crate::types::Offset;"), 0);
     assert_eq!(check("src/unknown.rs", ""), 1);
     assert_eq!(without_crate("src/broker/quorum/raft.rs"), "src/quorum/raft.rs");
-    assert_eq!(without_crate("src/cli/dev/mod.rs"), "src/cli/dev/mod.rs");
+    assert_eq!(without_crate("src/testbed/dev/mod.rs"), "src/testbed/dev/mod.rs");
 
     let file = |path: &str, text: &str| File { path: path.to_owned(), text: text.to_owned() };
     let circle = |left: &str, right: &str| {

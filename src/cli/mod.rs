@@ -9,20 +9,16 @@ mod acl;
 mod apply;
 mod backup;
 mod broker;
-mod chaos;
-mod check;
 mod clone;
 mod cluster;
 mod config_check;
 mod configs;
-mod dev;
 mod doctor;
 mod drain;
 mod explain;
 mod fsck;
 mod generate;
 mod group;
-mod lifeline;
 mod link;
 mod log;
 mod log_dirs;
@@ -33,8 +29,6 @@ mod password;
 mod plan;
 mod quorum;
 mod quota;
-mod report_html;
-mod report_timeline;
 mod reset;
 mod restore;
 mod schema;
@@ -54,7 +48,8 @@ use std::sync::LazyLock;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use kontiki_tools::cli::{bench, block_on, connect, consume, error, escape, output, pairs, produce};
+use kontiki_testbed::{chaos, check, dev};
+use kontiki_tools::cli::{bench, block_on, connect, consume, error, escape, lifeline, output, pairs, produce};
 
 use self::connect::Connect;
 use crate::client::moment;
@@ -130,7 +125,7 @@ pub fn run() -> ExitCode {
     let done = match cli.command {
         Command::Server(args) => server::run(args),
         Command::Config(args) => config_check::run(&args),
-        Command::Dev(args) => dev::run(args),
+        Command::Dev(args) => dev::run(args, apply::read_for_dev),
         Command::Topic(args) => block_on(topic::run(args)),
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) => consume::run(args),

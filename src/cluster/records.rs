@@ -128,7 +128,7 @@ impl ClusterService {
 
 /// Fetches records until the page is complete or `range` is read. With `is_tail`, it keeps waiting until it has
 /// a record or the deadline passes.
-pub(crate) async fn fill(
+pub async fn fill(
     mut consumer: Consumer,
     scan: &Scan<'_>,
     range: &mut Range,

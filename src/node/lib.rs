@@ -79,8 +79,6 @@ use kontiki_client::client;
 use kontiki_cluster::{self as cluster, backup};
 use kontiki_control::{controller, coordinator, metadata};
 use kontiki_net::{self as net, properties};
-#[cfg(test)]
-use kontiki_protocol::record;
 use kontiki_protocol::{protocol, types};
 use kontiki_security as security;
 use kontiki_server::{logging, schema, server, service};

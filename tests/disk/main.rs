@@ -12,7 +12,7 @@ mod harness;
 mod workload;
 
 mod disks;
-#[path = "../../src/cli/chaos/volume.rs"]
+#[path = "../../src/testbed/chaos/volume.rs"]
 mod volume;
 
 mod failing;

@@ -13,6 +13,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use futures_util::future::LocalBoxFuture;
+use kontiki_testbed::dev;
 
 pub(super) use self::manifest::Manifest;
 use self::plan::{Action, Plan};
@@ -102,11 +104,18 @@ fn refuse(manifest: &Manifest, plan: &Plan, outcome: &str) -> Result<(), Failure
     }
 }
 
-/// Applies the manifest for `kontiki dev --apply`. Does not print the plan, because standard output belongs to
-/// the user's command.
-pub(super) async fn converge(client: &Client, manifest: &Manifest) -> Result<(), Failure> {
-    let target = Target::of(client);
-    target.carry_out(manifest, &mut target.plan(manifest, Options::default()).await?).await
+/// Reads the manifest of `kontiki dev --apply`.
+pub(super) fn read_for_dev(path: &std::path::Path) -> Result<Box<dyn dev::Manifest>, Failure> {
+    Ok(Box::new(Manifest::read(path)?))
+}
+
+impl dev::Manifest for Manifest {
+    fn converge<'a>(&'a self, client: &'a Client) -> LocalBoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let target = Target::of(client);
+            target.carry_out(self, &mut target.plan(self, Options::default()).await?).await
+        })
+    }
 }
 
 async fn wait_for_brokers(

@@ -16,6 +16,7 @@ const RENAMED: &[(&str, &str)] = &[
     ("kontiki_node::telemetry", "kontiki::telemetry"),
     ("kontiki_node", "kontiki::node"),
     ("kontiki_security", "kontiki::security"),
+    ("kontiki_testbed", "kontiki::cli"),
 ];
 
 /// The target of a module's events, built at compile time.

@@ -7,6 +7,7 @@ pub mod connect;
 pub mod consume;
 pub mod error;
 pub mod escape;
+pub mod lifeline;
 pub mod output;
 pub mod pairs;
 pub mod produce;

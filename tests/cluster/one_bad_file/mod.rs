@@ -5,7 +5,7 @@
 
 mod content;
 mod damage;
-#[path = "../../../src/cli/chaos/tamper.rs"]
+#[path = "../../../src/testbed/chaos/tamper.rs"]
 mod tamper;
 
 use std::time::Duration;
