@@ -1,9 +1,10 @@
 //! Keeps reads that may wait for the disk from stalling other connections.
 //!
-//! Data threads read files inline, which is fastest for cached data. Before a read that may miss the page cache, the
-//! thread hands its worker (the task queue and the polling of sockets) to another thread. Only the reading task waits.
+//! Threads of the data runtime read files inline, which is fastest for cached data. Before a read that may miss the
+//! page cache (a cold read), the thread hands its Tokio worker (the task queue and the polling of sockets) to another
+//! thread. Only the reading task waits.
 //!
-//! On a thread that is not enrolled, every function here just runs its argument.
+//! On a thread that has not called `ColdReads::enrol_thread`, every function here just runs its argument.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::storage::{ReadError, Slice};
 
 /// The most client reads that may wait for the disk (cold reads) at once. Each occupies a thread.
 const READS_MAX: usize = 16;
-/// The memory limit required per thread: eight times a thread's stack size.
+/// The bytes of the process's memory rlimit that are budgeted for each thread: eight times a thread's stack size.
 const MEMORY_PER_THREAD: u64 = 16 << 20;
 
 thread_local! {

@@ -1,4 +1,5 @@
-//! Metadata changes that the reconciler postpones because the replica's log directory hangs.
+//! Metadata changes that the reconciler (which applies metadata to local replicas) postpones because a replica's log
+//! directory hangs.
 //!
 //! Such a replica skips the intermediate metadata images, which is allowed at any time.
 

@@ -1,7 +1,8 @@
-//! Takes replicas off this broker without letting a hung log directory stop the reconciler.
+//! Removes replicas from this broker without letting a hung log directory stop the reconciler, which applies metadata
+//! changes.
 //!
-//! With several log directories the calls run on watched threads of the data runtime (see `disk_watch`). The reconciler
-//! waits until they end, or until their directory is known to hang.
+//! With several log directories, the removals run on threads of the data runtime that `disk_watch` monitors. The
+//! reconciler waits until they end, or until their directory is known to hang.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Reports the log positions of leaderless partitions to the active controller, which elects by comparing them.
+//! Reports where this broker's logs of leaderless partitions end to the active controller, which elects a leader by
+//! comparing the replicas' reports.
 //!
 //! Reports repeat until the partition has a leader. That covers lost messages and controller failover, and drives the
 //! controller's time-outs. Runs on the partitions thread.

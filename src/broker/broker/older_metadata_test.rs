@@ -41,7 +41,8 @@ async fn start(replicas: &[i32], values: &[&str]) -> (Nodes, TopicIdPartition) {
     (nodes, id)
 }
 
-/// Restarts all brokers under `image`. As after a divergence, they have no metadata of their own.
+/// Restarts all brokers with the controller reverted to `image`. The brokers lose their own metadata, as nodes do whose
+/// metadata log has diverged from the quorum's.
 async fn go_back(nodes: &mut Nodes, image: Arc<MetadataImage>, stop_order: [i32; 3]) {
     for node_id in ids(&stop_order) {
         nodes.broker(node_id).shut_down().await;

@@ -1,7 +1,8 @@
 //! `max.broker.producer.ids`: bounds the idempotent-producer state of all replicas on this broker.
 //!
-//! A leader charges the first batch of a producer in a partition. Followers must accept what their leader wrote, and
-//! state also goes by expiry, truncation and deletion, so a task recounts all replicas periodically.
+//! A leader counts a producer against the limit at its first batch in a partition. Followers must accept what their
+//! leader wrote, and expiry, truncation and deletion remove producer state, so a task recounts all replicas
+//! periodically.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

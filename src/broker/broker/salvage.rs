@@ -1,8 +1,9 @@
-//! Accepts the loss in damaged replicas that an operator has made leaders (`kontiki partition recover`), and truncates
-//! replicas that become mirrors.
+//! Recovers damaged replicas that an operator has made leaders (`kontiki partition recover`), accepting the loss of
+//! records. Also truncates replicas that become mirrors of a cluster link.
 //!
-//! Both can read much of a log, so they run off the partitions thread. The replica is out of the registry meanwhile.
-//! If a truncation takes long or fails, the replica is reported as offline, so that it leaves the ISR and another one leads.
+//! Both can read much of a log, so they run off the partitions thread. The replica is out of the broker's partition
+//! registry meanwhile. If a truncation takes long or fails, the replica is reported as offline, so that it leaves the
+//! ISR and another one leads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

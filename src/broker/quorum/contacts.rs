@@ -97,7 +97,7 @@ impl Contacts {
         self.with(node, |contact| contact.profile = Some(profile));
     }
 
-    /// The connected processes that have introduced themselves.
+    /// The connected processes that have reported their roles, address and format level.
     pub(super) fn profiles(&self) -> Vec<(NodeId, Profile)> {
         let known = self.known.lock();
         let connected = known.iter().filter(|(_, contact)| contact.connections > 0);

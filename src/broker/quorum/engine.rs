@@ -214,8 +214,8 @@ async fn start_raft(wiring: &Wiring<'_>, stores: Stores) -> Result<Raft, directo
     Ok(raft)
 }
 
-/// Returns true if the stored membership is from another cluster: it lists this node id, but neither this
-/// disk nor any founding disk.
+/// Returns true if the stored membership is from another cluster: it lists this node id, but neither this metadata
+/// directory nor that of any founding voter.
 fn is_foreign(raft: &Raft, directory: &MetaDirectory) -> bool {
     let Some(cluster) = directory.cluster() else { return false };
     let members = raft.server_metrics().borrow_watched().membership_config.clone();

@@ -105,8 +105,8 @@ pub(super) fn not_understood(image: &MetadataImage, request: &ControllerRequest)
 }
 
 impl Inner {
-    /// Waits until a new cluster has its format level, or a timeout passes. It serves clients slightly earlier, and their first
-    /// security changes and operations need the level.
+    /// Waits until a new cluster has its format level, or a timeout passes. The cluster starts to serve clients
+    /// slightly earlier, and their first security changes and replica-moving operations need the level.
     pub(super) async fn wait_until_formed(&self, within: Duration) {
         let mut images = self.images.clone();
         // After a timeout, the check of the level refuses the request.

@@ -1,7 +1,7 @@
 //! Protects the identity of a running member from other processes that claim it.
 //!
-//! A copy normally stays out by itself (`admission`). These checks run on the receiving side, so they also stop new disks
-//! and copies that run an older release.
+//! A node that runs on a copied data directory normally keeps itself out of the quorum (`admission`). These checks run
+//! on the receiving side, so they also stop a process with an empty directory, and a copy that runs an older release.
 
 use openraft::async_runtime::WatchReceiver;
 

@@ -1,4 +1,4 @@
-//! The leader's lease, as this voter applies it to pre-votes.
+//! The leader's lease on this voter: while it holds, the voter considers the leader alive and rejects pre-votes.
 //!
 //! openraft's own lease cannot be renewed in a term in which it was ended. This one is renewed by the next append, so
 //! wrong evidence of the leader's death has no lasting effect.

@@ -1,4 +1,5 @@
-//! Drives the running operation on the active controller, and takes decommissioned brokers out of the quorum.
+//! Drives the running operation (a planned set of replica moves, such as a decommission) on the active controller, and
+//! takes decommissioned brokers out of the quorum.
 //!
 //! ```text
 //! no replicas left -> controller role handed over -> vote given to a learner -> unregistered -> process gone -> no member

@@ -1,7 +1,8 @@
 //! Stops openraft's ticker while no tick can have an effect.
 //!
-//! A tick starts an election that is due, or sends a leader's heartbeat. After an accepted append no election is due for
-//! `election_min`, and a leader needs only one timer per heartbeat. Where nodes stall and come back, followers wait longer.
+//! A tick starts an election that is due, or sends a leader's heartbeat. After an accepted append no election is due
+//! for `election_min`, and a leader needs only one timer per heartbeat. If nodes of this cluster have recently stalled
+//! and recovered, followers wait longer before they start an election.
 //!
 //! Invariant: the ticker runs again before an election can be due. Leases and votes do not depend on ticks.
 

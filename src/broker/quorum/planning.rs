@@ -1,7 +1,8 @@
-//! Decides requests that may change every partition on a separate thread, because the controller
-//! shares its thread with Raft.
+//! Moves the controller's handling of requests that may change every partition to a separate thread, because the
+//! controller shares its own thread with Raft.
 //!
-//! Invariant: no batch is proposed meanwhile, so the decision is made on the image that its steps apply to.
+//! Invariant: no metadata batch is proposed meanwhile, so the resulting changes are applied to the image from which
+//! they were computed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,8 +17,8 @@ use crate::controller::{
 use crate::metadata::MetadataImage;
 use crate::types::{NodeId, tasks};
 
-/// The number of partitions from which such requests move to a separate thread. A pass over
-/// fewer takes only milliseconds.
+/// The partition count from which a request that may change every partition is handled on a separate thread. A pass
+/// over fewer partitions takes only milliseconds.
 const PARTITIONS_MIN: usize = 20_000;
 
 pub(super) fn takes_long(image: &MetadataImage, request: &DecisionRequest) -> bool {

@@ -1,7 +1,8 @@
-//! Repairs a metadata directory by giving it up: its files are set aside and the node rejoins as a new disk.
+//! Repairs a damaged metadata directory by starting afresh: its files are moved aside, and the node rejoins the quorum
+//! with a new directory id, like a node with a new disk.
 //!
-//! A new disk joins as a learner and votes only after the quorum has put it in the old one's place, so nothing that the
-//! old disk promised is broken. Partition logs are not touched.
+//! The node joins as a learner, and votes only after the quorum has made it a voter in place of the old directory. So
+//! losing the old votes and acknowledged entries breaks no guarantee of Raft. Partition logs are not touched.
 //!
 //! Invariant: a node does this by itself only after the other voters have elected a controller without it.
 

@@ -28,7 +28,8 @@ const MEMBERS: Envelope =
     Envelope { what: "quorum report", magic: *b"KTqr", version: 1, size_max: 4 << 20 };
 
 const RETRY: Duration = Duration::from_millis(20);
-/// A member that has answered within this time is asked for its roles, at most once in this time.
+/// Only a member that has answered the active controller within this time is asked for its roles. This is also the
+/// least time between two such requests to a member.
 const RECENT: Duration = Duration::from_secs(2);
 /// The most log entries read in search of one with a timestamp. Raft's own entries have none.
 const UNTIMED_MAX: u64 = 16;

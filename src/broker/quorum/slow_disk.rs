@@ -26,8 +26,8 @@ pub(super) const VOTE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a heartbeat waits behind a sync before it is answered separately.
 const HEARTBEAT_DELAY_MAX: Duration = Duration::from_millis(20);
 
-/// Suspends pre-votes while this node syncs a vote and for a multiple of that time afterwards. The multiple doubles with each
-/// round that commits nothing. On a fast disk the pause is over long before the election time-out.
+/// Suspends pre-votes while this node syncs a vote, and for a multiple of that time afterwards. The multiple doubles
+/// with each election that leads to no commit. On a fast disk the pause is over long before the election time-out.
 #[derive(Debug, Default)]
 pub(super) struct ElectionBackoff(Mutex<Backoff>);
 

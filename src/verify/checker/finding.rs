@@ -14,8 +14,8 @@ use super::report::{Report, Verdict};
 pub enum FindingKind {
     /// A partition took no writes, or only slow ones, although enough healthy nodes were left.
     NoProgress,
-    /// The cluster's status did not name the faulty node, blamed a healthy one, or protected the
-    /// faulty one.
+    /// The cluster's status did not name the faulty node, blamed a healthy one, or advised keeping the faulty one
+    /// running.
     WrongStatus,
     /// A fault did not happen or could not be undone, or the run ended early. Not a violation.
     Inconclusive,

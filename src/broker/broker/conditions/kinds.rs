@@ -1,5 +1,5 @@
-//! The kinds of health conditions, in addition to the controller's findings. Each has a row in
-//! `docs/troubleshooting.md`.
+//! The kinds of health conditions: problems that the cluster's status reports, besides the partial failures that the
+//! controller detects. Each kind has a row in `docs/troubleshooting.md`.
 //!
 //! Rolling restarts wait until the cluster is `healthy`, so the failure of an external system, such as a
 //! bucket, is only a warning.

@@ -1,11 +1,13 @@
-//! Envelopes on a replica stream: pushes of the leader, and answers and reports of the follower.
+//! Versioned control messages on a replica stream: *pushes* from leader to follower, and *reports* back.
 //!
-//! A message belongs to one subscription, whose slot is the frame's request id. It describes a state, and is not
-//! acknowledged: it replaces an unsent message of its kind and slot, and is lost when the subscription ends or the leader
-//! has not accepted it yet. So a sender repeats it for each new subscription. A push arrives before the batches that are
-//! read after it was posted, and may overtake earlier ones. Reports are not ordered with acks.
+//! A message belongs to one subscription (a follower's replication of one partition). The subscription's number on the
+//! stream, its *slot*, is the frame's request id. A message describes a state, and is not acknowledged: it replaces an
+//! unsent message of its kind and slot, and is lost when the subscription ends or the leader has not accepted it yet.
+//! So a sender repeats it for each new subscription. A push arrives before the batches that are read after it was
+//! queued, and may overtake earlier ones. Reports are not ordered with acks.
 //!
-//! Only the sender checks the format level. The receiver's image may be behind, and the sender would not retry.
+//! Only the sender checks that the cluster's format level allows a message. The receiver's metadata may be behind, and
+//! the sender would not retry.
 //!
 //! Invariant: an unreadable envelope is answered with an error frame, and the stream goes on.
 

@@ -55,7 +55,7 @@ impl From<InspectSource> for InspectSourceV2 {
     }
 }
 
-/// The replication factor that each topic of an [`Inspection`] would have here.
+/// The replication factor that each topic of an [`Inspection`] would have in this cluster.
 pub type Factors = Vec<usize>;
 
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
-//! Completes the cut-over of the mirror partitions that this broker leads.
+//! Completes the cut-over (the switch from mirroring to local writes) of the mirror partitions that this broker leads.
 //!
-//! Once its log is committed, the leader records its end. It then aborts the source's open transactions (INV-30), and
-//! records the end of their markers. Each step follows from the partition's metadata row and its log, so a new leader
-//! continues where the last one stopped.
+//! Once the whole log is committed, the leader records the log end offset in the metadata. It then aborts the
+//! transactions that the source left open (INV-30), and records the offset after their abort markers. Each step follows
+//! from the partition's metadata row and its log, so a new leader continues where the last one stopped.
 
 use std::sync::Arc;
 use std::time::Duration;

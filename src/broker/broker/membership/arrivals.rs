@@ -71,7 +71,7 @@ impl Arrivals {
     }
 }
 
-/// The leaderless partitions with a candidate that is not offline.
+/// The leaderless partitions that have an online replica in their ISR, ELR or last known ELR.
 fn electable(image: &MetadataImage) -> impl Iterator<Item = &PartitionImage> {
     image.topics.values().flat_map(move |topic| {
         let leaderless = (0..).zip(&topic.partitions).filter(|(_, it)| it.leader == NodeId::NONE);

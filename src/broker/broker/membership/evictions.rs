@@ -15,18 +15,21 @@ use crate::controller::EVICTION_STEP_MIN;
 use crate::metadata::{MetadataDelta, MetadataImage, PartitionDelta};
 use crate::types::{NodeId, time};
 
-/// An eviction without a further step for this long was abandoned by a deposed controller.
+/// If a broker's stepwise removal from its ISRs makes no progress for this long, it counts as abandoned by a deposed
+/// controller.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Evictions {
     until: Mutex<BTreeMap<NodeId, Instant>>,
-    /// Demoted brokers that join only the ISRs that need them.
+    /// The brokers that the controller has demoted for a fault that delays writes. They join only the ISRs that cannot
+    /// do without them.
     slow: Mutex<Vec<NodeId>>,
 }
 
 impl Evictions {
-    /// Updates the running evictions from the ISR removals in `delta`. Call it before partitions apply `delta`.
+    /// Updates which brokers are being removed from their ISRs, judging by the ISR removals in `delta`. Call it before
+    /// partitions apply `delta`.
     pub(in crate::broker) fn follow(&self, delta: &MetadataDelta, me: NodeId, now: Instant) {
         let mut removals = BTreeMap::<NodeId, usize>::new();
         for PartitionDelta { old, new, .. } in &delta.partitions {
@@ -42,7 +45,8 @@ impl Evictions {
         until.retain(|node, end| now < *end && delta.brokers.iter().all(|it| it.node_id != *node));
     }
 
-    /// Updates the list of slow brokers from the demotions in `image`. Call it before partitions apply `image`.
+    /// Updates the list of brokers that `image` marks as demoted for delaying writes. Call it before partitions apply
+    /// `image`.
     pub(in crate::broker) fn follow_demotions(&self, image: &MetadataImage) {
         let slow = image.demotions().into_iter().filter(|(_, it)| it.symptom.delays_writes());
         *self.slow.lock() = slow.map(|(node, _)| node).collect();

@@ -1,4 +1,5 @@
-//! Supplies the broker's part of the work reports that this node sends to the active controller.
+//! Supplies the broker's part of this node's work reports: periodic health reports on replica streams, disks and
+//! failing requests, from which the active controller detects partial failures.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -65,13 +66,14 @@ impl Worker for Work {
 }
 
 impl Broker {
-    /// The cluster clock: the time that this broker uses, and its permission to expire data.
+    /// The cluster clock: the time that this broker uses, and whether it may currently delete expired data.
     #[doc(hidden)]
     pub fn clock(&self) -> &ClusterClock {
         &self.work.clock
     }
 
-    /// Gives this node's quorum access to the broker's work status and its recent writes.
+    /// Lets `quorum` include this broker's health in its reports to the controller, and handle recently written
+    /// partitions first in a failover.
     #[doc(hidden)]
     pub fn report_to(&self, quorum: &Quorum) {
         quorum.prioritize(self.recent_writes.clone());

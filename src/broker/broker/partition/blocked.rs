@@ -1,4 +1,5 @@
-//! The lock of a partition, which is held over writes, and ways to avoid it while the disk hangs. See `disk_watch`.
+//! A partition's lock, which is held during disk writes, and ways to avoid waiting for it while the disk hangs. See
+//! `disk_watch`.
 
 use std::sync::Arc;
 

@@ -80,7 +80,8 @@ impl Partition {
         }
     }
 
-    /// Whether some replica missed an election since this log's last record.
+    /// Returns true if, since this log's last record, a leader may have been elected without comparing the logs of all
+    /// replicas.
     pub(super) fn predates_partial_election(&self, state: &State) -> bool {
         spans_epoch_gap(self.last_record_epoch(), state.replica.leader_epoch())
     }
@@ -89,8 +90,9 @@ impl Partition {
         self.log.epoch_of(self.log.end_offset() - 1).unwrap_or(LeaderEpoch::NONE)
     }
 
-    /// Returns true if `follower` must keep its log for now: the log is longer than this leader's, the election missed it,
-    /// and nothing has been written since. The leader then requests a new election by log comparison, once per follower.
+    /// Returns true if `follower` must not truncate yet: its log is longer than this leader's, the election did not
+    /// compare that log, and nothing has been written since. The leader then requests a new election by log comparison,
+    /// once per follower.
     pub(super) fn is_contested_by(
         &self,
         state: &mut State,

@@ -3,7 +3,8 @@
 //! If such a follower led, the others would delete the records that it lacks. So the leader first deletes them too, as far as
 //! they have expired. A follower that still lacks records leaves the ISR, empties its log and copies it again.
 //!
-//! Invariant (INV-36): only a replica that cannot be elected is told to empty its log, and that subscription never joins the ISR.
+//! Invariant (INV-36): only a replica that cannot be elected is told to empty its log, and it cannot join the ISR until
+//! it has subscribed to the leader again.
 
 use std::time::Duration;
 

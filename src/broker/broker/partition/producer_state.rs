@@ -21,8 +21,8 @@ use crate::types::{LeaderEpoch, NodeId, Offset, ProducerId, time};
 /// an idle time by this much.
 pub(super) const AGES_VALID_FOR: Duration = Duration::from_millis(500);
 
-/// A push to a follower that begins at the leader's log start offset, and so has no earlier records to derive producer
-/// state from or to compare.
+/// A message to a follower that starts copying at the leader's log start offset. Such a follower has no earlier records
+/// from which to derive producer state, or to compare with the leader's.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker) struct LogStart {
     log_start_offset: Offset,
@@ -126,8 +126,9 @@ impl Partition {
     /// Returns the follower's own log start offset if it is electable and the format level is
     /// below 6; otherwise `None`.
     ///
-    /// At such a level, no [`LogStart`] tells a follower that it is complete, and its image may not say so yet. A first
-    /// push that names the follower's own log start keeps it from emptying its log.
+    /// At such a level, no [`LogStart`] tells a follower that it has all committed records, and its own metadata may
+    /// not show that yet. If the leader's first message names the follower's own log start offset, the follower does
+    /// not empty its log.
     pub(super) fn start_of_complete_follower(
         &self,
         state: &State,

@@ -1,11 +1,14 @@
-//! The fast path of replication: the leader copies what it appends into the next frame of each follower in sync.
+//! The fast path of replication: the leader copies (*stages*) each appended batch into the next outgoing frame of every
+//! in-sync follower.
 //!
-//! The stream's task then sends the frame without touching the partition or its file. Everything else (a follower that
-//! is behind or out of sync, a full frame) marks its slot, and the task reads from the log.
+//! The stream's task then sends the frame without touching the partition or its file. In every other case (a follower
+//! that is behind or out of sync, a full frame), the follower's subscription to the partition is *marked*, and the task
+//! reads the batches from the log.
 //!
-//! Invariant: a slot's entries leave in log order. Nothing is staged for a slot that is marked or being read, and the
-//! task sends staged entries before those it reads. Staged bytes are copied under the partition's lock and belong to one
-//! subscription, like bytes in the socket, so truncation and leader changes need not invalidate them.
+//! Invariant: a subscription's batches are sent in log order. Nothing is staged for a subscription that is marked or
+//! being read from the log, and the task sends staged batches before those it reads. Staged bytes are copied under the
+//! partition's lock and belong to one subscription, like bytes in the socket, so truncation and leader changes need not
+//! invalidate them.
 
 use super::state::{FollowerStream, Marked};
 use crate::broker::disk_watch;

@@ -34,7 +34,7 @@ pub enum TierQuery {
     EarliestPendingUpload,
 }
 
-/// Tells a follower whether the topic is tiered, ahead of its own metadata.
+/// Tells a follower whether the topic is tiered, which the follower's own metadata may not show yet.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker) struct Tiered(bool);
 
@@ -53,7 +53,8 @@ impl Push for Tiered {
     }
 }
 
-/// Tells a follower which offsets are in the bucket, in case the metadata has forgotten them.
+/// Tells a follower which offsets are in the bucket, in case the cluster metadata has reverted to a version that does
+/// not list them.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker) struct LeaderBase(KnownTier);
 
@@ -254,7 +255,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Returns true if this log and the tier's `root` have different leader epochs at the root's last offset.
+    /// Returns true if this log and `root`, the top-level list of the tiered objects, have different leader epochs at
+    /// the last tiered offset.
     pub(in crate::broker) fn contradicts(&self, root: &Part) -> bool {
         let is_local = (self.log.start_offset()..self.log.end_offset()).contains(&(root.end - 1));
         let own = self.log.epoch_of(root.end - 1).filter(|_| is_local);

@@ -1,7 +1,7 @@
-//! Proof that this broker knows the current leader of `_schemas`. A deposed leader would answer from its old log.
+//! Confirms that this broker knows the current leader of `_schemas`. A deposed leader would answer from its old log.
 //!
-//! Either proof is enough, so the registry works without a controller or without a replica:
-//! - No replica knows a later state of the partition. A successor that has acknowledged a change would.
+//! Either of two checks is enough, so the schema registry works while the controller or a replica is down:
+//! - No replica knows a later partition epoch. A new leader that has acknowledged a change would know one.
 //! - This broker has applied the metadata of the active controller.
 
 use std::time::Duration;

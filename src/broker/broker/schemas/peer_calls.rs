@@ -20,8 +20,8 @@ use crate::types::simulation::tokio;
 use crate::types::tasks::timeout;
 use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
-/// The most bytes in one read of `_schemas`. Large, because each chunk of a load makes the reader
-/// copy much of its indexes.
+/// The most bytes in one read of `_schemas`. Large, because a broker that loads the topic copies much of its in-memory
+/// schema indexes for each read.
 const CHUNK_SIZE: usize = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

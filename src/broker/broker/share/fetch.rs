@@ -74,7 +74,8 @@ struct Pass<'a> {
     /// What is left of the query's limits.
     left: ShareQuery,
     has_records: bool,
-    /// True for the last attempt before the fetch's deadline. Only that attempt reports a load that keeps failing.
+    /// True for the last attempt, made at the fetch's deadline. Only that attempt reports a failure to load the
+    /// share-partition's state or tiered records.
     is_last: bool,
     waiter: Arc<FetchWaiter>,
 }

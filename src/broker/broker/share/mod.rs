@@ -3,8 +3,9 @@
 //! ```text
 //! ShareFetch -> sessions -> acknowledge, acquire (memory) -> one write to the group's coordinator -> response
 //! ```
-//! Invariant: no record is sent and no acknowledgement confirmed before the coordinator has committed a write that this
-//! leader made afterwards. A leader that was replaced without noticing therefore delivers nothing.
+//! Invariant: no record is sent and no acknowledgement confirmed until the coordinator has committed a write that this
+//! leader made after the acquisition or acknowledgement. A leader that was replaced without noticing therefore delivers
+//! nothing.
 
 mod config;
 mod dead_letters;

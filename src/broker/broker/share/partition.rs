@@ -61,7 +61,8 @@ impl SharePartition {
         Arc::new(Self { group, partition, state, stored, work: Notify::new() })
     }
 
-    /// Whether this state still describes the partition: no other broker can have led it since.
+    /// Returns true if this share-partition's state is still valid for `partition`: no other broker can have led the
+    /// partition since the state was loaded.
     pub(super) fn follows(&self, partition: &Arc<Partition>) -> bool {
         let (epoch, mut state) = (partition.leader_epoch(), self.state.lock());
         let follows = !state.has_ended

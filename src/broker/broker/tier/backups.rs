@@ -1,7 +1,9 @@
-//! The broker's part in scheduled backups: the tier metadata that a backup pins, the objects that pins
-//! protect, and the backup status.
+//! The broker's part in scheduled backups: the tier metadata that a backup pins, the objects that pins protect, and the
+//! backup status. A *pin* is a copy of the tier metadata in the bucket, which keeps the objects that it refers to from
+//! being deleted.
 //!
-//! Invariant (INV-34): no object of a pinned root is deleted. `storage::remote::pins` describes the order of steps.
+//! Invariant (INV-34): no object of a pinned root (a partition's top-level object list) is deleted.
+//! `storage::remote::pins` describes the order of steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -209,7 +209,7 @@ impl Cache {
         }
     }
 
-    /// Frees a list that no reader will ask for again.
+    /// Removes the object list `id` from the cache. Call it when no reader will ask for that list again.
     pub(super) fn forget_list(&mut self, id: ObjectId) {
         let key = (id, None);
         if let Some(Entry::Ready { charge, until, .. }) = self.entries.get(&key) {

@@ -26,7 +26,7 @@ const READ_FOR: Duration = Duration::from_secs(2);
 /// The result of `kontiki tier check` for one partition. Its wire layout is frozen together with its call.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Checked {
-    /// The number of data objects that the partition's root lists.
+    /// The number of data objects that the partition's object lists refer to.
     pub objects: u64,
     pub missing: Vec<Damage>,
     pub corrupt: Vec<Damage>,

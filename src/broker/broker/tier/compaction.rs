@@ -1,7 +1,8 @@
 //! Compacts the tiered objects of a partition, one group of adjacent objects per commit, so that uploads continue in between.
 //!
 //! Invariant: lower offsets come first, so a tombstone is never removed before the records that it deletes. Each commit
-//! raises the `cleaned` offset over its group, so no replica serves an older record from its own disk afterwards.
+//! raises the tier metadata's `cleaned` offset past its group. Reads below that offset go to the bucket, so no replica
+//! serves a removed record from its own disk afterwards.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ use crate::types::log::debug;
 use crate::types::probes::mark;
 use crate::types::{Offset, time};
 
-/// The most task intervals between two checks for compaction work while the object list is unchanged.
+/// The longest time between two checks for compaction work while the object list is unchanged, in multiples of
+/// `remote.log.manager.task.interval.ms`.
 const LOOK_EVERY: u32 = 15;
 
 pub(super) struct Pass {

@@ -1,7 +1,7 @@
 //! Missing and corrupt objects: the leader records them in the metadata, and a replica that has their records uploads them again.
 //!
-//! Invariant: an object is uploaded again only with the bytes that it had. So that needs no commit, and it also repairs
-//! the backups that refer to the object.
+//! Invariant: an object is uploaded again only with the same bytes. The upload therefore needs no metadata commit, and
+//! it also repairs the backups that refer to the object.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -198,8 +198,8 @@ impl Lead {
         Ok(has_any)
     }
 
-    /// Verifies and repairs the `parts` that overlap the local log, because adopting their root lets the log drop those
-    /// records. Returns the first damage that could not be repaired.
+    /// Verifies and repairs the `parts` that overlap the local log, because the log may evict those records once the
+    /// metadata lists these objects. Returns the first damage that could not be repaired.
     pub(super) async fn repair_overlap(
         &mut self,
         mut parts: Vec<Part>,

@@ -23,7 +23,7 @@ use crate::types::{LeaderEpoch, Offset, random};
 const EPOCH_WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl Lead {
-    /// Returns a new random object id in the next generation.
+    /// Returns a new random object id for the next commit (generation) of the partition's object list.
     pub(super) fn next_id(&self, kind: Kind) -> ObjectId {
         self.folder.id(self.generation + 1, random::seed(), kind)
     }

@@ -1,6 +1,6 @@
 //! Evicts (deletes) the local records that are in the bucket.
 //!
-//! Invariant (INV-32): the tier metadata alone permits no eviction. Each replica first reads the object lists, and the
+//! Invariant (INV-32): a replica never evicts on the tier metadata alone. It first reads the object lists, and the
 //! index of each object, bypassing the cache. While the partition has a damaged object, it reads whole objects.
 
 use std::ops::Range;

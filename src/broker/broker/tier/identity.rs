@@ -1,7 +1,8 @@
 //! Makes sure that this broker reaches the same bucket as the others, and may use it.
 //!
-//! The first broker that uploads writes `CLUSTER_ID/identity/MARK`, and the metadata keeps the mark. A broker that does
-//! not find that object has another prefix, an unshared directory or a lost mount, and commits and evicts nothing.
+//! The first broker that uploads writes the object `CLUSTER_ID/identity/MARK`, where `MARK` is a UUID (the *identity
+//! mark*) that the metadata also keeps. A broker that does not find that object has another prefix, an unshared
+//! directory or a lost mount, and commits and evicts nothing.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use crate::types::log::{error, info};
 use crate::types::tasks::{sleep, timeout};
 use crate::types::{Uuid, random, time};
 
-/// The number of task intervals between two checks of a healthy bucket.
+/// The time between two checks of a healthy bucket, in multiples of `remote.log.manager.task.interval.ms`.
 const CHECK_EVERY: u32 = 30;
 /// The longest pause between two bucket checks. `kontiki tier purge` relies on these checks to tell
 /// whether a cluster is running.

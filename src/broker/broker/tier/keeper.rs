@@ -16,10 +16,11 @@ use crate::broker::partition::Partition;
 use crate::types::log::warn;
 use crate::types::tasks::{sleep, timeout};
 
-/// The longest pause after failures of the leader's work on the bucket, in task intervals.
+/// The longest pause after failures of the leader's work on the bucket, in multiples of
+/// `remote.log.manager.task.interval.ms`.
 const BACKOFF_MAX: u32 = 8;
-/// The longest pause after failed evictions, in task intervals. It is long because each attempt may
-/// download a corrupt object.
+/// The longest pause after failed evictions, in multiples of `remote.log.manager.task.interval.ms`. It is long because
+/// each attempt may download a corrupt object.
 const EVICTION_BACKOFF_MAX: u32 = 32;
 const LEADER_CHECK: Duration = Duration::from_secs(1);
 

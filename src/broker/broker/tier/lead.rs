@@ -1,7 +1,8 @@
 //! The work of a tiered partition's leader on the bucket, one step at a time.
 //!
-//! Invariant: all state here belongs to one leader epoch and to the tier generation that this leader last saw or
-//! committed. Any other change of the partition's `Tier` metadata row resets the state.
+//! Invariant: all state here belongs to one leader epoch and to the tier generation (which increases with each commit
+//! of the object list) that this leader last saw or committed. Any other change of the partition's `Tier` metadata row
+//! resets the state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,11 +27,12 @@ pub(super) struct Lead {
     pub(super) epoch: LeaderEpoch,
     pub(super) is_enabled: bool,
     pub(super) generation: u64,
-    /// The offset from which on every follower learned that the topic is tiered before it received a record.
+    /// Every follower is told that the topic is tiered before it receives any record at or above this offset.
     pub(super) told_at: Offset,
-    /// True once the roots in the bucket were compared with the partition's tier metadata.
+    /// True once the roots (top-level object lists) in the bucket were compared with the partition's tier metadata.
     pub(super) is_verified: bool,
-    /// The progress of compaction and of copying borrowed objects, as recorded in the current root.
+    /// The progress of compaction, and of copying objects from another cluster's or topic's folder, as recorded in the
+    /// current root.
     pub(super) progress: Progress,
     /// The data objects uploaded for the next generation, and not committed yet.
     pub(super) staged: Vec<Part>,
@@ -43,7 +45,7 @@ pub(super) struct Lead {
     pub(super) sweep: Option<(Tier, Instant)>,
     /// The time at which the next sweep of unreferenced objects will be scheduled.
     pub(super) plan_sweep_at: Instant,
-    /// When a rebuild of the lists may be tried again.
+    /// The earliest time for another attempt to rebuild the partition's damaged object lists.
     pub(super) rebuild_at: Instant,
     /// The data objects already downloaded and verified for a rebuild of the object lists.
     pub(super) surveyed: BTreeMap<ObjectId, Part>,
@@ -92,8 +94,8 @@ impl Lead {
         self.partition.log()
     }
 
-    /// Returns the partition's tier metadata. Fails if the leader epoch, the generation or the tiering switch has
-    /// changed, so success also proves that the log was not truncated.
+    /// Returns the partition's tier metadata. Fails if the leader epoch or the tier generation has changed, or tiering
+    /// was turned on or off, so success also proves that the log was not truncated.
     pub(super) fn row(&self) -> Result<Tier> {
         let is_own = |it: &crate::storage::TierState| {
             (it.is_enabled, it.row.generation) == (self.is_enabled, self.generation)

@@ -1,5 +1,10 @@
 //! Tiered storage on a broker (`docs/decisions/0034-tiered-storage.md`).
 //!
+//! A partition's records are uploaded to the bucket as *data objects*. Its *root* is an object that lists them,
+//! directly or through *pages* (nested lists). The partition's `Tier` metadata row names the current root, and has a
+//! *generation* that increases with each commit of the list. A `Part` is a reference to any such object, with a summary
+//! of its records.
+//!
 //! ```text
 //! each tiered replica:  keeper --> eviction --> bucket
 //!                  leader too  --> retention --------------------------------> commits --> controller

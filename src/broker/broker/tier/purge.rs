@@ -13,8 +13,8 @@ use crate::types::probes::mark;
 use crate::types::tasks::sleep;
 use crate::types::{TopicId, time};
 
-/// A deleted topic's folder must stay empty for this many delete delays before its purge ends, because an
-/// upload may have been in flight.
+/// A deleted topic's folder must stay empty for this many times `remote.log.delete.delay.ms` before its purge ends,
+/// because an upload may have been in flight.
 const QUIET_DELAYS: u32 = 12;
 const QUIET_MIN: Duration = Duration::from_secs(20);
 
@@ -55,8 +55,8 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
 }
 
 impl Tiering {
-    /// Returns true if a backup or a restored topic may refer to objects of `topic_id`. Pins are checked twice, because
-    /// a reference can move from one to the other during the check.
+    /// Returns true if a backup or a restored topic may refer to objects of `topic_id`. Backups are checked both before
+    /// and after the topics, because a reference can move between a backup and a topic during the check.
     async fn is_needed(&self, topic_id: TopicId) -> Result<bool> {
         Ok(self.is_pinned(topic_id).await?
             || self.current_rows().await?.may_need(topic_id)

@@ -96,7 +96,8 @@ impl Replica {
         read.map_err(|miss| self.note_miss(miss, look.lacked, offsets.start))
     }
 
-    /// Keeps the failure of a read at `offset` for `kontiki tier describe`, and logs it. `key` is what the read lacked.
+    /// Records the failure of a read at `offset` for `kontiki tier describe`, and logs it. `key` is the cache entry
+    /// that the read was missing.
     ///
     /// A fetch that ends during the next attempt to load the same key gets that failure again. An empty answer would tell
     /// its client that the failure is over.

@@ -12,7 +12,8 @@ use crate::types::log::warn;
 use crate::types::probes::mark;
 use crate::types::time;
 
-/// The task intervals to wait after a rebuild failed for lack of objects. Each attempt lists the whole folder.
+/// The pause after a rebuild failed for lack of objects, in multiples of `remote.log.manager.task.interval.ms`. Each
+/// attempt lists the whole folder.
 const RETRY_AFTER: u32 = 600;
 
 impl Lead {

@@ -1,5 +1,5 @@
-//! Rebuilds a partition's object list from its data objects when both the newer metadata and the
-//! root that it named are lost.
+//! Rebuilds a partition's object list from its data objects, when the metadata has reverted to an older version and the
+//! newer root (top-level object list) in the bucket is lost too.
 //!
 //! Invariant: only for uncompacted topics. Nothing else tells which objects of a compacted log belong together.
 

@@ -1,8 +1,8 @@
 //! Replaces a damaged object by uploading its offsets under new names, when the log cannot reproduce the object's exact bytes:
 //! after a trim or local compaction.
 //!
-//! Invariant: below the `cleaned` offset, compaction has removed different records from the bucket than from the log, so that
-//! range is replaced only as a whole.
+//! Invariant: below the tier metadata's `cleaned` offset, compaction has removed different records from the bucket than
+//! from the log, so that range is replaced only as a whole.
 
 use std::ops::Range;
 

@@ -67,7 +67,7 @@ impl Lead {
 }
 
 impl Broker {
-    /// Whether this broker's bucket has the root.
+    /// Returns true if this broker's bucket has `root`, the top-level object list of `partition`.
     #[doc(hidden)]
     pub async fn has_root(&self, root: Part, partition: i32) -> std::result::Result<bool, Refusal> {
         let tiering = self.tiering.clone();

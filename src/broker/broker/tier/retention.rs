@@ -1,6 +1,7 @@
 //! Retention of a tiered partition. Only its leader moves the log start offset, and only through the metadata.
 //!
-//! Bytes in both tiers count once (KAFKA-20732). If all objects have expired, it needs no bucket (KAFKA-19952).
+//! Bytes that are both local and in the bucket count once (KAFKA-20732). If all objects have expired, retention works
+//! without access to the bucket (KAFKA-19952).
 
 use std::sync::atomic::Ordering;
 

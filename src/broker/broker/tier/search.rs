@@ -1,4 +1,5 @@
-//! Finds records in the bucket by their timestamps. The summaries of lists and indexes leave one block to read.
+//! Finds records in the bucket by their timestamps. The timestamps in the object lists and indexes narrow the search
+//! down to one block, which is then read.
 
 use std::cmp::Reverse;
 use std::ops::Range;

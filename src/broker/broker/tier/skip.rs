@@ -1,7 +1,7 @@
 //! Decides whether a new replica may leave out records that the leader still has, because the bucket has them too.
 //!
-//! Invariant (INV-32): a move then deletes the old replicas, so the leader first finds each object in a listing.
-//! Without that proof, the replica copies all local records.
+//! Invariant (INV-32): a reassignment deletes the old replicas afterwards, so the leader first finds each object in a
+//! listing of the bucket. Without that proof, the new replica copies all of the leader's local records.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -13,8 +13,8 @@ use crate::broker::{Broker, disk_watch};
 use crate::types::{Offset, TopicId, TopicIdPartition, time};
 
 const READ_PROBLEM_FOR: Duration = Duration::from_mins(5);
-/// The task intervals for which an open transaction must hold uploads back before it is reported.
-/// Shorter waits are normal.
+/// How long an open transaction must hold uploads back before it is reported, in multiples of
+/// `remote.log.manager.task.interval.ms`. Shorter waits are normal.
 const TRANSACTION_PATIENCE: u32 = 10;
 
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
-//! Finds the data objects that belonged to a root when its object lists are lost.
+//! Finds a partition's data objects when its root (the top-level object list) or a nested list is lost.
 //!
-//! A folder also has objects that were replaced or never committed. An object reveals its first offset, but not the gap that
-//! compaction may have left before it.
+//! The partition's folder in the bucket also has objects that were replaced or never committed. An object reveals its
+//! first offset, but not the gap that compaction may have left before it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

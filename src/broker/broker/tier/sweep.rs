@@ -1,5 +1,5 @@
-//! The sweep: deletes the objects of a partition that no root needs. It is the only way in which a partition's objects
-//! are deleted, whatever left them behind.
+//! The sweep: deletes the objects of a partition that no root (top-level object list) needs. It is the only way in
+//! which a partition's objects are deleted, whatever left them behind.
 //!
 //! Invariant (INV-34): an object is deleted only if a committed `Tier` metadata row has reached its generation and
 //! does not refer to it. No later row can refer to it then, so even a deposed leader sweeps safely. That row is
@@ -20,9 +20,11 @@ use crate::types::time;
 /// partitions are swept less often.
 const WAIT_PER_OBJECT_MS: u64 = if cfg!(feature = "simulation") { 1 } else { 100 };
 const WAIT_MAX: Duration = Duration::from_hours(1);
-/// The number of delete delays after which an idle partition is swept for late uploads: a day by default.
+/// The time after which an idle partition is swept for late uploads, in multiples of `remote.log.delete.delay.ms`: a
+/// day by default.
 const IDLE_DELAYS: u32 = 288;
-/// The number of delete delays between sweeps while a backup keeps unreferenced objects: an hour by default.
+/// The time between sweeps while a backup keeps unreferenced objects, in multiples of `remote.log.delete.delay.ms`: an
+/// hour by default.
 const PINNED_DELAYS: u32 = 12;
 const IDLE_MIN: Duration = Duration::from_secs(20);
 

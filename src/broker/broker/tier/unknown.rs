@@ -1,4 +1,5 @@
-//! Finds the objects of partitions that restored older metadata has forgotten, or does not know to be tiered.
+//! Finds objects in the bucket whose partition is missing from the metadata, or is not tiered there, because the
+//! metadata was reverted to an older version.
 //!
 //! Metadata reverts only while brokers are stopped, so the broker that purges deleted topics lists the
 //! cluster's folder once per process.
@@ -17,7 +18,7 @@ use crate::types::log::warn;
 use crate::types::tasks::sleep;
 use crate::types::text::count;
 
-/// The task intervals to wait after a failed listing of the cluster's folder.
+/// The pause after a failed listing of the cluster's folder, in multiples of `remote.log.manager.task.interval.ms`.
 const RETRY_AFTER: u32 = 60;
 const NAMED_MAX: usize = 5;
 

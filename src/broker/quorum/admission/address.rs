@@ -1,7 +1,9 @@
-//! Decides from surveys of its peers whether a restarted process may use its node identity at its address.
+//! Decides whether a restarted process may use its node identity at its address, from what its peers report about their
+//! metadata logs (a *survey*).
 //!
-//! A node at an address that the quorum does not list has either moved or is a copy. It has moved only if the process
-//! at the old address is gone and, if the cluster still runs, its log has everything that this process stored.
+//! A node at an address that the quorum does not list has either moved, or runs on a copy of another process's data
+//! directory. It has moved only if the process at the old address is gone and, if the cluster still runs, the node's
+//! log has everything that the old process stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -13,7 +15,8 @@ use crate::quorum::membership::members::GONE_AFTER;
 use crate::types::gather::Gather;
 use crate::types::{HostPort, RaftNodeId};
 
-/// A message that arrives this long after this process started was not sent by its dead predecessor.
+/// If a peer gets a message from another process with this node's id this long after this process started, that process
+/// is alive: the message was not merely in flight.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(2);
 
 const ADVICE: &str = "to make the copy an independent cluster, stop it and run `kontiki cluster clone`; \

@@ -82,8 +82,8 @@ impl AppendProof {
 }
 
 impl Gate {
-    /// Creates the gate. It is open at once for a new disk, which cannot have forgotten anything
-    /// and had no earlier process.
+    /// Creates the gate. It is open at once for a new metadata directory (`is_new_disk`), which cannot have lost votes
+    /// or entries and had no earlier process.
     pub(in crate::quorum) fn new(is_new_disk: bool) -> Self {
         let gate = Self { state: watch::Sender::default(), stored: Mutex::default() };
         if is_new_disk {

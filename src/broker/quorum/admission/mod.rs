@@ -1,4 +1,5 @@
-//! Admission of a restarted node, whose disk may be old or a copy.
+//! Admits a restarted node to the quorum. Its metadata directory (its *disk*) may be outdated, or a copy of a running
+//! node's, so the node first asks its peers about their metadata logs (a *survey*).
 //!
 //! ```text
 //! survey peers -> address check -> follows -> caught up, history checked -> confirmed: submits requests
@@ -45,11 +46,11 @@ use crate::types::{HostPort, NodeId, RaftNodeId, tasks, time};
 /// The pause between survey rounds. `LONG_PAUSE` applies once the wait for admission has become long.
 const PAUSE: Duration = Duration::from_millis(25);
 const LONG_PAUSE: Duration = Duration::from_millis(250);
-/// How long a node at its listed address waits to be given `--peers`.
+/// How long admission waits for the addresses in `--peers` before it surveys the peers without them.
 const SEEDS_WAIT: Duration = Duration::from_millis(250);
 /// A wait for admission is logged only once it has lasted this long.
 const QUIET_START: Duration = Duration::from_secs(1);
-/// A Raft node id that no disk has. Voting for it uses up this node's vote in a term.
+/// A Raft node id that no member has. Voting for it uses up this node's vote in a term.
 const NO_CANDIDATE: RaftNodeId = 0;
 
 /// Admits the node, and then watches for divergence.

@@ -129,7 +129,8 @@ pub(in crate::quorum) struct Peer {
     pub(in crate::quorum) report: Report,
 }
 
-/// Which process and data directory answer for a node, and whether they may vote without restriction.
+/// The process and data directory that answered a survey for a node, and whether that process may vote without
+/// restriction.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::quorum) struct Presence {
     pub(in crate::quorum) node_id: NodeId,

@@ -19,7 +19,7 @@ pub(super) struct View<'a> {
 }
 
 impl View<'_> {
-    /// The nodes that answered, except copies.
+    /// The peers that answered the survey, except those that run on a copy of another node's data directory.
     pub(super) fn answers(&self) -> impl Iterator<Item = (&HostPort, &Peer)> {
         self.round.iter().filter_map(|(address, found)| match found {
             Found::Peer(peer) if !peer.report.is_copy => Some((address, &**peer)),

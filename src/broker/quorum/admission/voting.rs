@@ -1,6 +1,7 @@
-//! Decides from survey rounds when a restarted voter may vote, and for which logs.
+//! Decides when a restarted voter may vote, and for which candidates, from what its peers report about their logs.
 //!
-//! The voter may have forgotten entries and votes, so it judges candidates by its peers' logs as well as its own.
+//! The voter's disk may be outdated and lack entries and votes, so the voter compares a candidate's log with its peers'
+//! logs as well as its own.
 
 use std::time::{Duration, Instant};
 
@@ -15,8 +16,8 @@ pub(super) const GRACE: Duration = Duration::from_secs(5);
 const TERMS_PER_SECOND: u64 = 2;
 /// The fewest terms skipped when voting without all voters present. It covers a burst of elections.
 const TERMS_SKIPPED_MIN: u64 = 5;
-/// The longest gap for which terms are skipped. It keeps a wrong clock from using up the 31 bits that Kafka's
-/// protocol has for the term.
+/// The cap on the time since the last commit from which the number of skipped terms is computed. It keeps a wrong clock
+/// from using up the 31 bits that Kafka's protocol has for the term.
 const GAP_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! How a node with Kafka's quorum settings finds its cluster, or the controllers to form one with.
 //!
-//! Bootstrap servers are addresses without node ids, and there is no format step that says which nodes found a cluster.
-//! So every such node keeps introducing itself to the configured controllers and the current voters. A node with an
-//! empty disk adopts the cluster of any node that it meets, including one that called it.
+//! Bootstrap servers are addresses without node ids, and there is no storage format step that names a cluster's initial
+//! voters (its *founders*). So every such node keeps introducing itself to the configured controllers and the current
+//! voters. A node with an empty disk joins the cluster of any node that it meets, including one that contacted it.
 //!
 //! Invariant: a cluster is formed only when every configured controller has answered, none belongs to a cluster, all
 //! name the same founders, and no member of a cluster has called for [`LISTEN_BEFORE_FORMING`].
@@ -182,7 +182,7 @@ impl Inner {
         }
     }
 
-    /// Adopts the cluster of a configured controller, or else of a node that called.
+    /// Takes on the cluster identity of a configured controller, or else of a node that contacted this one.
     fn adopt_from(&self, plan: &Plan, round: &Round) -> Result<(), Error> {
         let configured = plan.addresses();
         let members = answers(round).filter_map(|(at, it)| Some((at, it.node.cluster.as_ref()?)));
@@ -291,7 +291,8 @@ impl Inner {
             && both.is_some_and(|(ours, theirs)| founders(&ours).is_disjoint(&founders(theirs)))
     }
 
-    /// Whether the node at this address, which has just answered, can be trusted to share this node's history.
+    /// Returns true unless the node at `address` may belong to a separately formed cluster with the same cluster id.
+    /// Call it just after that node has answered.
     pub(in crate::quorum) async fn shares_founders(&self, address: &HostPort) -> bool {
         if self.plan.get().is_none() {
             return true;

@@ -1,10 +1,12 @@
 //! Finds the voters that cannot vote right now, and the registered brokers that no longer run.
 //!
-//! A voter counts only on two pieces of evidence from after the question: its own data directory answers a survey as
-//! admitted, and the active controller hears it and has replicated the committed log to it. Both are questions that older
-//! releases answer too, so a roll call works during an upgrade.
+//! A voter counts as able to vote only on two pieces of evidence, both obtained after the roll call began: a process on
+//! the voter's own data directory answers that it is admitted to the quorum, and the active controller hears from it
+//! and has replicated the committed log to it. Older releases answer both queries too, so a roll call works during an
+//! upgrade.
 //!
-//! Invariant: a node id or an address is no evidence. After a disk is replaced, both answer without a vote.
+//! Invariant: an answer from the right node id or address is no evidence. After a disk is replaced, the node answers
+//! under both, but has no vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

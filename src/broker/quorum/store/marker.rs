@@ -1,4 +1,4 @@
-//! Empty files in the metadata directory that carry a finding over to the next start.
+//! Empty marker files in the metadata directory, which record a fact about the node for its next start.
 
 use std::fs::{self, File};
 use std::io;

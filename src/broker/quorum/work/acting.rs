@@ -1,5 +1,6 @@
-//! The active controller's side of partial failure detection: it feeds its contacts with the nodes to the judge, and
-//! carries out the verdicts.
+//! The active controller's side of partial failure detection. It passes the nodes' health reports and its own contact
+//! with them to the failure detector (`Judge`), and carries out its decisions, such as demoting a broker or handing
+//! over the controller role.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -21,10 +22,11 @@ use crate::types::log::{debug, info, warn};
 use crate::types::probes::mark;
 use crate::types::{NodeId, random, time};
 
-/// The minimum time between two controller handovers by one node, in broker sessions, in case handovers do not help.
+/// The minimum time between two controller handovers by one node, in broker session timeouts. It limits the disruption
+/// if handovers do not help.
 const HANDOVER_PAUSE: u32 = 8;
-/// For how many broker sessions a new active controller keeps at least its predecessor's patience with silent nodes. It
-/// has not yet heard of the predecessor's own stall.
+/// For this many broker session timeouts, a new active controller waits for silent nodes at least as long as its
+/// predecessor did. It may not have learned yet that the predecessor itself stalled.
 const PATIENCE_KEPT: u32 = 4;
 
 /// The failure detection state for one term as the active controller.
@@ -71,7 +73,8 @@ impl Term {
 }
 
 impl ControllerLoop {
-    /// Starts judging nodes in the Raft term `number`, or stops if it is `None` because this node was deposed.
+    /// Starts partial failure detection for the Raft term `number`, or stops it if `number` is `None` because this node
+    /// was deposed.
     pub(in crate::quorum) fn set_judging_term(&self, number: Option<u64>) {
         let (work, now) = (&self.tools.contacts.work, time::now());
         *work.term.lock() = number.map(|number| Term {
@@ -85,13 +88,14 @@ impl ControllerLoop {
         });
     }
 
-    /// Returns true if a stalled disk of this broker is handled by the judge, rather than through the broker's heartbeats.
+    /// Returns true if a stalled disk on broker `node` is handled by partial failure detection, rather than through the
+    /// broker's heartbeats.
     pub(in crate::quorum) fn is_judged(&self, node: NodeId) -> bool {
         let term = self.tools.contacts.work.term.lock();
         self.image().demotes() && term.as_ref().is_some_and(|it| it.judge.watches(node))
     }
 
-    /// See [`Judge::trusts`].
+    /// Returns true if `node` has had no partial failure within the last `length`. See [`Judge::trusts`].
     pub(in crate::quorum) fn has_worked_for(&self, node: NodeId, length: Duration) -> bool {
         let term = self.tools.contacts.work.term.lock();
         term.as_ref().is_none_or(|it| it.judge.trusts(node, length, time::now() - it.began))

@@ -1,7 +1,8 @@
-//! Connects [`Judge`] to the quorum: every node reports its work, and the active controller acts on the verdicts.
+//! Connects the partial failure detector, [`Judge`], to the quorum. Every node periodically sends a *work report* on
+//! its health, and the active controller acts on what the detector concludes from the reports.
 //!
-//! Reports and requests for findings travel as the payload of a `DescribeQuorum` call. Any node but the active
-//! controller answers `None`.
+//! Reports, and requests for the detected failures, travel as the payload of a `DescribeQuorum` call. Any node but the
+//! active controller answers `None`.
 
 mod acting;
 mod permits;
@@ -94,7 +95,8 @@ impl Work {
         calls.iter().filter(|(_, at)| !is_active && now < **at + length).map(|it| *it.0).gather()
     }
 
-    /// See [`Standing::patience`].
+    /// How long to wait for a silent node, according to the active controller's last answer. Zero unless nodes have
+    /// recently stalled and recovered. See [`Standing::patience`].
     pub(super) fn patience(&self) -> Duration {
         self.last_answer.lock().map_or(Duration::ZERO, |it| it.patience)
     }
@@ -143,7 +145,8 @@ impl Quorum {
         self.inner.store.is_overflowing()
     }
 
-    /// The partial failures that this node's judge has found. Empty unless this node is the active controller.
+    /// The partial failures that this node has detected in the cluster. Empty unless this node is the active
+    /// controller.
     #[doc(hidden)]
     pub fn own_findings(&self) -> Vec<Finding> {
         self.inner.contacts.work.findings().unwrap_or_default()

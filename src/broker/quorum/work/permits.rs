@@ -1,4 +1,6 @@
-//! Turns the active controller's answers into this node's permission to expire data.
+//! Tracks this node's *permits*: short leases to delete expired data, which the active controller grants in its answers
+//! to the node's periodic reports. A permit takes effect once the node has applied the metadata up to the index that
+//! the permit names.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Sends this node's work reports. Their answers also identify the active controller to a node that Raft does not reach.
+//! Sends this node's work reports (periodic health reports) to the active controller. The answers also identify the
+//! active controller to a node that Raft does not reach.
 
 use std::collections::VecDeque;
 use std::sync::Weak;
@@ -17,8 +18,8 @@ use crate::types::tasks::{self, Ticks, boxed};
 use crate::types::{MetadataIndex, RaftNodeId, TimestampMs, time};
 
 const STALLS_MAX: usize = 8;
-/// The longest validity of a permit. Even with a longer broker session, a permit must expire before a change is
-/// acknowledged without this node, which takes 5 s.
+/// The longest validity of a permit (a lease to delete expired data). Even with a longer broker session, a permit must
+/// expire before a metadata change is acknowledged without this node having applied it, which takes 5 s.
 const PERMIT_MAX: Duration = Duration::from_secs(3);
 
 /// Sends periodic work reports until the node is dropped.
@@ -64,13 +65,13 @@ pub(in crate::quorum) async fn run(node: Weak<Inner>, session: Duration) {
 #[derive(Clone, Copy)]
 struct Sent {
     applied_index: MetadataIndex,
-    /// When a permit in the answer expires, by the monotonic clock.
+    /// When a lease to delete expired data (a permit) in the answer ends, by the monotonic clock.
     until_ms: TimestampMs,
 }
 
 impl Work {
-    /// Activates the permits whose metadata the broker has applied. A node without a broker goes by `own_index`, the
-    /// index of the quorum's image.
+    /// Activates the permits (leases to delete expired data) whose metadata the broker has applied. A node without a
+    /// broker uses `own_index`, the index of the quorum's metadata image.
     fn grant_applied_permits(&self, own_index: MetadataIndex) {
         let worker = self.worker.get().and_then(Weak::upgrade);
         if let Some(index) = worker.map_or(Some(own_index), |it| it.applied_index()) {

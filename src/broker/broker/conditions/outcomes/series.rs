@@ -16,8 +16,8 @@ const FAILING_MIN: Duration = Duration::from_secs(1);
 const GAP_MAX: Duration = Duration::from_secs(10);
 /// How long a failure series stays reported after its last failure, even if leadership has moved.
 const REPORTED_FOR: Duration = Duration::from_secs(15);
-/// The most failure series tracked, which bounds the work report. Further partitions are tracked once
-/// earlier series have expired.
+/// The most runs of consecutive failures that are tracked, which bounds the size of this node's periodic report to the
+/// controller. Further partitions are tracked once earlier runs have expired.
 const SERIES_MAX: usize = 4000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

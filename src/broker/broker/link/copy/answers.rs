@@ -20,8 +20,9 @@ const RETRY: Duration = Duration::from_millis(200);
 const EMPTY_PAUSE: Duration = Duration::from_millis(2);
 /// The longest pause between fetches that the source's quota throttling can impose.
 const THROTTLE_MAX: Duration = Duration::from_secs(30);
-/// Multiplies the time for which the source must report an older leader epoch before the mirror fails, compared with a
-/// deleted topic. A deposed leader can serve stale metadata for that long.
+/// The mirror fails once the source has reported an older leader epoch for this many times the cursor's
+/// `SUSPICION_MIN`. The wait is longer than for a deleted topic, because a deposed leader can serve stale metadata for
+/// that long.
 const EPOCH_PATIENCE: u32 = 6;
 
 impl Copier {

@@ -75,8 +75,8 @@ enum Answer {
 }
 
 enum Done {
-    /// A metadata request ended: the requested topics, the source's layout, and whether the source compacts each
-    /// topic whose cursor asked.
+    /// The result of a metadata request to the source: the requested topics, their partitions and leaders, and whether
+    /// the source compacts each topic for which a cursor needed to know.
     Routed(Vec<String>, Result<Layout, Refusal>, BTreeMap<String, bool>),
     Updated(Vec<TopicIdPartition>, Result<Vec<Option<Mirror>>, Refusal>),
     Lane(i32, Asked, Result<(Channel, Answer), Refusal>),

@@ -12,7 +12,7 @@ use crate::controller::judge::StreamFailure;
 /// replaced. A broker session lasts three ticks.
 const FAILING: u32 = 6;
 const RESET: u32 = 24;
-/// The leader answers no ping while it processes subscriptions, so it gets one extra tick for this many of them.
+/// The leader answers no ping while it processes subscriptions, so it gets one extra tick per this many subscriptions.
 const SUBSCRIPTIONS_PER_TICK: usize = 500;
 /// The most bytes of an error message that are kept, so that a stream failure report fits into one packet.
 const ERROR_SIZE_MAX: usize = 160;

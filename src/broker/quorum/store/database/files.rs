@@ -17,7 +17,7 @@ const CONFIG_FILE: &str = "conf";
 const COPY_DIRECTORY: &str = "compacting";
 /// The name that the compacted copy's data file gets in [`COPY_DIRECTORY`] once it is complete and synced.
 const COMPLETE_COPY: &str = "complete";
-/// The data file is compacted when it exceeds its live bytes by this factor, plus the slack.
+/// The data file is compacted when its size exceeds its live bytes times this factor, plus `SLACK_SIZE`.
 const GROWTH_MAX: u64 = 4;
 const SLACK_SIZE: u64 = 8 << 20;
 

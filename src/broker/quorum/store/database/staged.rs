@@ -1,7 +1,8 @@
 //! A layer over sled that serves reads from memory, and stages writes until the sync thread passes them to sled.
 //!
-//! sled counts what it has written as durable, and may then reuse the space of what it replaced. It writes at every batch,
-//! and when a read splits or merges a node. `log_size` bounds the memory. On a full disk, writes go to `overflow` first.
+//! sled treats what it has written as durable even before a sync, and may then reuse the space of the data that it
+//! replaced. It writes at every batch, and when a read splits or merges a tree node. The `log_size` module bounds the
+//! metadata log, and with it the memory used here. On a full disk, writes go to the `overflow` file first.
 //!
 //! Invariant: writes reach sled in order, and an `fdatasync` follows each operation in which sled wrote.
 
