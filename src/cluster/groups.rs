@@ -114,8 +114,8 @@ impl ClusterService {
         Ok(summaries.collect())
     }
 
-    /// Removes the offsets of topics that the caller may not describe. Returns how many offsets are hidden, including
-    /// those that the coordinator left out, which it reports from format level 6 on.
+    /// Removes the offsets of topics that the caller may not describe. Returns how many offsets are hidden. If the
+    /// cluster's format level is 6 or higher, that includes those which the coordinator left out.
     async fn omit_hidden<T>(
         &self,
         context: &RequestContext,

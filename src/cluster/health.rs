@@ -170,9 +170,9 @@ impl ClusterService {
         Ok((stale, view, probes.into_observations().chain(found).collect()))
     }
 
-    /// Finds the partitions that are offline, under-replicated or below `min.insync.replicas`. `short` holds
-    /// those that other brokers report as below it; they count too, because the broker that is asked may
-    /// have stale metadata.
+    /// Finds the partitions that are offline, under-replicated or below `min.insync.replicas`. `short` holds the
+    /// partitions that other brokers report as below `min.insync.replicas`; they count too, because the broker that is
+    /// asked may have stale metadata.
     async fn partition_states(
         &self,
         context: &RequestContext,

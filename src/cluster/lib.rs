@@ -1,11 +1,12 @@
 //! Admin operations that combine the answers of several nodes: health, lag, reassignment, recovery and so on.
 //!
 //! They reach brokers through `client`, so the same code runs in the CLI and behind a node's HTTP port. Each file holds
-//! the requests, operations and views of one subject. A view's serialized fields are public interface: add, never rename.
+//! the requests, operations and result types (views) of one subject. A view's serialized fields are public interface:
+//! fields may be added, but never renamed.
 //!
-//! Invariant: every operation authorizes its caller or filters its result. Inside a node that can be the only check:
-//! brokers learn the caller only on a listener that authenticates nodes. In the CLI the policy is open and the brokers
-//! check each request.
+//! Invariant: every operation authorizes its caller or filters its result. Inside a node that can be the only check,
+//! because brokers learn the original caller only on a listener that authenticates nodes. In the CLI the local check
+//! allows everything, and the brokers authorize each request.
 //!
 //! An internal crate without a stable interface: programs depend on `kontiki` or `kontiki-client`.
 
@@ -101,8 +102,8 @@ impl ClusterService {
         Self { source: Source::Local { service, access, connection: OnceCell::new() }, policy }
     }
 
-    /// Returns a warning that the metadata may be stale, unless an active controller confirms its leadership. After `None`,
-    /// metadata that is read next is current. Needs no permission.
+    /// Returns a warning that the metadata may be stale, unless an active controller confirms its leadership. If the
+    /// result is `None`, the metadata that is read next is current. Needs no permission.
     pub async fn staleness_warning(&self, context: &RequestContext) -> Option<String> {
         const STALE: &str = "no active controller answers: the metadata shown may be old, and no change is possible";
         (!self.source.is_current(context).await).then(|| STALE.to_owned())

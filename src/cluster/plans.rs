@@ -1,4 +1,5 @@
-//! Starts operations: checks the request, gathers the partition sizes, and has the controller plan the moves.
+//! Starts cluster operations, such as a balance or a decommission: checks the request, gathers the partition sizes, and
+//! has the controller plan the replica moves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;

@@ -1,7 +1,7 @@
 //! Permission checks before a change or in its dry run, and errors that say which part of a change was already applied.
 //!
-//! The CLI's own policy allows everything, so it asks a broker. If no broker can answer, as below format level 6, the check
-//! passes and the change itself is authorized when it is made.
+//! The CLI has no authorizer, so it asks a broker. If no broker can answer, for example because the cluster's format
+//! level is below 6, the check passes and the change itself is authorized when it is made.
 
 use super::source::Source;
 use super::{ClusterService, Error, Result, refused};

@@ -41,8 +41,8 @@ pub struct BrowseRequest {
 }
 
 impl ClusterService {
-    /// Reads one page of records, and returns it with the cursor for the next. The service moves to a worker
-    /// thread, so that its connections run there too.
+    /// Reads one page of records, and returns it with the cursor for the next. Takes `self` by value and moves it to a
+    /// worker thread, so that its broker connections run there too.
     pub async fn browse(
         self,
         context: &RequestContext,

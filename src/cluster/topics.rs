@@ -294,7 +294,8 @@ async fn voting_brokers(admin: &Admin, voters: Vec<NodeId>) -> Vec<NodeId> {
     brokers
 }
 
-/// Warns if stopped or not yet registered brokers lowered the default replication factor, as under an older controller.
+/// Warns if a new topic got fewer replicas than the default because brokers are stopped or not yet registered, which
+/// can happen with a controller of an older release.
 fn fewer_replicas(view: &ClusterView, voters: &[NodeId], created: &CreatedTopic) -> Option<String> {
     let is_there = |id: &NodeId| {
         view.brokers.get(id).is_some_and(|it| !(it.in_controlled_shutdown && it.fenced))

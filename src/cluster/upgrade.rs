@@ -70,7 +70,7 @@ impl ClusterService {
         })
     }
 
-    /// Raises the format level to `level`, or to the newest.
+    /// Raises the cluster's format level, which enables the features of a newer release, to `level` or to the newest.
     pub async fn finalize_upgrade(
         &self,
         context: &RequestContext,

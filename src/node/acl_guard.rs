@@ -18,8 +18,8 @@ use crate::types::tasks::boxed;
 /// ACLs have been deleted.
 const VERDICT_WAIT: Duration = Duration::from_secs(10);
 
-/// Spawns the task that lets `guard` decide once the metadata is current. With `awaits_verdict`, also waits for the
-/// decision, and fails unless the cluster has no ACLs.
+/// Spawns the task that has `guard` check the metadata for ACLs once it is current. With `awaits_verdict`, also waits
+/// for that check, and fails unless the cluster has no ACLs.
 pub(super) async fn start(
     guard: &Arc<AclGuard>,
     quorum: &Quorum,
@@ -37,8 +37,8 @@ pub(super) async fn start(
     Ok(())
 }
 
-/// Delays a client's request to the controller until `guard` has checked the current metadata for ACLs, and returns its
-/// verdict. If no controller answers, it fails as the request itself would.
+/// Delays a client's request to the controller until `guard` has checked the current metadata for ACLs, and returns
+/// whether `guard` allows the request. If no controller answers, it fails as the request itself would.
 pub(super) async fn admit_change(
     guard: &AclGuard,
     quorum: &Quorum,

@@ -1,5 +1,6 @@
-//! Wraps the peer service: applies this node's policy to client requests that other nodes forward to its controller, and
-//! answers calls for mutation quota charges and health conditions.
+//! Wraps the service that answers other nodes. It applies this node's request policy to client requests that they
+//! forward to its controller, and answers their calls that report controller mutation quota usage or ask for health
+//! conditions.
 
 use std::sync::Arc;
 

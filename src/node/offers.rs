@@ -34,8 +34,8 @@ pub(super) fn are_needed(topology: &Topology) -> bool {
     topology.roles == Roles::Broker && protocols.any(|(_, it)| *it != SecurityProtocol::Plaintext)
 }
 
-/// Keeps one connection on offer to each controller, following changes of the quorum. Never returns. `own` is this
-/// node's peer address.
+/// Keeps one connection open to each controller, over which that controller can call this broker, and follows changes
+/// of the quorum. Never returns. `own` is this node's peer address.
 pub(super) async fn run(routes: Arc<PeerRoutes>, peers: Peers, server: PeerServer, own: HostPort) {
     // A set aborts its task when it is dropped.
     let mut tasks = BTreeMap::<HostPort, JoinSet<()>>::new();

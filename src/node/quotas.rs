@@ -38,7 +38,7 @@ pub(super) fn connect(policy: &mut Policy, quorum: &Quorum, peers: &Peers) {
     }));
 }
 
-/// Serves [`Kind::ChargeMutations`].
+/// Serves [`Kind::ChargeMutations`], with which another node reports usage of the controller mutation quota.
 pub(super) fn on_charge(policy: &Policy, frame: &Frame) -> Result<Reply, WireError> {
     let request = frame.body().map_err(|error| WireError::Malformed(error.to_string()))?;
     Ok(Reply::new(&policy.quotas.charge_mutations(&request)))

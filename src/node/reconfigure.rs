@@ -1,4 +1,5 @@
-//! Follows the dynamic TLS stores, thread count and SASL renewal settings, and saves them for the next start.
+//! Watches the dynamic settings for TLS stores, the thread count, and Kerberos or OAuth credential renewal, and saves
+//! them for the next start.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,6 +1,7 @@
 //! Chooses the listener, protocol and credentials for each connection to another node.
 //!
-//! A broker is dialled as its registration says, so the inter-broker listener can change in a rolling restart.
+//! A connection to a broker uses the listener named in that broker's registration, so the inter-broker listener can
+//! change in a rolling restart.
 //!
 //! Invariant: a replica stream is never plaintext when the inter-broker listeners of both brokers use TLS.
 

@@ -86,7 +86,7 @@ impl SimulatedNode {
         Ok(Self { config, settings, identity, parts, policy, metrics, idle, metadata_at_start })
     }
 
-    /// Enters the cluster and starts the broker, if the node has one.
+    /// Forms or joins the cluster, and starts the broker if the node has one.
     pub async fn serve(&self) -> Result<(), Error> {
         self.parts.quorum.enter(&self.config.voters).await?;
         if self.settings.listeners.topology.roles == Roles::Controller {

@@ -190,7 +190,7 @@ impl Start<'_> {
         tokio::spawn(boxed(super::listener_check::run(quorum.images())));
     }
 
-    /// Serves peers and the admin port, enters the cluster, and then serves clients. Returns false if
+    /// Serves other nodes and the admin port, forms or joins the cluster, and then serves clients. Returns false if
     /// `cancelled` completes first.
     async fn serve(
         &self,

@@ -1,9 +1,11 @@
-//! Every HTTP route and Kafka API that changes something is one that the generator draws, or is excused with a reason.
+//! Tests that the randomized workload's generator covers every HTTP route and Kafka API that changes something, or that
+//! a reason is given why it does not.
 //!
-//! A new route or API fails this test until it has a row. "Drawn" means that the generator draws the operation behind it;
-//! a driver reaches that operation by one of its routes or APIs. Native calls have no rows: those of links (`ChangeLink`,
-//! `AwaitSync`, `AskSource`) are sent by the link's routes. No seed fences a source, which needs an authorizer.
-//! The registry's API, which `kontiki schema` and `apply` send as `CallRegistry`, has a test of its own.
+//! A new route or API fails this test until it has a row in `TABLE`. "Drawn" means that the generator draws the
+//! operation behind it; a test driver reaches that operation by one of its routes or APIs. Calls of Kontiki's native
+//! protocol have no rows: those of cluster links (`ChangeLink`, `AwaitSync`, `AskSource`) are sent by the link's
+//! routes. No run blocks writes at a link's source, because that needs an authorizer. The schema registry's API, which
+//! `kontiki schema` and `kontiki apply` send as `CallRegistry`, has a test of its own.
 
 use std::collections::BTreeSet;
 

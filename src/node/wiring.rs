@@ -112,7 +112,8 @@ pub(super) fn server_config(
     }
 }
 
-/// Builds the node's request policy, except for the fields that need the quorum, which are filled in later.
+/// Builds the rules that the node applies to every request, such as authorization, auditing and quotas. The fields that
+/// need the quorum are filled in later.
 pub(super) fn policy(
     settings: &Settings,
     authorizer: Option<Arc<StandardAuthorizer>>,

@@ -25,14 +25,14 @@ const CONCURRENCY: usize = 64;
 pub(super) struct Borrowing {
     /// The names of the topics that read the backup's tiered objects in place.
     topics: BTreeSet<String>,
-    /// The ids of the clusters that own the borrowed tiered objects.
+    /// The ids of the clusters that own the tiered objects which the restored topics read in place.
     pub(super) lenders: BTreeSet<String>,
 }
 
 impl Borrowing {
-    /// Decides which topics borrow their tiered objects: all tiered topics, if the target cluster uses the
-    /// backup's bucket. To test that, the target looks for `sound`: a root object known to be in that bucket, with
-    /// its partition number.
+    /// Decides which topics read the backup's tiered objects in place: all tiered topics, if the target cluster uses
+    /// the backup's bucket. To test that, the target looks for `sound`: a root object (the top-level list of a
+    /// partition's tiered objects) that is known to be in that bucket, with its partition number.
     pub(super) async fn decide(
         admin: &Admin,
         manifest: &Manifest,
@@ -51,7 +51,8 @@ impl Borrowing {
         Ok(Self { topics, ..Self::default() })
     }
 
-    /// The root of the partition's tiered objects, or `None` if the partition does not borrow them.
+    /// The root object that lists the partition's tiered objects, or `None` if the restored partition will not read
+    /// them in place.
     pub(super) fn root_of(&self, topic: &str, partition: &Partition) -> Option<Part> {
         partition.root.filter(|_| partition.salvage.is_none() && self.topics.contains(topic))
     }

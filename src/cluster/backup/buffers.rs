@@ -10,8 +10,8 @@ const NODE_SHARE: u64 = 8;
 pub(super) struct Buffers {
     /// How many partitions are read concurrently, each with one fetch in flight.
     pub(super) readers: usize,
-    /// The byte limit of each of two stages. Above it, the largest data files collected in memory are uploaded; and
-    /// while this many bytes are being uploaded, the next upload waits.
+    /// The byte limit for data files that are being collected in memory, and separately for those being uploaded. Above
+    /// the first limit, the largest collected files are uploaded; at the second, the next upload waits.
     pub(super) stage_size: usize,
 }
 

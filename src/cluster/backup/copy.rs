@@ -32,15 +32,15 @@ pub(super) struct Pass<'a> {
 /// What the last copy pass of a partition found out about the cut (the backup's consistent point).
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// The reason why the cut is unusable, if this partition showed one.
+    /// The reason why the cut (the backup's consistent point) is unusable, if this partition showed one.
     pub(super) spoiled: Option<String>,
     /// The lowest first offset of the transactions that committed after the cut, which a restore will abort.
     pub(super) first_rolled_back: Option<Offset>,
-    /// Group offsets at the cut, if they differ from the final ones.
+    /// The group offsets at the backup's consistent point, if they differ from those at the end of the copied log.
     offsets: Option<OffsetsLog>,
-    /// The group offsets that were committed by transactions inside the cut.
+    /// The group offsets that were committed by transactions which the backup holds as committed.
     pub(super) consumed: Vec<(Key, Offset)>,
-    /// The keys of the group offsets that were committed by transactions outside the cut.
+    /// The keys of the group offsets that were committed by transactions after the backup's consistent point.
     lost: BTreeSet<Key>,
 }
 
@@ -64,8 +64,8 @@ pub(super) struct PartitionCopy {
 }
 
 impl PartitionCopy {
-    /// Creates the copy of a partition, continuing from the `earlier` generation's state if possible. Records in the
-    /// tiered objects under `root` are referenced instead of copied.
+    /// Creates the copy of a partition, continuing from the `earlier` backup generation's state if possible. Records in
+    /// the tiered storage objects that `root` lists are referenced instead of copied.
     pub(super) fn new(
         id: TopicIdPartition,
         name: String,
@@ -96,8 +96,8 @@ impl PartitionCopy {
         Self { offsets: Some(OffsetsLog::default()), ..Self::new(id, name, None, None) }
     }
 
-    /// The group offsets as of the last pass and its cut. `None` unless this is a readable partition of
-    /// `__consumer_offsets`.
+    /// The group offsets as of the last copy pass, at the backup's consistent point if that pass had one. `None` unless
+    /// this is a readable partition of `__consumer_offsets`.
     pub(super) fn group_offsets(&self) -> Option<&OffsetsLog> {
         self.findings.offsets.as_ref().or(self.offsets.as_ref())
     }

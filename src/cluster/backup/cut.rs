@@ -141,7 +141,8 @@ impl Cut {
         self.first.get(&partition).is_some_and(|first| offset < *first)
     }
 
-    /// Whether a commit marker is inside the cut. The error says why this cut cannot tell.
+    /// Whether the backup holds the transaction of this commit `marker` as committed. The error says why that cannot be
+    /// decided from this cut (the backup's consistent point).
     pub(super) fn holds(
         &self,
         partition: TopicIdPartition,

@@ -97,7 +97,8 @@ pub(super) fn of_topic(
     (inherited, retention)
 }
 
-/// The dynamic broker configs of the cluster that was backed up. They replace [`Topic::inherited`] in backups that lack it.
+/// The dynamic broker configs of the cluster that was backed up. In a backup that lacks [`Topic::inherited`], the
+/// values that a topic inherited are derived from them.
 #[derive(Debug)]
 pub(super) struct Origin {
     cluster: Configs,

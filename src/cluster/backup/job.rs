@@ -200,8 +200,9 @@ impl<'a> Job<'a> {
         self.offsets_of(&self.readable(), query).await
     }
 
-    /// The high watermarks up to which the pass after a cut copies. The existence and the end of `_schemas` are read last,
-    /// so that its copy has every schema id that the other records use.
+    /// The high watermarks up to which partitions are copied once the backup's consistent point (the cut) is fixed. The
+    /// existence and the end of `_schemas` are read last, so that its copy has every schema id that the other records
+    /// use.
     async fn ends_at_cut(&mut self) -> Result<Offsets> {
         let mut ends = self.offsets(OffsetQuery::Latest).await?;
         if !self.order.selection.has_topic(SCHEMAS_TOPIC) {
@@ -320,7 +321,7 @@ impl<'a> Job<'a> {
         self.copies.get(&TopicIdPartition { topic_id: self.topics.get(topic)?.topic_id, partition })
     }
 
-    /// The reason why the cut of the last pass is unusable, or `None` if it is consistent.
+    /// The reason why the cut that the last copy pass used is not transactionally consistent, or `None` if it is.
     fn find_cut_problem(&self) -> Option<String> {
         let findings = || self.copies.values().map(|copy| &copy.findings);
         findings().find_map(|it| it.spoiled.clone()).or_else(|| {

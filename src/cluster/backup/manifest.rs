@@ -51,8 +51,8 @@ pub(super) struct Manifest {
     /// The brokers' defaults for group configs. Earlier releases do not record them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) group_defaults: Configs,
-    /// For a scheduled backup, the id of the cluster's identity mark in the bucket. It distinguishes clusters that have
-    /// the same cluster id.
+    /// For a scheduled backup, the id in the name of the marker object `CLUSTER_ID/identity/ID` in the bucket. It
+    /// distinguishes clusters that have the same cluster id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) bucket_mark: Option<String>,
     /// For a scheduled backup, the reason why it was incomplete when it was taken.
@@ -91,8 +91,8 @@ pub(super) struct Topic {
 pub(super) struct Partition {
     pub(super) start_offset: Offset,
     pub(super) end_offset: Offset,
-    /// The root of the tiered storage objects that hold the partition's oldest records. Its end offset is
-    /// above `start_offset`.
+    /// The root object, which lists the tiered storage objects that hold the partition's oldest records. Its end offset
+    /// is above `start_offset`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) root: Option<tier::Part>,
     /// The data files, in offset order. The first may begin below `start_offset`, or below the end of the tiered objects.
@@ -101,7 +101,7 @@ pub(super) struct Partition {
     pub(super) last_batch: Option<BatchId>,
     /// Transactions without a marker below the end offset. A restore aborts them.
     pub(super) open: Vec<OpenTransaction>,
-    /// Offsets of commit markers that came after the cut. A restore writes abort markers there.
+    /// Offsets of commit markers that came after the backup's consistent point. A restore writes abort markers there.
     pub(super) rolled_back: Vec<Offset>,
     /// What is still readable of a damaged partition. Set only during a partial restore.
     #[serde(skip)]
@@ -220,7 +220,8 @@ impl Partition {
 }
 
 impl Topic {
-    /// The tiered storage root of each partition that has one, with the partition number.
+    /// The root object (the top-level list of tiered objects) of each partition that has one, with the partition
+    /// number.
     pub(super) fn roots(&self) -> impl Iterator<Item = (i32, tier::Part)> {
         (0..).zip(&self.partitions).filter_map(|(number, it)| Some((number, it.root?)))
     }

@@ -12,7 +12,7 @@ use crate::metadata::tier::Part;
 use crate::net::BoxFuture;
 use crate::net::bucket::{self, Interrupt, Runner};
 
-/// The most concurrent requests for list objects and bucket listings.
+/// The most concurrent requests that list the bucket, or that read the objects which index a partition's data objects.
 pub(super) const REQUESTS_MAX: usize = 32;
 
 pub(super) struct Objects {
@@ -64,8 +64,8 @@ impl Objects {
         }
     }
 
-    /// For each (partition number, root), returns the data objects in order, or an error unless all exist with the
-    /// expected sizes. The contents of the data objects are not read.
+    /// For each partition number and root object (the top-level list of its tiered objects), returns the data objects
+    /// in order, or an error unless all exist with the expected sizes. The contents of the data objects are not read.
     pub(super) fn find(&self, roots: Vec<(i32, Part)>) -> Result<Vec<Result<Vec<Part>>>> {
         let found: Vec<_> = self.run(|bucket| {
             let find = move |(number, root): (i32, Part)| {

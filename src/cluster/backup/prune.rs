@@ -61,9 +61,9 @@ impl KeepRules {
     }
 }
 
-/// Removes old generations. Keeps the `keep` newest, the older ones that fill their gaps and, if `spares_dropped`, the last
-/// one with the records of each dropped topic.
-/// If `newest` is given, the files that the remaining generations inherit are verified first.
+/// Removes old generations. Keeps the `keep` newest, the older ones that have partitions which those lack and, if
+/// `spares_dropped`, the last one with the records of each topic that later generations lack. If `newest` is given, the
+/// data files that the remaining generations reuse from earlier ones are verified first.
 pub(super) fn prune(
     store: &mut Store,
     newest: Option<&Manifest>,

@@ -56,8 +56,9 @@ pub(super) fn forgotten(before: &Manifest, after: &Manifest) -> Forgotten {
     Forgotten { generation: before.generation, topics }
 }
 
-/// Returns true if the partition lost records between two generations: its end offset fell, or its start offset rose while
-/// its tiered root went back to an older one. Retention also raises the start offset, but never brings back an older root.
+/// Returns true if the partition lost records between two backup generations: its end offset fell, or its start offset
+/// rose while its list of tiered objects (the root) went back to an older version. Retention also raises the start
+/// offset, but never brings back an older list.
 fn has_shrunk(old: &Partition, new: &Partition) -> bool {
     let commit = |it: &Partition| it.root.map(|root| root.id.generation);
     new.end_offset < old.end_offset

@@ -1,8 +1,8 @@
 //! Scheduled backups, which a broker writes to `CLUSTER_ID/backups` in the tiered storage bucket.
 //!
-//! They reference the records that are already tiered, and copy only the rest. The roots of the tiered objects are pinned
-//! before the cut is taken and cover only finished transactions, so all those transactions are inside the cut. Partitions
-//! that cannot be read are left out, and listed in the manifest.
+//! They reference the records that are already tiered, and copy only the rest. The tiered objects are pinned (protected
+//! from deletion) before the backup's consistent point is chosen. They cover only finished transactions, so all those
+//! transactions precede that point. Partitions that cannot be read are left out, and listed in the manifest.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ pub struct Attempt {
 
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// The newest complete generation, and the time of its cut.
+    /// The number of the newest complete backup generation, and the time of its consistent point.
     pub newest: Option<(u32, TimestampMs)>,
     /// The summary of the latest generation, or the error that kept it from being written.
     pub last: Option<std::result::Result<Summary, String>>,
@@ -171,7 +171,8 @@ impl Attempt {
     }
 }
 
-/// The context of a scheduled backup: the broker that takes it, and the id of the cluster's identity mark in the bucket.
+/// The context of a scheduled backup: the broker that takes it, and the id of the marker object that identifies this
+/// cluster's folder in the bucket.
 #[derive(Debug)]
 pub struct Scheduler {
     broker: Arc<Broker>,
@@ -181,7 +182,8 @@ pub struct Scheduler {
 }
 
 impl Scheduler {
-    /// Whether every broker can read a generation with gaps, and the metadata can record a generation.
+    /// Whether the cluster's format level is high enough for every broker to read a backup generation that lacks
+    /// partitions, and for the cluster metadata to record a generation.
     pub(super) fn has_format(&self) -> bool {
         self.broker.image().format_level() >= LastBackup::SCHEMA.level
     }

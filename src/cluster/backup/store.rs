@@ -240,7 +240,8 @@ impl Store {
         Ok(self.medium.names("")?.contains(PINS))
     }
 
-    /// Durably writes one of the two files of a pin, which protects a generation's tiered objects from deletion.
+    /// Durably writes one of the two files of a pin, which protects a generation's tiered objects from deletion. The
+    /// first file says that pinning has begun, and the second says what is pinned.
     pub(super) fn write_pin(&self, name: &str, bytes: Vec<u8>) -> Result<()> {
         self.medium.create_folder(PINS)?;
         self.medium.replace(&format!("{PINS}/{name}"), NEW_MANIFEST, bytes)?;

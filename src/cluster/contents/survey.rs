@@ -17,8 +17,8 @@ use crate::service::envelope::ClientCall;
 use crate::types::text::nodes;
 use crate::types::{ClusterId, HostPort, NodeId};
 
-/// How long to wait for a broker's answer. Until it is fenced, a frozen broker delays each
-/// survey once by this much.
+/// How long to wait for a broker's answer. Until it is fenced, a frozen broker adds this delay to the first of a series
+/// of calls to all brokers; the later calls skip it.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct Survey {

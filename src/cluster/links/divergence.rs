@@ -27,7 +27,8 @@ pub enum OnDivergence {
     #[default]
     Refuse,
     SetAside,
-    /// Truncate the topic to its cut-over offsets. If that is not possible, set its logs aside and copy it again.
+    /// Truncate the topic to its cut-over offsets. If that is not possible, keep its logs on disk as stray directories,
+    /// and copy the topic again.
     Truncate,
 }
 

@@ -252,8 +252,8 @@ impl ClusterService {
         self.change_link_with(context, name, (change, AddedChange::default()), dry_run).await
     }
 
-    /// Submits a link change to the controller. It needs format level 7 only if `added`, the part of the change that
-    /// level 6 lacks, is not empty.
+    /// Submits a link change to the controller. `added` holds the parts of the change that need the cluster's format
+    /// level to be 7 or higher; if it is empty, the older request is sent, which level 6 accepts.
     async fn change_link_with(
         &self,
         context: &RequestContext,

@@ -49,9 +49,9 @@ pub(super) fn unmirrored(note: &Note) -> Option<&String> {
 }
 
 impl ClusterService {
-    /// Sets the logs of the matching mirror topics aside, and copies the topics again. With `truncates`, a cut-over topic
-    /// loses only the records written since the cut-over, and a working mirror is left unchanged. Also returns warnings
-    /// about the affected records.
+    /// Copies the matching mirror topics again, and keeps their old logs on disk as stray directories. With
+    /// `truncates`, a cut-over topic loses only the records written since the cut-over, and a working mirror is left
+    /// unchanged. Also returns warnings about the affected records.
     pub async fn resync_mirrors(
         &self,
         context: &RequestContext,

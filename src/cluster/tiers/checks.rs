@@ -109,8 +109,8 @@ async fn ask_leader<C: ClientCall<Reply: Send>>(
     Box::pin(admin.call_leader((topic, partition), &Sealed::new(call), Some(ELECTION_MAX))).await
 }
 
-/// Reads the objects from `offset` on after a repair has adopted a root, which does not itself verify them. Repairs the
-/// damaged objects, or fails and names one.
+/// Reads and verifies a partition's tiered objects from `offset` on. Call it after a repair has adopted an object list
+/// (a root) from the bucket, because that does not verify them. Repairs the damaged objects, or fails and names one.
 async fn verify_adopted(
     admin: &Admin,
     topic: &str,

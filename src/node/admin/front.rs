@@ -1,4 +1,4 @@
-//! What all connections of the admin port share.
+//! The state that all connections of one HTTP port share, whether it serves the admin API or the schema registry.
 
 use std::sync::Arc;
 

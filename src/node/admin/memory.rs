@@ -20,7 +20,8 @@ use crate::types::settings::keys::REQUESTS_MEMORY;
 const POOL_SIZE_MIN: usize = 16 << 20;
 /// Request and response bodies up to this size need no reservation: the connection limit bounds their total.
 const FREE_SIZE: usize = 64 << 10;
-/// The bytes reserved to build a view: this minimum, plus `ROW_SIZE` for each topic and partition of the cluster.
+/// The bytes reserved to build a response that describes the cluster: this minimum, plus `ROW_SIZE` for each topic and
+/// partition of the cluster.
 const VIEW_SIZE_MIN: usize = 512 << 10;
 const ROW_SIZE: usize = 512;
 /// Fixed reservations for requests on groups and on records, whose real size is unknown until they are read.

@@ -1,4 +1,4 @@
-//! The routes that start, follow and cancel operations.
+//! The routes that start, monitor and cancel long-running cluster operations, such as a balance or a decommission.
 
 use std::num::NonZeroU64;
 

@@ -1,4 +1,5 @@
-//! The routes under `/v1/subjects`. Changes go to the registry's own listener.
+//! The read-only routes under `/v1/subjects`, which show the schema registry's subjects. Clients change subjects
+//! through the registry's own listener.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -151,8 +151,9 @@ impl Config {
         ))
     }
 
-    /// Finds a directory, other than the configured one, that holds this node's metadata. The default home counts only
-    /// if its owner matches `logs`, because the working directory may hold an unrelated node's metadata.
+    /// Finds a directory, other than the configured one, that holds this node's metadata. The default `data.dir` counts
+    /// only if its owner is `logs`, the owner of the log directories, because the working directory may hold an
+    /// unrelated node's metadata.
     fn find_other_home(&self, logs: Option<Owner>) -> Option<&Path> {
         let default = Some(Path::new(DEFAULT_HOME));
         let default = default.filter(|home| logs.is_some() && metadata_owner(home) == logs);
@@ -166,7 +167,7 @@ impl Config {
         homes.find(|home| has_metadata(home) && home.join(META).canonicalize().ok() != own)
     }
 
-    /// Whether `home` has a log directory that this configuration does not use.
+    /// Whether `home/logs` is a node's log directory that this configuration does not use.
     fn has_other_logs(&self, home: &Path) -> bool {
         let Ok(logs) = home.join("logs").canonicalize() else { return false };
         let mut used = self.log_dirs.iter().filter_map(|dir| dir.canonicalize().ok());

@@ -1,6 +1,6 @@
 //! Kafka's ranges and cross-checks for the broker settings of share groups and streams groups.
 //!
-//! The values stay in `texts`, where `GroupSettings` reads them.
+//! The values are only validated here. They stay as text in `Config::texts`, where `GroupSettings` reads them.
 
 use super::{Config, INT_MAX, Reader};
 use crate::metadata::config::{bound_settings, list_items};

@@ -1,4 +1,4 @@
-//! Renders `docs/settings.md` from the tables.
+//! Renders `docs/settings.md` from the tables that define Kontiki's and Kafka's settings.
 
 use super::KEYS;
 use crate::metadata::config::cluster_def;

@@ -1,8 +1,8 @@
-//! A local copy of the dynamic settings that a node needs before it can read the metadata: TLS stores, threads and
-//! SASL renewal.
+//! A local copy of the dynamic settings that a node needs before it can read the metadata: TLS key and trust stores,
+//! the thread count, and when to renew its Kerberos ticket or OAuth token.
 //!
-//! The metadata is authoritative. The node rewrites the copy once it has caught up, so a stale copy
-//! applies only until then.
+//! The metadata is authoritative. The node rewrites the copy once it has caught up, so a stale copy applies only until
+//! then.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -26,7 +26,8 @@ impl Config {
         self.metadata_dir().join(SAVED_SETTINGS)
     }
 
-    /// The operator's settings, with the SASL renewal settings that were changed at run time.
+    /// The operator's settings, overridden on a broker by the saved dynamic settings for renewing its Kerberos ticket
+    /// or OAuth token.
     pub(super) fn with_saved_renewal(&self, roles: Roles) -> BTreeMap<String, String> {
         let mut set = self.explicit();
         // A damaged copy is reported when the TLS stores are loaded.

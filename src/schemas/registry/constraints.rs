@@ -37,8 +37,8 @@ impl Evaluation<'_> {
 }
 
 impl State {
-    /// Adds the size and the retired ids from `constraints` to a state that was rebuilt from REST
-    /// API responses, which lack both.
+    /// Adds the state's size and the ids of permanently deleted schemas from `constraints` to a state that was rebuilt
+    /// from REST API responses, which lack both.
     pub fn adopt(&mut self, constraints: &Constraints) {
         self.size = self.size.max(constraints.size);
         self.retired.extend(

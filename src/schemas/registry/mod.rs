@@ -34,11 +34,13 @@ pub use self::version::Version;
 
 type Result<T, E = Failure> = std::result::Result<T, E>;
 
-/// The number of schema ids that a new writer skips. A copy of `_schemas` can lack the last ids that its source
-/// assigned, while records and clients still use them.
+/// The number of schema ids that the registry skips when it takes over `_schemas` from another writer, as after a
+/// restore. A copy of `_schemas` can lack the last ids that its source assigned, while records and clients still use
+/// them.
 const IDS_SKIPPED: i32 = 10_000;
-/// 2027-01-01. A new writer also raises the next schema id to at least the number of seconds since this date, so that
-/// two independent copies of `_schemas` are unlikely to assign the same ids.
+/// 2027-01-01. When the registry takes over `_schemas` from another writer, it raises the next schema id to at least
+/// the number of seconds since this date, so that two independent copies of `_schemas` are unlikely to assign the same
+/// ids.
 const CLOCK_START_MS: i64 = 1_798_761_600_000;
 /// The cap on a schema id derived from the clock, so that a wrong clock cannot exhaust the ids.
 const CLOCK_ID_MAX: i64 = 1 << 30;

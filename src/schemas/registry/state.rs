@@ -12,8 +12,8 @@ use super::record::{Key, size_in_memory};
 use super::version::parse_guid;
 use super::{Record, Version};
 
-/// The most catch-up tombstones that one batch carries, so that the batch stays within the default
-/// `max.message.bytes`.
+/// The most tombstones that one batch adds for keys which another registry deleted incompletely, so that the batch
+/// stays within the default `max.message.bytes`.
 const MISSING_TOMBSTONES_MAX: usize = 5000;
 
 /// An index of schema versions by the key `K`. Versions with the same key are ordered by their record's

@@ -47,8 +47,8 @@ pub struct Version {
     pub(super) others: Map<String, Value>,
     #[serde(skip)]
     pub(super) offset: i64,
-    /// The schema's identity digests, without and with normalization. Like `record_names`, they are cached once the
-    /// schema has been parsed.
+    /// The digests by which equal schemas are recognized, without and with normalization. Like `record_names`, they are
+    /// cached once the schema has been parsed.
     #[serde(skip)]
     pub(super) identities: OnceLock<[u128; 2]>,
     #[serde(skip)]

@@ -20,7 +20,7 @@ impl Coverage {
         self.0.extend(&other.0);
     }
 
-    /// Returns the (operation, fault) pairs that the driver supports but that never met.
+    /// Returns the (operation, fault) pairs that `capabilities` allows but that were never tested together.
     pub fn never_met(&self, capabilities: &Capabilities) -> Vec<(OpKind, FaultKind)> {
         let of_op = |op: &OpKind| {
             let op = *op;
@@ -29,7 +29,7 @@ impl Coverage {
         capabilities.ops.iter().flat_map(of_op).filter(|pair| !self.0.contains(pair)).collect()
     }
 
-    /// Formats a line of totals, then one line per operation with the faults that it never met.
+    /// Formats a line of totals, then one line per operation with the faults that it was never tested with.
     pub fn report(&self, capabilities: &Capabilities) -> String {
         let missing = self.never_met(capabilities);
         let all = capabilities.ops.len() * capabilities.faults.len();

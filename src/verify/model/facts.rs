@@ -1,4 +1,4 @@
-//! A driver's observations of the cluster and of single replicas.
+//! What a test driver (the simulator or `kontiki chaos`) observes of the cluster and of single replicas.
 
 use super::step::Partition;
 use crate::types::{NodeId, Offset};

@@ -17,7 +17,7 @@ pub enum Anomaly {
     AbortedRead,
     /// The last stable offset stays behind although no transaction is open.
     StuckStableOffset,
-    /// The log starts below an acknowledged trim.
+    /// The log starts below an offset up to which the deletion of records was acknowledged.
     TrimUndone,
     /// Two records have had the same offset.
     OffsetReused,

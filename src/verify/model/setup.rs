@@ -1,7 +1,9 @@
-//! What a seed decides before the cluster starts: its shape, its settings, and which operations and faults are drawn.
+//! What a test run's seed decides before the cluster starts: its node counts, its settings, and which operations and
+//! faults are drawn.
 //!
-//! A seed enables a random subset (swarm testing), and stresses one subject. Consecutive seeds take the subjects in turn,
-//! so a short series of seeds reaches them all. A subject raises the odds of features; it prescribes no order of steps.
+//! A seed enables a random subset of the operations and faults (swarm testing), and stresses one subject: a named group
+//! of related ones. Consecutive seeds take the subjects in turn, so a short series of seeds reaches them all. A subject
+//! raises the odds of its operations and faults; it prescribes no order of steps.
 
 use super::step::{FaultKind as F, OpKind as O, Retention};
 use crate::types::random::Seeded;
@@ -164,7 +166,8 @@ pub struct Setup {
     pub(super) stressed_faults: Vec<F>,
 }
 
-/// The minimum weight of an operation or fault, per mention in the stressed subject. Other enabled kinds have weight 1.
+/// The minimum weight that an operation or fault gets each time the run's stressed `Subject` lists it. Other enabled
+/// kinds have weight 1.
 const STRESS: usize = 5;
 
 impl Setup {

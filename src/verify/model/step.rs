@@ -128,8 +128,8 @@ pub enum Op {
     RemoveVoter(NodeId),
     TransferController(NodeId),
     Backup,
-    /// Restores the last backup into another cluster: a fresh one if `used` is `None`, otherwise a used one with that
-    /// default retention.
+    /// Restores the last backup into another cluster: a fresh one if `used` is `None`, otherwise one that is already in
+    /// use and has `used` as its default retention.
     Restore {
         used: Option<Retention>,
     },
@@ -234,7 +234,7 @@ pub enum Retention {
     /// The topic uses the brokers' default retention.
     Inherited,
     Forever,
-    /// A retention of one day, so that only the records of old writes expire.
+    /// A retention of one day, so that only records written with backdated timestamps expire.
     Day,
     /// A retention so short that records expire during the run.
     Ms(i64),
@@ -334,7 +334,7 @@ kinds! {
         /// Syncs fail. Healing restarts the node with what its disk really has.
         FailSync,
         FullDisk,
-        /// The disk has little more room than its reserve.
+        /// The disk is filled until little more than `log.dirs.min.free` is left.
         SmallDisk,
         ClockAhead,
         ClockBehind,
@@ -462,8 +462,9 @@ impl Write {
 }
 
 impl Step {
-    /// The step that an operator takes first if this step keeps failing in a healed cluster. A decommission with an
-    /// unknown outcome can start after the last cancel, and then wait for a lost broker that it does not name.
+    /// The step that an operator takes first if this step keeps failing after all faults are healed: for a
+    /// decommission, cancelling the running operation. An earlier decommission request with an unknown outcome can
+    /// start after the last cancellation, and then wait for a permanently killed broker that it does not remove.
     pub fn unblocker(&self) -> Option<Self> {
         matches!(self, Self::Do(Op::Decommission { .. })).then_some(Self::Do(Op::CancelOperation))
     }

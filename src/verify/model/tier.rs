@@ -15,7 +15,8 @@ type TierConfigs = Vec<(&'static str, String)>;
 #[derive(Debug)]
 pub struct Tiers {
     random: Seeded,
-    /// Whether this run may turn tiering off. Most runs do not, because that excuses the loss of all earlier records.
+    /// Whether this run may turn tiering off. Most runs do not, because the model must then tolerate the loss of all
+    /// earlier records.
     turns_off: bool,
 }
 

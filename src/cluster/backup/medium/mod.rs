@@ -26,8 +26,8 @@ pub(super) const LOCK_NAMES: [&str; 2] = [directory::LOCK, lease::FOLDER];
 #[derive(Debug, Clone)]
 pub enum Location {
     Directory(PathBuf),
-    /// A directory inside a cluster's tiered storage folder. It can be opened only while that folder has the
-    /// identity mark with this id.
+    /// A directory inside a cluster's tiered storage folder. It can be opened only while that folder has the marker
+    /// file `identity/ID` with this id.
     Marked(PathBuf, Uuid),
     Bucket(Box<BucketSettings>, Interrupt),
 }
@@ -38,8 +38,8 @@ impl Location {
         if let Self::Directory(path) = self { directory::create(path) } else { Ok(()) }
     }
 
-    /// Makes a directory location require the identity `mark` in its parent, so that nothing is written to the
-    /// bare mount point of an unmounted volume.
+    /// Makes a directory location require the marker file `identity/{mark}` in its parent, so that nothing is written
+    /// to the bare mount point of an unmounted volume.
     pub(super) fn beside(self, mark: Uuid) -> Self {
         match self {
             Self::Directory(path) => Self::Marked(path, mark),

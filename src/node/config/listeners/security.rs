@@ -14,8 +14,9 @@ use crate::types::listener::{ListenerName, SecurityProtocol};
 
 pub(super) type Protocols = BTreeMap<ListenerName, SecurityProtocol>;
 
-/// The value of `controller.listener.plaintext`, for securing that listener in rolling restarts. Nodes
-/// with equal or adjacent values can connect to each other.
+/// The value of `controller.listener.plaintext`: whether the secured controller listener still uses, only accepts, or
+/// refuses plaintext. It lets operators secure that listener in rolling restarts, because nodes with equal or adjacent
+/// values can connect to each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Plaintext {
     Use,

@@ -9,8 +9,8 @@ use super::name;
 use crate::language::common::{INCOMPATIBILITIES_MAX, Incompatibility};
 
 const STEPS_MAX: usize = 2_000_000;
-/// The steps charged for each cache entry. Entries live until the comparison ends, so this charge
-/// makes the step limit bound memory too.
+/// The units of work that each cache entry counts towards `STEPS_MAX`. Entries live until the comparison ends, so that
+/// limit then bounds memory too.
 const ENTRY_STEPS: usize = 4;
 const BYTES_PER_STEP: usize = 32;
 const DEPTH_MAX: usize = 2000;

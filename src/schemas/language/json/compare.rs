@@ -31,7 +31,8 @@ pub(super) fn compare(reader: &Graph, writer: &Graph) -> Vec<Incompatibility> {
 }
 
 pub(super) enum Stop {
-    /// A trial comparison has failed, or the maximum number of incompatibilities has been found.
+    /// A tentative comparison, whose failures are not reported, has failed; or the maximum number of incompatibilities
+    /// has been found.
     Refused,
     Exhausted,
 }
@@ -47,11 +48,11 @@ pub(super) struct Comparison<'a> {
     pub writer: &'a [Node],
     pub same: BTreeMap<(Id, Id), bool>,
     pub patterns: BTreeMap<&'a str, Option<Regex>>,
-    /// The claims that are proven or being proven. Assuming the latter makes the comparison of
-    /// recursive schemas terminate.
+    /// The (reader, writer, types) triples whose compatibility is proven or being proven. Assuming the latter makes the
+    /// comparison of recursive schemas terminate.
     assumed: BTreeSet<Claim>,
-    /// The assumed claims, in the order they were made. A failed trial retracts the claims that it
-    /// added, because they may depend on the one that failed.
+    /// The entries of `assumed`, in the order they were added. A tentative comparison that fails removes the entries
+    /// that it added, because they may depend on the one that failed.
     trail: Vec<Claim>,
     refuted: BTreeSet<Claim>,
     is_trial: bool,
@@ -150,9 +151,9 @@ impl<'a> Comparison<'a> {
         outcome.map(|()| true)
     }
 
-    /// Proves a claim by decomposing the writer. It suffices that the reader accepts what the
-    /// writer's own keywords allow, or one of the writer's `allOf` parts, or all of its
-    /// alternatives.
+    /// Proves that the reader schema accepts the writer schema's values, by decomposing the writer. It suffices that
+    /// the reader accepts what the writer's own keywords allow, or one of the writer's `allOf` parts, or all of its
+    /// `oneOf` or `anyOf` alternatives.
     fn split_writer(&mut self, claim @ (reader_id, writer_id, types): Claim) -> Outcome {
         let (reader, writer) = self.nodes(reader_id, writer_id);
         self.spend(PAIR_STEPS + reader.weight + writer.weight)?;

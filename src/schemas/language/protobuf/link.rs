@@ -1,4 +1,4 @@
-//! Adds a file and its imports to a pool, and resolves their type names.
+//! Adds a Protobuf file and its imports to the symbol table (`Pool`), and resolves their type names.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -133,8 +133,8 @@ impl Generator {
         }
     }
 
-    /// Queues the end of the active fault at `index`. Sometimes kills the focus partition's leader just before, so that
-    /// the returning nodes must recover without it.
+    /// Queues the end of the active fault at `index`. Just before, it sometimes kills the leader of the partition that
+    /// most steps target, so that the returning nodes must recover without that leader.
     pub(super) fn heal(&mut self, index: usize, facts: &Facts) {
         let leader = self.focus.as_ref().and_then(|it| facts.find_partition(it)?.leader);
         let leader = leader.filter(|it| self.free_nodes(facts).contains(it));
@@ -220,7 +220,9 @@ impl Generator {
         self.queue.extend([Step::Break(fault), Step::WaitMs(FENCING_MS)]);
     }
 
-    /// Returns true if the cluster is calm, and every partition on `node` has another in-sync replica on a node that is not lost.
+    /// Returns true if `node` can lose its data safely: `facts` are current, no fault or cluster operation is active,
+    /// and each partition on it is not moving and has another in-sync replica on a node that was not killed
+    /// permanently.
     fn is_backed(&self, node: NodeId, facts: &Facts) -> bool {
         let has_other = |it: &PartitionFacts| {
             !it.is_moving && it.isr.iter().any(|other| *other != node && !self.gone.contains(other))

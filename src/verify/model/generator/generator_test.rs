@@ -42,7 +42,7 @@ fn facts(setup: &Setup, model: &Model, is_moving: bool) -> Facts {
     }
 }
 
-/// Generates one round, including its wind-down, and returns the steps and the resulting model.
+/// Generates random steps, then the steps that heal all faults, and returns them with the resulting model.
 fn play(seed: u64, capabilities: &Capabilities) -> (Vec<Step>, Model) {
     let setup = Setup::draw(seed, capabilities);
     let (mut generator, mut model, mut steps) =

@@ -1,8 +1,8 @@
-//! Draws the steps of a run from its seed.
+//! Draws the steps of a randomized test run from its seed. A run has rounds: random steps, then healing and checks.
 //!
 //! Most steps target one partition, the focus, and most faults hit its replicas, because bugs need several things to
 //! happen to the same log. A fault lasts for a random number of steps. The generator never destroys data on purpose: it
-//! wipes or loses a node only while every partition has another in-sync replica.
+//! wipes a node, or kills it permanently, only while every partition has another in-sync replica.
 
 mod faults;
 #[cfg(test)]
@@ -37,14 +37,15 @@ pub struct Generator {
     open: BTreeMap<u32, Transaction>,
     drained: BTreeSet<NodeId>,
     removed_voters: BTreeSet<NodeId>,
-    /// Brokers that are lost, or that a decommission has named.
+    /// Brokers that were killed permanently, or whose decommission was requested.
     leaving: BTreeSet<NodeId>,
-    /// Lost brokers that the wind-down of the round still has to decommission.
+    /// Permanently killed brokers that `wind_down` still has to decommission.
     lost: BTreeSet<NodeId>,
-    /// All brokers that were lost during the run.
+    /// All brokers that were killed permanently during the run.
     gone: BTreeSet<NodeId>,
     has_backup: bool,
-    /// True if a voter was wiped in this round. [`Facts`] do not show when such a node votes again.
+    /// True if a voter's disks were wiped since the last `wind_down`. [`Facts`] do not show when such a node votes
+    /// again.
     has_wiped_voter: bool,
     has_throttled: bool,
     /// The number of draws so far.
@@ -100,8 +101,8 @@ impl Generator {
         }
     }
 
-    /// Returns the steps that end a round: they heal every fault and let all pending work finish. The driver repeats
-    /// each step until its outcome is `Ok`. Further rounds may follow.
+    /// Returns the steps that end a round of random steps, before the cluster is checked: they heal every fault and let
+    /// all pending work finish. The test driver repeats each step until its outcome is `Ok`. Further rounds may follow.
     pub fn wind_down(&mut self, model: &Model) -> Vec<Step> {
         let is_heal = |step: &Step| matches!(step, Step::Heal(fault) if model.is_active(fault));
         let mut steps: Vec<Step> = self.queue.drain(..).filter(is_heal).collect();

@@ -159,7 +159,7 @@ impl Generator {
         self.push(Op::CreateTopic(spec));
     }
 
-    /// The registered brokers that are meant to stay.
+    /// The registered brokers, except those that were killed permanently or whose decommission was requested.
     pub(super) fn staying(&self, facts: &Facts) -> Vec<NodeId> {
         facts.brokers.iter().copied().filter(|it| !self.leaving.contains(it)).collect()
     }

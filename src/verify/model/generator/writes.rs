@@ -49,7 +49,8 @@ impl Generator {
         }
     }
 
-    /// Queues in-flight writes of one record each, so that a later trim is likely to end between two of them.
+    /// Queues writes of one record each that the test driver does not wait for, so that a later deletion of records is
+    /// likely to end between two of them.
     pub(super) fn draw_tail(&mut self, partition: &Partition) {
         for _ in 0..self.among(&[1, 3, 6]) {
             let producer = Producer::Idempotent(self.among(&[0, 1, 2]));
@@ -58,7 +59,7 @@ impl Generator {
         }
     }
 
-    /// Builds a batch from a new producer, to check at the end of a round that the partition accepts writes.
+    /// Builds a batch from a new producer, to check that the partition accepts writes once all faults are healed.
     pub fn last_write(&mut self, partition: &Partition) -> Write {
         let records = vec![self.record(Some(8))];
         Write {

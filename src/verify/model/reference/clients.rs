@@ -7,7 +7,8 @@ use crate::model::step::{FaultKind, Op, Outcome, Partition, Step};
 
 /// The time allowed for a broker to recount its producers. It does so every second; the rest is margin for a slow machine.
 const RECOUNT_MS: u64 = 2000;
-/// The allowance for producers with an open transaction, which do not expire. There are two, in a few partitions each.
+/// How many producer entries may outlive their expiry time because of an open transaction. A run has two transactional
+/// producers, each writing to a few partitions.
 const OPEN_PRODUCERS_MAX: usize = 8;
 
 impl Model {

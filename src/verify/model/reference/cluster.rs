@@ -73,9 +73,9 @@ impl Model {
         findings
     }
 
-    /// Returns the leaderless partitions that wait for a lost broker, because no other replica can prove that it is
-    /// complete. An operator must recover them. The generator always leaves another copy, so they must still have all
-    /// records that the model expects.
+    /// Returns the leaderless partitions that wait for a permanently killed broker, because no other replica can prove
+    /// that it is complete. An operator must recover them. The generator always leaves another copy, so they must still
+    /// have all records that the model expects.
     pub fn stranded(&self, facts: &Facts) -> Vec<Partition> {
         let is_lost = |node| {
             self.active.iter().any(|it| it.kind == FaultKind::Lose && it.nodes.contains(node))

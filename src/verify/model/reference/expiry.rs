@@ -6,8 +6,8 @@
 use super::{Entry, Model};
 use crate::model::step::{FaultKind, Op, Policy, Retention};
 
-/// How long a broker may still act on a replaced config, because the active controller's confirmation of its metadata
-/// stays valid for a while.
+/// How long a broker may still act on a config after it was replaced. The broker trusts its metadata for a while after
+/// the active controller last confirmed it as current.
 const STALE_MS_MAX: u64 = 2000;
 
 /// The values that a config may have had, in the order of their requests.
@@ -36,7 +36,8 @@ impl<T: Copy> Timeline<T> {
         self.0.iter().map(|it| it.value)
     }
 
-    /// Records that the last value is committed, which ends the periods of the earlier values that are final.
+    /// Records that the last value is committed. That ends the period of each earlier value that no delayed request can
+    /// set again; `is_final` says whether this holds for the last value too.
     fn settle(&mut self, now_ms: u64, is_final: bool) {
         let Some((last, earlier)) = self.0.split_last_mut() else { return };
         last.is_final = is_final;

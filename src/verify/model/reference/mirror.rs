@@ -1,4 +1,4 @@
-//! The parts of the model that checks of a mirroring cluster need.
+//! The reference model's support for checking a cluster that mirrors another one over a cluster link.
 
 use super::Model;
 use crate::model::step::{FaultKind, Partition, Step};

@@ -38,12 +38,12 @@ pub struct Model {
     setup: Setup,
     topics: BTreeMap<String, Topic>,
     logs: BTreeMap<Partition, Log>,
-    /// The record ids of deleted topics, each with whether a late request may still write that record.
+    /// The ids of the records of deleted topics, each with whether a delayed request may still write that record.
     deleted: BTreeMap<u64, bool>,
     transactions: BTreeMap<Transaction, TransactionState>,
     /// The history of the brokers' default retention.
     default_retentions: Timeline<Retention>,
-    /// Brokers that a decommission has named.
+    /// Brokers whose decommission was requested.
     leaving: BTreeSet<NodeId>,
     drained: BTreeSet<NodeId>,
     /// The topics whose tiering a late request may turn off at any time.
@@ -230,7 +230,7 @@ impl Model {
         std::mem::take(&mut self.findings)
     }
 
-    /// The (operation, fault) pairs that have met in this run.
+    /// The (operation, fault) pairs that were tested together in this run.
     pub fn coverage(&self) -> &Coverage {
         &self.coverage
     }
@@ -245,7 +245,8 @@ impl Model {
         self.history.full()
     }
 
-    /// Returns true if older metadata was restored. No further round can be checked after that.
+    /// Returns true if a fault has replaced the cluster's metadata by an older copy. The run cannot continue with
+    /// another round of steps after that.
     pub fn is_rolled_back(&self) -> bool {
         self.is_rolled_back
     }

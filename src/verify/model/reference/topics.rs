@@ -59,7 +59,8 @@ impl Model {
         self.topics.len()
     }
 
-    /// The replication factor that a move keeps.
+    /// The replication factor that a generated reassignment of the topic must keep: the last one requested and not
+    /// refused.
     pub(in crate::model) fn factor(&self, topic: &str) -> usize {
         self.topics.get(topic).map_or(1, |it| it.factor)
     }

@@ -1,7 +1,8 @@
 //! The model of the schema registry. It checks that an id always names the same schema, that every broker has the
 //! acknowledged changes, that the versions of a subject are compatible, and that no reference dangles.
 //!
-//! Each schema is registered once, and gets no further request after an unknown outcome. So its stage only moves forward.
+//! Each schema is registered once, and gets no further request after an unknown outcome. So it only moves forward
+//! through its stages: absent, live, soft-deleted, permanently deleted.
 
 mod registrar;
 #[cfg(test)]
@@ -31,7 +32,8 @@ struct Entry {
     has_reference: bool,
     /// The schema's id and version, once they are known.
     place: Option<(i64, i64)>,
-    /// The earliest stage that the schema may be in. `most` is the latest.
+    /// The earliest stage (absent, live, soft-deleted, permanently deleted) that the schema may be in. `most` is the
+    /// latest.
     least: Stage,
     most: Stage,
     /// True if a delayed request about this schema may still arrive.
@@ -43,7 +45,8 @@ struct Entry {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Schemas {
     entries: Vec<Entry>,
-    /// The schema ids that were assigned. In the model of a copy, this includes those that the origin assigned since.
+    /// The schema ids that were assigned. In the model of a cluster that was copied from another, this includes the ids
+    /// that the original cluster has assigned since.
     ids: BTreeSet<i64>,
 }
 
@@ -222,7 +225,7 @@ impl Model {
         self.schemas.ids.extend(&origin.schemas.ids);
     }
 
-    /// Adopts the schemas of `other`, after a rollback has brought that cluster's changes to this one.
+    /// Adopts the schemas of `other`, after a cluster link rollback has brought that cluster's changes to this one.
     pub fn take_over_schemas(&mut self, other: &Self) {
         self.schemas.clone_from(&other.schemas);
     }
