@@ -1,5 +1,5 @@
-//! Decisions about the format level: the level of a new cluster, finalising an upgrade, and the gate that keeps
-//! newer requests and records out of a cluster that has not finalised their level.
+//! Decisions about the format level, the cluster-wide version of stored and sent formats: the level of a new cluster,
+//! finalising an upgrade, and refusing requests and records of a level that the cluster has not finalised.
 
 use std::collections::BTreeSet;
 

@@ -5,8 +5,9 @@
 //! partitions whose leader can serve already | the other records | partitions whose leader needs those records
 //! ```
 //!
-//! Nothing else is decided between two steps, so they end as a single batch would. A controller that is deposed in between
-//! leaves some partitions changed: the request is repeated, and [`stranded`] finds those that then lack an election.
+//! Nothing else is decided between two steps, so the result equals that of a single batch. A controller that is deposed
+//! in between leaves only some partitions changed. The request is then repeated, and [`stranded`] finds the brokers
+//! that could lead the partitions left without a leader.
 //!
 //! Invariant: no step names a leader that is fenced, and a broker is fenced only once it is in no ISR (INV-5, INV-6).
 
@@ -30,7 +31,8 @@ pub(super) struct Steps {
     /// The records that are not partition changes. They are committed together in one batch.
     others: Vec<MetadataRecord>,
     after: VecDeque<PartitionChangeRecord>,
-    /// The stored replies. They mark the request as done, so they are committed at the end of the last step.
+    /// The records that store the reply for a retry of the request. They mark the request as done, so they are
+    /// committed at the end of the last step.
     answers: Vec<MetadataRecord>,
     step_size: usize,
 }

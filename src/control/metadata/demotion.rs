@@ -1,4 +1,5 @@
-//! Demotions of brokers that run but cannot do all their work, stored as rows of a private table (`docs/partial-failures.md`).
+//! Demotions, stored in a metadata table. A broker that runs but cannot do all its work is demoted: it leads only the
+//! partitions that no other broker can lead (`docs/partial-failures.md`).
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use crate::types::{BrokerEpoch, ConfigResource, NodeId};
 
 pub const AUTO_DEMOTION: &str = "auto.demotion.enable";
 const LEVEL: i16 = 7;
-/// From this format level on, reports include the wall clock, full disks and failing partitions.
+/// The format level from which the nodes' work reports include their wall clock, full disks and failing partitions.
 pub const OUTCOMES_LEVEL: i16 = 8;
 
 /// The schema for version 1 of a message or row about work reports and demotions.

@@ -1,4 +1,5 @@
-//! Replicas that lack their leader's first records but stay in the ISR, which needs them (`docs/replication.md`, "Who deletes").
+//! Incomplete replicas: those that lack their leader's first records, but stay in the ISR because it cannot do without
+//! them (`docs/replication.md`, "Who deletes").
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,8 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::types::text::nodes;
 use crate::types::{NodeId, TopicIdPartition};
 
-/// The incomplete replicas of one partition. They are elected only if no other replica can lead.
+/// The replicas of one partition that lack their leader's first records. They are elected only if no other replica can
+/// lead.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IncompleteReplicas(pub BTreeSet<NodeId>);
 

@@ -18,7 +18,8 @@ impl MetadataImage {
         self.format_level() >= COMPARISON_LEVEL
     }
 
-    /// Whether the replica was complete until its broker restarted, and has not been compared since.
+    /// Whether the replica was in the ISR or ELR until its broker restarted, and its log has not been compared with
+    /// those of the other replicas since.
     #[doc(hidden)]
     pub fn is_unverified(&self, state: &PartitionImage, node: NodeId) -> bool {
         state.last_known_elr.contains(&node) && self.compares_logs()

@@ -7,8 +7,8 @@ use super::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::TopicId;
 
-/// The replication factor that a topic would have got had no broker been in decommissioning, or the one that an
-/// operator has chosen since. The row stays until the topic is deleted.
+/// The replication factor that a topic would have got if no broker had been leaving the cluster at its creation, or the
+/// one that an operator has chosen since. The row stays until the topic is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WantedFactor(pub u16);
 

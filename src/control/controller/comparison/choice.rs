@@ -24,8 +24,8 @@ pub(super) struct Choice<'a> {
     pub(super) is_partial: bool,
 }
 
-/// Chooses a leader for a leaderless partition from the reported logs. `None` if the partition stays leaderless for
-/// now.
+/// Chooses a leader for a leaderless partition from the log positions that its replicas have reported. `None` if the
+/// partition stays leaderless for now.
 pub(super) fn choose<'a>(
     image: &'a MetadataImage,
     reports: &'a LogReports,
@@ -67,7 +67,7 @@ struct Election<'a> {
     state: &'a PartitionImage,
     /// The replicas that can lead and have reported their log position, in order of preference.
     reported: Vec<Report<'a>>,
-    /// Damaged replicas that know where their log ended.
+    /// The reports of replicas whose log is damaged, but that still know where it ended before the damage.
     lost: Vec<Report<'a>>,
     reports: &'a LogReports,
     isr_at_outage: &'a [NodeId],
@@ -104,8 +104,8 @@ impl<'a> Election<'a> {
         Some((self.choice(best, !is_stale || best.1.extends(candidate.1, self.is_tiered())), wait))
     }
 
-    /// The leader to elect if the ELR is empty, and how long to wait for the absent replicas. Each candidate may have
-    /// lost its unsynced records, or its disk.
+    /// The leader to elect if the ELR (eligible leader replicas) is empty, and how long to wait for the replicas that
+    /// have not reported. Each candidate may have lost its unsynced records, or its disk.
     fn among_last_known(&self) -> Option<(Choice<'a>, Duration)> {
         let candidates = self.select(|node, log| {
             let was_complete = |node| self.state.last_known_elr.contains(node);
@@ -160,7 +160,7 @@ impl<'a> Election<'a> {
         self.isr_at_outage.contains(&node) && log.provenance.was_complete
     }
 
-    /// Replicas that have reported neither a log nor a failure.
+    /// The replicas that have not reported their log position, and that their broker has not reported as offline.
     fn silent(&self) -> impl Iterator<Item = NodeId> {
         self.state.replicas.iter().copied().filter(|node| {
             self.image.is_online(*node, self.id)
@@ -182,8 +182,8 @@ impl<'a> Election<'a> {
     }
 
     /// The sort key of a log in an election; the highest wins. Before format level 8, a replica may have deleted
-    /// records that its leader kept, so among equal logs from the last leadership the lowest log start offset wins. All
-    /// such logs have applied every acknowledged record deletion.
+    /// records that its leader kept. So among otherwise equal logs that were in the ISR or ELR when the partition last
+    /// had a leader, the lowest log start offset wins. All such logs have applied every acknowledged record deletion.
     fn rank(&self, log: &LogPosition) -> (LeaderEpoch, Offset, bool, Offset) {
         let (epoch, end, start) = log.rank();
         let is_current = log.provenance.is_latest && log.provenance.was_complete;
@@ -203,7 +203,8 @@ impl<'a> Election<'a> {
         })
     }
 
-    /// Whether `log` predates an election that went ahead without its records, and `best` has records from after it.
+    /// Whether an election that was unclean, or did not compare every replica, lies between the last records of `log`
+    /// and of `best`. The partition has then continued without the records that only `log` has.
     fn is_overruled(&self, log: &LogPosition, best: &LogPosition) -> bool {
         let (old, new) = (log.last_epoch(), best.last_epoch());
         let unclean = self.image.unclean.get(&self.id);

@@ -46,7 +46,7 @@ pub struct LogPosition {
     pub is_lost: bool,
 }
 
-/// What the disks of a broker say about a replica's past.
+/// The history of a replica as recorded on its broker's disks. An election uses it to tell how current the log is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provenance {
     /// The replica was in the ISR or the ELR when these disks were last used.
@@ -92,7 +92,7 @@ impl LogPosition {
             && (is_tiered || self.start_offset >= other.start_offset)
     }
 
-    /// Whether this log has a committed record that `other` lacks.
+    /// Whether this log has a committed record that `other` lacks, which proves that `other` is incomplete.
     pub(super) fn disproves(&self, other: &Self) -> bool {
         let last_committed = self.high_watermark - 1;
         let epochs = self.epoch_at(last_committed).zip(other.epoch_at(last_committed));

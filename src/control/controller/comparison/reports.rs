@@ -16,7 +16,7 @@ const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
 pub struct LogReports {
     /// The metadata when this controller took over.
     inherited: MetadataImage,
-    /// Brokers that have sent a heartbeat under their registration in `inherited`.
+    /// The brokers that have sent this controller a heartbeat without having registered again since it took over.
     survivors: BTreeSet<NodeId>,
     rounds: BTreeMap<TopicIdPartition, Round>,
     /// Per partition, the leader epoch in which this controller first received a log report.
@@ -24,12 +24,12 @@ pub struct LogReports {
     pruned_at: Duration,
 }
 
-/// The reports of one partition during one epoch without a leader.
+/// The log positions reported for one partition's election, during one leader epoch without a leader.
 #[derive(Debug)]
 pub(super) struct Round {
     leader_epoch: LeaderEpoch,
     began: Duration,
-    /// The time since a replica last joined this election round by reporting its log for the first time.
+    /// The time since the last replica to report sent its first report for this election.
     pub(super) age: Duration,
     pub(super) logs: BTreeMap<NodeId, (BrokerEpoch, LogPosition)>,
 }
@@ -88,8 +88,8 @@ impl LogReports {
     }
 
     /// The partition's ISR when this controller took over, if all its members were down then and the partition has not
-    /// been served since; otherwise empty. The ELR is no substitute: members leave the ISR one at a time, so it has
-    /// only the last ones.
+    /// been served since; otherwise empty. The ELR cannot stand in for this list: failed brokers leave the ISR one at a
+    /// time, and the ELR has only those that left last.
     pub(super) fn isr_at_outage(&self, image: &MetadataImage, id: TopicIdPartition) -> &[NodeId] {
         let (Some(then), Some(now)) = (self.inherited.partition(id), image.partition(id)) else {
             return &[];

@@ -2,8 +2,9 @@
 //! New kinds of request belong here.
 //!
 //! The carrier is a `ReportOffline` without a node id, which no Kafka API or HTTP route can produce and which older
-//! releases refuse. The reply is carried by an `Operation` reply, which has a metadata index. So both take the path of
-//! every other request: forwarding, idempotency keys, the format level check and the wait for all brokers.
+//! releases refuse. The reply is carried by an `Operation` reply, which has a metadata index. Enveloped requests are
+//! therefore handled like all others: they are forwarded to the controller, deduplicated by idempotency key, checked
+//! against the format level, and can wait until all brokers have applied the result.
 //!
 //! Invariant: no other file knows which types are the carriers.
 
@@ -101,7 +102,7 @@ type Handler = fn(&Sealed) -> Result<Opened, Error>;
 type Decided = Result<(Vec<MetadataRecord>, Sealed), Refusal>;
 type Decide = dyn FnOnce(&MetadataImage, &DecisionContext<'_>, &str) -> Decided + Send;
 
-/// A decoded request of any kind.
+/// An enveloped controller request of any kind, after decoding.
 pub struct Opened {
     pub schema: Schema,
     pub access: Access,

@@ -14,7 +14,8 @@ use crate::metadata::tier::BucketFault;
 use crate::types::NodeId;
 use crate::types::gather::Gather;
 
-/// How long a bucket fault, or its repair, must have lasted, in broker sessions. A report may be one session old.
+/// How long a broker's bucket checks must have failed (or passed again) before it is marked (or unmarked) as faulty, in
+/// broker session timeouts. A report may be one session timeout old.
 const LASTS: u32 = 4;
 
 fn overlap(one: BucketChecks, other: BucketChecks) -> Duration {

@@ -11,7 +11,8 @@ use crate::types::{NodeId, TimestampMs};
 
 #[derive(Debug, Default)]
 pub(super) struct Clocks {
-    /// Each node's wall clock minus the judge's time, according to its last report. A delayed report makes a clock appear behind.
+    /// Each node's wall clock minus the controller's monotonic time, according to the node's last report. A delayed
+    /// report makes a clock appear behind.
     offsets_ms: BTreeMap<NodeId, i64>,
     /// The clock offset that a majority of nodes agrees on. `None` while there is no such majority.
     agreed_offset_ms: Option<i64>,
@@ -21,7 +22,7 @@ pub(super) struct Clocks {
 pub(super) struct Electorate {
     /// The nodes with a recent report.
     pub(super) reporting: BTreeSet<NodeId>,
-    /// The unfenced brokers. One that has not reported yet may still disagree.
+    /// The unfenced brokers. The clock of a broker that has not reported yet may still turn out to disagree.
     pub(super) unfenced: BTreeSet<NodeId>,
     pub(super) members: BTreeSet<NodeId>,
 }

@@ -1,4 +1,4 @@
-//! Tests the judge against synthetic reports, in time steps of 100 ms.
+//! Tests the controller's partial failure detector (`Judge`) with synthetic reports, in time steps of 100 ms.
 
 use super::*;
 use crate::codec::testing::Golden;
@@ -277,8 +277,9 @@ fn a_controller_that_most_nodes_cannot_call_hands_over() {
     assert_eq!(world.findings(), [(3, Symptom::Unreachable, true)]);
 }
 
-/// Judges seven nodes with node 1 as the active controller. The `mute` nodes do not call it, the `deaf` nodes do not
-/// answer it, and the reporting nodes get calls from `callers`. Returns whether it hands over, and the findings.
+/// Runs the failure detector on seven nodes with node 1 as the active controller. The `mute` nodes do not call node 1,
+/// the `deaf` nodes do not answer it, and the reporting nodes get calls from `callers`. Returns whether node 1 gives up
+/// the controller role, and the detected symptoms.
 fn judge_calls(mute: &[i32], deaf: &[i32], callers: &[i32]) -> (bool, Vec<(i32, Symptom, bool)>) {
     let mut world = World { judge: Judge::new(NodeId(1), ms(700)), ..World::new() };
     let since = |all: &[i32], id| if all.contains(&id) { ms(2000) } else { ms(0) };

@@ -1,9 +1,11 @@
-//! Detects partial failures of nodes from their work reports (`docs/partial-failures.md`).
+//! The active controller's detector of partial failures: nodes that run but cannot do all their work. It evaluates the
+//! work reports that nodes send periodically (`docs/partial-failures.md`). A broker at fault is *demoted*: it leads
+//! only the partitions that no other broker can lead.
 //!
 //! ```text
 //! reports, contacts -> symptoms -> those that last -> one demotion -> other leaders and ISRs
 //! ```
-//! Times are multiples of the broker session, which says how slow the network may be.
+//! Time limits are multiples of the broker session timeout, which reflects how slow the network may be.
 
 mod buckets;
 mod clocks;
@@ -33,10 +35,11 @@ use crate::metadata::demotion::{Demotion, Symptom};
 use crate::types::gather::Gather;
 use crate::types::{MetadataIndex, NodeId, TimestampMs, TopicIdPartition};
 
-/// How long a disk must be slow before it is blamed. This is longer than a broker remembers a sync, so that a single
-/// slow sync demotes no broker.
+/// How long a disk must be slow before its broker is considered at fault. This is longer than a sync stays in a
+/// broker's latency statistics, so that a single slow sync demotes no broker.
 const SLOW_DISK_LASTS: Duration = Duration::from_secs(6);
-/// A demotion this soon after the end of the previous one doubles the probation, at most [`RELAPSES_MAX`] times.
+/// If a broker is demoted again this soon after its last demotion ended, the time that it must work without failure to
+/// be restored doubles, at most [`RELAPSES_MAX`] times.
 const RELAPSE_WITHIN: Duration = Duration::from_secs(30);
 const RELAPSES_MAX: u32 = 3;
 
@@ -47,13 +50,15 @@ pub struct Judge {
     controller: NodeId,
     session: Duration,
     reports: BTreeMap<NodeId, Received>,
-    /// For each current symptom of a node: when it appeared, and since when the node is blamed for it.
+    /// For each current symptom of a node: when it appeared, and since when the node is considered at fault for it.
     since: BTreeMap<(NodeId, Symptom), (Duration, Option<Duration>)>,
-    /// When each node was last blamed, or failed to report while it was demoted.
+    /// When each node was last considered at fault, or failed to report while it was demoted.
     last_failed: BTreeMap<NodeId, Duration>,
-    /// When each broker was last restored, and its relapse count at that time.
+    /// When each broker's last demotion ended, and how often in a row it had by then failed again soon after a
+    /// demotion.
     restored: BTreeMap<NodeId, (Duration, u32)>,
-    /// The metadata index and obstacles for which it is already known that no partition needs rerouting.
+    /// The metadata index and the failures for which the last search found no partition that needs another leader or
+    /// ISR. The search is not repeated until one of them changes.
     routed: Option<(MetadataIndex, Obstacles)>,
     findings: Vec<Finding>,
     clocks: Clocks,
@@ -69,7 +74,7 @@ struct Received {
     outcomes: Option<BrokerOutcomes>,
 }
 
-/// What the active controller has to do.
+/// The result of one evaluation of the work reports: the actions that the active controller must take.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
     pub ruling: Option<Ruling>,
@@ -77,7 +82,7 @@ pub struct Verdict {
     pub hands_over: bool,
     /// The nodes that must not be fenced for their silence, because the controller is at fault.
     pub unheard: Vec<NodeId>,
-    /// See [`Standing::patience`].
+    /// The minimum time to wait for a silent node before fencing it; see [`Standing::patience`].
     pub patience: Duration,
 }
 
@@ -116,8 +121,9 @@ impl Judge {
         self.reports.insert(node, Received { at: now, report, advanced_at, outcomes: None });
     }
 
-    /// Records the wall clock and outcomes of a [`WorkReportV2`]; call it after [`Judge::on_report`]. The returned
-    /// permit is valid only if the caller knows that it is still the active controller.
+    /// Records the wall clock and the broker's serving state from a [`WorkReportV2`]; call it after
+    /// [`Judge::on_report`]. Returns the node's permission to expire data, which is valid only if the caller knows that
+    /// it is still the active controller.
     pub fn on_outcomes(
         &mut self,
         image: &MetadataImage,
@@ -151,12 +157,13 @@ impl Judge {
         self.reports.get(&node).is_some_and(|it| it.report.broker.is_some())
     }
 
-    /// The findings of the last judgement: the symptoms that have persisted, and the demotions.
+    /// The problems found by the last evaluation of the reports: the symptoms that have persisted, and the demotions.
     pub fn findings(&self) -> &[Finding] {
         &self.findings
     }
 
-    /// Returns true if the node is not blamed, has not failed within the last `length`, and is not an end of a broken link.
+    /// Returns true if the node is not considered at fault, has not failed within the last `length`, and is at neither
+    /// end of a broken connection between two nodes.
     pub fn trusts(&self, node: NodeId, length: Duration, now: Duration) -> bool {
         let concerns = |it: &Finding| match it.symptom {
             Symptom::BrokenLink => it.node == node || it.peers.contains(&node),
@@ -166,7 +173,8 @@ impl Judge {
             && !self.findings.iter().any(concerns)
     }
 
-    /// See [`Standing::still_led`].
+    /// The partitions that `node` still leads, if it has stopped receiving metadata and so cannot know; otherwise
+    /// `None`. See [`Standing::still_led`].
     pub fn still_led(
         &self,
         image: &MetadataImage,
@@ -181,7 +189,7 @@ impl Judge {
     }
 
     /// Evaluates the latest reports, and decides what the active controller must do. `contacts` must have every member
-    /// of the quorum. A ruling is repeated until the image shows it.
+    /// of the quorum. A metadata change is requested again until `image` contains it.
     pub fn judge(
         &mut self,
         image: &MetadataImage,

@@ -37,8 +37,9 @@ impl Views<'_> {
         self.outcomes().flat_map(|(node, it)| it.failing.iter().map(move |id| (*id, node))).gather()
     }
 
-    /// Returns a ruling that updates the rows of incomplete replicas to match the leaders' reports, if they differ. The
-    /// row of a partition whose leader is silent stays.
+    /// The metadata change that makes the stored lists of incomplete replicas (those that lack their leader's first
+    /// records) match the leaders' reports. `None` if they match already. A partition whose leader has not reported
+    /// keeps its list.
     pub(super) fn incomplete_ruling(&self, image: &MetadataImage) -> Option<Ruling> {
         let rows = image.rows::<IncompleteReplicas>();
         let reports: BTreeMap<_, _> = self.outcomes().gather();

@@ -1,4 +1,4 @@
-//! What nodes tell the active controller about their work, and what it concludes.
+//! The periodic reports that nodes send to the active controller about their health, and the controller's replies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,7 +10,8 @@ use crate::metadata::incomplete::IncompleteReplicas;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::{BrokerEpoch, MetadataIndex, NodeId, TimestampMs, TopicIdPartition};
 
-/// Every node sends this about three times per broker session. It is answered with an `Option<Standing>`.
+/// A node's health report to the active controller, sent about three times per broker session timeout. It is answered
+/// with an `Option<Standing>`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkReport {
     pub applied_index: MetadataIndex,
@@ -45,16 +46,17 @@ pub struct BrokerOutcomes {
     pub are_all_full: bool,
     /// True if some log directory has no room even for replicated records.
     pub refuses_replication: bool,
-    /// The partitions whose writes or reads have kept failing while this broker led them.
+    /// For the partitions that this broker leads, the in-sync replicas that lack the leader's first records.
     pub failing: BTreeSet<TopicIdPartition>,
     /// The incomplete replicas of the partitions that this broker leads.
     pub incomplete: BTreeMap<TopicIdPartition, IncompleteReplicas>,
 }
 
-/// Permission for a node to expire data. It is valid for a short time, counted from when the node sent its report.
+/// Permission from the active controller for a node to delete expired data. It is valid for a short time, counted from
+/// when the node sent its report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Permit {
-    /// The metadata index that the node must apply before it uses the permit. It includes every acknowledged change.
+    /// The metadata index that the node must apply before it expires data. It includes every acknowledged change.
     pub metadata_index: MetadataIndex,
     /// The wall clock time that a majority of nodes agrees on. `None` while there is no such majority.
     pub agreed_time_ms: Option<TimestampMs>,
@@ -63,7 +65,7 @@ pub struct Permit {
     pub clock: ClockVerdict,
 }
 
-/// The controller's verdict on the wall clock of the reporting node.
+/// Whether the controller finds that the reporting node's wall clock agrees with those of most nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClockVerdict {
     Agrees,
@@ -104,17 +106,19 @@ pub struct StreamFailure {
     pub error: String,
 }
 
-/// The active controller's answer to a report.
+/// The active controller's reply to a node's work report.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
     pub term: u64,
-    /// How long to wait for a silent node. Nonzero if nodes of this cluster have recently stalled and come back.
+    /// How long to wait for a silent node before treating it as failed. Nonzero only if nodes of this cluster have
+    /// recently stalled and come back.
     pub patience: Duration,
     /// For a broker that gets no metadata: the partitions that it still leads.
     pub still_led: Option<BTreeSet<TopicIdPartition>>,
 }
 
-/// Asks the active controller for its findings. It is answered with an `Option<Vec<Finding>>`.
+/// Asks the active controller for the partial failures that it has detected. It is answered with an
+/// `Option<Vec<Finding>>`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ListFindings;
 
@@ -122,7 +126,7 @@ impl Message for ListFindings {
     const SCHEMA: Schema = schema("ListFindings", 2);
 }
 
-/// One symptom of one node.
+/// A sign of partial failure that the active controller has detected on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     pub node: NodeId,

@@ -7,7 +7,7 @@ use crate::metadata::demotion::Symptom;
 use crate::metadata::{InternalTopic, MetadataImage, PartitionImage};
 use crate::types::{NodeId, TopicIdPartition};
 
-/// The maximum number of partitions in one ruling.
+/// The maximum number of partitions in one metadata change that the failure detector requests.
 pub(super) const REROUTES_MAX: usize = 4000;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

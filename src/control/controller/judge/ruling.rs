@@ -1,6 +1,8 @@
-//! The changes of metadata that the judge asks for.
+//! The metadata changes that the partial failure detector (`Judge`) requests, such as demoting a broker or moving
+//! leaders.
 //!
-//! Invariant: leaders come from the ISR or the ELR by the rules of every other election, so a wrong ruling loses no committed record.
+//! Invariant: leaders come from the ISR or the ELR by the rules of every other election, so a wrong diagnosis loses no
+//! committed record.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +24,8 @@ pub enum Ruling {
     Reroute(Vec<Reroute>),
     BucketFault(NodeId),
     EndBucketFault(NodeId),
-    /// Sets the incomplete replicas of partitions; `None` removes a partition's row. Needs format level 8.
+    /// Sets, for each partition, the replicas that lack their leader's first records; `None` clears the list. Needs
+    /// format level 8.
     Incomplete(Vec<(TopicIdPartition, Option<IncompleteReplicas>)>),
 }
 

@@ -1,4 +1,5 @@
-//! Compares the views of all nodes at one moment, and blames the node that the failures have in common.
+//! Derives failure symptoms from the current reports of all nodes, and attributes them to the node that the failures
+//! have in common.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -273,7 +274,8 @@ impl Views<'_> {
         found
     }
 
-    /// How long to wait for a silent node. After two short stalls, the next silence is most likely another stall.
+    /// How long to wait for a silent node before treating it as failed; zero without recent stalls. After two short
+    /// stalls, the next silence is most likely another stall.
     pub(super) fn patience(&self) -> Duration {
         let stalls = self
             .nodes

@@ -53,8 +53,8 @@ pub enum LinkChange {
     Resume {
         topics: Vec<String>,
     },
-    /// Cuts over the mirror topics. With `ends_link`, the whole link is cut over: no other topic may still be
-    /// mirroring, and the link creates no mirror topic afterwards.
+    /// Cuts over the mirror topics: they stop following the source and become writable. With `ends_link`, the whole
+    /// link is cut over: no other topic may still be mirroring, and the link creates no mirror topic afterwards.
     Stop {
         topics: Vec<String>,
         ends_link: bool,

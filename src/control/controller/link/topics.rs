@@ -214,8 +214,8 @@ impl Draft<'_> {
         self.add_partitions(records)
     }
 
-    /// Adds `records`, after raising the leader epoch of each new partition above the source's and giving it a `Mirror`
-    /// row.
+    /// Adds `records` to the planned change. Each partition that they create gets a leader epoch above the source's,
+    /// and its initial mirror state (a `Mirror` row).
     fn add_partitions(&mut self, mut records: Vec<MetadataRecord>) -> Result<(), Refusal> {
         let mut rows = Vec::new();
         for record in &mut records {

@@ -1,5 +1,5 @@
-//! The request with which brokers record which topics a cluster link has fenced at its source, and which were deleted
-//! there.
+//! The request with which brokers record which topics a cluster link has fenced (closed to writes) at its source
+//! cluster, and which were deleted there.
 
 use serde::{Deserialize, Serialize};
 
@@ -27,8 +27,8 @@ pub enum Upkeep {
     Fenced(Vec<String>),
     /// Records that topics are no longer fenced at the source cluster. Sent after the fences are lifted.
     Unfenced(Vec<String>),
-    /// The source topic was deleted, so its mirror is removed and the logs are set aside. If the source has created the
-    /// topic again, a new mirror takes its place.
+    /// The source topic was deleted, so its mirror is removed; brokers keep the logs in `-stray` directories. If the
+    /// source has created the topic again, a new mirror takes its place.
     Deleted { topic_id: TopicId, is_recreated: bool },
 }
 

@@ -1,4 +1,5 @@
-//! One step of the running operation: notes the moves that have ended, starts the next ones, and finishes.
+//! Advances the running operation (such as balancing or decommissioning) by one step: records the replica moves that
+//! have ended, starts the next ones, and ends the operation when none are left.
 
 use std::collections::BTreeSet;
 

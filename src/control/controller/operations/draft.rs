@@ -1,4 +1,5 @@
-//! The records of one decision about an operation, and the image that they lead to.
+//! Collects the metadata records of one controller decision about a replica-moving operation, together with the
+//! metadata image that results from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -184,8 +184,8 @@ pub(super) fn check_not_leaving(image: &MetadataImage, added: &[NodeId]) -> Resu
     }
 }
 
-/// Admits a node id that is not registered, and clears any record of its decommission. A decommissioned node may return
-/// only with an empty directory.
+/// Checks the registration of a node id that is not registered, and clears any record of its decommission. A
+/// decommissioned node may return only with an empty metadata directory.
 pub(super) fn readmit(
     image: &MetadataImage,
     registration: &RegisterBrokerRecord,

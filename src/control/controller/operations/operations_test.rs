@@ -1,4 +1,4 @@
-//! Operations and drains from request to end.
+//! End-to-end controller tests of replica-moving operations and broker drains.
 
 use super::advance::ACTIVE_MAX;
 use super::{DiskUsage, NewOperation, OperationRequest};
@@ -249,7 +249,8 @@ impl World {
     }
 }
 
-/// Brokers 4 and 5 of `[1, 4, 5]` are lost, and a cancelled decommission of 4 has left a move that waits for 5.
+/// A cluster whose only partition has the replicas `[1, 4, 5]`, with brokers 4 and 5 fenced. A cancelled decommission
+/// of broker 4 has left a reassignment that cannot end without broker 5.
 fn with_doomed_move() -> World {
     let mut world = world(5, &[&[1, 4, 5]]);
     world.fence(4);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::types::NodeId;
 use crate::types::text::{count, nodes};
 
-/// A phrase in the warning that a quorum voter is being decommissioned.
+/// A phrase in the warning that a quorum voter is being decommissioned. Callers recognise the warning by it.
 pub const VOTER_LEAVES: &str = "votes on metadata";
 
 /// New replicas for one partition.

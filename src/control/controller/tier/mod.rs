@@ -34,7 +34,8 @@ pub enum ChangeTiers {
     /// Updates the tiered state of partitions. An update that does not apply is skipped; the sender reads the outcome
     /// from the metadata.
     Partitions(Vec<TierUpdate>),
-    /// Records the id that marks the cluster's bucket. Ignored if the cluster has recorded such an id already.
+    /// Records the id of the marker object by which brokers recognise the cluster's bucket. Ignored if the cluster has
+    /// recorded such an id already.
     MarkBucket(Uuid),
     /// Removes the record of the cluster's bucket, so that the cluster can use another one. Refused while any topic is
     /// tiered.

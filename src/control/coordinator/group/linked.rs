@@ -1,5 +1,6 @@
-//! Group offsets that a cluster link copies from its source. They replace a client's commit on the mirror only if that
-//! is at or below the log end at which mirroring began, or `release_offsets` has made it replaceable.
+//! Group offsets that a cluster link copies from its source cluster. A copy replaces an offset that a local client
+//! committed only if that offset is at or below the log end at which mirroring began, or if `release_offsets` has made
+//! it replaceable.
 
 use std::collections::BTreeSet;
 

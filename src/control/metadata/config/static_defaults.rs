@@ -76,7 +76,8 @@ impl MetadataImage {
         self.brokers.values().any(|node| node.registration.static_defaults().next().is_some())
     }
 
-    /// The static value of a broker setting that is in force on a node.
+    /// The value of a broker setting from the static configuration, as it applies on node `node_id`. For election and
+    /// retention settings, this is the one value derived from all brokers' configurations.
     pub(crate) fn static_default(&self, name: &str, node_id: NodeId) -> Option<&str> {
         match ELECTION_KEYS.contains(&name) || RETENTION_KEYS.contains(&name) {
             true => self.agreed_default(name),

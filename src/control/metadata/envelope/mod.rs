@@ -127,8 +127,8 @@ impl MetadataRecord {
 }
 
 impl RowChange<'_> {
-    /// The format level that this row change needs. An unreadable change counts as the newest level; where that passes
-    /// the controller's check, replay refuses the change with the reason.
+    /// The format level that this row change needs. An undecodable change counts as the newest level. If the cluster is
+    /// at that level, the controller's level check passes, and replay refuses the change with the decoding error.
     pub(super) fn format_level(&self) -> i16 {
         self.look_up().map_or(FORMAT_LEVEL_MAX, |((schema, _), _)| schema.level)
     }

@@ -83,7 +83,8 @@ impl Row for LinkAdditions {
 }
 
 /// The last truncation of a partition that became a mirror. Its batches from `offset` on with a leader epoch below
-/// `leader_epoch` are invalid. Each replica saves a copy of them and removes them before it becomes leader or follower.
+/// `leader_epoch` are invalid. Each replica saves a copy of those batches and removes them before it becomes leader or
+/// follower.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Truncation {
     pub offset: Offset,

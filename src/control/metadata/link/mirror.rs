@@ -79,8 +79,8 @@ pub struct Mirror {
     pub began_at: Offset,
     /// The source's leader epochs for all batches that the link has appended.
     pub source_epochs: SourceEpochs,
-    /// A time at which the mirror was up to date. The source cannot have removed a tombstone or transaction marker that
-    /// the mirror still needs before this time plus `delete.retention.ms`.
+    /// A time at which the mirror had caught up with its source. Until `delete.retention.ms` after this time, the
+    /// source still has every tombstone and transaction marker that the mirror needs.
     pub current_ms: TimestampMs,
     /// The number of offsets that the source deleted before they were copied.
     pub skipped: i64,
@@ -105,9 +105,9 @@ pub struct CutOver {
 }
 
 impl CutOver {
-    /// Whether this cut-over is valid for a log that ends at `end` with a batch of `last_epoch`. It may not be: a
-    /// cut-over writes no batch, so a later election can bring back an earlier leader's longer log, and an unclean
-    /// election a shorter one.
+    /// Whether the recorded cut-over is valid for a log that ends at `end` with a batch of `last_epoch`. A cut-over
+    /// writes no batch, so it can become invalid: a later election can bring back an earlier leader's longer log, and
+    /// an unclean election a shorter one.
     pub fn fits(&self, end: Offset, last_epoch: Option<LeaderEpoch>) -> bool {
         end == self.offset
             || (end > self.offset && last_epoch.is_none_or(|epoch| epoch >= self.leader_epoch))

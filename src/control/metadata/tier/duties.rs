@@ -32,8 +32,8 @@ impl Row for BucketFault {
     }
 }
 
-/// The last scheduled backup recorded in the metadata. A later generation in the bucket proves that the metadata was
-/// rolled back.
+/// The last scheduled backup recorded in the metadata. If the bucket has a backup with a higher generation number, the
+/// metadata was rolled back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastBackup {
     pub generation: u32,

@@ -32,7 +32,7 @@ pub(crate) const TIER_LEVEL: i16 = 6;
 const HAS_BUCKET: &str = "remote.storage";
 /// The entry in a registration's feature map which says that the broker has `remote.backup.interval.ms` set.
 const TAKES_BACKUPS: &str = "remote.backup";
-/// The leader epoch of every batch that a restored partition reads in place from a backup's objects. It equals a new
+/// The leader epoch of every batch that a restored partition reads directly from a backup's objects. It equals a new
 /// partition's first epoch.
 pub const RESTORED_EPOCH: LeaderEpoch = LeaderEpoch(0);
 
@@ -54,16 +54,16 @@ pub enum Kind {
 /// Identifies an object in tiered storage. Together with a partition number, it determines the object's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ObjectId {
-    /// The generation of the commit that the object was written for. If that commit does not refer to the object, no
-    /// later one does.
+    /// The partition's `Tier::generation` in the commit for which the object was uploaded. If that commit does not
+    /// refer to the object, no later one does.
     pub generation: u64,
     pub random: u64,
     pub kind: Kind,
     /// The cluster that wrote the object. In a cloned cluster, this can be the id of the original.
     pub cluster_id: ClusterId,
     pub topic_id: TopicId,
-    /// True if a restored partition refers to the object in place. Its batches are then read as if the restore had
-    /// imported them.
+    /// True if the object belongs to a backup, and a restored partition reads it without having copied it. Its batches
+    /// then get the leader epoch and producer ids that an import would have given them.
     pub is_restored: bool,
 }
 

@@ -196,8 +196,8 @@ impl Window {
         ShareSnapshot { start_offset: self.start, runs: runs.collect() }
     }
 
-    /// The offset range to read from the log in order to acquire up to `records_max` records. `None` while the limit on
-    /// record locks holds deliveries back.
+    /// The offset range to read from the log in order to acquire up to `records_max` records. `None` if no record can
+    /// be acquired because of the limit on record locks.
     pub fn wanted(&self, records_max: i64, limits: &Limits) -> Option<Range<Offset>> {
         let available = self.runs.iter().filter(|(_, run)| run.state == State::Available);
         let fresh = self.end..self.start + limits.locks_max;

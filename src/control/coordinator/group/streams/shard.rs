@@ -55,7 +55,8 @@ impl GroupShard {
         Ok(group.describe(name, self.streams.live.get(name), context.image))
     }
 
-    /// Why the group's topology does not fit the topics that exist.
+    /// The status that says why a streams group's topology does not fit the existing topics. `None` if it fits, or if
+    /// the group or its topology is unknown.
     #[doc(hidden)]
     pub fn streams_problem(&self, name: &str, context: &Context<'_>) -> Option<StreamsStatus> {
         Layout::new(self.streams.find(name)?.topology.as_deref()?, context.image).problem
