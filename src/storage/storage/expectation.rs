@@ -1,5 +1,5 @@
-//! What a log directory says about its logs before they are opened: the manifest where it is valid, Kafka's offset
-//! checkpoints otherwise. Read-only; used by a start and by `fsck`.
+//! The logs that a log directory is expected to hold, read before they are opened: from the manifest if it is valid,
+//! otherwise from Kafka's offset checkpoints. Read-only; used at startup and by `fsck`.
 
 use std::path::{Path, PathBuf};
 

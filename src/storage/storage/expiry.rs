@@ -1,4 +1,4 @@
-//! Selects the clock by which logs expire data, and which decides whether they may delete anything at present.
+//! Selects the clock by which logs expire data. That clock also says whether deleting is currently permitted.
 //!
 //! A program that uses storage as a library expires data by the wall clock. In a broker, the cluster's clock decides,
 //! and only the leader of a partition applies retention.

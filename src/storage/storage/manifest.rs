@@ -154,7 +154,7 @@ fn format_note(series: Uuid, generation: u64) -> String {
     format!("{series} {generation:020}\n")
 }
 
-/// What the lock file says about the journal.
+/// The journal's id and sync progress, as recorded in the log directory's `.lock` file.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct JournalNote {
     pub(super) id: Uuid,

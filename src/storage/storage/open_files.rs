@@ -43,8 +43,9 @@ impl Drop for KeptFile {
     }
 }
 
-/// Returns true if another segment file may be kept open. Segments get at most a third of the open-file limit, which
-/// connections leave free: a kept file is closed only after its sync, and a sync needs descriptors too.
+/// Returns true if another segment file may be kept open. Segments get at most a third of the open-file limit, a share
+/// that connections do not use. The cap is needed because a kept file is closed only after its sync, and a sync needs
+/// descriptors too.
 pub(super) fn has_room() -> bool {
     KEPT.load(Ordering::Relaxed) < *LIMIT / 3
 }

@@ -186,7 +186,8 @@ pub(super) fn advance(
     Some(checkpoint)
 }
 
-/// Syncs the segments of `logs` with `sync`, and reports those that have more durable records. False after a failure.
+/// Syncs the segments of `logs` with `sync`, and calls `on_durable` for the logs that have more durable records as a
+/// result. Returns false after a failure.
 pub(super) fn sync_logs(
     dir: &LogDir,
     logs: &[Arc<PartitionLog>],

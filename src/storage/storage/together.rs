@@ -1,7 +1,7 @@
-//! Wakes the flusher once for all appends of a request, so that they share a round.
+//! Wakes the flusher thread once for all appends of a request, so that they are synced together.
 //!
 //! If the first append woke the flusher, the flusher would sync that append alone while the others wait for the next
-//! round.
+//! sync.
 
 use std::cell::RefCell;
 use std::sync::Arc;

@@ -28,8 +28,8 @@ const ENVELOPE: Envelope =
 /// The maximum length of the list of deleted replicas. Beyond it, the oldest tenth is dropped.
 pub(super) const ENTRIES_MAX: usize = 100_000;
 
-/// The [`Deletion::returned_in`] value of a deleted replica that outdated metadata has listed as complete. No partition
-/// epoch exceeds it, so the replica never counts as moved back.
+/// The [`Deletion::returned_in`] value of a deleted replica that outdated metadata still lists as in sync or electable.
+/// No partition epoch exceeds it, so the replica never counts as reassigned back to this broker.
 const NEVER: PartitionEpoch = PartitionEpoch(i32::MAX);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -80,10 +80,10 @@ pub struct DeletedReplicas {
 }
 
 impl DeletedReplicas {
-    /// Loads the newest copy of the list from `dirs`, and adds the deletions that it lacks. `leftovers` are replicas of
-    /// which only `-delete` directories remain, each with the highest generation in the names of these directories.
-    /// `strays` are set-aside replicas, whose directories stay for good, so they are added only if they are newer than
-    /// the list.
+    /// Loads the newest copy of the list of deleted replicas from `dirs`, and adds the deletions that it lacks.
+    /// `leftovers` are replicas of which only `-delete` directories remain, each with the highest list generation in
+    /// the names of these directories. `strays` are replicas in `-stray` directories. Those are never removed, so they
+    /// are added only if their generation is newer than the list's.
     pub(in crate::storage) fn load(
         &self,
         dirs: &[&Arc<LogDir>],
@@ -128,8 +128,8 @@ impl DeletedReplicas {
         Some(generation)
     }
 
-    /// Checks `log` before it serves as broker `me`'s replica of the partition `state`. If the broker has deleted that
-    /// replica and `state` predates the deletion, marks the log as damaged and returns true.
+    /// Checks `log` before it serves as broker `me`'s replica of a partition whose metadata is `state`. If the broker
+    /// has deleted that replica and `state` predates the deletion, marks the log as damaged and returns true.
     pub fn check(&self, log: &PartitionLog, state: &PartitionImage, me: NodeId) -> bool {
         let Some(deletion) = self.list.lock().replicas.get(&log.id()).copied() else {
             return false;

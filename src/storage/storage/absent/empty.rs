@@ -1,6 +1,7 @@
 //! `kontiki-empty`: the replicas and log directories that held no record at the last clean stop.
 //!
-//! A log directory that is gone at the next start may have held any replica that has no files elsewhere, except these.
+//! If a log directory is missing at the next start, any replica without files in another directory may have lost its
+//! records there. The listed replicas are known to have had none.
 //!
 //! Invariant: each start removes the file, and trusts it only if it was written under the broker's latest registration.
 

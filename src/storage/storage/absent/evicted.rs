@@ -1,5 +1,5 @@
-//! `kontiki-evicted`: for each log of a log directory, what it knows about its records in tiered storage (see
-//! `log::base`).
+//! The `kontiki-evicted` file: for each log of a log directory, the range of offsets that the log knows to be in tiered
+//! storage (see `log::base`).
 //!
 //! Invariant: unless the disk is full, this file is written before the log start offsets that it accounts for.
 

@@ -61,8 +61,8 @@ impl RemotePass {
         Ok(true)
     }
 
-    /// Compacts the next object and appends the retained batches to `output`, which will end at offset `end`. Returns
-    /// true if a batch was changed or dropped.
+    /// Compacts the next object and appends the retained batches to the new object `output`, which will end at offset
+    /// `end`. Returns true if a batch was changed or dropped.
     pub fn rewrite(
         &mut self,
         object: &Object,

@@ -51,8 +51,8 @@ impl<'a> Change<'a> {
         self
     }
 
-    /// Syncs what the change needs, runs `edit`, syncs the directory, and only then removes what is obsolete.
-    /// All of it is durable on success.
+    /// Syncs the files and directories that the change depends on, runs `edit`, syncs the directory, and only then
+    /// removes the obsolete files. All of it is durable on success.
     pub(in crate::storage) fn commit<T>(self, edit: impl FnOnce() -> Result<T>) -> Result<T> {
         self.open.map_or(Ok(()), |(file, path)| fs::sync(file, path))?;
         self.files.iter().try_for_each(|path| fs::sync_if_exists(path))?;

@@ -61,7 +61,7 @@ impl JournalFile {
         }
     }
 
-    /// A new, empty file that continues this journal.
+    /// Creates an empty journal file with the same path and id, whose frame sequence numbers continue from this one's.
     pub(super) fn successor(&self, size: u64) -> Result<Self> {
         Self::create(self.path.clone(), self.id, size, self.head.sequence)
     }

@@ -482,7 +482,7 @@ fn after_a_failed_frame_nothing_is_acknowledged() {
     }
 }
 
-/// `make portable-test` runs this without `syncfs`.
+/// `make portable-test` also runs this test without `syncfs`, which would hide a file that is left unsynced.
 #[test]
 fn records_that_only_the_page_cache_has_are_synced_before_their_damaged_journal_goes() {
     let Node { dirs, tape, temp: root, .. } = Node::new(AMPLE);
@@ -558,7 +558,7 @@ fn the_journal_is_kept_while_the_disk_of_a_linked_partition_is_not_mounted() {
     assert!(contents(crashed.path()) == [read_all(&log, 0)]);
 }
 
-/// Otherwise the checkpoint would attribute the other directory's write errors to its own directory.
+/// If a checkpoint wrote back a log in another directory, it would attribute that directory's write errors to its own.
 #[test]
 fn a_checkpoint_writes_back_nothing_in_another_directory() {
     let node = Node::new(AMPLE);

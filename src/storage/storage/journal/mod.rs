@@ -157,8 +157,8 @@ impl Journal {
         self.figures.size_bytes.load(Ordering::Relaxed) / 8 * 7
     }
 
-    /// How long a checkpoint may pause and still end before the journal is nearly full, as a multiple of the duration
-    /// of its last step.
+    /// How long a journal checkpoint may pause between steps and still finish before the journal is nearly full, as a
+    /// multiple of the duration of its last step.
     pub(super) fn pause_factor(&self, checkpoint: &Checkpoint) -> u32 {
         if self.is_nearly_full() {
             return 0;

@@ -303,7 +303,8 @@ impl<'a> Replay<'a> {
     }
 }
 
-/// Whether a valid batch with the same base offset lies at the place of `placed`. Then the journal is out of date.
+/// Whether the segment file has a different valid batch with the same base offset at the position of the journaled
+/// batch `placed`. If so, the journal entry is out of date.
 fn has_other_batch(file: &File, size: u64, placed: &Placed<'_>) -> bool {
     let mut scanner = Scanner::new(file, placed.position, size);
     let Ok(Some(found)) = scanner.next() else { return false };

@@ -89,7 +89,7 @@ impl Auditor<'_> {
         self.files.snapshots.binary_search(&offset).is_ok()
     }
 
-    /// Base offsets of indexes whose segment is gone.
+    /// The base offsets of the time index files whose segment file is missing.
     fn orphans(&self) -> impl Iterator<Item = Offset> {
         let is_index = |path: &&PathBuf| path.extension().is_some_and(|it| it == "timeindex");
         self.files.leftovers.iter().filter(is_index).filter_map(|path| base_offset(path))

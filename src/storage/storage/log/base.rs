@@ -23,8 +23,8 @@ use crate::types::probes::regressed;
 /// not change: it is stored, and sent to followers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownTier {
-    /// The generation in which the partition's root list was written, or that of its `Tier` row if there is no live
-    /// root.
+    /// How recent this state is: the `Tier` generation in which the partition's top-level object list was written, or
+    /// the row's current generation if no such list has undeleted records.
     pub generation: u64,
     /// The log start offset. Records below it are deleted.
     pub start: Offset,
@@ -50,8 +50,8 @@ impl Base {
         self.state.map(|it| it.row).unwrap_or_default()
     }
 
-    /// Updates `known` from the metadata row, unless the row is older. The log start offset never decreases, because a
-    /// deletion is permanent.
+    /// Updates the remembered tiered state (`known`) from the partition's `Tier` row in the metadata, unless the row is
+    /// older. The log start offset never decreases, because a deletion is permanent.
     fn follow_row(&mut self) {
         let row = self.row();
         let start = row.start.max(self.known.start);

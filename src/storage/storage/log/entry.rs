@@ -13,7 +13,7 @@ use crate::types::{LeaderEpoch, Offset};
 /// state is held.
 #[derive(Debug, Default, Clone)]
 pub(super) struct EntryState {
-    /// While the log is damaged: the fixed manifest entry that restored files must match.
+    /// While the log is damaged: its manifest entry from before the damage, which restored files must match.
     pub(super) frozen: Option<Box<LogEntry>>,
     /// The end offset of a log that was closed cleanly.
     pub(super) closed_at: Option<Offset>,
@@ -34,7 +34,7 @@ pub(super) fn read_snapshot_crc(path: &Path) -> Result<u32> {
 }
 
 impl PartitionLog {
-    /// The offsets for checkpoints that are about to be written.
+    /// The log's offsets for the offset checkpoint files and the manifest that are about to be written.
     pub(in super::super) fn offsets_to_write(&self) -> Offsets {
         let recovery_point = self.on_recovery_point_writing();
         Offsets {
@@ -74,7 +74,8 @@ impl PartitionLog {
         }
     }
 
-    /// Fixes the log's current manifest entry: every manifest repeats it until [`PartitionLog::thaw_entry`] is called.
+    /// Freezes the log's current manifest entry: every manifest repeats it until [`PartitionLog::thaw_entry`] is
+    /// called.
     pub(super) fn freeze_entry(&self) -> LogEntry {
         let entry = LogEntry { is_frozen: true, ..self.manifest_entry(self.offsets_to_write()) };
         self.entry_state.lock().frozen = Some(Box::new(entry.clone()));

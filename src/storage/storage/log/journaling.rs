@@ -43,8 +43,8 @@ impl Cover {
         Self { segment: Arc::downgrade(segment), place }
     }
 
-    /// The bytes that are not durable yet: each segment from the covered one on, with its byte range beyond the cover
-    /// and its end offset. `None` if the covered segment is not in `segments`.
+    /// The bytes after this position, which are not durable yet: each segment from this position's on, with its
+    /// remaining byte range and its end offset. `None` if this position's segment is not in `segments`.
     fn rest<'a>(
         &self,
         segments: &'a [Arc<Segment>],
@@ -110,9 +110,9 @@ impl JournalState {
         self.backlog.saturating_sub(self.written_back)
     }
 
-    /// Returns true if `step` new bytes should be synced in their segment instead of journaled. A sync also writes the
-    /// backlog, so a large backlog of small appends favours the journal: a sync would delay appends that queued up
-    /// during a pause.
+    /// Returns true if `step` new bytes should be synced in their segment instead of journaled. A segment sync also
+    /// writes all journaled bytes that are not synced yet, so many such bytes from small appends favour the journal: a
+    /// sync would delay appends that queued up during a pause.
     fn prefers_sync(&self, step: u64) -> bool {
         let small_backlog = self.backlog - self.large_backlog;
         step >= STEP_MAX || (step >= LARGE_STEP && self.large_backlog + step >= small_backlog)
@@ -129,12 +129,13 @@ impl JournalState {
 
 /// The outcome of [`PartitionLog::copy_to_journal`].
 pub(in super::super) enum Journaled {
-    /// The log's new bytes were copied into the frame, and `mark` is durable once the frame is synced. `previous` is
-    /// the sequence number of the last earlier frame with an entry of this log.
+    /// The log's new bytes were copied into the journal frame. Once the frame is synced, the log is durable up to the
+    /// end offset in `mark`. `previous` is the sequence number of the last earlier frame with an entry of this log.
     Done {
         mark: Flushed,
         previous: Option<u64>,
-        /// The syncer should call [`PartitionLog::take_write_behind`].
+        /// True if the syncer thread should start writing the log's journaled bytes back to their segment, with
+        /// [`PartitionLog::take_write_behind`].
         wants_write_behind: bool,
     },
     /// There was nothing to copy: all bytes of the log are durable already.

@@ -100,7 +100,8 @@ impl PartitionLog {
         self.tier().is_some_and(|it| it.is_enabled)
     }
 
-    /// Tells a follower whether its leader treats the topic as tiered. The follower's own metadata may not say so yet.
+    /// Records on a follower whether its leader treats the topic as tiered. The follower's own metadata may not say so
+    /// yet.
     #[doc(hidden)]
     pub fn set_leader_tiered(&self, is_tiered: bool) {
         let _no_swap = is_tiered.then(|| self.writer.lock());

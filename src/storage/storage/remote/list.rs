@@ -71,7 +71,8 @@ impl List {
         ENVELOPE.open(bytes).map_err(Corrupt::because)
     }
 
-    /// Builds the `Part` that refers to this list, whose encoding is `bytes`. `None` if the list is empty.
+    /// Builds the `Part` (the reference and summary that a parent stores) for this list, whose encoding is `bytes`.
+    /// `None` if the list is empty.
     pub fn summary(&self, id: ObjectId, bytes: &[u8]) -> Option<Part> {
         let (first, last, all) = (self.parts.first()?, self.parts.last()?, || self.parts.iter());
         Some(Part {

@@ -3,7 +3,8 @@
 //! ```text
 //! row of the metadata --> root --> page --> data: batches | index of blocks | size of the index
 //! ```
-//! Invariant: each step has the checksum of the next, so bytes that were not written for this place are never served.
+//! Invariant: each reference in this chain has the checksum of its target, so bytes that were written for another
+//! object are never served.
 
 mod block;
 mod list;

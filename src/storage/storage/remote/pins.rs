@@ -1,9 +1,9 @@
 //! Pins, which keep the objects that a scheduled backup refers to from being deleted. They are stored in
 //! `CLUSTER_ID/backups/pins`.
 //!
-//! A backup writes `NAME.begun`, then reads the current `Tier` rows, then writes them to `NAME.rows`. A deletion first
-//! fixes the row that it goes by, and then lists the pins. So a deletion whose row is newer than the backup's finds at
-//! least `NAME.begun`, and waits.
+//! A backup writes `NAME.begun`, then reads the partitions' current tiered state (`Tier` rows), then writes it to
+//! `NAME.rows`. A deletion first reads the row that tells it which objects are unused, and only then lists the pins. So
+//! a deletion whose row is newer than the backup's finds at least `NAME.begun`, and waits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,8 +36,8 @@ impl Pins {
         ENVELOPE.open(bytes).map_err(Corrupt::because)
     }
 
-    /// Returns true if the pinned partitions may refer to objects of this topic. A partition that borrows objects
-    /// counts for every topic, because its row does not name the lender.
+    /// Returns true if the pinned partitions may refer to objects of this topic. A partition that still uses objects of
+    /// another topic or cluster counts for every topic, because its `Tier` row does not say whose they are.
     pub fn may_need(&self, topic_id: TopicId) -> bool {
         self.rows.iter().any(|(id, row)| id.topic_id == topic_id || row.is_borrowing())
     }

@@ -11,7 +11,8 @@ use crate::storage::manifest::{LogEntry, Offsets};
 
 const BATCHES: usize = 30;
 
-/// A closed log of several segments, and the offsets that a checkpoint read after `synced` batches.
+/// Returns a closed log of several segments, with the offsets that an unfinished checkpoint had read when the log had
+/// only `synced` batches.
 fn close_during_checkpoint(synced: usize) -> (Disk, Arc<PartitionLog>, Offsets) {
     let disk = Disk::new(Durability::PageCache);
     let log = disk.create("t", &TopicConfig { retention_ms: -1, ..small_config() });
