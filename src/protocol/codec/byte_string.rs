@@ -47,8 +47,8 @@ mod tests {
     #[derive(Debug, PartialEq, Deserialize)]
     struct Block(#[serde(with = "super")] Vec<u8>);
 
-    /// Written by hand, because a `Serialize` derive marks a type as stored or sent, and such types
-    /// need golden bytes.
+    /// Implemented without a derive, because a `Serialize` derive marks a type as stored or sent, and such types need a
+    /// recorded encoding under `tests/golden`.
     impl Serialize for Block {
         fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
             super::serialize(&self.0, to)

@@ -28,8 +28,8 @@ pub struct ClusterClock {
     step_count: AtomicU64,
     has_agreed_time: AtomicBool,
     is_wall_clock_wrong: AtomicBool,
-    /// Until when, by [`steady_ms`], the metadata counts as current. `permitted_until_ms` is the time until which the
-    /// wall clock also counts as correct.
+    /// The time, by the monotonic [`steady_ms`], until which this node's metadata counts as current. Until
+    /// `permitted_until_ms`, the wall clock also counts as correct, so that data may be expired.
     current_until_ms: AtomicI64,
     permitted_until_ms: AtomicI64,
 }
@@ -133,7 +133,7 @@ impl ClusterClock {
         }
     }
 
-    /// The wall clock and the agreed time.
+    /// Returns the wall clock time and the agreed cluster time. Without an agreed time, both are the wall clock's.
     #[inline]
     fn readings(&self) -> (TimestampMs, TimestampMs) {
         let wall_ms = wall_ms();

@@ -1,4 +1,4 @@
-//! A hash map for code that iterates over it and runs in the simulator, where its order must follow from the seed.
+//! A `HashMap` whose iteration order is deterministic in simulator builds, so that a run depends only on its seed.
 
 #[cfg(not(feature = "simulation"))]
 type State = std::hash::RandomState;

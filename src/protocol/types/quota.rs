@@ -15,7 +15,8 @@ pub struct Quota {
     pub max: u64,
     used: AtomicU64,
     refusals: AtomicU64,
-    /// The number of claims whose stored state is still being loaded, and so is not fully counted yet.
+    /// The number of coordinator shards (`Claim`s) whose stored state is still being loaded, and so is not fully
+    /// counted yet.
     loading: AtomicU64,
 }
 
@@ -23,7 +24,7 @@ pub struct Quota {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Asker {
     Newcomer,
-    /// A member or transaction that was already admitted. It may exceed the bound by a quarter.
+    /// A group member or transaction that exists already. It may exceed the bound by a quarter.
     Admitted,
 }
 
@@ -103,7 +104,7 @@ impl Quota {
     }
 }
 
-/// The part of a quota that one coordinator shard uses; released on drop.
+/// The part of a quota that one holder, such as a coordinator shard, uses; released on drop.
 #[derive(Debug)]
 pub struct Claim {
     quota: Arc<Quota>,
@@ -133,7 +134,7 @@ impl Claim {
         self.quota.admit(amount, asker)
     }
 
-    /// Changes the claim to `held`, if its growth is admitted.
+    /// Changes the claimed amount to `held`. Fails, without a change, if the quota does not allow the increase.
     pub fn resize(&mut self, held: u64, asker: Asker) -> Result<(), Exceeded> {
         self.admit(held.saturating_sub(self.held), asker).map(|()| self.set(held))
     }

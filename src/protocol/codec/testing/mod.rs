@@ -87,7 +87,7 @@ impl Golden {
     }
 }
 
-/// Returns the golden lines that format `level` added to `group`, by label.
+/// Returns the recorded samples that format level `level` added to the golden file `group`, by label.
 pub fn recorded(level: &str, group: &str) -> BTreeMap<String, String> {
     let text = fs::read_to_string(file(level, group)).unwrap_or_default();
     let lines = text.lines().map(|line| line.split_once('\t').expect("a label and a tab"));
