@@ -119,7 +119,8 @@ struct State {
 #[derive(Debug, Default)]
 struct Usage {
     connections: usize,
-    /// The time at which the connections so far will have been paid off at the permitted creation rate.
+    /// The rate limiter's virtual time: each new connection advances it by 1/rate seconds, starting no earlier than
+    /// now. A connection is delayed by as much as this time is more than `RATE_WINDOW` ahead.
     settled_at: Option<Instant>,
 }
 

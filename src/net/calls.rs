@@ -1,7 +1,8 @@
 //! Serves the calls on one connection from another node, each in its own task.
 //!
 //! Brokers send transaction calls on a connection that carries neither Raft traffic nor heartbeats. At the first such
-//! call, the connection moves to the data runtime, which saves two thread wake-ups per call.
+//! call, the connection moves to the data runtime (the Tokio runtime that serves produce and fetch), which saves two
+//! thread wake-ups per call.
 
 use std::future::pending;
 use std::io;

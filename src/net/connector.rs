@@ -37,7 +37,8 @@ pub struct Connector {
     own_listeners: Arc<[(HostPort, HostPort)]>,
 }
 
-/// Chooses the listener to dial, because the listeners of one cluster may differ in protocol and stores.
+/// Chooses the address, TLS context and SASL credentials for an outgoing connection. The listeners of one cluster may
+/// differ in security protocol and in key and trust stores.
 pub trait Routes: Debug + Send + Sync {
     fn route(&self, to: &HostPort, purpose: Purpose) -> io::Result<Route>;
 
@@ -136,8 +137,9 @@ impl Connector {
         Ok((stream, route))
     }
 
-    /// Succeeds at once if there is a route to `to`. Otherwise tries a plain TCP connection and returns its error, or
-    /// the routing error if the connection succeeds.
+    /// Checks liveness as far as possible for a listener that this node lacks the TLS stores or credentials for. In
+    /// that case it tries a plain TCP connection, and returns the TCP error or else the routing error. Succeeds at
+    /// once, without connecting, if there is a route to `to`.
     pub(super) async fn check_listening(&self, to: &HostPort) -> io::Result<()> {
         let Err(no_route) = self.routes.route(to, Purpose::Probe) else { return Ok(()) };
         self.open_socket(to).await.and(Err(no_route))

@@ -145,7 +145,8 @@ pub(super) async fn read_answer(reader: &mut FrameReader) -> io::Result<Frame> {
     }
 }
 
-/// Logs in, with `preface` before the first frame. Returns the session's lifetime, if it has one.
+/// Runs the client side of a SASL login, sending the bytes of `preface` before the first frame. Returns the session's
+/// lifetime, if it has one.
 pub(super) async fn log_in(
     (reader, writer): (&mut FrameReader, &mut FrameWriter),
     preface: &[u8],

@@ -22,12 +22,13 @@ use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
 use crate::protocol::native::{Frame, Kind, WireError};
 use crate::types::{HostPort, IncarnationId};
 
-/// How long the process that already holds an offered address has to answer in order to keep it. A silent process may
-/// have lost its host without closing the connection.
+/// When a broker offers a connection for an address that another process has already offered, how long that process has
+/// to answer in order to keep the address. A silent process may have lost its host without closing the connection.
 const HOLDER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Offers this connection to a controller for its calls; the first frame after the hello. It is sent before any
-/// metadata is known, so the format level is not checked, and an older node refuses it.
+/// The message with which a broker lets a controller send calls over this connection. It is the first frame after the
+/// hello (the native protocol's handshake). It is sent before any metadata is known, so the sender cannot check that
+/// the cluster's format level supports it; an older node refuses it.
 #[derive(Debug, Serialize, Deserialize)]
 struct Offer {
     /// The broker's peer address. Calls to this address are sent over the offered connection.

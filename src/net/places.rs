@@ -72,7 +72,7 @@ impl Place {
         idle.insert(rank, self.eviction.clone());
     }
 
-    /// Moves this idle connection behind all connections that are not favoured in the eviction order.
+    /// Gives this idle connection priority: it is evicted only after all idle connections without priority.
     pub(super) fn favour(&self) {
         const FAVOURED: u64 = 1 << 63;
         let mut idle = self.places.idle.lock();

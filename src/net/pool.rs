@@ -122,7 +122,8 @@ impl Drop for Grant {
     }
 }
 
-/// Completes when a client has had enough time to read `size` bytes, and other requests lack memory in one of the pools.
+/// Completes when a client that is slow to read a reply of `size` bytes should be disconnected: its time to read the
+/// reply is over, and other requests lack memory in one of `pools`.
 pub async fn overdue(size: usize, pools: &[Arc<Pool>]) {
     sleep(READ_TIME_MIN + Duration::from_secs((size >> 20) as u64)).await;
     let misses = || pools.iter().map(|pool| pool.misses()).sum::<u64>();

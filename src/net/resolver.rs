@@ -18,7 +18,8 @@ use crate::types::{HostPort, time};
 /// How long the result of a DNS look-up, successful or not, is cached. Short, so that a node's new
 /// address is found soon.
 const ANSWER_TTL: Duration = Duration::from_millis(500);
-/// How long a connection waits for a DNS look-up if an earlier address is known. Shorter than the deadline of a probe.
+/// How long a connection waits for a DNS look-up if an earlier address is known. Shorter than the deadline of a
+/// liveness probe between nodes.
 const REFRESH_WAIT_MAX: Duration = Duration::from_millis(50);
 /// A DNS look-up that takes longer than this is reported as a resolver outage.
 const LOOKUP_SLOW: Duration = Duration::from_secs(2);

@@ -1,6 +1,8 @@
-//! Connects a cluster link to its source cluster, and validates the link's client security settings.
+//! Connects a cluster link, which copies topics from another cluster, to that source cluster. Also validates the link's
+//! client security settings.
 //!
-//! Invariant: a link's settings come from a request, so they must not make a broker read a file or use its own identity.
+//! Invariant: a link's settings come from a client's request, so they must not be able to make a broker read a local
+//! file or authenticate with the broker's own credentials.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -86,8 +86,9 @@ impl fmt::Display for Failure {
 /// Checks for divergence, given the source's OffsetForLeaderEpoch response for `asked`, the leader epoch of the
 /// mirror's last batch (KIP-279).
 ///
-/// An empty batch that fills an offset gap has the epoch of the leader that reported the gap. The source forgets an
-/// epoch without records, so `has_records` tells whether the source must still know `asked`.
+/// The mirror fills a gap in the source's offsets with an empty batch, which has the epoch of the source leader that
+/// reported the gap. The source forgets an epoch without records, so an unknown `asked` counts as divergence only if
+/// `has_records` returns true.
 pub fn check_epoch(
     asked: LeaderEpoch,
     (epoch, epoch_end): (LeaderEpoch, Offset),
@@ -133,12 +134,13 @@ pub struct Local<'a> {
     /// True if records that the source deletes by retention or trimming are also deleted from the mirror.
     pub follows_start: bool,
     pub is_compacted: bool,
-    /// The id and epoch of each producer with an open transaction. Needed only if none of the
-    /// mirror's records are kept.
+    /// The id and epoch of each producer with an open transaction in the mirror. If the source has deleted both the
+    /// transaction's records and offsets that may have held its marker, the mirror aborts the transaction.
     pub open: &'a [(ProducerId, i16)],
     /// The leader epoch of the source partition's leader.
     pub source_epoch: LeaderEpoch,
-    /// True if the next batch is this leader's first, so other replicas may have uncommitted batches from `end` on.
+    /// True if the next batch is the first that the mirror's current leader appends, so other replicas may have
+    /// uncommitted batches from `end` on.
     pub begins_epoch: bool,
 }
 

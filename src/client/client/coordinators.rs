@@ -1,4 +1,5 @@
-//! Lists groups or transactions completely, which requires an answer for every partition of an internal topic.
+//! Lists all groups or transactions of a cluster. The list is complete only if the coordinator of every partition of
+//! `__consumer_offsets` or `__transaction_state` has answered.
 //!
 //! ListGroups and ListTransactions responses do not say which partitions they cover, so the partition leaders are
 //! looked up before and after the request and must be unchanged.
@@ -16,7 +17,7 @@ use crate::protocol::{ErrorCode, Refusal};
 use crate::types::NodeId;
 use crate::types::text::count;
 
-/// Asks for the leader of each partition of an internal topic, which the caller need not be allowed to describe.
+/// A request for the leader of each partition of an internal topic. It needs no permission to describe that topic.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ListCoordinators {
     pub topic: String,

@@ -53,8 +53,8 @@ impl Admin {
         self.may_hide_among(&[], &|_| true).await
     }
 
-    /// Like [`Admin::may_hide_topics`], but considers only topic names accepted by `is_wanted`. `prefixes` lists the
-    /// name prefixes that `is_wanted` distinguishes.
+    /// Like [`Admin::may_hide_topics`], but considers only topic names accepted by `is_wanted`. The check tries sample
+    /// names, so `prefixes` must list the name prefixes that affect the result of `is_wanted`.
     #[doc(hidden)]
     pub async fn may_hide_among(
         &self,

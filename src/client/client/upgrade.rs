@@ -1,4 +1,4 @@
-//! Reads the cluster's format levels and finalises an upgrade.
+//! Reads the cluster's format level (the version of its stored and wire formats), and raises it to finalise an upgrade.
 //!
 //! Levels are read with ApiVersions, which every release serves, so this works on old and mixed clusters too.
 

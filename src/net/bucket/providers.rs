@@ -1,7 +1,7 @@
-//! Configures `object_store` for each provider.
+//! Configures the `object_store` crate for S3, GCS or Azure.
 //!
-//! Without credentials, `object_store` would query the cloud's metadata service, so credentials are required unless the
-//! settings say `instance`. Only the environment variables listed in this module are read.
+//! Without credentials, `object_store` would query the cloud's instance metadata service, so credentials are required
+//! unless the credentials setting is `instance`. Only the environment variables listed in this module are read.
 
 use std::path::Path;
 use std::sync::Arc;

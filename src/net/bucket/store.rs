@@ -18,8 +18,8 @@ pub type Answer<'a, T> = BoxFuture<'a, Result<T, Error>>;
 pub trait Store: Send + Sync {
     /// Stores the object atomically and durably.
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()>;
-    /// Like `put`, but a store that can be swapped at the same URL, such as a mounted directory, writes only if it
-    /// contains the marker object `_mark`.
+    /// Like `put`, but guards against storage that was replaced under the same URL, such as a directory that was
+    /// unmounted. A store to which that can happen writes only if it contains the marker object `_mark`.
     fn put_beside<'a>(&'a self, _mark: &'a str, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
         self.put(name, bytes)
     }
@@ -27,8 +27,8 @@ pub trait Store: Send + Sync {
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Answer<'a, Bytes>;
     /// Lists all objects under `folder`, recursively.
     fn list<'a>(&'a self, folder: &'a str) -> Answer<'a, Vec<Entry>>;
-    /// Like `list`, but a store that can be swapped at the same URL fails unless it contains the
-    /// marker object `_mark`.
+    /// Like `list`, but guards against storage that was replaced under the same URL, such as a directory that was
+    /// unmounted. A store to which that can happen fails unless it contains the marker object `_mark`.
     fn list_beside<'a>(&'a self, _mark: &'a str, folder: &'a str) -> Answer<'a, Vec<Entry>> {
         self.list(folder)
     }

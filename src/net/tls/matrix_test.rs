@@ -234,7 +234,8 @@ fn chains_get_the_verdicts_of_java() {
     check(|line| !is_about_algorithms(line) && !is_about_stores(line));
 }
 
-/// A node refuses to load these certificates, so only another implementation would send them.
+/// A node refuses to load a certificate that has a weak key or is outside its validity period, so only another
+/// implementation would send one.
 #[test]
 fn a_peer_with_a_weak_key_or_outside_its_dates_is_told_apart_from_an_unknown_one() {
     let parts = Parts::read();

@@ -18,7 +18,7 @@ use crate::listener_prefix;
 use crate::types::log::warn;
 
 impl Tls {
-    /// Whether `key` has this listener's prefix.
+    /// Returns true if the setting `key` starts with this listener's prefix, `listener.name.NAME.`.
     pub fn owns(&self, key: &str) -> bool {
         key.starts_with(&listener_prefix(&self.settings.name))
     }

@@ -1,8 +1,8 @@
 //! Keeps a node without an authorizer from serving a cluster that has ACLs.
 //!
-//! This check needs up-to-date metadata. Until the node has caught up, it answers only from the
-//! metadata that it started with, and only if that metadata shows no use of ACLs. An unsecured
-//! cluster can thus be inspected while it has no quorum.
+//! This check needs up-to-date metadata. Until the node has caught up with the metadata log, it answers requests only
+//! from the metadata that it started with, and only if that metadata shows no use of ACLs. An unsecured cluster can
+//! thus be inspected while it has no quorum.
 
 use std::sync::Arc;
 

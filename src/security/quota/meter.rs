@@ -70,7 +70,7 @@ pub struct Meter {
     quotas: Arc<ClientQuotas>,
     user: Arc<str>,
     client_id: Box<str>,
-    /// The mute resulting from the last charge, if any, indexed by `QuotaKey`.
+    /// For each kind of quota (`QuotaKey`), the throttling that its last charge imposed on the connection, if any.
     mutes: Mutex<[Option<Mute>; QuotaKey::VARIANTS.len()]>,
 }
 
@@ -230,7 +230,7 @@ impl Meter {
     }
 }
 
-/// Charges the time of `work` to `request_percentage`.
+/// Runs `work` and charges the time that it takes to the client's `request_percentage` quota.
 #[inline]
 pub fn timed<T>(meter: Option<&Meter>, work: impl FnOnce() -> T) -> T {
     let started = meter.map(|meter| (meter, meter.quotas.clock.now()));

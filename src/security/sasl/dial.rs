@@ -1,4 +1,4 @@
-//! Runs a client's mechanism over a connection that `net` has opened.
+//! Runs the client side of a SASL login over a connection that the `net` module has opened.
 
 use std::io;
 use std::sync::Arc;

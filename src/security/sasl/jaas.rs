@@ -52,8 +52,8 @@ impl JaasEntry {
         package.is_some_and(|package| package.is_empty() || package.ends_with(standard))
     }
 
-    /// Returns the login module's class name. It is safe to show, because a word followed by a control flag
-    /// is not a stray password.
+    /// Returns the login module's class name. It is safe to show in messages: the parser found a control flag such as
+    /// `required` after it, so it is not a misplaced password.
     pub(super) fn module(&self) -> &str {
         &self.module
     }

@@ -27,7 +27,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The payload of the large probe. It exceeds a jumbo frame, so that the probe sends full-size packets and detects
 /// MTU problems.
 static PADDING: [u8; 16 << 10] = [0; 16 << 10];
-/// The phrase that marks a probe failure as a full disk. The reply's layout is frozen, so only its text can
+/// The phrase that marks a probe failure as a full disk. The reply's wire format cannot change, so only its text can
 /// distinguish a full disk from a failed connection.
 const OUT_OF_SPACE: &str = "is out of disk space";
 
@@ -146,9 +146,9 @@ fn out_of_space(id: NodeId, full: &[FullDirectory]) -> Option<String> {
     ))
 }
 
-/// Probes broker `other` with a small call, a padded call and a new connection. The padded call uses the separate
-/// connection `aside`, because dropped packets would block all later calls on it. `fresh` opens a new connection,
-/// as the broker would after a restart.
+/// Probes broker `other` with a small call, a large padded call and a new connection. The padded call uses the separate
+/// connection `aside`, because if its packets were dropped they would block all later calls on `main`. `fresh` opens a
+/// new connection, as the broker would after a restart.
 async fn probe(
     [main, aside]: [&Peers; 2],
     fresh: impl Future<Output = ProbeOutcome>,

@@ -1,8 +1,8 @@
 //! Native calls that ask one broker about the contents of topics, the groups that consume them, and its disks.
 //! `cluster::contents` combines the brokers' answers.
 //!
-//! Invariant: only the call about groups waits for other nodes, and only briefly: for the commits of its coordinators,
-//! and for the leaders of partitions that a share group has never fetched.
+//! Invariant: only `ReportGroups` waits for other nodes, and only briefly: for the writes of this broker's group
+//! coordinators to commit, and for the leaders of partitions that a share group has never fetched.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -25,8 +25,8 @@ use crate::security::audit::Change;
 pub(crate) type GroupAnswer<R> = Either<Pending<R>, Ready<Result<R, ErrorCode>>>;
 
 impl BrokerService {
-    /// Calls `ask` with the group coordinator's shards if the caller may perform `operation` on `group`.
-    /// Otherwise returns the denial.
+    /// Calls `ask` with this broker's group coordinator shards (one per `__consumer_offsets` partition) if the caller
+    /// may perform `operation` on `group`. Otherwise returns the denial.
     pub(super) fn on_group<R>(
         &self,
         context: &RequestContext,
@@ -175,8 +175,8 @@ impl BrokerService {
         }
     }
 
-    /// Lists the groups of each coordinator shard that this broker leads. With Describe on the cluster, the
-    /// caller sees all groups; otherwise only those that it may describe.
+    /// Lists the groups of each `__consumer_offsets` partition that this broker leads. With Describe on the cluster,
+    /// the caller sees all groups; otherwise only those that it may describe.
     pub async fn list_groups(
         &self,
         context: &RequestContext,

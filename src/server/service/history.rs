@@ -1,6 +1,7 @@
 //! Renders this node's copy of the metadata log as a readable history: which principal changed what, when and why.
 //!
-//! Each batch names the batch that it was decided on. Following those links skips the batches that were dropped.
+//! Each batch of metadata records holds the index of the last batch that the controller had seen when it wrote it.
+//! Replay ignores a batch that was based on outdated state, and following these indexes backwards skips such batches.
 //!
 //! Invariant: no password, key or token appears in an entry.
 
@@ -56,7 +57,8 @@ impl Service {
     }
 }
 
-/// One entry per request of the batch that changed something and matches `wanted`.
+/// Returns a history entry for each request in `batch` that changed something, and whose principal, description or
+/// changes contain the text `wanted`.
 fn entries_of(
     image: &MetadataImage,
     index: MetadataIndex,

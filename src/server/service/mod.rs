@@ -124,7 +124,7 @@ pub struct Policy {
     /// `delete.topic.enable`: whether topics may be deleted.
     pub delete_topic_enable: bool,
     pub tokens: TokenSettings,
-    /// The node is not ready until these users can log in.
+    /// The initial SCRAM users from the node's settings. The node is not ready until they can log in.
     pub awaited_users: InitialUsers,
     /// `max.request.partition.size.limit`: the most partitions in one page of a DescribeTopicPartitions response.
     pub partitions_per_page_max: usize,

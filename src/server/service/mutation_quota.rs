@@ -31,7 +31,8 @@ pub trait MutationLedger: Debug + Send + Sync {
 }
 
 impl Service {
-    /// Forwards an authorized call. Items over the quota have THROTTLING_QUOTA_EXCEEDED among the results.
+    /// Forwards an authorized request to the active controller. Items that exceed `controller_mutation_rate` get
+    /// THROTTLING_QUOTA_EXCEEDED as their result.
     pub(super) async fn forward_within_quota(
         &self,
         context: &RequestContext,

@@ -18,8 +18,8 @@ enum Addresses {
 }
 
 impl BrokerService {
-    /// Answers a native metadata request for `topics`, or for all topics if `None`. The reply has no error codes, so a topic
-    /// that the caller may not describe is listed, with a mark, among the unknown topics.
+    /// Answers a native metadata request for `topics`, or for all topics if `None`. The reply has no error codes, so a
+    /// topic that the caller may not describe is listed among the unknown topics, followed by the entry `(denied)`.
     pub(crate) async fn settled_metadata(
         &self,
         context: &RequestContext,
@@ -30,8 +30,8 @@ impl BrokerService {
 }
 
 impl Service {
-    /// The metadata of all brokers, with their main addresses, and of all topics that the caller may describe. It is for callers
-    /// that are not on a client listener.
+    /// The metadata of all brokers, and of all topics that the caller may describe. It is for callers that are not on a
+    /// client listener, so each broker has the default client address from its registration.
     pub fn admin_metadata(&self, context: &RequestContext) -> MetadataReply {
         self.metadata_of(context, &self.view(context), None, Addresses::Main)
     }

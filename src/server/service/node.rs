@@ -18,7 +18,7 @@ pub trait Node: Send + Sync + 'static {
     /// Checks whether the node is ready to serve clients. The error is the reason why it is not.
     fn readiness(&self) -> Result<(), String>;
     fn describe_configs(&self, resource: &ConfigResource) -> Result<Vec<ConfigView>, Refusal>;
-    /// Forwards to the active controller, wherever it is, and waits until every live broker serves the result.
+    /// Forwards `request` to the active controller, and waits until every live broker has applied the resulting change.
     fn admin<'a>(
         &'a self,
         principal: &'a str,
@@ -26,7 +26,8 @@ pub trait Node: Send + Sync + 'static {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<ControllerReply, Refusal>>;
 
-    /// As [`Node::admin`]. The default drops the call's idempotency key; a node that serves native clients keeps it.
+    /// Like [`Node::admin`], for a request that may carry an idempotency key. The default implementation drops the key;
+    /// a node that serves native-protocol clients passes it on.
     fn forward(
         &self,
         call: ControllerCall,

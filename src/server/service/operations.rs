@@ -1,6 +1,7 @@
-//! Answers requests that describe operations, or ask whether a node is safe to stop, from this node's own metadata.
+//! Answers, from this node's own metadata, requests that list cluster operations or ask whether a node is safe to stop.
+//! An operation is a set of partition moves that the controller carries out, such as a balance or a decommission.
 //!
-//! Invariant: no answer names a topic, so Describe on the cluster covers all of them.
+//! Invariant: no answer names a topic, so Describe on the cluster is permission enough for all of them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -36,7 +37,8 @@ impl Service {
     pub const METADATA_BEHIND: &str =
         "the metadata of the node that was asked is behind; ask another node";
 
-    /// Answers a request for which [`OperationRequest::is_describe`] is true.
+    /// Answers the read-only requests, those for which [`OperationRequest::is_describe`] is true: listing operations,
+    /// checking whether a node is safe to stop, and reporting partitions below `min.insync.replicas`.
     pub(super) async fn describe_operations(
         &self,
         context: &RequestContext,
@@ -63,7 +65,8 @@ impl Service {
         Ok(ControllerReply::Operation { reply, index: image.index })
     }
 
-    /// Checks whether `node`, or this node if `None`, is safe to stop. Needs no permission, because probes have no credentials.
+    /// Checks whether `node`, or this node if `None`, is safe to stop. Needs no permission, because an orchestrator's
+    /// health probes have no credentials.
     pub async fn check_stop(&self, node: Option<NodeId>) -> Result<StopCheck, Refusal> {
         let unknown = |reason: &str| {
             Ok(StopCheck { safe: false, reasons: vec![reason.to_owned()], warnings: Vec::new() })
@@ -100,8 +103,9 @@ impl Service {
         Ok(check)
     }
 
-    /// Returns the fault of another node that forbids stopping `node`, and the controller's findings. A partly failed
-    /// node is not fenced, so the metadata alone would count it as a working replica and voter.
+    /// Returns the fault of another node that makes it unsafe to stop `node`, and all node faults that the controller
+    /// has diagnosed. A partly failed node is not fenced, so the metadata alone would count it as a working replica and
+    /// voter.
     async fn faulty_node_beside(&self, node: NodeId) -> (Option<String>, Vec<Finding>) {
         let Some(monitor) = &self.policy.monitor else { return (None, Vec::new()) };
         let (blockers, full) =
@@ -175,7 +179,8 @@ fn other_fault(blockers: &[Observation], node: NodeId) -> Option<String> {
     Some(format!("{remedy} node {} first: {}", nodes(&other.nodes), other.cause))
 }
 
-/// Lists the operations. An operation that is no longer running keeps only those of its moves that are still in progress.
+/// Lists the cluster operations. For one that is no longer running, lists only the partition moves that are still in
+/// progress.
 fn without_ended_moves(image: &MetadataImage) -> Vec<Operation> {
     let mut operations = image.operations();
     for operation in operations.iter_mut().filter(|it| it.state != OperationState::Running) {

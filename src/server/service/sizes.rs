@@ -32,8 +32,8 @@ impl BrokerService {
         topics.map(rows).sum()
     }
 
-    /// An upper bound on the rows in the reply to the enveloped call in `frame`. `None` if that reply does not
-    /// grow with the cluster.
+    /// An upper bound on the entries (such as topics, partitions or groups) in the reply to the versioned
+    /// native-protocol call in `frame`. `None` if that reply does not grow with the cluster.
     pub(crate) fn enveloped_rows(&self, frame: &Frame) -> Option<usize> {
         let number = Sealed::from_frame(frame).ok()?.number();
         if number == ReportTopics::SCHEMA.number {

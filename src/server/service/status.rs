@@ -28,8 +28,9 @@ impl Service {
         self.policy.awaited_users.readiness(&self.node.image())
     }
 
-    /// Fails if the active controller has demoted this broker because its inter-broker connections fail. A broker with a
-    /// wrong address or login can still register, and only the controller can tell which broker is at fault.
+    /// Fails if the active controller has demoted this broker (moved partition leadership away from it) because its
+    /// inter-broker connections fail. A broker with a wrong address or login can still register, and only the
+    /// controller can tell which broker is at fault.
     fn check_connected(&self) -> Result<(), String> {
         let mut demotions = self.node.image().demotions();
         match demotions.remove(&self.node.quorum_status().node_id) {

@@ -148,8 +148,8 @@ impl ClientCall for FindRoot {
     }
 }
 
-/// A call that restores an empty partition from tiered storage, so that it has the records that `root` lists
-/// from offset `start` on. It must be sent to the partition's leader.
+/// A call that restores an empty partition from tiered storage, from offset `start` on. `root` refers to the object
+/// that lists the partition's objects. The call must be sent to the partition's leader.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RestoreTier {
     pub partition: TopicIdPartition,

@@ -45,7 +45,8 @@ impl Service {
         }
     }
 
-    /// The tokens that name the caller or that an ACL lets it describe, oldest first.
+    /// Returns the delegation tokens that the caller owns, requested or may renew, or that an ACL lets it describe,
+    /// oldest first.
     pub(crate) async fn describe_tokens(
         &self,
         context: &RequestContext,

@@ -15,7 +15,8 @@ use crate::protocol::ErrorCode;
 use crate::security::audit::Change;
 use crate::types::{DirectoryId, NodeId, TimestampMs, time};
 
-/// How long a controller that has just started may take to join and catch up, and a new leader to take over.
+/// How long a voter change waits for a newly started controller to join and catch up, or for a new quorum leader to
+/// take over.
 const SETTLING_MAX: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
 

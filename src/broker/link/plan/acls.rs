@@ -9,8 +9,8 @@ use crate::metadata::link::{LinkOptions, LinkedAcl};
 use crate::metadata::security::{AclBinding, PatternType, ResourceType};
 use crate::types::text::count;
 
-/// The end of the note that reports uncopied write-denying ACLs, such as those created by
-/// `link promote --fence-source`.
+/// The closing words of the message which reports that source ACLs denying Write to all users were not copied.
+/// `link promote --fence-source` creates such ACLs.
 pub const FENCES: &str =
     "denying all users to write, which would stop producers after the cut-over";
 

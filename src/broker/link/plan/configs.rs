@@ -19,7 +19,8 @@ const SHORT_TOMBSTONES_MS: i64 = 3_600_000;
 
 impl Plan<'_> {
     /// Returns the configs to set on the mirror of `topic`, given the source topic's configs. A new mirror also gets
-    /// initial values for its local configs, which are not synced afterwards.
+    /// initial values for the configs that the operator manages locally, such as `min.insync.replicas`. The link does
+    /// not sync those afterwards.
     pub fn configs(
         &self,
         topic: &Selected<'_>,
@@ -101,8 +102,8 @@ impl Plan<'_> {
         configs
     }
 
-    /// Returns true if the local topic was already in use, as after a link reversal or a failover drill. Such a topic
-    /// keeps its local configs.
+    /// Returns true if `topic` was already in use on this cluster, as after reversing a link's direction or a failover
+    /// drill. Such a topic keeps the values of the configs that the operator manages locally.
     fn was_in_use(&self, topic: &str) -> bool {
         let has_records = match self.link.pending.get(topic) {
             Some(Start::Adopt { ends, .. }) => ends.iter().any(|end| *end > 0),

@@ -1,8 +1,9 @@
 //! Compares what a cluster link selects at its source with this cluster, and plans what to change
 //! and which differences to report. No I/O.
 //!
-//! `link create`, `alter` and `reverse` show this plan first. Each pass of the link coordinator carries the plan out,
-//! and the other commands and the link's conditions report its notes.
+//! `link create`, `link alter` and `link reverse` show this plan before they act. The link coordinator carries it out
+//! each time it syncs with the source. The differences (`Note`) appear in the output of the other link commands, and
+//! among the problems that the cluster reports for the link.
 
 mod acls;
 mod clients;
@@ -37,7 +38,8 @@ pub struct Plan<'a> {
 pub struct Note {
     pub subject: Subject,
     pub text: String,
-    /// True if the item should have been carried over, in which case the note blocks a promotion.
+    /// True if the item should have been carried over. Such a note blocks the cut-over to this cluster
+    /// (`link promote`).
     pub is_problem: bool,
 }
 

@@ -8,7 +8,7 @@ use crate::metadata::config::schemas::{self, SCHEMAS_TOPIC};
 use crate::metadata::link::{LinkOptions, Moved};
 use crate::protocol::ErrorCode;
 
-/// The start of the note about a selected topic for which the link creates no mirror.
+/// The opening words of the message about a selected topic for which the link creates no mirror.
 pub const NOT_MIRRORED: &str = "it is selected and has no mirror";
 
 /// A topic of the source that has a mirror, or is to get one.
@@ -21,8 +21,8 @@ pub struct Selected<'a> {
 }
 
 impl<'a> Plan<'a> {
-    /// Returns the source topics to mirror, sorted by name. A selected topic that is omitted is cut over, has a failed
-    /// mirror, or is reported in `notes`.
+    /// Returns the source topics to mirror, sorted by name. A selected topic is left out if it has already been cut
+    /// over to this cluster, if its mirror has failed, or for a reason that is added to `notes`.
     pub fn topics(&self, notes: &mut Vec<Note>) -> Vec<Selected<'a>> {
         let (link, mut found, mut of_vendor) = (self.link, Vec::new(), Vec::new());
         for name in link.pending.keys().filter(|it| !self.source.topics.contains_key(*it)) {
@@ -108,8 +108,9 @@ impl<'a> Plan<'a> {
         Note { subject: Subject::Topic(topic.to_owned()), text, is_problem }
     }
 
-    /// Adds notes on topic and group patterns, new since `before`, that match nothing or less than they appear to.
-    /// `groups` lists the source's groups, or is `None` if the list may be incomplete.
+    /// Adds a note for each topic or group pattern that matches nothing, or less than it appears to. Patterns already
+    /// in the previous options `before` are skipped. `groups` lists the source's groups, or is `None` if the list may
+    /// be incomplete.
     pub fn patterns(&self, before: &LinkOptions, groups: Option<&[&str]>, notes: &mut Vec<Note>) {
         let (options, topics) =
             (&self.link.options, Vec::from_iter(self.source.topics.keys().map(String::as_str)));

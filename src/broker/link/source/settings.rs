@@ -48,7 +48,8 @@ pub struct SourceAcls {
 /// Whether the link's user may write to a source topic, and the maximum batch size.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct WriteLimit {
-    /// Whether the link's user may write to the topic. `None` if the link's own write-denying ACL hides the answer.
+    /// Whether the link's user may write to the topic. `None` if that cannot be determined, because the link itself has
+    /// set an ACL that denies Write to all users.
     pub is_allowed: Option<bool>,
     /// The topic's `max.message.bytes`.
     pub batch_size_max: Option<u32>,
@@ -194,8 +195,9 @@ impl Source {
             .collect())
     }
 
-    /// Returns the write permission and batch size limit of each of `topics` that exists at the source. Fails if a
-    /// topic in `own` has a write-denying ACL that the link's user may not remove.
+    /// Returns the write permission and batch size limit of each of `topics` that exists at the source. `own` lists the
+    /// topics on which the link itself set a write-denying ACL. Fails if one of `topics` still has that ACL and the
+    /// link's user may not remove it.
     pub async fn write_limits(
         &self,
         topics: &[String],
@@ -269,8 +271,9 @@ impl Source {
     }
 }
 
-/// Returns true if a rollback needs the Alter permission on `topic` at the source. That is the case if the source is
-/// a Kontiki cluster and the topic is the schemas topic or has schema validation enabled.
+/// Returns true if `link rollback`, which writes records back to the source, needs the Alter permission on `topic`
+/// there. That is the case if the source is a Kontiki cluster and the topic is `_schemas` or has schema validation
+/// enabled.
 pub fn rollback_needs_alter<'a>(topic: &str, config: impl Fn(&str) -> Option<&'a str>) -> bool {
     let is_guarded = |key| config(key).is_some_and(|it| it == "true" || topic == SCHEMAS_TOPIC);
     config("log.durability").is_some()

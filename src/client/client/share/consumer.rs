@@ -21,7 +21,7 @@ use crate::types::gather::Gather;
 use crate::types::{HostPort, Offset, TopicId, TopicPartition};
 
 const RECORDS_MAX: i32 = 500;
-/// The maximum wait of a fetch request after a round of fetches that returned no records.
+/// The maximum wait of a fetch request after a round (one fetch from each leader) that returned no records.
 const IDLE_WAIT_MS: i32 = 100;
 const RETRY: Duration = Duration::from_millis(100);
 
@@ -34,7 +34,8 @@ pub struct ShareConsumer {
     is_at_end: bool,
     sessions: BTreeMap<HostPort, ShareSession>,
     round: Round,
-    /// When the first of the current run of failed fetch rounds ended. `None` if the last round had no error.
+    /// When fetches began to fail without a break: the end of the first failed round (one fetch from each leader).
+    /// `None` if the last round had no error.
     failing_since: Option<Instant>,
     held: Option<Held>,
     upkeep_at: Instant,

@@ -100,8 +100,8 @@ fn decode(rest: &mut &[u8]) -> Option<Vec<Entry>> {
     Some(entries)
 }
 
-/// Skips a secret key entry. The entry is a serialized Java object without a length, so its end is found by
-/// the cipher name, which it ends with twice.
+/// Skips a secret key entry. The entry is a serialized Java object without a length. It ends with the cipher's name,
+/// followed by a copy of that name or a reference to it, so the end is found by searching for the name.
 fn skip_secret_key(rest: &mut &[u8]) -> Option<()> {
     const NAME: &[u8] = b"t\x00\x16PBEWithMD5AndTripleDES";
     const REFERENCE_SIZE: usize = 5;

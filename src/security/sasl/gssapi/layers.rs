@@ -1,4 +1,4 @@
-//! The negotiation of a security layer that ends the exchange (RFC 4752, section 3.3).
+//! The last step of a GSSAPI login, in which server and client negotiate a security layer (RFC 4752, section 3.3).
 
 const NO_LAYER: u8 = 1;
 

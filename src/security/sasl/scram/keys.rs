@@ -45,8 +45,8 @@ pub(super) fn nonce() -> String {
     derive_salt(ScramMechanism::Sha256, &random::uuid().0, "")
 }
 
-/// Derives a deterministic salt from `seed` and `name`. It resembles the salts of Kafka's tools, which are
-/// 130-bit numbers in base 36, so two in five have a 26th digit.
+/// Derives a deterministic salt from `seed` and `name` that looks like a salt from Kafka's tools. Those are 130-bit
+/// numbers in base 36, so the result has 25 digits or, two times in five, 26.
 pub(super) fn derive_salt(mechanism: ScramMechanism, seed: &[u8], name: &str) -> String {
     let bytes = sign(mechanism, seed, name);
     let digits = bytes[1..=25].iter().filter_map(|byte| char::from_digit(u32::from(byte % 36), 36));

@@ -10,8 +10,8 @@ use super::logical::{format_decimal, parse_decimal};
 use super::resolve;
 use crate::schema::{Error, Result};
 
-/// The key that marks a binary value in a named union branch as being in Kontiki's JSON form (such
-/// as Base64), not in Avro's Latin-1 form: `{"bytes": {"value": "YQ=="}}`.
+/// The JSON key that marks a binary value inside an explicitly named union branch as being in Kontiki's encoding (such
+/// as Base64) instead of Avro's Latin-1 encoding. Example: `{"bytes": {"value": "YQ=="}}`.
 pub(super) const OWN_SPELLING: &str = "value";
 
 /// How much a converted Avro value differs from its JSON input. Of the branches of a union, the one

@@ -13,8 +13,8 @@ use crate::schema::{Error, Result};
 
 const ROOT: &str = "the schema";
 
-/// The imports that serializers do not register, apart from `google/protobuf`: each path prefix with the built-in
-/// text that stands in for it.
+/// Built-in definitions for the imports, other than `google/protobuf`, that serializers do not upload to the schema
+/// registry. Each entry is an import path prefix and the `.proto` text to use for it.
 const BUILT_IN: [(&str, &str); 3] = [
     ("google/type/", GOOGLE_TYPE),
     ("confluent/type", CONFLUENT_TYPE),

@@ -89,7 +89,8 @@ impl Cache {
         self.entries.insert(id, Entry { outcome, size, expires: now + lifetime });
     }
 
-    /// Records a failed lookup. Pauses further lookups once consecutive failures have together cost one `timeout`.
+    /// Records a failed lookup. Pauses further lookups once the durations of consecutive failures add up to `timeout`.
+    /// Each failure counts as at least `timeout / FAILURES_MAX`.
     pub(super) fn on_failure(
         &mut self,
         asker: Asker,

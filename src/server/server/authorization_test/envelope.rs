@@ -1,5 +1,5 @@
-//! Tests the permissions, errors and audit events of the enveloped calls and controller requests
-//! that a client sends.
+//! Tests the permissions, errors and audit events of the versioned native-protocol calls (enveloped calls) and the
+//! controller requests that a client sends.
 
 use serde_json::{Value, json};
 

@@ -33,7 +33,8 @@ impl Account {
         self.held.lock().is_empty()
     }
 
-    /// Waits until `size` bytes can be reserved in `lane` for building the response. Call it at most once per request.
+    /// Waits until `size` bytes for building the response can be reserved from the memory pools of the request class
+    /// `lane`. Call it at most once per request.
     pub(super) async fn reserve(&self, lane: Lane, size: usize) {
         self.replace(self.memory.reserve(lane, size).await);
     }
@@ -45,15 +46,15 @@ impl Account {
         wait
     }
 
-    /// Cancels the pause imposed on a fetch that had no room to wait. The fetch found enough records, so it would not have
-    /// waited anyway.
+    /// Cancels the delay before the connection's next request, which is imposed when a fetch gets no memory to wait for
+    /// records. Called when the fetch found enough records, so it would not have waited anyway.
     pub(super) fn on_fetch_satisfied(&self) {
         self.held.lock().pause = Duration::ZERO;
     }
 }
 
-/// The lane of the memory budget that requests of `api` reserve from. `None` for the requests that keep producers and group
-/// members alive, which only `queued.max.request.bytes` bounds.
+/// Returns the lane (a class of requests with its own memory pools) of `api`. `None` for the requests that keep
+/// producers and group members alive, which only `queued.max.request.bytes` bounds.
 pub(super) fn lane_of(api: Api) -> Option<Lane> {
     match api {
         Api::Produce
@@ -90,8 +91,8 @@ pub(super) fn lane_of(api: Api) -> Option<Lane> {
 /// Estimates the memory to reserve before the handler runs, for a request of `size` bytes that has `elements` array
 /// elements.
 ///
-/// `None` if the API has no lane, or if its handler makes the reservation itself. The estimate limits how many responses
-/// are built at once; a built response is charged at its real size.
+/// `None` if the API is exempt from the memory budget, or if its handler makes the reservation itself. The estimate
+/// limits how many responses are built at once; a built response is charged at its real size.
 pub(super) fn estimate(
     front: &Front,
     api: Api,

@@ -5,7 +5,8 @@ use crate::controller::Refusal;
 use crate::protocol::kafka::ShareStateResult;
 use crate::types::TopicIdPartition;
 
-/// Evaluates `$row` for each partition of a request, and collects the rows in one `$result` for each topic.
+/// Evaluates the block `$row` for each partition in `$topics`, and returns one `$result` struct per topic with the
+/// results of its partitions.
 macro_rules! for_each_partition {
     ($topics:expr, $result:ident, |$id:ident, $asked:ident| $row:block) => {{
         let mut results = Vec::new();

@@ -1,4 +1,5 @@
-//! Closes the client connections of a broker once the cluster has moved on without this process.
+//! Closes a broker's client connections once the broker learns that the cluster is running without it, and that another
+//! process may have replaced it.
 //!
 //! A suspended broker may resume after another process has taken its host name and port. Its clients would keep their
 //! connections, because the metadata names the same address, and their requests would be refused for ever. A new

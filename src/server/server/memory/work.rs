@@ -1,16 +1,19 @@
-//! The `requests.memory.bytes` budget: the memory that a node uses to decode requests, park fetches and build replies.
+//! The `requests.memory.bytes` budget: the memory that a node uses to decode requests, hold waiting fetches and build
+//! replies.
 //!
-//! A request reserves *intake* for its frame and decoded form, *work* for its reply, and, if it is a fetch that waits for
-//! records, *parking*.
+//! A request reserves from up to three kinds of pool: *intake* for its frame and decoded form, *work* for its reply,
+//! and, if it is a fetch that waits for records, *parking*.
 //!
 //! ```text
 //! socket --intake--> decoded --work--> handled --> encoded (work is resized to the reply) --> written
 //!                                         \--parking--> a fetch waits for records, and holds nothing else
 //! ```
-//! A request waits for intake while most of it is still in the kernel. Each [`Lane`] has its own pools, so admin requests do not
-//! delay consumers. Produces, heartbeats and joins have no lane, and never wait here.
+//! A request waits for intake memory while most of its bytes are still in the socket buffer. Each class of requests
+//! ([`Lane`]) has its own pools, so admin requests do not delay consumers. Produces, heartbeats and joins have no lane,
+//! and never wait here.
 //!
-//! Invariant: a request waits for intake before work and for each at most once, and never for parking. So no wait is circular.
+//! Invariant: a request waits for intake memory before work memory, for each at most once, and never for parking
+//! memory. So requests cannot deadlock.
 
 use std::fmt;
 use std::panic::RefUnwindSafe;
@@ -154,7 +157,8 @@ impl WorkMemory {
         format!("{what} does not fit {REQUESTS_MEMORY}={}; ask for less at a time", self.total)
     }
 
-    /// Returns true if a request frame of `size` bytes reserves memory from its lane. Smaller and larger frames do not.
+    /// Returns true if a request frame of `size` bytes must reserve memory from this budget. Frames up to
+    /// `FREE_FRAME_SIZE` and frames above `FRAME_SIZE_MAX` do not.
     pub(in crate::server) fn admits_frame(size: usize) -> bool {
         (FREE_FRAME_SIZE + 1..=FRAME_SIZE_MAX).contains(&size)
     }
@@ -242,7 +246,7 @@ impl WorkMemory {
         }
     }
 
-    /// Completes when a client has had its time to read `size` bytes, and other requests lack memory.
+    /// Completes when a client's time to read a reply of `size` bytes is over, and other requests lack memory.
     pub(in crate::server) async fn overdue(&self, size: usize) {
         pool::overdue(size, &self.contended).await;
     }

@@ -104,7 +104,8 @@ impl Admission {
         self.work().reserve_fetch(self.counted(rows, FETCH_ROWS_MIN), wait).await
     }
 
-    /// Completes when the client must be disconnected for not reading `frame`. The replies behind it hold memory too.
+    /// Completes when the client must be disconnected for not reading the reply `frame`. The time limit applies even to
+    /// a small reply, because the replies queued behind it hold memory too.
     pub(super) async fn outwait(&self, unsent: &Unsent, frame: &Frame) {
         let size = frame.body.len() + frame.payload.len();
         tokio::select! {
@@ -116,7 +117,7 @@ impl Admission {
     }
 }
 
-/// The lane of the memory budget that calls of `kind` reserve from. `None` for writes, which
+/// Returns the lane (a class of requests with its own memory pools) of calls of `kind`. `None` for writes, which
 /// `queued.max.request.bytes` bounds.
 fn lane_of(kind: Kind) -> Option<Lane> {
     match kind {
@@ -127,8 +128,8 @@ fn lane_of(kind: Kind) -> Option<Lane> {
     }
 }
 
-/// Estimates the memory to reserve before a call is decoded. `None` if the call has no lane, or if its handler makes
-/// the reservation itself.
+/// Estimates the memory to reserve before a call is decoded. `None` if the call is exempt from the memory budget, or if
+/// its handler makes the reservation itself.
 pub(super) fn estimate(service: &BrokerService, frame: &Frame) -> Option<(Lane, usize)> {
     let reply = match frame.kind {
         Kind::ClientMetadata => return None,

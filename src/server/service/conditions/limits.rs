@@ -1,5 +1,5 @@
-//! Conditions for limits that refuse clients, or soon will. Their messages contain no current usage figure, so that
-//! each is logged only once.
+//! Reports, as health conditions, the limits that are refusing clients or soon will. The messages contain no current
+//! usage figure, so that each stays the same and is logged only once.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,8 +1,10 @@
-//! Gathers the observations of all nodes, and hides the names that the caller may not describe.
+//! Gathers the problems that each node observes, and hides the names that the caller may not describe.
 //!
-//! `cluster::conditions` turns them into the list that status, `doctor`, `explain`, the metric and the log show.
+//! An observation is one problem as one node sees it. A finding is a fault of a node or connection, as diagnosed by the
+//! active controller. `cluster::conditions` turns both into conditions: the problems, each with a code and a remedy,
+//! that `cluster status`, `doctor`, `explain`, the metrics and the log show.
 //!
-//! Invariant: a source that does not answer yields `not-checked`, never an empty list.
+//! Invariant: a node that does not answer yields a `not-checked` observation, never an empty list.
 
 mod limits;
 mod monitor;
@@ -27,13 +29,15 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::types::NodeId;
 use crate::types::text::nodes;
 
-/// Appended to the cause of a demoted broker's condition.
+/// The text appended to the description of a broker's fault if the controller has demoted the broker, that is, lets it
+/// lead only the partitions that no other broker can.
 pub(super) const DEMOTED: &str = "; it is demoted, and leads only what no other broker can";
 
-/// A client's request to any broker for the observations of all nodes.
+/// A client's request, to any broker, for the problems that all nodes observe.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ObserveCluster {
-    /// Limits the answer to this topic, the controller's findings, and what was not checked.
+    /// If set, the reply has only the problems of this topic, the node faults that the controller has diagnosed, and
+    /// the checks that could not be made.
     pub topic: Option<String>,
 }
 
@@ -113,7 +117,8 @@ pub fn unresponsive_voter(voter: NodeId) -> Observation {
     Observation::new(&kinds::VOTER_UNRESPONSIVE, cause).on(voter)
 }
 
-/// Reports topics that got fewer replicas because of a decommission, once there are enough brokers for more.
+/// Reports topics that were created with a reduced replication factor during a broker's decommission, once there are
+/// enough brokers to raise it.
 fn observe_low_factors(image: &MetadataImage, found: &mut Observations) {
     let brokers = image.placeable_brokers().count();
     for (topic_id, WantedFactor(wanted)) in image.rows::<WantedFactor>().iter() {
@@ -130,7 +135,8 @@ fn observe_low_factors(image: &MetadataImage, found: &mut Observations) {
     }
 }
 
-/// Returns true if this kind of condition comes from a finding of the active controller. As an error, it blames its node.
+/// Returns true if conditions of this kind are faults that the active controller diagnoses. If such a condition has
+/// error severity, the node that it names is considered at fault.
 pub fn is_finding(kind: &ConditionKind) -> bool {
     Symptom::ALL.iter().any(|it| it.code() == kind.code)
 }

@@ -1,6 +1,8 @@
-//! Observes this node, and asks the other nodes for their observations.
+//! Checks this node for problems (observations), and collects those of the other nodes and the node faults that the
+//! active controller has diagnosed (findings).
 //!
-//! Invariant: observing runs on the data runtime, because it may wait for a partition's lock.
+//! Invariant: the local checks run on the data runtime (the Tokio runtime that serves produce and fetch), because they
+//! may wait for a partition's lock.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -30,12 +32,13 @@ use crate::types::tasks::{spawn_on, timeout};
 use crate::types::{HostPort, NodeId, time};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// The controller's findings are asked for again if the other answers take longer than this.
+/// If the nodes take longer than this to report their problems, the controller's diagnosis of node faults is fetched
+/// again, because it may have changed meanwhile.
 const FINDINGS_AGE_MAX: Duration = Duration::from_millis(250);
 const METADATA_STALL_MAX: Duration = Duration::from_secs(3);
 
-/// One node's request for another node's observations. Dedicated controllers serve it too, so it is not in the brokers'
-/// registry of calls, although it shares their message numbers.
+/// One node's request for the problems that another node observes. Dedicated controllers serve it too, so it is not in
+/// the brokers' dispatch table, although its message number comes from the same number space.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ObserveNode;
 
@@ -53,7 +56,7 @@ pub struct Monitor {
     /// Separate peer connections, opened on first use, so that a lost large frame does not hold up Raft and heartbeats.
     pub(in crate::service) peers: Peers,
     data: Handle,
-    /// Held while observing, so that polls do not pile up threads on a hung disk.
+    /// Held while this node checks itself for problems, so that repeated polls do not pile up threads on a hung disk.
     turn: Arc<tokio::sync::Mutex<()>>,
     broker: OnceLock<Weak<Broker>>,
     tls: Arc<[Arc<Tls>]>,
@@ -104,8 +107,8 @@ impl Monitor {
         Some(Box::pin(async move { Reply::new(&Answer::Ok((this.node_id, this.observe().await))) }))
     }
 
-    /// Observes this node without asking others, for its log and metric. The result includes what a health check would
-    /// learn from probes and from the controller.
+    /// Returns this node's problems for its own log and metrics, without asking other nodes. The result includes what a
+    /// cluster health check would learn about this node from disk probes and from the controller.
     pub async fn observe_alone(self: &Arc<Self>) -> Vec<Observation> {
         let mut found = self.observe().await;
         if self.broker().is_some_and(|it| it.has_full_directory()) {
@@ -135,7 +138,8 @@ impl Monitor {
         voters.into_iter().filter_map(observe).collect()
     }
 
-    /// Gathers the observations of all nodes, the controller's findings, and the state of the voters.
+    /// Gathers the problems that all nodes observe, the node faults that the controller has diagnosed, and the voters
+    /// that cannot vote.
     pub(super) async fn gather(self: &Arc<Self>) -> Vec<Observation> {
         let began = time::now();
         let (mut found, findings, voters) =
@@ -155,8 +159,8 @@ impl Monitor {
         found
     }
 
-    /// Returns the faults of running nodes that forbid stopping another node, and all of the controller's findings.
-    /// Fails with the reason if the findings are unknown.
+    /// Returns the faults of running nodes that make it unsafe to stop another node, and all node faults that the
+    /// controller has diagnosed. Fails with the reason if the controller's diagnosis is unavailable.
     pub(in crate::service) async fn stop_blockers(
         self: &Arc<Self>,
     ) -> Result<(Vec<Observation>, Vec<Finding>), String> {
@@ -286,8 +290,8 @@ impl Monitor {
 }
 
 impl Policy {
-    /// Records that `limit` refused a client. Use it for limits that are not quotas of the broker, which count their
-    /// own refusals.
+    /// Records that `limit` refused a client, so that health checks report it. The broker's quotas need not call this,
+    /// because they count their own refusals.
     pub(crate) fn note_refusal(&self, limit: &str) {
         if let Some(monitor) = &self.monitor {
             monitor.refusals.lock().note(limit, None, time::now());

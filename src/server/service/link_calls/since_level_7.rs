@@ -1,4 +1,5 @@
-//! The native calls for cluster links that need format level 7 or later.
+//! The native-protocol calls for cluster links that are available only once the cluster's format level (the version of
+//! its stored and wire formats) is 7 or later.
 
 use std::collections::BTreeMap;
 
@@ -73,7 +74,8 @@ impl ClientCall for InspectSourceV2 {
     }
 }
 
-/// Version 2 of [`AskSource`]. It adds the metadata string of each offset in an offset commit.
+/// Version 2 of [`AskSource`], the call that has a broker send a request to a link's source cluster. It adds the
+/// metadata string of each offset in an offset commit.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AskSourceV2(pub AskSource, pub Vec<String>);
 

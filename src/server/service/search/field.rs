@@ -134,7 +134,7 @@ impl Field {
     }
 }
 
-/// Tells whether the next JSON value has `value` at `path`.
+/// A deserializer seed that checks whether the JSON value being parsed has `value` at `path`.
 #[derive(Clone, Copy)]
 struct Probe<'a> {
     path: &'a [Option<Literal>],

@@ -19,8 +19,8 @@ const SIZE_MAX: usize = 4 << 20;
 /// The limit on the headers of one record in a search. An empty header takes two bytes in a batch, but over a
 /// hundred in a response.
 const HEADERS_MAX: usize = 50_000;
-/// The limit on [`Filter::work`] for one record. It equals a second or two at worst, which is how far a page
-/// may overrun its deadline.
+/// The limit on the estimated matching steps ([`Filter::work`]) for one record. That many steps take a second or two at
+/// worst, which is how far a page may overrun its deadline.
 const WORK_MAX: usize = 64 << 20;
 const WARNINGS_MAX: usize = 20;
 const NO_REGISTRY: &str = "this looks like Confluent's wire format; set schema.registry.url";

@@ -1,4 +1,4 @@
-//! Serves a request while `kontiki dev fault` has active rules.
+//! Injects faults into Kafka requests while `kontiki dev fault` has active rules.
 
 mod probe;
 
