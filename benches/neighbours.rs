@@ -1,8 +1,8 @@
 //! `make bench-neighbours`: produce latency at 5 MB/s beside a cold catch-up reader and beside 5,000 idle connections,
 //! and the resident memory of those connections. Linux only.
 //!
-//! `BIN` names another server binary. The arguments `cold` and `idle` select one part, and `fsync` that durability.
-//! `search` runs `make bench-search` instead.
+//! `BIN` names another server binary. The arguments `cold` and `idle` select one part, and `fsync` selects the
+//! durability mode `fsync` instead of `page-cache`. `search` runs `make bench-search` instead.
 
 #![allow(dead_code, unused_imports, reason = "the harness has more than the benchmark needs")]
 

@@ -17,8 +17,8 @@ use crate::protocol::ErrorCode;
 use crate::types::units::Size;
 
 const POLL: Duration = Duration::from_millis(500);
-/// The number of polls after which an unchanged reason for waiting is printed. For as many polls, a broker may not yet
-/// know a new operation.
+/// The number of polls after which an operation's unchanged reason for waiting is printed. Also the number of polls for
+/// which "not found" is tolerated, because a broker may not yet know a new operation.
 const POLLS_OF_PATIENCE: u32 = 6;
 
 /// Follow, throttle and cancel a balance, decommission or other long-running operation

@@ -1,4 +1,4 @@
-//! The connection of an admin command to the service layer.
+//! What an admin command needs to call the cluster: a `ClusterService` over a client connection, and the output format.
 
 use super::connect::Connect;
 use super::error::Failure;

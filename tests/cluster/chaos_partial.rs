@@ -1,5 +1,5 @@
-//! Tests the Progress and Truth checks of `kontiki chaos` on partly working nodes, and that a fault without
-//! effect makes a run inconclusive.
+//! Tests the checks that `kontiki chaos` makes on partly working nodes: writes continue (Progress), and the right node
+//! is blamed (Truth). Also tests that a fault without effect makes a run inconclusive.
 
 use std::net::TcpListener;
 

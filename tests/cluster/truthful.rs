@@ -1,5 +1,5 @@
-//! Tests reports for a user who sees only some topics, and for a cluster without a quorum: each is correct, says
-//! "unknown", or fails.
+//! Tests what the cluster reports to a user who sees only some topics, and without a quorum: each report is correct,
+//! says "unknown", or fails.
 
 mod whole_job;
 

@@ -148,7 +148,8 @@ impl Consumer {
         }
     }
 
-    /// Waits for records, and checks that the batches cover what was acquired.
+    /// Sends a ShareFetch with these acknowledgements and waits for records. Returns the acquired offset ranges with
+    /// their delivery counts, and asserts that the returned batches cover them.
     fn fetch(&mut self, acknowledged: &Ranges<i8>) -> Vec<(i64, i64, i16)> {
         let request = self.fetch_request(acknowledged, 50_000);
         self.connection.send(2, &request);

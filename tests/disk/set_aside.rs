@@ -1,4 +1,5 @@
-//! Tests a fail-back on disks that lack the space to save the records that it truncates.
+//! Tests turning a failed-over topic back into a mirror, on disks that lack the space to save the records that this
+//! truncates.
 
 use serde_json::json;
 

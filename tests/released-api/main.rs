@@ -12,7 +12,7 @@ macro_rules! checks {
     ($($check:item)*) => { $(const _: () = { $check };)* };
 }
 
-/// Both paths lead to one item; otherwise the globs are ambiguous.
+/// Compiles only if both paths name the same item; otherwise the two glob imports are ambiguous.
 macro_rules! same {
     ($left:path, $right:path) => {
         mod both {

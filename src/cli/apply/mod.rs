@@ -1,6 +1,7 @@
 //! `kontiki apply` and `kontiki export`: topics, subjects, ACLs, users and quotas as a file (`docs/apply.md`).
 //!
-//! One plan is shown, validated by the cluster and then carried out. No state is kept, so a run can be repeated.
+//! `apply` plans the changes, shows them, has the cluster validate them, and then makes them. It keeps no state, so a
+//! run can be repeated.
 
 pub(super) mod export;
 mod file;

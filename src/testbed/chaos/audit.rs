@@ -19,8 +19,8 @@ pub(super) struct Audit<'a> {
 }
 
 impl Audit<'_> {
-    /// Makes `node` lead each topic in turn, and checks the topics that have a history key for missing offsets. `Err`
-    /// describes a violation.
+    /// Makes `node` lead each topic in turn. Checks for missing offsets in the topics of the queue, register and share
+    /// workloads, whose entries in `topics` have `Some`. `Err` describes a violation.
     pub(super) async fn run(
         &self,
         node: NodeId,

@@ -73,8 +73,8 @@ pub(super) struct Flow {
     dialler: i32,
     listener: i32,
     is_replica: OnceLock<bool>,
-    /// The node that received the first Raft append. This is the dialler if a broker opened the connection and
-    /// offered it to the leader.
+    /// The node that received the first Raft append. This is the node that opened the connection if it is a broker that
+    /// lets the Raft leader send requests over that connection.
     raft_follower: OnceLock<i32>,
 }
 

@@ -149,8 +149,8 @@ impl Sign {
     }
 }
 
-/// Observes the effect of one fault. Without a witness, every check passes, because faults on a local cluster report
-/// their own failure.
+/// Observes the effect of one fault on an external cluster (`--bootstrap`). For a local cluster `witness` is `None` and
+/// every check passes, because a failure to inject a fault there is reported directly.
 #[derive(Debug)]
 pub(super) struct Observation<'a> {
     witness: Option<&'a Witness>,

@@ -26,8 +26,8 @@ impl Drop for StopOnDrop {
     }
 }
 
-/// Returns true if the backup generation rolls back a transaction, because it copied a commit marker that lies after its
-/// consistent cut.
+/// Returns true if the backup generation marks a transaction as rolled back. It does so if it has copied a commit
+/// marker that lies after the point in time that the backup represents.
 fn rolls_back(site: &Site, generation: u32) -> bool {
     let text = std::fs::read_to_string(site.path(&format!("b/manifest-{generation}")))
         .expect("a valid manifest");

@@ -13,7 +13,7 @@ use super::wire::batch;
 use crate::harness::eventually;
 
 /// The topics and their replicas. Broker 1 has the hung disk; all replicas must acknowledge, so no write succeeds
-/// without it.
+/// without that broker.
 const TOPICS: [(&str, &[i32]); 3] =
     [("alone", &[1]), ("led", &[1, 2, 3]), ("followed", &[2, 1, 3])];
 const PARTITIONS: i32 = 6;

@@ -1,5 +1,5 @@
-//! Tests migrations in which applications move one at a time: which cluster owns each ACL and write
-//! fence, and which topics a remedy affects.
+//! Tests migrations in which applications move one at a time: which cluster owns each ACL, including those that block
+//! writes at the source, and which topics a suggested remedy affects.
 
 use serde_json::json;
 

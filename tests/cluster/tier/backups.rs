@@ -28,8 +28,8 @@ impl Site {
         self.bucket.join(cluster["cluster_id"].as_str().expect("an id"))
     }
 
-    /// Waits for two new scheduled backups, because the first may have captured the tiered partitions' roots
-    /// before this call.
+    /// Waits for two new scheduled backups, because the first may have listed the tiered partitions' objects before
+    /// this call.
     pub(super) async fn until_backed_up(&self) {
         for _ in 0..2 {
             let now_ms = time::wall_ms();

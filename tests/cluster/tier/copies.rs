@@ -154,8 +154,8 @@ pub(super) async fn roll_back_directories(site: &mut Site, later: impl AsyncFnOn
     }
 }
 
-/// Rolls the data directories back to before `later`, once the old root object has been deleted. Then starts the nodes and
-/// waits until the partition is held for repair.
+/// Rolls the data directories back to before `later`, once the partition's old root object (its list of objects) has
+/// been deleted. Then starts the nodes and waits until the partition reports that it needs `tier repair`.
 async fn roll_back(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
     let root = site.objects("root").pop().expect("a root");
     roll_back_directories(site, async |site| {

@@ -1,5 +1,5 @@
-//! Tests that the bucket's root objects, and the mark that identifies the bucket, are rebuilt from
-//! the data objects.
+//! Tests that the bucket's root objects, which list each partition's objects, and the mark that identifies the bucket
+//! are rebuilt from the data objects.
 
 use std::fs;
 

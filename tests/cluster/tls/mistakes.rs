@@ -86,8 +86,8 @@ async fn a_node_without_an_authorizer_does_not_start_in_a_cluster_with_acls() {
     site.serves(3, "/v1/topics", TOPIC).await;
 }
 
-/// Starts a proxy to `target` that begins each connection with the forwarding preamble for the user `caller`. Returns
-/// the proxy's address.
+/// Starts a proxy to `target` that begins each connection with the preamble by which a node claims to act for a user,
+/// here `caller`. Returns the proxy's address.
 async fn with_preamble(target: String, caller: &str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();

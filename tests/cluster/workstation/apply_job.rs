@@ -1,4 +1,4 @@
-//! `kontiki apply` as the chart's job runs it: before the cluster has started.
+//! Tests `kontiki apply` as the Helm chart's job runs it: before the cluster has started.
 
 use std::process::{Child, Stdio};
 

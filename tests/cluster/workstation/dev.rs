@@ -1,4 +1,4 @@
-//! `kontiki dev` among other programs, and in the environment of a test suite.
+//! Tests `kontiki dev` beside other programs, and in the environment of a test suite.
 
 use std::net::TcpListener;
 

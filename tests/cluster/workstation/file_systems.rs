@@ -1,4 +1,4 @@
-//! File systems that differ from those of Linux.
+//! Tests file systems that differ from those of Linux, such as case-insensitive ones and Windows drives.
 
 use super::{command, printed};
 use crate::shim::Shim;

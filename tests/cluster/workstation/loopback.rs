@@ -1,4 +1,4 @@
-//! A machine whose only loopback address is 127.0.0.1.
+//! Tests a machine whose only loopback address is 127.0.0.1, as on macOS.
 
 use super::{command, printed};
 use crate::dev::base_port;

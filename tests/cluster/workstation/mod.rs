@@ -1,4 +1,4 @@
-//! A developer's own machine. macOS and WSL2 are imitated by their documented behaviour.
+//! Tests Kontiki on a developer's own machine. macOS and WSL2 are imitated according to their documented behaviour.
 
 mod apply_job;
 mod dev;

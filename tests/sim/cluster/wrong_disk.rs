@@ -29,7 +29,7 @@ impl Cluster {
         self.host(node, |host| host.home.join("meta"))
     }
 
-    /// Takes the backup that the next spoiled disk is restored from.
+    /// Saves a copy of a node's disks, which the next fault that rolls a disk back will restore.
     pub(crate) fn keep_backup(&self) {
         let backup = self.back_up();
         self.state.lock().backup = backup;

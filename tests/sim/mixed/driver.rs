@@ -1,4 +1,5 @@
-//! Drives the rounds of a mixed run. A round takes steps under faults, heals all faults, and then checks the cluster.
+//! Runs the mixed workload in rounds. A round executes random operations and faults (steps), heals all faults, and then
+//! checks the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -358,7 +359,7 @@ impl<'a> Driver<'a> {
 }
 
 impl Cluster {
-    /// Whether each voter runs with the disk that it was admitted with.
+    /// Returns true if every quorum voter is running, with the same directory id as when it joined the quorum.
     pub(super) fn are_voters_ready(&self) -> bool {
         let Some(controller) = self.controller() else { return false };
         controller.quorum().status().voters.iter().all(|voter| {

@@ -57,8 +57,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until all brokers have the latest metadata. A broker that has not learned of a move may lead again without
-    /// the later records (`docs/known-gaps.md`).
+    /// Waits until all brokers have the latest metadata, before older metadata is restored. A broker that has missed a
+    /// reassignment could otherwise become leader again without the later records (`docs/known-gaps.md`).
     async fn until_brokers_know_all(&self) {
         let mut known = None;
         loop {

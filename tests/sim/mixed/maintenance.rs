@@ -78,8 +78,8 @@ impl Cluster {
         self.end_fault(fault).await;
     }
 
-    /// Keeps writing until the cluster reports the fault of `victim`, or should have. `safe-to-stop` cannot know of a
-    /// fault before then.
+    /// Keeps writing until the cluster reports the fault of `victim`, or the time limit for that has passed.
+    /// `safe-to-stop` cannot know of a fault before then.
     async fn write_until_named(&self, victim: NodeId) -> Result<(), String> {
         let due = elapsed() + NOTICED_WITHIN;
         while !self.is_named(victim).await? && elapsed() < due {

@@ -1,6 +1,7 @@
-//! The mixed workload: real nodes in virtual time, driven by the generator and judged by the model of `kontiki_verify::model`.
+//! The mixed workload: runs random operations and faults against real nodes in virtual time, and checks the results
+//! against a reference model. The generator of these steps and the model are in `kontiki_admin::model`.
 //!
-//! Clients call the broker directly, past the listeners and the request layer.
+//! Clients call the broker directly, bypassing the listeners and the request layer.
 
 mod driver;
 mod faults;
@@ -46,8 +47,8 @@ use crate::run::{STEPS_AT_ONCE_MAX, new_root, panic_text, quiet_panics};
 use crate::world::{Cluster, Layout, elapsed, init_logging, note};
 use crate::{exit_with, spread, text};
 
-/// The regressions that only `kontiki chaos --workload mixed` reaches: they need backups, a disk that fills as it is written,
-/// or several log directories.
+/// The regressions (known bugs that a test can switch back on) that only `kontiki chaos --workload mixed` reaches: they
+/// need backups, a disk that fills as it is written, or several log directories.
 const OUT_OF_REACH: [Regression; 3] = [
     Regression::RestoreOverwritesDefaults,
     Regression::MoveIntoReservedSpace,
@@ -76,7 +77,8 @@ const OF_TIERS: [Regression; 10] = [
     Regression::CommitUnmarkedObjects,
 ];
 
-/// The part of a seed's run that finds `regression`, and the subject that the seed needs. `(None, "")` runs all of every seed.
+/// Narrows the search for `regression`: returns the part of a seed's run that finds it, and the name prefix of the
+/// feature set that the seed must stress. `(None, "")` runs all of every seed.
 fn shortcut(regression: Regression) -> (Option<Part>, &'static str) {
     match regression {
         Regression::ExpireByOldConfigs => (Some(Part::Steps), "retention"),
@@ -125,7 +127,7 @@ enum Part {
     Partial,
     /// Stops nodes one after the other, as `safe-to-stop` allows.
     Stops,
-    /// The generator's steps.
+    /// Runs the rounds of random operations and faults.
     Steps,
 }
 
@@ -139,7 +141,7 @@ impl Part {
     }
 }
 
-/// Whether the name of the seed's subject begins with `prefix`.
+/// Returns true if the name of the feature set that this seed stresses begins with `prefix`.
 fn has_subject(seed: u64, prefix: &str) -> bool {
     Setup::draw(seed, &capabilities()).subject.starts_with(prefix)
 }
@@ -384,7 +386,7 @@ pub(crate) fn seeds(first: u64, count: u64) {
     }
 }
 
-/// The regressions that a mixed seed must find.
+/// The known bugs that, when switched back on, must make some seed of the mixed workload fail.
 pub(crate) fn regressions() -> impl Iterator<Item = Regression> {
     Regression::every().filter(|it| !OUT_OF_REACH.contains(it) && !crate::OF_STORAGE.contains(it))
 }

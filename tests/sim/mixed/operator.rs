@@ -1,4 +1,4 @@
-//! What an operator does: requests to the controller through any broker, and trims.
+//! The simulated operator's actions: admin requests that any broker forwards to the controller, and record deletions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -113,8 +113,8 @@ impl Cluster {
         accept(self.administer(request).await, ErrorCode::NoReassignmentInProgress)
     }
 
-    /// Lifts the running operation's throttle, and deletes all throttle rate configs. A reassignment that has replaced
-    /// a move of an operation can outlast that operation.
+    /// Lifts the running operation's throttle, and deletes all throttle rate configs. The configs matter because a
+    /// reassignment that has replaced one of an operation's partition moves can outlast that operation.
     pub(super) async fn unthrottle(&self) -> Result<(), Failed> {
         let request =
             |id| OperationRequest::SetThrottle { id, throttle: None, validate_only: false };

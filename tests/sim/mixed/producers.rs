@@ -1,4 +1,5 @@
-//! Idempotent and transactional producers. Each transactional id speaks one of the two protocols, drawn by the seed.
+//! Idempotent and transactional producers. For each transactional id, the seed decides whether the producer adds
+//! partitions to its transactions explicitly, or implicitly by writing to them (KIP-890).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! Checks a cluster while one node has a partial failure, a wrong clock or a full disk.
 //!
-//! Progress: every partition accepts writes again, at its usual speed. Truth: the findings name that node, and blame no other.
+//! The Progress check: every partition accepts writes again, at its usual speed. The Truth check: the cluster reports
+//! that node as faulty, and blames no other.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,10 +20,11 @@ use crate::nemesis::pick;
 use crate::world::Cluster;
 
 pub(super) const WRITABLE_WITHIN: Duration = Duration::from_secs(5);
-/// The time within which a finding must name the faulty node, and writes must recover from a slow node.
+/// The time within which the cluster must report the faulty node, and writes must recover from a slow node.
 pub(super) const NOTICED_WITHIN: Duration = Duration::from_secs(15);
 const WHOLE_WITHIN: Duration = Duration::from_secs(12);
-/// `writes-failing` stays for 15 s after the last failure, and a demoted broker is not restored before it has ended.
+/// The time for the health condition `writes-failing` to clear. It stays for 15 s after the last failure, and a broker
+/// that was demoted from leadership is not restored before then.
 const FAILURES_FORGOTTEN_WITHIN: Duration = Duration::from_secs(16);
 /// The latency limit of a probe write. It is above any write in a healthy cluster, and below a slow sync.
 const WRITE_MAX: Duration = Duration::from_millis(200);

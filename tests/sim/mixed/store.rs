@@ -49,9 +49,10 @@ pub(super) struct Objects {
     earlier: BTreeSet<String>,
     /// The objects that each node process has read from the bucket.
     found: BTreeSet<(Group, String)>,
-    /// The objects that each node process has seen in a listing, which is enough for a replica to skip their records.
+    /// The objects that each node process has seen in a listing. That suffices for letting a new replica skip the
+    /// replication of their records.
     listed: BTreeSet<(Group, String)>,
-    /// The names that were ever stored in the bucket itself.
+    /// The names of all objects that ever reached the bucket, as opposed to a bare mount point.
     arrived: BTreeSet<String>,
     /// The contents first sent under each object name.
     sent: BTreeMap<String, Bytes>,
@@ -62,9 +63,10 @@ pub(super) struct Objects {
     doomed: BTreeSet<String>,
     /// The lost objects, until they are uploaded again or an operator restores them at the end of the round.
     pub(super) lost: BTreeMap<String, Bytes>,
-    /// The objects that may have reappeared after their deletion. Only the daily sweep finds those.
+    /// The objects that may have reappeared after their deletion. Only the daily garbage collection finds those.
     pub(super) stored_twice: BTreeSet<String>,
-    /// The objects that were lost before. Their repair upload is never corrupted, because an eviction reads only the index.
+    /// The objects that were ever lost. Their repair upload is never corrupted, because a replica reads only an
+    /// object's index before it deletes its local copy.
     once_lost: BTreeSet<String>,
     pub(super) evicted_while_lost: Option<String>,
     /// All topic ids that mirror topics have had. A resync keeps the objects of the old id.
@@ -80,8 +82,8 @@ fn running() -> Group {
 }
 
 impl Objects {
-    /// Loses the objects that match `is_hit`, or only their second half. Backup pins are spared, because a sweep would
-    /// rightly delete the objects of a lost pin.
+    /// Loses the objects that match `is_hit`, or only their second half. Spares the pins, which list the objects that a
+    /// backup needs: without its pin, garbage collection would rightly delete those objects.
     fn lose(&mut self, is_hit: impl Fn(&String) -> bool, leaves_half: bool) {
         let hit = self.stored.extract_if(.., |name, _| !name.contains("/backups/") && is_hit(name));
         for (name, bytes) in Vec::from_iter(hit) {
@@ -109,7 +111,7 @@ impl Bucket {
         Self(Arc::default(), cluster.clone())
     }
 
-    /// Draws the bucket's next condition. Sometimes also loses objects.
+    /// Picks the bucket's next failure mode at random, or none. Sometimes also loses objects.
     pub(super) fn change(&self) {
         use Condition::{Away, Corrupting, Flaky, Forgetting, Remounting, Slow, Unmounted, Well};
         let (objects, unmounted) = (&mut *self.0.lock(), Unmounted(pick(&self.1.broker_ids())));
@@ -170,7 +172,8 @@ impl Bucket {
         replaced.map(|id| format!("/{id}/")).collect()
     }
 
-    /// Runs `effect` as a bucket request, with the delays and failures of the current condition. The request outlives its sender.
+    /// Runs `effect` as a bucket request, with the delays and failures of the current failure mode. The request
+    /// outlives its sender.
     fn request<T: Send + 'static>(
         &self,
         effect: impl FnOnce(&mut Objects) -> Result<T, Error> + Send + 'static,
@@ -268,8 +271,9 @@ impl Bucket {
         referenced(image, &get).err()
     }
 
-    /// Builds the check of INV-32. A replica cannot know of a loss after its last read, so the check requires only that
-    /// it has found each object at least once.
+    /// Builds the check of INV-32: a replica evicts local records only after it has found their objects in the bucket.
+    /// It cannot know of a loss after its last read, so the check requires only that it has found each object at least
+    /// once.
     pub(super) fn eviction_check(&self) -> EvictionCheck {
         let objects = self.0.clone();
         Box::new(move |eviction| {

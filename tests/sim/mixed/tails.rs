@@ -1,4 +1,7 @@
-//! Trims a leader's log to where the diverged tail of an absent replica ends, so that leader epochs cannot reveal the divergence.
+//! Tests diverged tails: batches at the end of an absent replica's log that the current leader does not have.
+//!
+//! Advances the leader's log start offset to the end of such a tail, so that leader epochs cannot reveal the
+//! divergence.
 
 use kontiki_protocol::types::{NodeId, Offset, ProducerId, TopicIdPartition};
 use kontiki_verify::model::{Anomaly, Generator, Op, Outcome, Partition, Step};

@@ -1,4 +1,6 @@
 //! Runs tiered storage alongside the mixed workload: tiering changes, backup pins, and the final check of the bucket.
+//!
+//! A *pin* is a pair of files in the bucket that keeps the objects of a backup from being deleted.
 
 use std::time::Duration;
 
@@ -19,7 +21,7 @@ use super::{elapsed, note};
 use crate::cluster::pause_up_to;
 use crate::nemesis::pick;
 
-/// Situations that a long run must have reached.
+/// The rare code paths of tiered storage, as named in calls of `mark`, that a run of many seeds must reach.
 pub(super) const PATHS: &[&str] = &[
     "a backup keeps a deleted topic",
     "a backup keeps objects",
@@ -46,8 +48,8 @@ pub(super) struct Tiering {
     pub(super) pins: Vec<[String; 2]>,
 }
 
-/// Describes a partition whose tiered storage row in `later` cannot follow from its row in `earlier`. Each commit must
-/// take a higher generation.
+/// Describes a partition whose tiered storage metadata (generation, start and end offset) in `later` cannot follow from
+/// that in `earlier`. Each commit of uploads must have a higher generation.
 pub(super) fn find_step_back(earlier: &MetadataImage, later: &MetadataImage) -> Option<String> {
     let topics = later.topics.values().filter(|_| earlier.index < later.index);
     let mut partitions =
@@ -66,8 +68,8 @@ pub(super) fn find_step_back(earlier: &MetadataImage, later: &MetadataImage) -> 
 }
 
 impl Driver<'_> {
-    /// Sometimes writes a pin, changes the bucket's condition, or changes a topic's tiering. Called between two steps
-    /// of the generator.
+    /// Sometimes writes a backup pin, changes the bucket's failure mode, or changes a topic's tiering. Called between
+    /// two steps of the workload.
     pub(super) async fn change_tiers(&mut self, mirrors: &[String]) {
         let bucket = self.tiering.as_ref().map(|it| &it.bucket);
         if let Some(problem) = bucket.and_then(|it| it.find_never_stored(&self.image)) {

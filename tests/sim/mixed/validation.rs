@@ -18,7 +18,7 @@ use crate::nemesis::pick;
 
 pub(super) const WAITS: &str = "a batch waits for its schema";
 const REFUSED: &str = "a batch without a valid schema id is refused";
-/// Situations that a long run must have reached.
+/// The rare code paths of schema id validation, as named in calls of `mark`, that a run of many seeds must reach.
 pub(super) const PATHS: &[&str] = &[WAITS, REFUSED];
 
 pub(super) const SCHEMA_HEADER: &str = "__value_schema_id";
@@ -59,7 +59,8 @@ impl Driver<'_> {
         }
     }
 
-    /// Looks up the newest producer schema by its id, as a consumer does, and reports a broker that denies it.
+    /// Looks up the producers' newest schema by its id, as a consumer does. Reports a finding if the broker answers
+    /// with a 4xx error.
     async fn read_newest_schema(&mut self) -> Option<()> {
         let (id, node) = (self.model.schema_of_producers()?, self.cluster.any_broker().ok()?);
         let request =

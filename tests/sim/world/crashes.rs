@@ -38,7 +38,8 @@ pub(super) struct Watch {
     /// The last leader epoch and the end offset of each log.
     logs: BTreeMap<TopicIdPartition, (Weak<PartitionLog>, LeaderEpoch, Offset)>,
     operations: usize,
-    /// True if the syncer has paused within the first flush since the node started, which also syncs new directories.
+    /// True if the thread that syncs segments has paused within the first flush since the node started. That flush also
+    /// syncs new directories.
     pub(super) is_in_first_flush: bool,
 }
 
@@ -136,8 +137,8 @@ impl Cluster {
         goes_on
     }
 
-    /// Runs `work`, one round of a storage thread, and sometimes rehearses a power loss within it. `work` must not
-    /// truncate the end of a log.
+    /// Runs `work`, one iteration of a storage thread, and sometimes checks what a power loss within it would leave on
+    /// disk. `work` must not truncate the end of a log.
     pub(super) fn rehearse_sometimes(
         &self,
         node: NodeId,
@@ -161,7 +162,8 @@ impl Cluster {
         }
     }
 
-    /// Rehearses a power loss if the last step truncated or recovered a log. Those events are too rare to be hit by chance.
+    /// Checks what a power loss would leave on disk if the last step truncated or recovered a log. Those events are too
+    /// rare to be hit by chance.
     fn watch_last_step(&self) -> Option<()> {
         let node = self.node_of(with_world(|world| world.last_group()))?;
         let (broker, after) = (self.broker(node)?, self.tape_len(node));

@@ -40,7 +40,7 @@ use crate::nemesis::pick;
 const FIRST_CONTROLLER: i32 = 11;
 /// The free space of a disk that is not full.
 pub(crate) const FREE_BYTES: u64 = 1 << 30;
-/// The longest pause between two rounds of a housekeeper.
+/// The longest pause between two runs of a log directory's background maintenance, such as checkpoints and retention.
 pub(crate) const HOUSEKEEPING_MS: usize = 200;
 
 /// The cluster parameters that a workload chooses.
@@ -48,7 +48,7 @@ pub(crate) struct Layout {
     pub(crate) shape: Shape,
     /// The number of brokers that are voters, if there are no dedicated controllers.
     pub(crate) voters: usize,
-    /// The longest pause between two rounds of a flusher.
+    /// The longest pause between two runs of the task that makes a log directory's appends durable.
     pub(crate) flush_pause_ms: usize,
     /// Whether a node may be killed whenever it truncates a log.
     pub(crate) interrupts_truncations: bool,
@@ -87,7 +87,7 @@ pub(crate) struct State {
     interruptions: BTreeMap<NodeId, Interruption>,
     /// The node processes that were killed in the middle of a step. Nothing that they sent in that step arrives.
     interrupted: BTreeSet<Group>,
-    /// The node whose quorum was opened last.
+    /// The node whose process most recently finished starting its Raft quorum member.
     pub(crate) opened: Option<NodeId>,
     /// The last vote that a node has granted.
     pub(crate) vote: Option<(NodeId, Vote)>,

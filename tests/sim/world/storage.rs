@@ -1,4 +1,5 @@
-//! Runs the flusher, the syncer, the housekeeper and the cleaner as simulated tasks. In a real process they are threads.
+//! Runs the storage threads of a real process as simulated tasks: the flusher (journal commits), the syncer (segment
+//! syncs), the housekeeper (checkpoints and retention) and the log cleaner.
 
 use std::sync::Arc;
 

@@ -107,8 +107,7 @@ impl Trial {
         nodes.get(self.turn % nodes.len().max(1)).copied()
     }
 
-    /// Reads the cluster's metadata again. If no answer arrives, keeps the old facts and marks them
-    /// as stale.
+    /// Reads the cluster's metadata again. If no answer arrives, keeps the previous metadata and marks it as stale.
     pub(super) async fn refresh(&mut self) {
         let metadata_node = self.metadata_node();
         self.metadata.facts.is_stale = true;

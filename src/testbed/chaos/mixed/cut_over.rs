@@ -1,5 +1,5 @@
-//! The cut-over that ends a `--link` run of one seed: a promotion interrupted by a kill, or a failover with
-//! open transactions.
+//! The cut-over to the mirror cluster that ends each seed of a `--link` run: a promotion interrupted by a kill, or a
+//! failover with open transactions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,8 +22,8 @@ const PRODUCER: u32 = 9;
 /// Long enough that the source cluster does not abort the transaction that must still be open at the
 /// failover.
 const TRANSACTION_TIMEOUT_MS: i32 = 600_000;
-/// Delays of the kill during a cut-over command: while the command waits for a quiet source, during its
-/// last sync, or (the long delays) as soon as a mirror stops.
+/// The possible delays before nodes are killed during a cut-over command. The kill comes while the command waits for
+/// writes to the source to end, during its last sync, or (with the long delays) as soon as a mirror stops.
 const KILL_AFTER_MS: [u64; 4] = [300, 2100, 10_000, 10_000];
 
 impl Link {

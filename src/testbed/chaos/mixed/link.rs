@@ -27,7 +27,7 @@ pub(super) const COMMAND_MAX: Duration = Duration::from_secs(60);
 /// cluster.
 const TARGET_PORT_OFFSET: u16 = 10;
 const TARGET_SHAPE: Shape = Shape { brokers: 3, dedicated_controllers: 0 };
-/// The average number of generator steps per step on the link.
+/// The average number of workload steps between two random operations or faults on the link or the mirror cluster.
 const STEPS_BETWEEN: usize = 2;
 /// The first number for the link's own records and transactions, above the generator's record ids and keys.
 const FIRST_NUMBER: u32 = 1_000_000;

@@ -1,8 +1,9 @@
-//! `kontiki chaos --workload mixed`: runs the step generator and the reference model of `model` against real processes.
+//! `kontiki chaos --workload mixed`: runs random operations and faults (*steps*) against real processes. The module
+//! `model` generates the steps, and has the reference model of what the cluster must then contain.
 //!
-//! A run is a series of seeds. Each seed gets a new cluster of a random shape, and a few rounds of steps. After each
-//! round the faults end, and every replica in turn is made leader and compared with the model. With `--link`, so is every
-//! replica of a second cluster that mirrors the first.
+//! A run is a series of seeds. Each seed gets a new cluster with a random number of nodes, and a few *rounds*. A round
+//! runs a series of steps, ends the faults, and then makes every replica the leader in turn and compares it with the
+//! model. With `--link`, it does the same in a second cluster that mirrors the first. A failed check is a *finding*.
 
 mod admin;
 mod backup;

@@ -17,8 +17,8 @@ use crate::types::{FileLock, time};
 
 /// How long to wait for a scheduled backup, in addition to the step's timeout.
 const BACKUP_WAIT: Duration = Duration::from_secs(2);
-/// How long to wait for unreferenced objects to be deleted, in addition to the heal timeout: backups must be pruned first, and
-/// a sweep waits longer if there are many objects.
+/// How long to wait for unreferenced objects to be deleted, in addition to the heal timeout: backups must be pruned
+/// first, and the bucket's garbage collection waits longer if there are many objects.
 const DELETION_WAIT: Duration = Duration::from_mins(2);
 
 #[derive(Debug)]
@@ -148,8 +148,8 @@ impl Trial {
         }
     }
 
-    /// Describes leftover objects in the bucket, if any: those that no root object lists, and those of deleted or no longer
-    /// tiered topics.
+    /// Describes leftover objects in the bucket, if any: those that no partition's root object (its list of objects)
+    /// refers to, and those of deleted or no longer tiered topics.
     async fn find_orphans(&mut self) -> Done<Option<String>> {
         let printed = self.output_of(&["tier", "check", "--read", "--output", "json"]).await?;
         let report: Value = serde_json::from_slice(&printed).map_err(io::Error::from)?;

@@ -64,8 +64,8 @@ pub(super) struct Trial {
     pub(super) site: Site,
     pub(super) model: Model,
     pub(super) findings: Vec<Finding>,
-    /// True while a step writes to a mirror topic, whose refusal has the same error code as exceeding the limit
-    /// on producers.
+    /// True while a step writes to a read-only mirror topic. The refusal of that write has the same error code as
+    /// exceeding the limit on producers.
     pub(super) expects_read_only: bool,
     pub(super) metadata: Metadata,
     pub(super) connections: BTreeMap<NodeId, KafkaConnection>,

@@ -30,7 +30,7 @@ impl Trial {
     }
 
     /// Makes each in-sync replica the leader in turn and checks it against the model. Returns what the replicas serve,
-    /// or `None` if a turn has findings.
+    /// or `None` if a check fails.
     pub(super) async fn judge_in_turns(
         &mut self,
         with_offsets: bool,

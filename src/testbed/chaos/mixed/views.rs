@@ -33,7 +33,8 @@ impl View<'_> {
 }
 
 impl Trial {
-    /// Checks each view of the partitions against the model, and stops at the first view with findings.
+    /// Checks each way of reading the partitions (search, record counts, group consumer, internal topics) against the
+    /// model, and stops at the first that fails.
     pub(super) async fn judge_views(&mut self, partitions: &[Partition]) {
         let mut views: Vec<_> =
             partitions.iter().flat_map(|it| [View::Search(it), View::Contents(it)]).collect();
@@ -49,8 +50,8 @@ impl Trial {
         }
     }
 
-    /// Checks one view. A mismatch counts only if a second attempt also has one: the cleaner may remove a tombstone
-    /// between two pages, and the leader may change between two requests.
+    /// Checks one way of reading the data against the model. A mismatch counts only if a second attempt also has one:
+    /// the log cleaner may remove a tombstone between two pages, and the leader may change between two requests.
     async fn judge_view(&mut self, view: View<'_>) {
         let (deadline, mut is_first) = (time::now() + self.options.heal_timeout, true);
         // The last attempt may only run out of time, which would hide why the others failed.

@@ -1,5 +1,5 @@
-//! Injects one partial fault, and keeps it active until the cluster passes the Progress and Truth
-//! checks or the time limit expires.
+//! Injects one fault under which a node works only in part, and keeps it active until two checks pass or the time limit
+//! expires: every partition takes writes (Progress), and the cluster status blames the right node (Truth).
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -46,7 +46,8 @@ struct Entry {
     rule: Rule,
     hits: u64,
     draws: Seeded,
-    /// The cooldown after a hit. Only the faults of `--chaos` have one, and clearing all faults keeps those.
+    /// How long the fault stays inactive after it has affected a request. Nonzero only for the faults of `--chaos`,
+    /// which also remain when all faults are cleared.
     rest: Duration,
     awake_at: Instant,
 }
@@ -170,8 +171,8 @@ impl Faults {
         json!({ "faults": Vec::from_iter(self.state.lock().entries.iter().map(view)) })
     }
 
-    /// Returns the effect of the first fault that hits the request. Faults that hit every request are tried
-    /// last, so that they hide no other.
+    /// Returns the effect of the first fault that applies to the request. Faults with neither `--times` nor
+    /// `--probability` are tried last, because they would always take precedence over the others.
     async fn judge(&self, request: &Sighting) -> Option<Effect> {
         const SCALE: usize = 1 << 24;
         let hit = |it: &mut Entry| {

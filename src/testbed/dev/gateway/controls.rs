@@ -17,8 +17,8 @@ use crate::dev::control::{Command, Request};
 use crate::dev::faults::Order;
 use crate::dev::supervisor::Event;
 
-/// How long to wait for the supervisor's reply. It refuses a command at once, but confirms a start only when the
-/// node is ready, which needs a quorum.
+/// How long to wait for the supervisor's reply. The supervisor refuses a command at once, but confirms a start only
+/// when the node is ready, which needs a quorum.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(500);
 
 enum Asked {

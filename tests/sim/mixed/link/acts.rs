@@ -37,7 +37,7 @@ pub(super) enum Act {
     Consume,
     WriteLocally,
     CommitLocally,
-    /// Queues the acts that leave the mirror behind for a while.
+    /// Queues actions that pause the mirror, write to the source and compact or trim it, and then resume the mirror.
     FallBehind,
 }
 
@@ -71,7 +71,7 @@ impl Link {
         (pick(&self.acts), self.partitions[index].clone())
     }
 
-    /// Starts a cut-over if one is due, and takes two acts. Called after a step of the generator.
+    /// Starts a cut-over if one is due, and runs two queued or random actions. Called after each step of the workload.
     pub(in super::super) async fn act(&mut self, driver: &mut Driver<'_>) {
         self.steps += 1;
         self.note_rejoined(driver);
@@ -161,8 +161,8 @@ impl Link {
         self.queue.extend(acts.into_iter().map(|act| (act, partition.clone())));
     }
 
-    /// Applies `act` to the source, and returns false if nothing changed. Once a topic's cut-over was sent, its source
-    /// logs only grow, so that their start offsets still bound the copy.
+    /// Applies `act` to the source, and returns false if nothing changed. Once a topic's cut-over was requested, its
+    /// source logs only grow, so that their start offsets still tell which records the mirror must have.
     pub(super) fn change_source(
         &mut self,
         driver: &mut Driver<'_>,
@@ -224,8 +224,8 @@ impl Link {
         true
     }
 
-    /// Appends a batch to the source's log. The keys advance with the log, so that the last record or tombstone of an
-    /// old key stays final.
+    /// Appends a batch to the source's log. The range of keys shifts as the log grows, so that the last record or
+    /// tombstone of an old key is never overwritten.
     pub(super) fn write_at_source(&mut self, partition: &Partition, is_transactional: bool) {
         let id = if is_transactional { pick(&self.transactional) } else { pick(&IDEMPOTENT) };
         self.source.change(partition, |log| {

@@ -1,4 +1,5 @@
-//! Ends a failover drill: a cut-over topic loses what clients have written, and mirrors its source again.
+//! Ends a failover drill: a topic that was failed over discards what clients have written since, and mirrors its source
+//! again.
 
 use kontiki_broker::broker::simulated_link::Command;
 use kontiki_protocol::types::simulation::mark;

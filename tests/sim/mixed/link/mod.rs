@@ -1,7 +1,8 @@
-//! Runs a cluster link alongside the mixed workload. Between the generator's steps, the source changes and an operator acts.
+//! Runs a cluster link alongside the mixed workload. Between the workload's steps, the source cluster changes and an
+//! operator sends link commands.
 //!
-//! The generator's faults and operations hit the mirrors like any other topic. The model does not know the mirrors:
-//! `truth` and `verdict` check them against what the source has written.
+//! The workload's faults and operations affect the mirror topics like any other topic. The reference model does not
+//! track them: the modules `truth` and `verdict` check them against what the source has written.
 
 mod acts;
 mod clients;
@@ -30,7 +31,7 @@ use super::requests::Failed;
 use crate::nemesis::pick;
 use crate::world::Cluster;
 
-/// Situations that a long run must have reached.
+/// The rare code paths of a link, as named in calls of `mark`, that a run of many seeds must reach.
 pub(super) const PATHS: &[&str] = &[
     "a replica is truncated to become a mirror",
     "link: a batch of the source is corrupt",
@@ -70,9 +71,9 @@ const GROUPS: [&str; 2] = ["synced", "shared"];
 pub(super) struct Link {
     source: Source,
     partitions: Vec<Partition>,
-    /// The acts enabled for this seed, each repeated according to its weight.
+    /// The source and operator actions enabled for this seed, each repeated according to its weight.
     acts: Vec<Act>,
-    /// Acts that are already drawn, but not yet taken.
+    /// Actions that are already chosen, and run before any new random ones.
     queue: VecDeque<(Act, Partition)>,
     /// The source's transactional producers. The first has the id of a client of the mirror.
     transactional: [ProducerId; 2],

@@ -78,7 +78,8 @@ pub(super) struct SourceLog {
     handover: Handover,
     /// The leader epochs, each with its first offset.
     epochs: Vec<(i32, Offset)>,
-    /// The offset below which compaction relies on the records, so that no election may lose them.
+    /// The end of the records and transaction markers that compaction has relied on. No unclean election may truncate
+    /// the log below this offset.
     cleaned_end: Offset,
     writers: BTreeMap<ProducerId, Writer>,
 }

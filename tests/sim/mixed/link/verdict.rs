@@ -1,11 +1,11 @@
-//! Judges the mirrors of a healed cluster, by the invariants of a link:
+//! Checks the mirror topics after all faults have ended, against the invariants of a cluster link:
 //!
 //! 1. A mirrored record has the source's offset and content. An offset is skipped only if the source no longer has it.
 //! 2. The link writes below the cut-over offset, and clients above it.
-//! 3. Records that the source has lost stay until a resync, which sets them aside.
+//! 3. Records that the source has lost stay in the mirror until a resync, which moves them to a `-stray` directory.
 //! 4. `read_committed` hides what the source aborted. A cut-over leaves no transaction open.
-//! 5. A synced offset is not beyond the mirror's end, and does not replace a local commit.
-//! 6. No source stops a node or another topic. The rest of the workload judges that.
+//! 5. A group offset copied from the source is not beyond the mirror's end, and does not replace a local commit.
+//! 6. Nothing that the source does stops a node or another topic. The checks of the main workload cover that.
 
 use std::fs;
 use std::sync::Arc;
@@ -105,7 +105,7 @@ impl Link {
         }
     }
 
-    /// Judges the present leader of each mirror.
+    /// Checks what the current leader of each mirror partition serves.
     pub(in super::super) async fn judge_leaders(&mut self, driver: &mut Driver<'_>) {
         for partition in self.partitions.clone() {
             if !driver.has_failed() {
@@ -280,8 +280,8 @@ impl Link {
         Ok(())
     }
 
-    /// Checks that a mirror's failure is justified by what happened at the source. A new copy that was quick enough
-    /// must not fail.
+    /// Checks that a mirror's failure is explained by what happened at the source. A mirror that was just resynced may
+    /// fail only on missed tombstones, and only if the copy took most of `delete.retention.ms` or longer.
     fn judge_failure(&mut self, partition: &Partition, rested: &Rested) -> Result<(), Objection> {
         let copied_for = self.resynced.remove(partition).map(|began| elapsed() - began);
         let Some(failure) = &rested.facts.failure else { return Ok(()) };
