@@ -1,5 +1,5 @@
 //! The mixed workload: runs random operations and faults against real nodes in virtual time, and checks the results
-//! against a reference model. The generator of these steps and the model are in `kontiki_admin::model`.
+//! against a reference model. The generator of these steps and the model are in `kontiki_verify::model`.
 //!
 //! Clients call the broker directly, bypassing the listeners and the request layer.
 
