@@ -1,6 +1,7 @@
 //! The principals that the operator has declared to be cluster nodes. ACLs are not consulted, so no ACL
 //! can block the quorum.
 
+use crate::types::gather::Gather;
 use std::collections::BTreeSet;
 
 const USER: &str = "User:";
@@ -28,7 +29,7 @@ impl NodePrincipals {
         let super_users = items(super_users).filter_map(|it| it.strip_prefix(USER));
         Ok(Self {
             patterns: patterns.collect::<Result<_, _>>()?,
-            super_users: super_users.map(str::to_owned).collect(),
+            super_users: super_users.map(str::to_owned).gather(),
         })
     }
 

@@ -16,6 +16,7 @@ use super::Partition;
 use crate::metadata::link::Truncation;
 use crate::metadata::{LeaderRecovery, MetadataImage, PartitionDelta};
 use crate::storage::PartitionLog;
+use crate::types::gather::Gather;
 use crate::types::log::{error, warn};
 use crate::types::probes::mark;
 #[cfg(feature = "simulation")]
@@ -126,7 +127,7 @@ impl Salvages {
         self.truncations.retain(|id, _| self.running.contains(id));
         let overdue =
             self.truncations.iter().filter(|(_, it)| time::now() >= it.closed_since + CLOSED_MAX);
-        overdue.map(|(id, it)| (*id, (it.name.clone(), it.last_failure.lock().clone()))).collect()
+        overdue.map(|(id, it)| (*id, (it.name.clone(), it.last_failure.lock().clone()))).gather()
     }
 
     pub(super) fn is_running(&self, id: TopicIdPartition) -> bool {

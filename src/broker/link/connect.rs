@@ -18,6 +18,7 @@ use crate::protocol::Refusal;
 use crate::protocol::envelope::{FRAME_KIND, Sealed};
 use crate::protocol::kafka::{Api, Encoded};
 use crate::types::HostPort;
+use crate::types::gather::Gather;
 
 /// Returns true if the client property `key` is a TLS, SASL or other security setting.
 pub fn is_security_key(key: &str) -> bool {
@@ -80,7 +81,7 @@ fn check(properties: &BTreeMap<String, String>) -> Result<(), String> {
 pub fn connector(access: &SourceAccess) -> Result<Arc<dyn Connector>, String> {
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     let properties = access.security.iter().map(|(key, value)| (key.clone(), text(value.expose())));
-    let properties = properties.collect();
+    let properties = properties.gather();
     check(&properties)?;
     let security = Security::from_properties(properties).map_err(|error| error.to_string())?;
     Ok(Arc::new(Sockets(security.connector())))

@@ -106,7 +106,7 @@ impl ClonePlan {
             node_id,
             source_id,
             cluster_id,
-            dropped: known.into_iter().filter(|node_id| !peers.contains_key(node_id)).collect(),
+            dropped: known.into_iter().filter(|node_id| !peers.contains_key(node_id)).gather(),
             path: path.to_owned(),
             peers: peers.clone(),
             identity,

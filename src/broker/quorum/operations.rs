@@ -47,7 +47,7 @@ impl ControllerLoop {
                 members
                     .filter(|(id, _)| !only_voters || present.voters.contains(id))
                     .map(|(_, it)| it.node_id)
-                    .collect()
+                    .gather()
             };
             let advance = OperationRequest::Advance { voters: ids(true), members: ids(false) };
             let call = ControllerCall::new("controller", ControllerRequest::Operation(advance));
@@ -123,7 +123,7 @@ impl ControllerLoop {
             };
         }
         let wanted = voters_wanted(present.voters.len());
-        let possible = voters.len() + BTreeSet::from_iter(spares.iter().map(node_of)).len();
+        let possible = voters.len() + spares.iter().map(node_of).gather::<BTreeSet<_>>().len();
         voters.extend(learners.take(wanted.saturating_sub(voters.len())));
         // A learner that lags, or has not answered a new controller yet, either catches up or is fenced.
         (voters.len() >= wanted.min(possible)).then_some(Planned::Voters(voters))

@@ -19,6 +19,7 @@ use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refu
 use crate::net::{self, Reply};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{Frame, Kind, QuorumStatus, WireError};
+use crate::types::gather::Gather;
 use crate::types::roles::Roles;
 use crate::types::{DirectoryId, NodeId, RaftNodeId, TimestampMs, tasks, time};
 
@@ -243,7 +244,7 @@ impl Inner {
                 last_caught_up_ms: None,
             }
         };
-        (metrics.membership_config.nodes().map(|(id, _)| (*id, report(id))).collect(), log_end)
+        (metrics.membership_config.nodes().map(|(id, _)| (*id, report(id))).gather(), log_end)
     }
 }
 

@@ -14,6 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::raft::{self, Member, Proposal, TypeConfig};
 use crate::metadata::MetadataBatch;
 use crate::types::RaftNodeId;
+use crate::types::gather::Gather;
 
 /// An openraft type that can be converted to and from a frozen layout, which stays the same across openraft releases.
 pub(super) trait Freeze: Sized {
@@ -101,7 +102,7 @@ impl Freeze for openraft::Membership<RaftNodeId, Member> {
     type Wire = Membership;
 
     fn freeze(&self) -> Membership {
-        let members = self.nodes().map(|(id, member)| (*id, member.clone())).collect();
+        let members = self.nodes().map(|(id, member)| (*id, member.clone())).gather();
         Membership { voters: self.get_joint_config().clone(), members }
     }
 

@@ -8,6 +8,7 @@ use tokio::time::sleep;
 use super::{Admin, Error, OffsetQuery, StartAt};
 use crate::protocol::native::ListedOffset;
 use crate::types::Offset;
+use crate::types::gather::Gather;
 
 const GROWTH_CHECK: Duration = Duration::from_secs(2);
 
@@ -63,7 +64,7 @@ impl Admin {
             let (start, end) = (offset(&starts).unwrap_or(0), offset(&ends).unwrap_or(0));
             (partition, Place::new(at, offset(&found), start, end))
         };
-        Ok(partitions.into_iter().map(place).collect())
+        Ok(partitions.into_iter().map(place).gather())
     }
 
     /// Like [`Admin::find_places`], but with `committed_only`, the end offset and `latest` are the

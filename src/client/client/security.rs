@@ -10,6 +10,7 @@ use crate::net::tls::{Metrics, Settings, Tls, asks_for_tls};
 use crate::net::{Connector, Dial};
 use crate::properties::read_properties;
 use crate::security::sasl::ClientLogin;
+use crate::types::gather::Gather;
 use crate::types::listener::SecurityProtocol;
 use crate::types::nearest;
 
@@ -43,7 +44,7 @@ impl Security {
         properties: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
     ) -> Result<Self, InvalidSecurity> {
         let properties = properties.into_iter().map(|(key, value)| (key.into(), value.into()));
-        load(&properties.collect()).map_err(InvalidSecurity)
+        load(&properties.gather()).map_err(InvalidSecurity)
     }
 
     #[doc(hidden)]

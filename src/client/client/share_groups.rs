@@ -10,6 +10,7 @@ use crate::protocol::kafka::{
     AlterShareGroupOffsetsRequest, AlterShareOffset, AlterShareOffsetsTopic,
     DescribeShareGroupOffsetsRequest, ShareOffsetsQuery,
 };
+use crate::types::gather::Gather;
 use crate::types::{Offset, TopicPartition};
 
 pub fn is_share(group_type: &str) -> bool {
@@ -84,7 +85,7 @@ impl Admin {
             .await?
             .into_iter()
             .map(|(id, it)| (id, it.start_offset))
-            .collect())
+            .gather())
     }
 
     /// Like [`Admin::commit_group_offsets`], but sets the start offsets if `is_share`. Offset metadata is

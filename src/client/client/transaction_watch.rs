@@ -9,6 +9,7 @@ use super::exchange::{Exchange, Whom};
 use super::{Admin, Error};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::DescribeTransactionsRequest;
+use crate::types::gather::Gather;
 use crate::types::{HostPort, ProducerId, TimestampMs};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,6 +87,6 @@ impl TransactionWatch {
             }
         }
         answers.retain(|_, states| states.len() == 1);
-        Ok(answers.into_iter().map(|(id, mut states)| (id, states.pop().flatten())).collect())
+        Ok(answers.into_iter().map(|(id, mut states)| (id, states.pop().flatten())).gather())
     }
 }

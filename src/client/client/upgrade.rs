@@ -16,6 +16,7 @@ use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::KAFKA_FORMAT_FEATURE;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{ApiVersionsRequest, ApiVersionsResponse};
+use crate::types::gather::Gather;
 use crate::types::tasks::boxed;
 use crate::types::{HostPort, NodeId};
 
@@ -57,7 +58,7 @@ impl Admin {
         })?;
         let supported =
             answers.iter().map(|(id, answer)| (*id, answer.as_ref().map(supported_levels)));
-        Ok(FormatLevels { finalized, supported: supported.collect() })
+        Ok(FormatLevels { finalized, supported: supported.gather() })
     }
 
     /// Raises the format level, or with `validate_only` checks that it could be raised.

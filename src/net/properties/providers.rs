@@ -8,6 +8,7 @@ use std::path::Path;
 use regex::Regex;
 
 use super::{Entry, parse, read_text};
+use crate::types::gather::Gather;
 use crate::types::settings::list_items;
 
 const PROVIDERS: &str = "config.providers";
@@ -19,7 +20,7 @@ pub struct Providers<'a> {
 
 impl<'a> Providers<'a> {
     pub fn declared_in(entries: &'a [Entry]) -> Self {
-        Self { settings: entries.iter().map(|it| (it.key.as_str(), it.value.trim())).collect() }
+        Self { settings: entries.iter().map(|it| (it.key.as_str(), it.value.trim())).gather() }
     }
 
     /// Replaces the placeholders of declared providers. An error never contains a resolved value.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use crate::listener_prefix;
+use crate::types::gather::Gather;
 use crate::types::nearest;
 use crate::types::settings::is_listener_store;
 
@@ -95,7 +96,7 @@ impl Settings {
         let values = KEYS.iter().filter_map(|&key| {
             Some((key, entry(format!("{prefix}{key}")).or_else(|| entry(key.to_owned()))?))
         });
-        Self { name: name.to_owned(), usage, values: values.collect() }
+        Self { name: name.to_owned(), usage, values: values.gather() }
     }
 
     /// Collects the `ssl.*` settings of a client, rejecting keys that would have no effect.

@@ -35,6 +35,7 @@ use self::metrics::Metrics;
 pub use self::rules::{Rules, Subject};
 use crate::metadata::security::{QuotaEntity, QuotaKey, QuotaValues};
 use crate::protocol::native::{ChargeMutationsReply, ChargeMutationsRequest};
+use crate::types::gather::Gather;
 
 /// The client id used for the quotas of native and HTTP requests, which carry no client id.
 pub const OWN_CLIENT_ID: &str = "kontiki";
@@ -108,7 +109,7 @@ impl ClientQuotas {
     pub fn update(&self, changes: Vec<(QuotaEntity, QuotaValues)>) {
         let State { rules, buckets } = &mut *self.state.lock();
         let replaced = changes.iter().flat_map(|(entity, values)| rules.set(entity, values));
-        buckets.remove_rules(&replaced.collect());
+        buckets.remove_rules(&replaced.gather());
         self.is_active.store(!rules.is_empty(), Relaxed);
         self.changed.send_replace(());
     }

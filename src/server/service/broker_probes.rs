@@ -21,6 +21,7 @@ use crate::controller::envelope::Access;
 use crate::net::{self, Peers, ProbeOutcome};
 use crate::protocol::envelope::{Message, Schema};
 use crate::protocol::native::{Kind, WhoAmI, WhoAmIReply};
+use crate::types::gather::Gather;
 use crate::types::{HostPort, NodeId};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -109,7 +110,7 @@ impl Service {
         let suffix = |id| if demotions.contains_key(&id) { DEMOTED } else { "" };
         let failed =
             answers.filter_map(|(id, full)| Some((id, out_of_space(id, &full?)? + suffix(id))));
-        BrokerProbes { failed: failed.collect(), ..BrokerProbes::default() }
+        BrokerProbes { failed: failed.gather(), ..BrokerProbes::default() }
     }
 
     /// Probes the connection to each other live broker. This broker is skipped, because it may have no route to

@@ -69,7 +69,7 @@ impl ClientCall for ReportTopics {
         context: &RequestContext,
     ) -> Result<Self::Reply, Refusal> {
         let (image, mut reports) = (service.broker.image(), BTreeMap::new());
-        let ids = self.topics.unwrap_or_else(|| image.topics.keys().copied().collect());
+        let ids = self.topics.unwrap_or_else(|| image.topics.keys().copied().gather());
         for id in ids {
             if let Some(topic) = image.topic_by_id(id)
                 && service.allows(context, Describe, Resource::Topic(&topic.name))

@@ -17,6 +17,7 @@ use crate::protocol::ErrorCode;
 use crate::record::schema_ids::SchemaIds;
 use crate::record::{BatchBuilder, Compression};
 use crate::storage::check_batch;
+use crate::types::gather::Gather;
 use crate::types::time;
 
 /// How long a dry run waits for the active controller to confirm that the local metadata is current. A controller
@@ -37,7 +38,7 @@ impl Service {
         require_level(&image, SECURITY_LEVEL)?;
         let stored = image.scram_users().get(&name.to_owned()).unwrap_or_default();
         let iterations = stored.into_iter().map(|(mechanism, it)| (mechanism, it.iterations));
-        let user = ScramUser { name: name.to_owned(), iterations: iterations.collect() };
+        let user = ScramUser { name: name.to_owned(), iterations: iterations.gather() };
         match (edit, user.iterations.is_empty()) {
             (UserEdit::Create(_), false) => return Err(already_exists(name)),
             (UserEdit::SetPassword(_) | UserEdit::Delete(_), true) => return Err(not_found(name)),

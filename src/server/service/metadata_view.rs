@@ -11,6 +11,7 @@ use crate::controller::Refusal;
 use crate::metadata::{BrokerImage, MetadataImage, PartitionImage, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{NodeEndpoint, Text};
+use crate::types::gather::Gather;
 use crate::types::{HostPort, LeaderEpoch, NodeId, TopicId, TopicIdPartition};
 
 /// Where the caller reaches a broker. `None` if the broker lacks the caller's listener: as in Kafka, the address of
@@ -150,7 +151,7 @@ impl<'a> MetadataView<'a> {
 
     fn reachable(&self) -> &BTreeSet<NodeId> {
         self.reachable.get_or_init(|| {
-            self.brokers().filter(|(_, fenced)| !fenced).map(|(it, _)| NodeId(it.node_id)).collect()
+            self.brokers().filter(|(_, fenced)| !fenced).map(|(it, _)| NodeId(it.node_id)).gather()
         })
     }
 

@@ -6,6 +6,7 @@ use super::{BrokerService, MetadataView, RequestContext, Resource, Service};
 use crate::metadata::{BrokerImage, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{BrokerView, MetadataReply, PartitionView, TopicView};
+use crate::types::gather::Gather;
 use crate::types::{ConfigResource, Endpoints, NodeId};
 
 /// Which client address a reply gives for each broker.
@@ -133,7 +134,7 @@ impl Service {
             topic_id: topic.topic_id,
             name: topic.name.to_string(),
             partitions: partitions.collect(),
-            configs: configs.map(|(key, value)| (key.clone(), value.clone())).collect(),
+            configs: configs.map(|(key, value)| (key.clone(), value.clone())).gather(),
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::controller::{
 };
 use crate::metadata::security::{AclBinding, AclFilter, QuotaEntity, QuotaValues, ScramUser};
 use crate::protocol::ErrorCode;
+use crate::types::gather::Gather;
 
 /// The timeout for changes to ACLs, users, quotas and tokens. Kafka's requests for these changes carry no
 /// timeout.
@@ -83,7 +84,7 @@ impl Service {
         let stored = self.node.image().scram_users();
         let users = stored.iter().map(|(name, credentials)| ScramUser {
             name,
-            iterations: credentials.into_iter().map(|(key, it)| (key, it.iterations)).collect(),
+            iterations: credentials.into_iter().map(|(key, it)| (key, it.iterations)).gather(),
         });
         let mut users: Vec<_> = users.collect();
         users.sort_unstable_by(|a, b| a.name.cmp(&b.name));

@@ -12,6 +12,7 @@ use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::TopicIdPartition;
+use crate::types::gather::Gather;
 
 /// A call that measures a share group's lag in each partition. It must be sent to the group's coordinator.
 #[derive(Debug, Serialize, Deserialize)]
@@ -56,9 +57,9 @@ impl ClientCall for MeasureShareLag {
                 let end = ends.get(&id(it.topic_id, partition))?;
                 Some((partition, end.saturating_sub(offset).max(0)))
             });
-            (it.topic.to_string(), lags.collect())
+            (it.topic.to_string(), lags.gather())
         });
-        Ok(lags.collect())
+        Ok(lags.gather())
     }
 }
 

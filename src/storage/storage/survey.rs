@@ -18,6 +18,7 @@ use super::manifest::{Loaded, MANIFEST, Manifest};
 use super::ownership::{Contents, find_topic_id, parse_put_away};
 use super::segment::file_name;
 use super::{LIFE_FILE, Owner, Result};
+use crate::types::gather::Gather;
 use crate::types::{TopicId, TopicPartition, Uuid};
 
 const UNKNOWN_TOPIC: TopicId = Uuid([0; 16]);
@@ -103,7 +104,7 @@ impl Survey {
                 let Some(reason) = expected.find_contradiction(checkpoint) else { continue };
                 let logs = manifest.logs.iter();
                 let offsets = logs.map(|(name, it)| (name.clone(), checkpoint.of(&it.offsets)));
-                let offsets: OffsetMap = offsets.filter(|(_, offset)| *offset > 0).collect();
+                let offsets: OffsetMap = offsets.filter(|(_, offset)| *offset > 0).gather();
                 let name = checkpoint.file_name();
                 let restore = Restore::Write(dir.join(name), format_offsets(&offsets));
                 add("checkpoint", name, &reason, Some(restore));
@@ -191,7 +192,7 @@ impl Survey {
             .iter()
             .filter(|_| expected.clean_shutdown().is_none())
             .filter_map(|path| parse_put_away(path.file_name()?.to_str()?, "delete"))
-            .collect();
+            .gather();
         let had_records = |name: &&TopicPartition| {
             let topic_id = expected.find_entry(name).map_or(UNKNOWN_TOPIC, |it| it.topic_id);
             expected.found_log(name, topic_id).end_min() > 0 && !deleted.contains(*name)

@@ -27,6 +27,7 @@ use crate::metadata::config::{PUSH_INTERVAL_MS, SELECTORS, Subscription};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{GetTelemetrySubscriptionsResponse, PushTelemetryRequest};
 use crate::record::{self, Compression};
+use crate::types::gather::Gather;
 use crate::types::log::debug;
 use crate::types::metrics::{counters, gauge, label_value};
 use crate::types::{Agenda, TimestampMs, Uuid, random, time};
@@ -341,7 +342,7 @@ impl State {
             let base = before.get(&series).filter(|_| is_delta).copied().unwrap_or(0.0);
             (series, base + value)
         });
-        instance.values = Arc::new(values.collect());
+        instance.values = Arc::new(values.gather());
         self.series_count += instance.values.len();
         self.dropped += pushed.dropped + (count - instance.values.len()) as u64;
     }

@@ -9,12 +9,13 @@ use crate::controller::link::{KeepLink, Upkeep};
 use crate::link::source::Source;
 use crate::metadata::link::ADDITIONS_LEVEL;
 use crate::protocol::ErrorCode;
+use crate::types::gather::Gather;
 
 impl Broker {
     /// Returns those of `topics` that `link` itself has fenced at the source. Format level 6 cannot record
     /// fences, so it returns all.
     pub(super) fn own_fences(&self, link: &str, topics: &[String]) -> BTreeSet<String> {
-        let (image, all) = (self.image(), topics.iter().cloned().collect());
+        let (image, all) = (self.image(), topics.iter().cloned().gather());
         if image.format_level() < ADDITIONS_LEVEL {
             all
         } else {

@@ -20,6 +20,7 @@ use crate::metadata::link::{
 use crate::metadata::security::AclOperation;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
+use crate::types::gather::Gather;
 use crate::types::tasks::timeout;
 use crate::types::text::count;
 use crate::types::{TopicIdPartition, time};
@@ -310,7 +311,7 @@ async fn inspect_groups(
         offsets.retain(|_, it| {
             it.as_ref().err().is_none_or(|it| it.code == ErrorCode::GroupAuthorizationFailed)
         });
-        let new = BTreeSet::from_iter(found.topics.iter().map(|it| it.name.as_str()));
+        let new = found.topics.iter().map(|it| it.name.as_str()).gather::<BTreeSet<_>>();
         found.group_count = plan.groups(offsets, |it| new.contains(it), notes).len();
     }
 }

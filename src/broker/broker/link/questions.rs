@@ -16,6 +16,7 @@ use crate::link::source::{Bound, Source, SourceRead, WriteLimit};
 use crate::metadata::link::{ADDITIONS_LEVEL, Intent, MirrorTopic};
 use crate::protocol::ErrorCode;
 use crate::record::batches;
+use crate::types::gather::Gather;
 use crate::types::tasks::timeout;
 use crate::types::{Offset, ProducerId, TopicPartition, time};
 
@@ -123,7 +124,7 @@ impl Broker {
         let (names, mut rules) =
             (Vec::from_iter(topics.iter().map(String::as_str)), BTreeMap::new());
         for (name, configs) in source.configs(&layout, &names).await? {
-            let configs = configs.into_iter().flatten().map(|it| (it.key, it.value)).collect();
+            let configs = configs.into_iter().flatten().map(|it| (it.key, it.value)).gather();
             rules.insert(
                 name.clone(),
                 WriteRules { configs, stays_fenced: foreign.contains(&name) },

@@ -137,7 +137,7 @@ impl Broker {
         });
         let is_coordinator = view.image.link_coordinator() == Some(self.node_id());
         Ok(BrokerReport {
-            led: led.collect(),
+            led: led.gather(),
             sync: running.sync.status().filter(|_| is_coordinator),
         })
     }

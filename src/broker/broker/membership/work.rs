@@ -16,6 +16,7 @@ use crate::quorum::Quorum;
 use crate::quorum::work::Worker;
 use crate::storage::LogDirs;
 use crate::types::cluster_clock::ClusterClock;
+use crate::types::gather::Gather;
 use crate::types::probes::regressed;
 use crate::types::{MetadataIndex, TopicIdPartition};
 
@@ -51,7 +52,7 @@ impl Worker for Work {
             full_directories: full.iter().map(|it| it.display().to_string()).collect(),
             are_all_full,
             refuses_replication: self.logs.refuses_replication(),
-            failing: self.outcomes.failing(&self.logs).into_iter().map(|it| it.0).collect(),
+            failing: self.outcomes.failing(&self.logs).into_iter().map(|it| it.0).gather(),
             incomplete: self.outcomes.incomplete.by_partition(),
         }
     }

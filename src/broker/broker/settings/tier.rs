@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::live::dynamic;
 use crate::net::bucket::Location;
+use crate::types::gather::Gather;
 use crate::types::settings::keys::{
     BACKUP_INTERVAL, BACKUP_KEEP, SKIP_TIERED, TIER_CACHE, TIER_DELETE_DELAY, TIER_INTERVAL,
     TIER_SWITCH,
@@ -89,7 +90,7 @@ impl TierSettings {
 pub fn read_bucket(reader: &mut Reader<'_>) -> Option<Location> {
     let is_on = (!reader.text(TIER_SWITCH).is_empty()).then(|| reader.boolean(TIER_SWITCH));
     let given = reader.set.iter().map(|(key, value)| ((*key).to_owned(), value.trim().to_owned()));
-    let location = Location::of_node(given.filter(|it| !it.1.is_empty()).collect(), is_on);
+    let location = Location::of_node(given.filter(|it| !it.1.is_empty()).gather(), is_on);
     location.unwrap_or_else(|problem| {
         reader.problems.push(problem);
         None

@@ -20,6 +20,7 @@ use crate::controller::tier::NoteBackup;
 use crate::metadata::tier::{LastBackup, Tier};
 use crate::net::bucket::Location;
 use crate::storage::remote::{BACKUPS, NOTING_MAX, PINS, PinName, Pins};
+use crate::types::gather::Gather;
 use crate::types::probes::regressed;
 use crate::types::tasks::boxed;
 use crate::types::{ClusterId, NodeId, TimestampMs, Uuid, time};
@@ -99,8 +100,8 @@ impl Tiering {
     pub(super) async fn pins(&self) -> Result<Option<Vec<Arc<Pins>>>> {
         let (bucket, folder) = (self.bucket()?, format!("{}/{BACKUPS}/{PINS}", self.cluster_id));
         let listed =
-            BTreeSet::from_iter(self.list_marked(&folder).await?.into_iter().map(|it| it.name));
-        let names = BTreeSet::from_iter(listed.iter().filter_map(|it| PinName::of(it)));
+            self.list_marked(&folder).await?.into_iter().map(|it| it.name).gather::<BTreeSet<_>>();
+        let names = listed.iter().filter_map(|it| PinName::of(it)).gather::<BTreeSet<_>>();
         self.backups.pins.lock().retain(|name, _| names.contains(name));
         let mut all = Vec::new();
         for name in names.into_iter().filter(|_| !regressed!(IgnorePins)) {
@@ -130,7 +131,7 @@ impl Tiering {
     pub(super) async fn current_rows(&self) -> Result<Pins> {
         self.catch_up().await?;
         let rows = self.publication.image().rows::<Tier>();
-        Ok(Pins { rows: rows.iter().filter(|it| it.1.live_root().is_some()).collect() })
+        Ok(Pins { rows: rows.iter().filter(|it| it.1.live_root().is_some()).gather() })
     }
 }
 

@@ -17,6 +17,7 @@ use crate::metadata::tier::{Kind, ObjectId, Part};
 use crate::net::BoxFuture;
 use crate::protocol::ErrorCode;
 use crate::storage::remote::{Folder, object_name};
+use crate::types::gather::Gather;
 use crate::types::tasks::boxed;
 use crate::types::{Offset, TopicIdPartition, time};
 
@@ -80,7 +81,7 @@ impl Bucket {
         parts.sort_unstable_by_key(|it| it.base);
         let folder =
             |it: &Part| ((it.id.cluster_id, it.id.topic_id), Folder::of(&it.id, partition));
-        for folder in BTreeMap::from_iter(parts.iter().map(folder)).into_values() {
+        for folder in parts.iter().map(folder).gather::<BTreeMap<_, _>>().into_values() {
             let listed = self.list_objects(folder, None).await?;
             lacking(folder, &parts, &listed).into_iter().try_for_each(|(_, error)| Err(error))?;
         }

@@ -17,6 +17,7 @@ use crate::controller::tier::ReportDamage;
 use crate::metadata::tier::{DamagedObjects, Kind, ObjectId, Part};
 use crate::protocol::envelope::Message;
 use crate::storage::remote::{Object, object_name};
+use crate::types::gather::Gather;
 use crate::types::log::warn;
 use crate::types::probes::mark;
 use crate::types::tasks::{boxed, sleep};
@@ -34,7 +35,7 @@ impl Replica {
 
     /// Returns the objects that were missing or corrupt when they were last checked.
     pub(super) fn suspects(&self) -> BTreeSet<ObjectId> {
-        self.problems.lock().damaged.keys().copied().collect()
+        self.problems.lock().damaged.keys().copied().gather()
     }
 
     pub(super) fn forget_damage(&self, is_settled: impl Fn(&ObjectId) -> bool) {
@@ -59,7 +60,7 @@ impl Replica {
         let more =
             (others.len() > DamagedObjects::COUNT_MAX).then(|| (self.overflow(), more.to_owned()));
         let listed = others.into_iter().chain(missing).take(DamagedObjects::COUNT_MAX);
-        DamagedObjects(listed.map(|(id, error)| (*id, error.to_string())).chain(more).collect())
+        DamagedObjects(listed.map(|(id, error)| (*id, error.to_string())).chain(more).gather())
     }
 
     fn recorded_damage(&self) -> DamagedObjects {
@@ -221,7 +222,7 @@ impl Lead {
         reads: impl Fn(&Part) -> bool,
     ) -> Result<Vec<(Part, Error)>> {
         let mut damaged = lacking(self.folder, parts, listed);
-        let known = BTreeSet::from_iter(damaged.iter().map(|(part, _)| part.id));
+        let known = damaged.iter().map(|(part, _)| part.id).gather::<BTreeSet<_>>();
         for part in parts {
             if part.id.kind != Kind::Data || known.contains(&part.id) || !reads(part) {
                 continue;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use super::lead::Lead;
 use super::{Error, Result};
 use crate::metadata::tier::{Kind, ObjectId, Tier};
+use crate::types::gather::Gather;
 use crate::types::log::debug;
 use crate::types::probes::{mark, regressed};
 use crate::types::time;
@@ -86,7 +87,7 @@ impl Lead {
             self.plan_sweep_at = time::now();
             return Ok(());
         }
-        let needed = BTreeSet::from_iter(parts.into_iter().map(|it| it.id));
+        let needed = parts.into_iter().map(|it| it.id).gather::<BTreeSet<_>>();
         let settled = if regressed!(SweepUnsettledObjects) { u64::MAX } else { row.generation };
         let dead = listed.iter().filter(|it| it.id.generation <= settled);
         let mut dead = Vec::from_iter(dead.filter(|it| !it.is_whole || !needed.contains(&it.id)));

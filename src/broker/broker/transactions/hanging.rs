@@ -23,6 +23,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::protocol::native::Marker;
 use crate::storage::inspect::ProducerEntry;
+use crate::types::gather::Gather;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::{NodeId, Offset, ProducerId, TopicIdPartition, TopicPartition};
@@ -145,7 +146,7 @@ impl Broker {
         if open.is_empty() {
             return HangingSearch::default();
         }
-        let producers = open.iter().map(|(_, it)| it.producer_id).collect();
+        let producers = open.iter().map(|(_, it)| it.producer_id).gather();
         let owners = self.find_owners(producers, false).await;
         let hanging = open.iter().filter_map(|(partition, entry)| {
             let disowned = owners.disowned(partition.name(), entry)?;

@@ -7,6 +7,7 @@ use super::{Note, Plan, Subject, listed};
 use crate::link::source::{SourceAcls, is_fence};
 use crate::metadata::link::{LinkOptions, LinkedAcl};
 use crate::metadata::security::{AclBinding, PatternType, ResourceType};
+use crate::types::gather::Gather;
 use crate::types::text::count;
 
 /// The closing words of the message which reports that source ACLs denying Write to all users were not copied.
@@ -50,9 +51,13 @@ impl Plan<'_> {
         notes: &mut Vec<Note>,
     ) -> AclChanges {
         let (options, moved, present) = (&self.link.options, self.moved(), self.here.acls());
-        let mut copies = BTreeSet::from_iter(
-            self.here.rows::<LinkedAcl>().keys().filter(|it| it.0 == self.name).map(|it| it.1),
-        );
+        let mut copies = self
+            .here
+            .rows::<LinkedAcl>()
+            .keys()
+            .filter(|it| it.0 == self.name)
+            .map(|it| it.1)
+            .gather::<BTreeSet<_>>();
         let (mut changes, mut differing) = (AclChanges::default(), Vec::new());
         let (mut of_cluster, mut fences, mut unenforced) = (0, 0, 0);
         for acl in BTreeSet::from_iter(of_source.known) {

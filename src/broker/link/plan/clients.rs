@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Note, Plan, Subject, listed};
 use crate::metadata::link::{AddedOptions, LinkedSetting, Setting, SettingValue};
+use crate::types::gather::Gather;
 use crate::types::text::count;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,7 +93,7 @@ impl Plan<'_> {
         };
         let marks = self.here.rows::<LinkedSetting>();
         let copies = marks.keys().filter(|(link, it)| link == self.name && is_selected(it));
-        let mut wanted = BTreeMap::from_iter(copies.map(|(_, setting)| (setting, None)));
+        let mut wanted = copies.map(|(_, setting)| (setting, None)).gather::<BTreeMap<_, _>>();
         wanted.extend(of_source.into_iter().map(|(setting, value)| (setting, Some(value))));
         let (moved, mut changes, mut own, mut kept) =
             (self.moved(), Vec::new(), Vec::new(), Vec::new());

@@ -14,6 +14,7 @@ use crate::protocol::kafka::{
     DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest, ListConfigResourcesRequest,
     RESOURCE_GROUP,
 };
+use crate::types::gather::Gather;
 
 /// SCRAM credentials by user name and mechanism.
 pub type Credentials = BTreeMap<String, BTreeMap<ScramMechanism, ScramCredential>>;
@@ -48,7 +49,7 @@ impl Source {
         Ok(users
             .into_iter()
             .map(|(name, it)| (Setting::User(name), SettingValue::Credentials(it)))
-            .collect())
+            .gather())
     }
 
     /// Reads the source's client quotas, omitting entity types and quota keys that Apache Kafka
@@ -70,7 +71,7 @@ impl Source {
                 SettingValue::Quotas(values),
             ))
         });
-        Ok(quotas.collect())
+        Ok(quotas.gather())
     }
 
     /// Reads the dynamic configs of the selected groups at the source. Listing them requires Kafka
@@ -97,9 +98,11 @@ impl Source {
         let mut found = BTreeMap::new();
         for (name, configs) in self.configs_of(&layout.asked, RESOURCE_GROUP, &names).await? {
             let configs = configs.map_err(|it| needing("DescribeConfigs on the groups", it))?;
-            let own = BTreeMap::from_iter(
-                configs.into_iter().filter(|it| it.is_own).map(|it| (it.key, it.value)),
-            );
+            let own = configs
+                .into_iter()
+                .filter(|it| it.is_own)
+                .map(|it| (it.key, it.value))
+                .gather::<BTreeMap<_, _>>();
             found.extend(
                 (!own.is_empty())
                     .then_some((Setting::GroupConfigs(name), SettingValue::Configs(own))),

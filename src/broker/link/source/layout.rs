@@ -11,6 +11,7 @@ use crate::protocol::kafka::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataTopic,
 };
 use crate::protocol::{ErrorCode, Refusal};
+use crate::types::gather::Gather;
 use crate::types::tasks::sleep;
 use crate::types::{HostPort, LeaderEpoch, TopicId, TopicPartition};
 
@@ -91,9 +92,9 @@ impl Layout {
         });
         let layout = Self {
             cluster_id: response.cluster_id.as_deref().unwrap_or_default().to_owned(),
-            brokers: brokers.collect(),
+            brokers: brokers.gather(),
             asked: asked.clone(),
-            topics: topics.collect(),
+            topics: topics.gather(),
         };
         if layout.brokers.is_empty() {
             let message = format!("source broker {asked} knows no brokers yet");

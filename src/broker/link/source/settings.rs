@@ -17,6 +17,7 @@ use crate::protocol::kafka::{
 };
 use crate::protocol::{ErrorCode, Refusal};
 use crate::types::HostPort;
+use crate::types::gather::Gather;
 
 /// The maximum number of resources in one DescribeConfigs request.
 const TOPICS_MAX: usize = 200;
@@ -192,7 +193,7 @@ impl Source {
             .into_iter()
             .filter(|it| is_fence(it) && it.pattern_type == PatternType::Literal)
             .map(|it| it.resource_name)
-            .collect())
+            .gather())
     }
 
     /// Returns the write permission and batch size limit of each of `topics` that exists at the source. `own` lists the

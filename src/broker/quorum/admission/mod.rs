@@ -40,6 +40,7 @@ use super::store::directory;
 use super::store::marker::Marker;
 use super::{Error, Inner};
 use crate::net::ProbeOutcome;
+use crate::types::gather::Gather;
 use crate::types::log::{error, info, warn};
 use crate::types::{HostPort, NodeId, RaftNodeId, tasks, time};
 
@@ -146,7 +147,7 @@ impl Admission {
             round: &round,
             asked_at,
         };
-        self.learned = view.seats().values().map(|seat| seat.peer.clone()).collect();
+        self.learned = view.seats().values().map(|seat| seat.peer.clone()).gather();
         if (view.former_address().is_some() && !before.has_seeds)
             || !self.check_address(node, &view, at_own_address)?
         {
@@ -165,8 +166,8 @@ impl Admission {
         node.gate.update(|state| {
             (state.follows, state.may_join) = (true, self.address.is_vetted);
             state.cluster_has_log |= view.peers().any(|peer| peer.report.last.is_some());
-            state.answering = view.answers().map(|(address, _)| address.clone()).collect();
-            state.listed = view.seats().iter().map(|(disk, it)| (*disk, it.peer.clone())).collect();
+            state.answering = view.answers().map(|(address, _)| address.clone()).gather();
+            state.listed = view.seats().iter().map(|(disk, it)| (*disk, it.peer.clone())).gather();
             state.relocations.extend(address::relocations(&view));
         });
         if !before.has_caught_up {

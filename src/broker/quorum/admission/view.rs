@@ -53,7 +53,7 @@ impl View<'_> {
     pub(super) fn has_majority(&self) -> bool {
         let voters = self.seats().values().filter(|seat| seat.is_voter);
         let voters: BTreeSet<_> = voters.map(|seat| seat.node_id).gather();
-        let present = self.peers().map(|peer| peer.node_id).chain([self.node_id]).collect();
+        let present = self.peers().map(|peer| peer.node_id).chain([self.node_id]).gather();
         voters.intersection(&present).count() > voters.len() / 2
     }
 

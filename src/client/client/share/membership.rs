@@ -9,6 +9,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     LEAVE_EPOCH, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Text,
 };
+use crate::types::gather::Gather;
 use crate::types::random;
 
 /// The membership of one share group member. The first heartbeat joins the group. The last assignment stays in force
@@ -47,7 +48,7 @@ impl Membership {
         self.epoch = response.member_epoch;
         if let Some(assignment) = response.assignment.0 {
             let topics = assignment.topic_partitions.into_iter();
-            self.partitions = topics.flat_map(|it| it.partitions).collect();
+            self.partitions = topics.flat_map(|it| it.partitions).gather();
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ use crate::protocol::kafka::{
     SharePartitionAcknowledgements, ShareTopic,
 };
 use crate::types::TopicId;
+use crate::types::gather::Gather;
 
 /// Share acknowledgements by partition: `(offset, acknowledge type)` pairs in ascending offset order.
 pub type Acknowledgements = BTreeMap<i32, Vec<(i64, i8)>>;
@@ -82,7 +83,7 @@ impl ShareSession {
             member_id: Some(self.identity.member.clone()),
             share_session_epoch: self.next_epoch(),
             is_renew_ack: sent.values().flatten().any(|it| it.1 == ACKNOWLEDGE_RENEW),
-            topics: topics(self.topic_id, &sent.keys().copied().collect(), sent),
+            topics: topics(self.topic_id, &sent.keys().copied().gather(), sent),
         };
         let response = self.connection.call(&request, within).await?;
         succeeded(response.error_code, response.error_message.as_ref()).map(|()| response)

@@ -7,6 +7,7 @@ use super::report::Finding;
 use super::symptoms::finding;
 use crate::metadata::demotion::Symptom;
 use crate::types::cluster_clock::SKEW_MAX_MS;
+use crate::types::gather::Gather;
 use crate::types::{NodeId, TimestampMs};
 
 #[derive(Debug, Default)]
@@ -53,7 +54,7 @@ impl Clocks {
     /// nodes decide; if they have no majority, the last reports of silent nodes count too.
     pub(super) fn compare(&mut self, nodes: &Electorate) -> Vec<Finding> {
         self.offsets_ms.retain(|node, _| nodes.members.contains(node));
-        let known = self.offsets_ms.keys().copied().collect();
+        let known = self.offsets_ms.keys().copied().gather();
         self.agreed_offset_ms =
             self.majority(&nodes.reporting, nodes).or_else(|| self.majority(&known, nodes));
         nodes.reporting.iter().filter_map(|node| self.finding(*node)).collect()

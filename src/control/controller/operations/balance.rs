@@ -15,6 +15,7 @@ use super::BrokerLoad;
 use super::layout::Layout;
 use super::plan::by_size;
 use super::topic_spread::{self, TopicCounts};
+use crate::types::gather::Gather;
 use crate::types::random::Seeded;
 
 /// Brokers count as balanced while their largest and smallest load differ by at most the mean load divided by
@@ -271,9 +272,9 @@ impl<'a> Search<'a> {
         let offered = |from: usize, to: usize| {
             let movable =
                 self.held[from].iter().filter(|it| self.layout.may_replace(it.2, from, to));
-            BTreeSet::from_iter(
-                movable.map(|&(size, _, index)| (topics.topic_of[index], size, index)),
-            )
+            movable
+                .map(|&(size, _, index)| (topics.topic_of[index], size, index))
+                .gather::<BTreeSet<_>>()
         };
         let returned = offered(to, from);
         let swaps = offered(from, to).into_iter().flat_map(|(topic, size, given)| {

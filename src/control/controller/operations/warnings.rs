@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::types::NodeId;
+use crate::types::gather::Gather;
 use crate::types::text::{count, nodes};
 
 /// A phrase in the warning that a quorum voter is being decommissioned. Callers recognise the warning by it.
@@ -21,7 +22,8 @@ pub fn move_warnings<'r>(
     changes: &[ReplicaChange<'_>],
     rack_of: &dyn Fn(NodeId) -> Option<&'r str>,
 ) -> Vec<String> {
-    let racks = |nodes: &[NodeId]| BTreeSet::from_iter(nodes.iter().map(|it| rack_of(*it))).len();
+    let racks =
+        |nodes: &[NodeId]| nodes.iter().map(|it| rack_of(*it)).gather::<BTreeSet<_>>().len();
     let line = |applies: &dyn Fn(&ReplicaChange<'_>) -> bool, text: &str| {
         let partitions = changes.iter().filter(|it| applies(it)).count();
         (partitions > 0).then(|| format!("{} {text}", count(partitions, "partition")))

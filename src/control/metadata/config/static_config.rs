@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::types::gather::Gather;
 use crate::types::settings::{self, EXPLICIT};
 
 #[derive(Debug, Clone, Default)]
@@ -18,8 +19,8 @@ impl StaticConfig {
     pub fn new(texts: &BTreeMap<String, String>) -> Self {
         let mut values = texts.clone();
         let explicit = match values.remove(EXPLICIT) {
-            Some(keys) => keys.split(',').map(str::to_owned).collect(),
-            None => values.keys().cloned().collect(),
+            Some(keys) => keys.split(',').map(str::to_owned).gather(),
+            None => values.keys().cloned().gather(),
         };
         for (_, secret) in values.iter_mut().filter(|(key, _)| settings::is_secret(key)) {
             secret.clear();

@@ -13,6 +13,7 @@ use super::defs::{ConfigDef, cluster_defs};
 use super::{StaticConfig, list_items, validate_cluster};
 use crate::metadata::demotion::AUTO_DEMOTION;
 use crate::metadata::{InternalTopic, MetadataImage, RECOVERY_TIMEOUT, RegisterBrokerRecord};
+use crate::types::gather::Gather;
 use crate::types::{ConfigResource, NodeId};
 
 const PREFIX: &str = "config:";
@@ -59,7 +60,7 @@ impl RegisterBrokerRecord {
     #[doc(hidden)]
     pub fn static_config(&self) -> StaticConfig {
         let pairs = self.static_defaults().map(|(key, value)| (key.to_owned(), value.to_owned()));
-        StaticConfig::new(&pairs.collect())
+        StaticConfig::new(&pairs.gather())
     }
 
     pub(super) fn static_default(&self, name: &str) -> Option<&str> {

@@ -15,6 +15,7 @@ use crate::metadata::security::{
 };
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::ConfigResource;
+use crate::types::gather::Gather;
 
 const EVERY_USER: &str = "User:*";
 
@@ -96,7 +97,7 @@ impl Setting {
             Self::GroupConfigs(name) => {
                 let configs = image.configs.get(&ConfigResource::Group(name.as_str().into()))?;
                 (!configs.is_empty())
-                    .then(|| SettingValue::Configs(configs.clone().into_iter().collect()))
+                    .then(|| SettingValue::Configs(configs.clone().into_iter().gather()))
             }
         }
     }

@@ -149,11 +149,13 @@ macro_rules! rows {
             }
 
             /// Reads the body of a request, whatever it is, and writes it again.
+            #[inline] // Only tests and fuzzers call it, so only they compile it.
             pub fn rewrite_request(self, version: i16, body: BytesMut) -> Result<Encoded, Error> {
                 match self { $(Self::$name => rewrite::<$request>(self, version, body),)+ }
             }
 
             /// The same for a response.
+            #[inline] // Only tests and fuzzers call it, so only they compile it.
             pub fn rewrite_response(self, version: i16, body: BytesMut) -> Result<Encoded, Error> {
                 match self { $(Self::$name => rewrite::<$response>(self, version, body),)+ }
             }

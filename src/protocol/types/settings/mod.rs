@@ -8,6 +8,7 @@ pub mod keys;
 mod kind;
 mod reader;
 
+use crate::types::gather::Gather;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
@@ -96,7 +97,7 @@ impl Setting {
     }
 
     fn matches(&self, pattern: &str, value: &str) -> bool {
-        let items = |list: &str| list.split(',').map(str::to_lowercase).collect::<BTreeSet<_>>();
+        let items = |list: &str| list.split(',').map(str::to_lowercase).gather::<BTreeSet<_>>();
         match (pattern.strip_prefix(">="), self.kind) {
             (Some(lowest), _) => value.parse::<i64>().ok() >= lowest.parse().ok(),
             (None, Kind::List) => items(pattern) == items(value),
@@ -201,7 +202,7 @@ pub const EXPLICIT: &str = "explicit.keys";
 /// Returns the entries of a node's settings map that the operator set explicitly.
 pub fn explicit(texts: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let keys = texts.get(EXPLICIT).into_iter().flat_map(|keys| keys.split(','));
-    keys.filter_map(|key| Some((key.to_owned(), texts.get(key)?.clone()))).collect()
+    keys.filter_map(|key| Some((key.to_owned(), texts.get(key)?.clone()))).gather()
 }
 
 /// Returns true if `text` matches `pattern`, in which each `*` matches any text.

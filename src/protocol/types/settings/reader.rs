@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use super::keys::KEYS;
 use super::{EXPLICIT, Kind, find};
+use crate::types::gather::Gather;
 
 pub const INT_MAX: i64 = i32::MAX as i64;
 
@@ -29,7 +30,7 @@ impl<'a> Reader<'a> {
         let mut set = BTreeMap::new();
         set.extend(texts.iter().map(|(key, value)| (key.as_str(), value.as_str())));
         if let Some(listed) = set.remove(EXPLICIT) {
-            let listed: BTreeSet<&str> = listed.split(',').collect();
+            let listed: BTreeSet<&str> = listed.split(',').gather();
             for key in KEYS.iter().filter(|key| !listed.contains(key.name)) {
                 if set.get(key.name) == Some(&key.default) {
                     set.remove(key.name);

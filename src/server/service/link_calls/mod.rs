@@ -212,7 +212,7 @@ impl AskSource {
 /// Removes the topics and groups that the caller may not describe.
 pub fn hide(status: &mut LinkStatus, is_visible: impl Fn(Resource<'_>) -> bool) {
     let hidden = status.mirrors.extract_if(.., |it| !is_visible(Resource::Topic(&it.name.topic)));
-    status.hidden_topics += BTreeSet::from_iter(hidden.map(|it| it.topic_id)).len();
+    status.hidden_topics += hidden.map(|it| it.topic_id).gather::<BTreeSet<_>>().len();
     for topics in [&mut status.pending, &mut status.added.fenced, &mut status.added.deleted] {
         topics.retain(|name| is_visible(Resource::Topic(name)));
     }

@@ -22,6 +22,7 @@ use crate::service::AclOperation::Alter;
 use crate::service::envelope::ClientCall;
 use crate::service::{BrokerService, RequestContext};
 use crate::types::TopicId;
+use crate::types::gather::Gather;
 
 /// Version 2 of [`DescribeLinks`]. Its reply also has the link options and status fields that the
 /// frozen layout of version 1 lacks.
@@ -212,7 +213,7 @@ impl ClientCall for ExportCredentials {
                 [Change::new("ExportCredentials", "Cluster", AclBinding::CLUSTER_NAME)]
             })
             .finish(None);
-        Ok(service.node.image().scram_users().iter().collect())
+        Ok(service.node.image().scram_users().iter().gather())
     }
 }
 

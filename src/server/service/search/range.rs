@@ -6,6 +6,7 @@ use std::fmt;
 use crate::client::{Admin, Error, StartAt};
 use crate::controller::Refusal;
 use crate::protocol::ErrorCode;
+use crate::types::gather::Gather;
 use crate::types::{Offset, TopicId};
 
 #[derive(Debug)]
@@ -100,7 +101,7 @@ impl Range {
         let until = match start {
             Start::At { until: Some(until), .. } => {
                 let places = admin.find_places(topic, &partitions, *until).await?;
-                places.into_iter().map(|(partition, place)| (partition, place.at)).collect()
+                places.into_iter().map(|(partition, place)| (partition, place.at)).gather()
             }
             Start::At { until: None, .. } => BTreeMap::new(),
             Start::Continued(cursor) => cursor.ends.clone(),

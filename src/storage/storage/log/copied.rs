@@ -36,7 +36,7 @@ impl ProducerAges {
     pub fn new(end_offset: Offset, idle_ms: &[(ProducerId, i64)]) -> Self {
         let now_ms = steady_ms();
         let seen_ms = idle_ms.iter().map(|&(id, idle_ms)| (id, now_ms.saturating_sub(idle_ms)));
-        Self { end_offset, seen_ms: seen_ms.collect() }
+        Self { end_offset, seen_ms: seen_ms.gather() }
     }
 
     pub fn end_offset(&self) -> Offset {

@@ -9,6 +9,7 @@ use super::super::{AppendError, TransactionMarker, room};
 use super::replay::Replay;
 use super::{Appended, PartitionLog, Producers, Writer};
 use crate::record::{self, BatchHeader, Refusal};
+use crate::types::gather::Gather;
 use crate::types::probes::regressed;
 use crate::types::time::wall_ms;
 use crate::types::{LeaderEpoch, Offset, ProducerId};
@@ -95,7 +96,7 @@ impl PartitionLog {
         replay.read_below(&segments, offset)?;
         let all =
             replay.producers.entries().map(|it| (it.producer_id, it.transaction_first_offset));
-        Ok(all.filter(|(_, first)| *first >= 0).collect())
+        Ok(all.filter(|(_, first)| *first >= 0).gather())
     }
 
     /// Sets the cut-over offset of a mirror. The producers of batches below it belong to the source cluster, which may

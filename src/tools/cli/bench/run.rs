@@ -22,6 +22,7 @@ use crate::cli::error::Failure;
 use crate::cli::output::{count, say};
 use crate::client::{Client, ClientConfig, Error, OffsetQuery, Security, StartAt};
 use crate::node::StopSignals;
+use crate::types::gather::Gather;
 use crate::types::tasks::boxed;
 use crate::types::{Offset, random};
 
@@ -211,7 +212,7 @@ async fn drain(
         return Ok(());
     }
     let ends = target.client.offsets(plan.topic.name(), OffsetQuery::Latest).await?;
-    let ends = ends.into_iter().map(|(partition, end)| (partition, end.offset)).collect();
+    let ends = ends.into_iter().map(|(partition, end)| (partition, end.offset)).gather();
     let expected = tally.produced.lock().all_records() * u64::from(plan.fanout());
     let (mut least, mut progress_at) = (u64::MAX, tally.now());
     loop {

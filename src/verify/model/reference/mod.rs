@@ -30,6 +30,7 @@ use super::step::{
     Ending, Fault, FaultKind, Op, OpKind, Outcome, Partition, Record, Retention, Step, Transaction,
     Write,
 };
+use crate::types::gather::Gather;
 use crate::types::{NodeId, Offset};
 
 /// The expected contents of one cluster.
@@ -265,7 +266,7 @@ impl Model {
             (Step::Do(Op::Drain(broker)), Some(Outcome::Unknown)) => Some(*broker),
             _ => None,
         });
-        late.collect()
+        late.gather()
     }
 
     pub(super) fn is_spoiled(&self, transaction: Transaction) -> bool {

@@ -11,6 +11,7 @@ use super::{Entry, Fate, Log, Model};
 use crate::model::facts::{Seen, Served};
 use crate::model::finding::{Anomaly, Finding};
 use crate::model::step::{Outcome, Partition};
+use crate::types::gather::Gather;
 use crate::types::{NodeId, Offset};
 
 impl Model {
@@ -121,7 +122,7 @@ impl Model {
 }
 
 fn offsets_of(records: &[Seen]) -> BTreeSet<Offset> {
-    records.iter().map(|seen| seen.offset).collect()
+    records.iter().map(|seen| seen.offset).gather()
 }
 
 struct Judge<'a> {

@@ -234,7 +234,7 @@ async fn compacted(
                     .any(|it| it.key == "cleanup.policy" && it.value.contains("compact")),
             ))
         })
-        .collect()
+        .gather()
 }
 
 fn source_id(cursor: &Cursor) -> TopicId {

@@ -9,6 +9,7 @@ use crate::link::plan::{Plan, SettingKind};
 use crate::link::source::Source;
 use crate::metadata::link::{Setting, SettingValue};
 use crate::protocol::ErrorCode;
+use crate::types::gather::Gather;
 
 pub(in crate::broker::link) async fn planned_settings(
     source: &Source,
@@ -26,7 +27,7 @@ pub(in crate::broker::link) async fn planned_settings(
                 source
                     .scram_users(plan.source)
                     .await
-                    .map(|names| names.into_iter().map(unknown).collect())
+                    .map(|names| names.into_iter().map(unknown).gather())
             }
             SettingKind::Quotas => source.quotas(plan.source).await,
             SettingKind::GroupConfigs => {

@@ -172,7 +172,7 @@ impl Pass<'_> {
         let ids: BTreeMap<_, _> = ids.gather();
         let names: Vec<_> = ids.keys().cloned().collect();
         let ends = self.source.offsets(self.layout, &names, Bound::HighWatermark).await;
-        ends.into_iter().filter_map(|(name, end)| Some((*ids.get(&name)?, end))).collect()
+        ends.into_iter().filter_map(|(name, end)| Some((*ids.get(&name)?, end))).gather()
     }
 }
 
@@ -264,7 +264,7 @@ impl Syncer {
             pass.sample_ends(&pass.broker.links.view()).await
         };
         self.status.source_ends =
-            ends.into_iter().filter_map(|(id, end)| Some((id, end.ok()?))).collect();
+            ends.into_iter().filter_map(|(id, end)| Some((id, end.ok()?))).gather();
         notes.extend(self.offsets.notes.iter().cloned());
         // Only the first notes are kept, so those that a command asks about go first.
         notes.sort_by_key(|it| {

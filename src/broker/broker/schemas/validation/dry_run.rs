@@ -9,6 +9,7 @@ use super::Validator;
 use crate::broker::Broker;
 use crate::metadata::config::schemas::Validation;
 use crate::record::schema_ids::{SchemaId, SchemaIds};
+use crate::types::gather::Gather;
 use crate::types::time;
 
 impl Broker {
@@ -29,7 +30,7 @@ impl Broker {
             sequence: None,
             deadline: time::now(),
             accepted: [SchemaId::Null; 2],
-            refused: BTreeSet::from_iter(ids.into_iter().enumerate()),
+            refused: ids.into_iter().enumerate().gather::<BTreeSet<_>>(),
         };
         if validator.check(&ids).is_none() {
             return Ok(None);

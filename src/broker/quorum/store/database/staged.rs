@@ -23,6 +23,7 @@ use super::files::DATA_FILE;
 use super::overflow::{Overflow, StoredWrite};
 use super::room::{Need, has_room};
 use super::segments::{write_buffer, written_end};
+use crate::types::gather::Gather;
 use crate::types::log::error;
 
 /// A round (the writes of one sled transaction) takes no further write once it has this many keys, because sled keeps their
@@ -104,7 +105,7 @@ impl Db {
         for StoredWrite { tree, changes } in stored {
             let changes =
                 changes.into_iter().map(|(key, value)| (key.into(), value.map(IVec::from)));
-            backlog.push_back((stage.open(&sled, &tree)?, changes.collect()));
+            backlog.push_back((stage.open(&sled, &tree)?, changes.gather()));
         }
         let data = File::options().write(true).open(path.join(DATA_FILE))?;
         let disk = Arc::new(Mutex::new(Disk { data, overflow, backlog }));

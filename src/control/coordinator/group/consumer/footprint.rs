@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{ConsumerGroup, ConsumerRecord, ResolvedRegex, Subscription};
 use crate::coordinator::group::footprint::{MEMBER_SIZE, texts_size};
+use crate::types::gather::Gather;
 
 /// The bytes counted in addition to a topic's name for each member that subscribes to it. `NAME_SIZE` is counted once
 /// per group.
@@ -59,7 +60,7 @@ impl ConsumerGroup {
         };
         if !self.topics_named.is_empty() {
             let member = Arc::make_mut(member);
-            member.topics = member.topics.iter().map(shared).collect();
+            member.topics = member.topics.iter().map(shared).gather();
         }
     }
 }

@@ -19,6 +19,7 @@ use crate::protocol::kafka::{
     ACKNOWLEDGE_ACCEPT, ACKNOWLEDGE_REJECT, ACKNOWLEDGE_RELEASE, ACKNOWLEDGE_RENEW, AcquiredRecords,
 };
 use crate::protocol::native::{ShareRun, ShareSnapshot};
+use crate::types::gather::Gather;
 use crate::types::{Offset, TimestampMs};
 
 /// Kafka's numbers of the delivery states that are stored.
@@ -502,7 +503,7 @@ impl Window {
         if let Some((first, _)) = merged.pop_if(undelivered) {
             self.end = first;
         }
-        self.runs = merged.into_iter().collect();
+        self.runs = merged.into_iter().gather();
     }
 }
 

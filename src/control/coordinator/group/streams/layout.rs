@@ -15,6 +15,7 @@ use crate::metadata::MetadataImage;
 use crate::protocol::kafka::{
     StreamsStatus, StreamsSubtopology, StreamsTopicInfo, StreamsTopology,
 };
+use crate::types::gather::Gather;
 
 /// The maximum number of topics that a status message lists by name.
 const NAMED_MAX: usize = 3;
@@ -59,7 +60,7 @@ impl Layout {
             Ok(missing) if missing.is_empty() => {
                 let all = topology.subtopologies.iter();
                 layout.subtopologies =
-                    all.map(|it| (it.subtopology_id.as_str().into(), shape(it, image))).collect();
+                    all.map(|it| (it.subtopology_id.as_str().into(), shape(it, image))).gather();
             }
             Ok(missing) => {
                 let names = summary(missing.iter().map(|topic| topic.name.to_string()));
@@ -138,7 +139,7 @@ fn internal_counts<'a>(
     for subtopology in &topology.subtopologies {
         let asked: Counts<'_> = (subtopology.repartition_source_topics.iter())
             .map(|topic| (topic.name.as_str(), topic.partitions))
-            .collect();
+            .gather();
         for group in &subtopology.copartition_groups {
             let names = copartitioned(subtopology, group).unwrap_or_default();
             let (flexible, fixed): (Vec<&str>, Vec<&str>) =

@@ -13,6 +13,7 @@ use crate::protocol::kafka::{
     STATIC_LEAVE_EPOCH, StreamsGroupHeartbeatRequest as Request, StreamsGroupMetadataValue,
 };
 use crate::types::TimestampMs;
+use crate::types::gather::Gather;
 
 pub(super) fn unknown_member(id: &str) -> Refusal {
     Refusal::new(ErrorCode::UnknownMemberId, format!("Member {id} is not in the group."))
@@ -187,7 +188,7 @@ impl Plan {
             state: MemberState::Stable,
             assigned: old.assigned.clone(),
             revoking: Tasks::new(),
-            active_since: active.map(|(task, _)| (task.clone(), 0)).collect(),
+            active_since: active.map(|(task, _)| (task.clone(), 0)).gather(),
         };
         self.write(Fact::Current(id.clone(), Some(Arc::new(current))));
     }

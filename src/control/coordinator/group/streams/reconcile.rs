@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::record::Fact;
 use super::tasks::{Role, Task, Tasks};
 use super::{Plan, StreamsGroup};
+use crate::types::gather::Gather;
 
 /// The reconciliation state of a member. The discriminants are the numbers that Kafka stores in its records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -107,7 +108,7 @@ impl StreamsGroup {
         };
         let held = new.assigned.iter().chain(&new.revoking);
         let active = held.filter(|(_, role)| **role == Role::Active);
-        new.active_since = active.map(|(task, _)| (task.clone(), since(task))).collect();
+        new.active_since = active.map(|(task, _)| (task.clone(), since(task))).gather();
         new
     }
 

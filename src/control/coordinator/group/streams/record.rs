@@ -12,6 +12,7 @@ use crate::protocol::kafka::{
     StreamsGroupMetadataValue, StreamsTopology, Text, Wire, decode_stored, encode_stored,
 };
 use crate::types::TimestampMs;
+use crate::types::gather::Gather;
 
 /// The key version of the group metadata record. The constants below are those of the other streams group records.
 const METADATA: i16 = 17;
@@ -146,6 +147,6 @@ fn current(value: &CurrentValue) -> Current {
         },
         assigned: from_lists(&value.active_tasks, &value.standby_tasks),
         revoking: from_lists(revoking, &value.standby_tasks_pending_revocation),
-        active_since: active_since.collect(),
+        active_since: active_since.gather(),
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::coordinator::by_topic;
 use crate::protocol::kafka::{StreamsAssignment, StreamsTaskIds};
+use crate::types::gather::Gather;
 
 /// A Kafka Streams task: a subtopology together with one partition number of its input topics.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +33,7 @@ pub(super) fn each_task(lists: &[StreamsTaskIds]) -> impl Iterator<Item = Task> 
 
 /// Combines lists of active and standby tasks. A task that is in both lists counts as active.
 pub(super) fn from_lists(active: &[StreamsTaskIds], standby: &[StreamsTaskIds]) -> Tasks {
-    let mut tasks: Tasks = each_task(standby).map(|task| (task, Role::Standby)).collect();
+    let mut tasks: Tasks = each_task(standby).map(|task| (task, Role::Standby)).gather();
     tasks.extend(each_task(active).map(|task| (task, Role::Active)));
     tasks
 }

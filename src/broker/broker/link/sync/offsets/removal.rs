@@ -18,6 +18,7 @@ use crate::metadata::InternalTopic;
 use crate::metadata::link::{ADDITIONS_LEVEL, MirrorState, added};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
+use crate::types::gather::Gather;
 use crate::types::{TopicId, TopicIdPartition, time};
 
 type Partitions = BTreeSet<TopicIdPartition>;
@@ -94,12 +95,12 @@ impl Broker {
         topics: &[String],
     ) -> Result<(), Refusal> {
         let (view, topics) =
-            (self.links.view(), BTreeSet::from_iter(topics.iter().map(String::as_str)));
+            (self.links.view(), topics.iter().map(String::as_str).gather::<BTreeSet<_>>());
         let chosen = view
             .partitions_of(link)
             .map(|it| it.0)
             .filter(|id| view.name(*id).is_some_and(|it| topics.contains(&*it.topic)))
-            .collect();
+            .gather();
         self.edit_offsets(group, chosen, Edit::Release).await
     }
 
@@ -151,10 +152,8 @@ impl Removal {
         let now = read
             .groups
             .iter()
-            .map(|group| {
-                (group.name.clone(), group.offsets.iter().map(|it| it.partition).collect())
-            })
-            .collect();
+            .map(|group| (group.name.clone(), group.offsets.iter().map(|it| it.partition).gather()))
+            .gather();
         let before = std::mem::replace(&mut self.seen, now);
         let has_shrunk = before
             .iter()
@@ -189,10 +188,10 @@ impl Removal {
         let Some(offsets) = view.image.topic(InternalTopic::ConsumerOffsets.name()) else {
             return Ok(());
         };
-        let call = ListOffsetsIn(view.mirrors.topics_of(pass.name).map(|it| it.0).collect());
+        let call = ListOffsetsIn(view.mirrors.topics_of(pass.name).map(|it| it.0).gather());
         let (mut copies, mut own) = (BTreeMap::<String, Partitions>::new(), BTreeSet::new());
         for node in
-            BTreeSet::from_iter(offsets.partitions.iter().filter_map(|it| it.leader.known()))
+            offsets.partitions.iter().filter_map(|it| it.leader.known()).gather::<BTreeSet<_>>()
         {
             for (group, id, is_copy) in
                 pass.broker.ask_broker(node, call.clone(), COMMIT_TIMEOUT).await?
