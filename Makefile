@@ -54,9 +54,9 @@ test-slow: toolchain
 unit:
 	cargo test --locked --lib $(if $(CRATE),--package kontiki-$(CRATE)) $(ARGS)
 
-# The unit tests of the modules that have code for systems other than Linux, with that code.
+# The unit tests, with the code for systems other than Linux.
 portable-test:
-	cargo test --locked --lib --features portable -- $(or $(ARGS),storage:: net:: server:: node:: broker::membership:: cli::doctor::)
+	cargo test --locked --lib --features portable -- $(ARGS)
 
 # rustfmt and clippy on the files added since 57761fd, tests included. Any warning fails.
 lint:

@@ -3,12 +3,16 @@
 //! Each rule is a function of one file's path and text that returns what it found, and each has a test that shows it a
 //! violation: a rule that cannot fail checks nothing.
 
+#[path = "tidy/modules.rs"]
+mod modules;
 #[path = "tidy/settings.rs"]
 mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
+
+use modules::{Layers, without_crate};
 
 /// A file of the repository: its path from the root, and its text.
 struct File {
@@ -271,8 +275,9 @@ fn layers() {
     let roots: Vec<File> = roots.filter(|it| it.path.ends_with("/lib.rs")).collect();
     assert!(roots.len() > 3, "the members lie in src");
     for root in roots {
-        let layers = Layers::of(&root.text);
-        let files = rust_files(&[root.path.trim_end_matches("/lib.rs")]);
+        let folder = root.path.trim_end_matches("/lib.rs");
+        let layers = Layers::of_crate(folder.trim_start_matches("src/"), &root.text);
+        let files = rust_files(&[folder]);
         check(&files, |path, text| layers_import_downward(&layers, path, text));
         let findings = siblings_do_not_import_in_circles(&layers, &files);
         assert!(findings.is_empty(), "\n{}", findings.join("\n"));
@@ -345,8 +350,6 @@ fn self_test_layers() {
     assert_eq!(check("src/codec.rs", "use crate::record::Batch; // crate::broker"), 0);
     assert_eq!(check("src/broker/a.rs", "use crate::types::Offset;"), 0);
     assert_eq!(check("src/unknown.rs", ""), 1);
-    assert_eq!(without_crate("src/broker/quorum/raft.rs"), "src/quorum/raft.rs");
-    assert_eq!(without_crate("src/testbed/dev/mod.rs"), "src/testbed/dev/mod.rs");
 
     let file = |path: &str, text: &str| File { path: path.to_owned(), text: text.to_owned() };
     let circle = |left: &str, right: &str| {
@@ -427,29 +430,6 @@ fn self_test_lexer() {
 
 const RUST_FOLDERS: [&str; 5] = ["src", "tests", "raft-tests", "examples", "benches"];
 
-/// Module name to layer number.
-struct Layers(BTreeMap<String, usize>);
-
-impl Layers {
-    fn of(lib: &str) -> Self {
-        let mut layers = BTreeMap::new();
-        let mut layer = 0;
-        for line in lib.lines() {
-            if line.is_empty() {
-                layer += 1;
-            } else if let Some(name) = line.trim_start_matches("pub ").strip_prefix("mod ") {
-                layers.insert(name.trim_end_matches(';').to_owned(), layer);
-            }
-        }
-        assert!(!layers.is_empty(), "lib.rs declares the modules");
-        Self(layers)
-    }
-
-    fn get(&self, module: &str) -> Option<&usize> {
-        self.0.get(module)
-    }
-}
-
 fn check(files: &[File], rule: impl Fn(&str, &str) -> Findings) {
     assert!(!files.is_empty(), "the rule looked at nothing");
     let report: Vec<String> = files
@@ -460,15 +440,6 @@ fn check(files: &[File], rule: impl Fn(&str, &str) -> Findings) {
         })
         .collect();
     assert!(report.is_empty(), "\n{}", report.join("\n"));
-}
-
-/// Rules name modules, whichever crate holds them: `src/quorum/raft.rs` for `src/broker/quorum/raft.rs`.
-fn without_crate(path: &str) -> String {
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    match path.strip_prefix("src/").and_then(|it| it.split_once('/')) {
-        Some((name, rest)) if src.join(name).join("Cargo.toml").exists() => format!("src/{rest}"),
-        _ => path.to_owned(),
-    }
 }
 
 fn read(path: &str) -> String {

@@ -10,22 +10,23 @@ use crate::{files_under, repository};
 
 /// The modules that need no golden bytes, because they serialize to JSON, which identifies fields by
 /// name.
-const JSON_MODULES: [&str; 15] = [
-    "src/node/admin",
-    "src/cluster/backup",
-    "src/cluster",
+const JSON_MODULES: [&str; 16] = [
     "src/cli",
-    "src/security/audit",
+    "src/cluster",
+    "src/node/admin",
     "src/schemas/registry/body.rs",
     "src/schemas/registry/constraints.rs",
     "src/schemas/registry/version.rs",
+    "src/security/audit",
     "src/server/schema",
     "src/server/server/faults.rs",
     "src/server/service/inventory",
     "src/server/service/search",
     "src/server/service/traffic.rs",
     "src/server/service/user_edit.rs",
+    "src/testbed",
     "src/tools",
+    "src/verify/checker",
 ];
 /// The types that need no golden bytes: `Outcome` never leaves its process, and the two wrappers add no
 /// bytes.
@@ -41,6 +42,9 @@ fn every_stored_or_sent_type_has_golden_bytes() {
 
     let derived =
         Regex::new(r"(?s)derive\([^)]*\bSerialize\b.*?\b(?:struct|enum) \$?(\w+)").unwrap();
+    for module in JSON_MODULES {
+        assert!(repository().join(module).exists(), "{module} has moved");
+    }
     let mut types = Vec::new();
     for path in files_under(&repository().join("src")) {
         if !JSON_MODULES.iter().any(|module| path.starts_with(repository().join(module))) {

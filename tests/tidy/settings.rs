@@ -31,7 +31,7 @@ const BANNED: [&str; 18] = [
 
 fn settings_are_typed(path: &str, text: &str) -> Findings {
     const ADVICE: &str = "read a field of Settings, BrokerSettings or TopicSettings";
-    let applies = ["src/broker/", "src/node/", "src/node.rs"].iter().any(|it| path.starts_with(it));
+    let applies = ["src/broker/", "src/node/"].iter().any(|it| path.starts_with(it));
     if !applies || is_test(path) || EXEMPT.iter().any(|it| path.starts_with(it)) {
         return Vec::new();
     }
@@ -79,7 +79,7 @@ fn self_test() {
         "let threads = live.get(keys::IO_THREADS);",
         "let is_set = live.contains_key(MIN_ISR);",
     ] {
-        for path in ["src/broker/share/a.rs", "src/node/a.rs", "src/node.rs"] {
+        for path in ["src/broker/share/a.rs", "src/node/a.rs", "src/node/lib.rs"] {
             assert_eq!(settings_are_typed(path, violation).len(), 1, "{path}: {violation}");
         }
         for path in ["src/broker/settings/a.rs", "src/broker/a_test.rs", "src/config/a.rs"] {
