@@ -93,7 +93,7 @@ fn digests(bytes: &[u8]) -> Result<BTreeMap<Offset, u64>, Refusal> {
 /// from one to another changes the hash.
 fn digest(record: &Record<'_>) -> u64 {
     let Record { timestamp_ms, key, value, headers, .. } = record;
-    xxhash_rust::xxh3::xxh3_64(format!("{timestamp_ms} {key:?} {value:?} {headers:?}").as_bytes())
+    crate::types::xxh3::xxh3_64(format!("{timestamp_ms} {key:?} {value:?} {headers:?}").as_bytes())
 }
 
 #[cfg(test)]

@@ -5,8 +5,7 @@
 //! makes the cut unusable.
 
 use std::collections::BTreeSet;
-
-use xxhash_rust::xxh3::Xxh3;
+use std::hash::Hasher;
 
 use super::cut::Cut;
 use super::manifest::{BatchId, OpenTransaction, Partition, format_checksum};
@@ -16,6 +15,7 @@ use super::{Error, Observer, Result};
 use crate::client::{LogRead, LogReader, OffsetQuery};
 use crate::metadata::tier::Part;
 use crate::record::{Batch, BatchHeader, batches, end_marker};
+use crate::types::xxh3::Xxh3;
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition};
 
 /// How often the copy of a partition may restart from the log start offset within one pass before it fails.
@@ -264,9 +264,9 @@ impl PartitionCopy {
         let (last, hasher) = (files.len() - 1, self.hasher.get_or_insert_default());
         let file = &mut files[last];
         store.append(file, bytes)?;
-        hasher.update(bytes);
+        hasher.write(bytes);
         file.size += bytes.len() as u64;
-        file.checksum = format_checksum(hasher.digest());
+        file.checksum = format_checksum(hasher.finish());
         file.end_offset = self.state.end_offset;
         file.oldest_ms = file.oldest_ms.into_iter().chain(oldest_ms).min();
         Ok(())

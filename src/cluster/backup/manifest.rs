@@ -9,7 +9,6 @@ use std::path::Path;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::gaps::Gap;
 use super::rollback::Forgotten;
@@ -18,6 +17,7 @@ use super::{Error, Part, Result};
 use crate::metadata::security::AclBinding;
 use crate::metadata::tier;
 use crate::record::BatchHeader;
+use crate::types::xxh3::xxh3_64;
 use crate::types::{Offset, ProducerId, TimestampMs};
 
 const MAGIC: &str = "kontiki-backup";

@@ -2,11 +2,11 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hasher;
 use std::io::Read;
 use std::path::PathBuf;
 
 use serde::Serialize;
-use xxhash_rust::xxh3::Xxh3;
 
 use super::check::check_object;
 use super::manifest::{DataFile, Summary, format_checksum};
@@ -14,6 +14,7 @@ use super::medium::{Location, read_error};
 use super::store::Store;
 use super::{Error, Observer, Result};
 use crate::record::{Batch, BatchHeader, HEADER_SIZE, STORED_SIZE_MAX};
+use crate::types::xxh3::Xxh3;
 
 /// Reads the batches of one data file and checks them.
 pub(super) struct FileReader {
@@ -37,7 +38,7 @@ impl FileReader {
 
     /// The checksum of the batches that have been read so far.
     pub(super) fn checksum(&self) -> String {
-        format_checksum(self.hasher.digest())
+        format_checksum(self.hasher.finish())
     }
 
     /// Reads and verifies the next batch. Returns `None` at the end of the file, once the file's
@@ -61,7 +62,7 @@ impl FileReader {
         bytes[..HEADER_SIZE].copy_from_slice(&start);
         self.input.read_exact(&mut bytes[HEADER_SIZE..]).map_err(|it| read_error(path, it))?;
         Batch { header, bytes: &bytes }.check_crc().map_err(|error| Error::damaged(path, error))?;
-        self.hasher.update(&bytes);
+        self.hasher.write(&bytes);
         self.left -= header.size as u64;
         Ok(Some((header, bytes)))
     }

@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::record::{DECOMPRESSED_SIZE_MAX, Refusal, batches, end_marker, records};
+use crate::types::xxh3::xxh3_64;
 use crate::types::{Offset, ProducerId};
 
 /// Two parts of a message about a difference: what is true of a record, and on which replica ("here" or "there").

@@ -7,8 +7,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
 
-use xxhash_rust::xxh3::Xxh3;
-
 use super::Calls;
 use super::logs::{Batches, Held, Side, unreadable};
 use super::merge::Merger;
@@ -21,6 +19,7 @@ use crate::protocol::ErrorCode;
 use crate::record::{
     Batch, DECOMPRESSED_SIZE_MAX, as_produced, batches, end_marker, records, visit_timestamps,
 };
+use crate::types::xxh3::Xxh3;
 use crate::types::{Offset, ProducerId, TimestampMs, TopicPartition, time};
 use crate::{Error, Result, refused};
 
@@ -332,7 +331,7 @@ impl Digest {
         opened
             .iter()
             .map(|record| {
-                let (it, mut hasher) = (record.map_err(unreadable)?, Xxh3::new());
+                let (it, mut hasher) = (record.map_err(unreadable)?, Xxh3::default());
                 (it.key, it.value, &it.headers).hash(&mut hasher);
                 Ok(Self {
                     offset: it.offset,

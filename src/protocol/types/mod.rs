@@ -38,6 +38,7 @@ pub mod text_file;
 pub mod time;
 pub mod units;
 pub mod wakes;
+pub mod xxh3;
 
 pub use agenda::Agenda;
 pub use backoff::Backoff;
