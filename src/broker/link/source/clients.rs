@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Layout, Result, Source, check, failed, needing};
-use crate::metadata::link::{Setting, SettingValue, added};
+use crate::metadata::link::{Setting, SettingValue, level_7_schema};
 use crate::metadata::security::{
     QuotaEntity, QuotaKey, QuotaValue, QuotaValues, ScramCredential, ScramMechanism,
 };
@@ -26,7 +26,7 @@ pub struct ExportCredentials {
 }
 
 impl Message for ExportCredentials {
-    const SCHEMA: Schema = added("ExportCredentials", 46);
+    const SCHEMA: Schema = level_7_schema("ExportCredentials", 46);
 }
 
 impl Source {

@@ -12,7 +12,7 @@ use crate::controller::{
     ConfigChange, ConfigOperation, ControllerReply, Decision, DecisionContext, QuotaChange,
     Refusal, SecurityReply, SecurityRequest, UserChange, configs, security,
 };
-use crate::metadata::link::{LinkedSetting, Moved, Setting, SettingValue, added};
+use crate::metadata::link::{LinkedSetting, Moved, Setting, SettingValue, level_7_schema};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::ConfigResource;
@@ -29,7 +29,7 @@ impl SyncSettings {
 }
 
 impl Message for SyncSettings {
-    const SCHEMA: Schema = added("SyncSettings", 31);
+    const SCHEMA: Schema = level_7_schema("SyncSettings", 31);
 }
 
 impl Request for SyncSettings {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{setting_aside, unknown_link};
 use crate::controller::envelope::{Access, Request};
 use crate::controller::{DecisionContext, Refusal};
-use crate::metadata::link::{Intent, MirrorTopic, Start, added};
+use crate::metadata::link::{Intent, MirrorTopic, Start, level_7_schema};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::TopicId;
@@ -33,7 +33,7 @@ pub enum Upkeep {
 }
 
 impl Message for KeepLink {
-    const SCHEMA: Schema = added("KeepLink", 30);
+    const SCHEMA: Schema = level_7_schema("KeepLink", 30);
 }
 
 impl Request for KeepLink {

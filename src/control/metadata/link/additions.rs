@@ -16,7 +16,7 @@ use crate::types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 pub const ADDITIONS_LEVEL: i16 = 7;
 
 /// The schema for version 1 of a cluster link request or row that needs [`ADDITIONS_LEVEL`].
-pub const fn added(name: &'static str, number: u16) -> Schema {
+pub const fn level_7_schema(name: &'static str, number: u16) -> Schema {
     Schema { name, number, version: 1, level: ADDITIONS_LEVEL }
 }
 
@@ -71,7 +71,7 @@ pub struct LinkAdditions {
 }
 
 impl Message for LinkAdditions {
-    const SCHEMA: Schema = added("LinkAdditions", 30);
+    const SCHEMA: Schema = level_7_schema("LinkAdditions", 30);
 }
 
 impl Row for LinkAdditions {
@@ -94,7 +94,7 @@ pub struct Truncation {
 }
 
 impl Message for Truncation {
-    const SCHEMA: Schema = added("Truncation", 31);
+    const SCHEMA: Schema = level_7_schema("Truncation", 31);
 }
 
 impl Row for Truncation {

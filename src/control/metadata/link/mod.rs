@@ -13,7 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-pub use self::additions::{ADDITIONS_LEVEL, AddedOptions, LinkAdditions, Truncation, added};
+pub use self::additions::{
+    ADDITIONS_LEVEL, AddedOptions, LinkAdditions, Truncation, level_7_schema,
+};
 pub use self::mirror::{CutOver, Intent, Mirror, MirrorState, MirrorTopic, SourceEpochs};
 pub use self::options::LinkOptions;
 pub use self::ownership::{LinkedSetting, Moved, Setting, SettingValue};

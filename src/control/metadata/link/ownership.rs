@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Intent, Link, added};
+use super::{Intent, Link, level_7_schema};
 use crate::codec;
 use crate::metadata::MetadataImage;
 use crate::metadata::envelope::Row;
@@ -136,7 +136,7 @@ impl LinkedSetting {
 }
 
 impl Message for LinkedSetting {
-    const SCHEMA: Schema = added("LinkedSetting", 32);
+    const SCHEMA: Schema = level_7_schema("LinkedSetting", 32);
 }
 
 impl Row for LinkedSetting {

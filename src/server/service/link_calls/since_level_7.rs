@@ -13,7 +13,7 @@ use crate::broker::link::status::{AddedStatus, LinkStatus};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::link::source::{Credentials, ExportCredentials};
-use crate::metadata::link::{ADDITIONS_LEVEL, AddedOptions, added};
+use crate::metadata::link::{ADDITIONS_LEVEL, AddedOptions, level_7_schema};
 use crate::metadata::security::AclBinding;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
@@ -109,7 +109,7 @@ pub struct ReadWriteRules {
 }
 
 impl Message for ReadWriteRules {
-    const SCHEMA: Schema = added("ReadWriteRules", 44);
+    const SCHEMA: Schema = level_7_schema("ReadWriteRules", 44);
 }
 
 impl ClientCall for ReadWriteRules {
@@ -135,7 +135,7 @@ impl ClientCall for ReadWriteRules {
 pub struct CheckTruncation(pub TopicId);
 
 impl Message for CheckTruncation {
-    const SCHEMA: Schema = added("CheckTruncation", 45);
+    const SCHEMA: Schema = level_7_schema("CheckTruncation", 45);
 }
 
 impl ClientCall for CheckTruncation {
@@ -164,7 +164,7 @@ pub struct ReleaseGroup {
 }
 
 impl Message for ReleaseGroup {
-    const SCHEMA: Schema = added("ReleaseGroup", 47);
+    const SCHEMA: Schema = level_7_schema("ReleaseGroup", 47);
 }
 
 impl ClientCall for ReleaseGroup {

@@ -15,7 +15,7 @@ use crate::controller::Refusal;
 use crate::coordinator::group::linked::Linked;
 use crate::link::source::AT_ONCE;
 use crate::metadata::InternalTopic;
-use crate::metadata::link::{ADDITIONS_LEVEL, MirrorState, added};
+use crate::metadata::link::{ADDITIONS_LEVEL, MirrorState, level_7_schema};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::gather::Gather;
@@ -28,7 +28,7 @@ type Partitions = BTreeSet<TopicIdPartition>;
 pub(in crate::broker) struct ListOffsetsIn(BTreeSet<TopicId>);
 
 impl Message for ListOffsetsIn {
-    const SCHEMA: Schema = added("ListOffsetsIn", 12);
+    const SCHEMA: Schema = level_7_schema("ListOffsetsIn", 12);
 }
 
 impl PeerCall for ListOffsetsIn {
@@ -63,7 +63,7 @@ enum Edit {
 }
 
 impl Message for EditOffsets {
-    const SCHEMA: Schema = added("EditOffsets", 13);
+    const SCHEMA: Schema = level_7_schema("EditOffsets", 13);
 }
 
 impl PeerCall for EditOffsets {
