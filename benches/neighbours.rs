@@ -35,7 +35,7 @@ const REQUESTS: u32 = 4000;
 const INTERVAL: Duration = Duration::from_millis(1);
 /// The number of pairs of runs, one without and one with the catch-up reader.
 const ROUNDS: usize = 3;
-/// The backlog of the cold reader: 256 MB.
+/// The number of batches (256 MB in total) in the backlog that the catch-up consumer reads from disk.
 const BACKLOG_BATCHES: usize = 4000;
 const BACKLOG_BATCH_RECORDS: usize = 64;
 const BATCHES_PER_FETCH: usize = 16;
@@ -139,7 +139,8 @@ fn read_backlog(leader: &Leader, stop: &AtomicBool) -> usize {
     total
 }
 
-/// Drops the backlog's pages from the page cache. Returns the number of segment files below `directory`.
+/// Evicts the catch-up consumer's backlog from the page cache, so that it is read from disk. Returns the number of
+/// segment files below `directory`.
 fn evict(directory: &Path) -> usize {
     let evict_entry = |path: PathBuf| {
         if path.is_dir() {

@@ -20,8 +20,8 @@ pub(crate) enum Load {
     /// from when a record was due.
     Rate(u32, usize),
     OneAtATime,
-    /// Transactions of four replicated steps in sequence: a state record, ten records, a state
-    /// record, and the markers.
+    /// Each operation is a transaction of four replicated steps in sequence: a transaction state record, ten data
+    /// records, another state record, and the commit markers.
     Transactions,
 }
 
@@ -34,7 +34,8 @@ pub(crate) struct Shape {
 }
 
 impl Shape {
-    /// Returns the number of logs: one per partition, plus a state log per transactional producer.
+    /// Returns the number of logs in the benchmark: one per partition, plus a transaction state log per transactional
+    /// producer.
     pub(crate) fn logs(self) -> usize {
         self.partitions + if self.load == Load::Transactions { self.producers } else { 0 }
     }
@@ -52,7 +53,7 @@ pub(crate) struct Outcome {
     pub(crate) operations: usize,
     pub(crate) elapsed: Duration,
     pub(crate) latencies: Vec<Duration>,
-    /// The header of every batch that was sent, for verifying the logs afterwards.
+    /// The header (size, partition, operation id) of every batch that was sent, for verifying the logs afterwards.
     pub(crate) sent: Vec<[usize; 3]>,
 }
 
@@ -62,7 +63,8 @@ pub(crate) fn fill(frame: &mut Vec<u8>, header: [usize; 3]) {
     frame.resize(header[0], header[2].to_le_bytes()[0] | 1);
 }
 
-/// The payload size and partition of each batch of the operation's step. Empty after the last step.
+/// The payload size and partition of each batch to send in the current step of `operation`, such as one phase of a
+/// transaction. Empty after the last step.
 fn batches(shape: Shape, id: usize, operation: &Operation) -> Vec<(usize, usize)> {
     let partition = |record: usize| {
         let mut hasher = DefaultHasher::new();

@@ -144,7 +144,8 @@ fn in_parallel(
     })
 }
 
-/// Appends the next round while the last one is synced. Returns the number of rounds that became durable in time.
+/// Appends `batch` to the files in rounds until the benchmark ends, writing each round while the previous one is
+/// synced. Returns the number of rounds that became durable in time.
 fn rounds(files: &[File], batch: &[u8], way: Way) -> io::Result<usize> {
     let end = Instant::now() + LENGTH;
     let syncers = if way == Way::Overlapped { 2 } else { 1 };

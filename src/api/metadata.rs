@@ -21,7 +21,8 @@ pub mod config {
     };
 }
 
-/// Long-running operations that move replicas: the metadata of format level 4. See `docs/decisions/0024-operations.md`.
+/// Long-running operations that move replicas. Their metadata needs level 4 of the cluster's format (the version of its
+/// stored and wire formats). See `docs/decisions/0024-operations.md`.
 pub mod operations {
     internals!(kontiki_control::metadata::operations);
     pub use kontiki_control::metadata::operations::{
@@ -29,7 +30,8 @@ pub mod operations {
     };
 }
 
-/// ACLs, SCRAM credentials, client quotas and delegation tokens: the metadata of format level 3.
+/// ACLs, SCRAM credentials, client quotas and delegation tokens. Their metadata needs level 3 of the cluster's format
+/// (the version of its stored and wire formats).
 pub mod security {
     internals!(kontiki_control::metadata::security);
     pub use kontiki_control::metadata::security::{

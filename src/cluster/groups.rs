@@ -114,8 +114,9 @@ impl ClusterService {
         Ok(summaries.collect())
     }
 
-    /// Removes the offsets of topics that the caller may not describe. Returns how many offsets are hidden. If the
-    /// cluster's format level is 6 or higher, that includes those which the coordinator left out.
+    /// Removes the offsets of topics that the caller may not describe. Returns how many offsets are hidden. That
+    /// includes those which the coordinator left out, if the cluster's format level (its version of stored and sent
+    /// formats) is 6 or higher.
     async fn omit_hidden<T>(
         &self,
         context: &RequestContext,

@@ -23,7 +23,8 @@ use crate::service::hidden_topics::HiddenTopics;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{NodeId, TopicIdPartition};
 
-/// How often, and at what interval, a dedicated controller that lags is checked again.
+/// How many times a health check looks again at a dedicated controller that lags behind the metadata log, with a pause
+/// of `CATCH_UP_INTERVAL` each time.
 const CATCH_UP_CHECKS: usize = 10;
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 const UNJUDGED: &str = "the state of topics that this user may not describe is unknown; grant it Describe on all \
@@ -208,7 +209,8 @@ impl ClusterService {
         found
     }
 
-    /// The authorizer fingerprints of the live brokers. A remote caller gets those whose configs it can read.
+    /// Returns a fingerprint of each live broker's authorizer settings, to detect brokers that enforce different rules.
+    /// A remote caller gets only the brokers whose configs it can read.
     async fn authorizers(&self, context: &RequestContext) -> Vec<(NodeId, Option<String>)> {
         if let Source::Local { service, .. } = &self.source {
             return fingerprints(&service.node.image());
@@ -222,8 +224,8 @@ impl ClusterService {
     }
 }
 
-/// Drops the `NOT_CHECKED` observation of a node if another observation already says that the node is
-/// down or unresponsive.
+/// Drops the health observation that a node could not be checked (`NOT_CHECKED`) if another observation already says
+/// that the node is down or unresponsive.
 fn without_repeated_silence(mut found: Vec<Observation>) -> Vec<Observation> {
     let silences = [
         &kinds::BROKER_FENCED,

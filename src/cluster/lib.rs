@@ -128,7 +128,7 @@ impl ClusterService {
         self.source.hidden_topics(context).await.map(|it| it.user_topics)
     }
 
-    /// Authorizes the caller and returns the client that carries the operation out.
+    /// Checks that the caller may perform `operation` on `resource`, and returns the admin client with which to do so.
     pub(crate) async fn admin_for(
         &self,
         context: &RequestContext,

@@ -149,8 +149,8 @@ fn per_second(bytes: u64, elapsed: Duration) -> u64 {
     u64::try_from(rate).unwrap_or(u64::MAX)
 }
 
-/// The total bytes by which the target replicas are behind the leader. For a tiered partition, `tail` is the size of the
-/// local part that they copy.
+/// The total bytes by which a reassignment's target replicas are behind the leader. For a tiered partition, they copy
+/// only the end of the leader's local log, whose size is `tail`.
 async fn bytes_left(
     admin: &Admin,
     id: TopicIdPartition,

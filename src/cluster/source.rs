@@ -30,7 +30,8 @@ use crate::types::TopicId;
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a change may wait for the controller and for the other brokers.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The timeout for a broker's answer to a probe, which may wait for that broker's own probes of the others.
+/// How long to wait for a broker's answer to a ping or a health query. To answer a query, the broker may first have to
+/// probe the other brokers.
 const PROBES_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many brokers are asked to probe the others. No broker probes itself, so two are needed to cover all.
 const PROBING_BROKERS: usize = 2;
@@ -111,7 +112,8 @@ impl Source {
         matches!(Box::pin(admin.may_hide_topics()).await, Ok(false)).then(HiddenTopics::default)
     }
 
-    /// The link name of each mirror topic, by topic id. Below format level 7, brokers report none.
+    /// The link name of each mirror topic, by topic id. Empty while the cluster's format level (the version of its
+    /// stored and wire formats) is below 7.
     pub(super) async fn mirror_topics(
         &self,
         context: &RequestContext,

@@ -51,7 +51,8 @@ pub struct Layout {
 pub struct ListedTopic {
     #[serde(flatten)]
     pub summary: TopicSummary,
-    /// This and `under_replicated` repeat two fields of the summary under their older names.
+    /// The partition count. This field and `under_replicated` repeat two fields of `summary` under their older names,
+    /// so that the JSON output stays compatible.
     partitions: usize,
     under_replicated: usize,
 }

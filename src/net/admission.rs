@@ -48,7 +48,8 @@ impl ConnectionLimits {
         Self { broker, ..Self::default() }
     }
 
-    /// Reads the limits of these listeners. `setting` returns the value of a key.
+    /// Parses the connection limits of the broker and of `listeners` from the node's settings. `setting` returns the
+    /// value of a key.
     pub fn parse<'a>(
         listeners: &[&str],
         setting: impl Fn(&str) -> Option<&'a str>,
@@ -95,7 +96,7 @@ impl ConnectionLimits {
         resolved
     }
 
-    /// The broker-wide quota as it applies to this listener, and the listener's own.
+    /// The connection count and rate limits for `listener`: the broker-wide ones (none if it is exempt), and its own.
     fn quotas(&self, listener: &str) -> (Quota, Quota) {
         let is_protected = self.protected.as_deref() == Some(listener);
         let broker = if is_protected { Quota::default() } else { self.broker };

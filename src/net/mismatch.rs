@@ -21,7 +21,8 @@ pub fn foreign_answer(first: &[u8]) -> Option<io::Error> {
     Some(io::Error::new(io::ErrorKind::InvalidData, message))
 }
 
-/// As [`foreign_answer`], with advice for a node that dialled another node.
+/// Returns an error if the `first` bytes of another node's reply belong to a different protocol. Unlike
+/// [`foreign_answer`], it explains a TLS reply by naming the listener settings to compare.
 pub(super) fn foreign_answer_to_node(first: &[u8]) -> Option<io::Error> {
     let message = match first {
         [21, 3, ..] => {

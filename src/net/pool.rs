@@ -22,7 +22,7 @@ pub struct Pool {
     free: Semaphore,
     units: u32,
     held: AtomicUsize,
-    /// The number of permits (KiB) held in excess of the pool's size.
+    /// The memory, in KiB, that is reserved in excess of the pool's size.
     debt: AtomicUsize,
     waiting: AtomicUsize,
     misses: AtomicU64,

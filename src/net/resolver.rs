@@ -69,7 +69,7 @@ impl Resolver {
         }
     }
 
-    /// Starts a look-up without waiting for it.
+    /// Starts a DNS look-up of `host` without waiting for it, so that a later connection finds the result cached.
     pub(super) fn resolve_ahead(&self, host: &str) {
         if host.parse::<IpAddr>().is_err() {
             self.refresh(host);

@@ -18,8 +18,8 @@ use crate::types::tasks::boxed;
 /// ACLs have been deleted.
 const VERDICT_WAIT: Duration = Duration::from_secs(10);
 
-/// Spawns the task that has `guard` check the metadata for ACLs once it is current. With `awaits_verdict`, also waits
-/// for that check, and fails unless the cluster has no ACLs.
+/// Spawns a task in which `guard` checks, once this node's metadata is current, whether the cluster has ACLs that the
+/// node cannot enforce. With `awaits_verdict`, also waits for that check, and fails unless the cluster has no ACLs.
 pub(super) async fn start(
     guard: &Arc<AclGuard>,
     quorum: &Quorum,

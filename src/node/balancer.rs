@@ -63,8 +63,9 @@ fn acting_node(image: &MetadataImage, controller: Option<NodeId>) -> Option<Node
     image.broker(controller).map(|_| controller).or_else(|| image.brokers.keys().next().copied())
 }
 
-/// Returns true if no operation is running, all brokers are active and all replicas are in sync. Balancing waits
-/// for that, because replicas that are catching up or moving need the network more.
+/// Returns true if no cluster operation (such as a balance or a decommission) is running, all brokers are active and
+/// all replicas are in sync. Balancing waits for that, because replicas that are catching up or moving need the network
+/// more.
 fn is_quiet(image: &MetadataImage) -> bool {
     let mut partitions = image.topics.values().flat_map(|topic| &topic.partitions);
     image.running_operation().is_none()

@@ -36,7 +36,8 @@ struct Key {
     code: String,
     severity: Severity,
     nodes: String,
-    /// For a condition about a resource limit, the message, which distinguishes one limit from another.
+    /// For a health condition about a resource limit: its message, which tells one limit from another. Otherwise
+    /// `None`.
     limit: Option<String>,
 }
 

@@ -17,7 +17,7 @@ use prometheus_client::encoding::DescriptorEncoder;
 use crate::storage::{DescribedDir, Space};
 use crate::types::metrics::{LOG_SYNCS, METADATA_SYNCS, gauges, histograms};
 
-/// How long a scrape waits for all directories.
+/// How long a metrics scrape waits for all directories to report their disk space.
 const PATIENCE: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]

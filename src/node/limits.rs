@@ -14,7 +14,7 @@ use crate::types::tasks::boxed;
 #[derive(Debug)]
 pub(super) struct LimitsFollower {
     pub(super) settings: ConnectionSettings,
-    /// The client connections that the open-file limit allows.
+    /// The number of client connections that the process's open-file limit allows.
     pub(super) descriptors: usize,
     pub(super) admission: Arc<Admission>,
 }

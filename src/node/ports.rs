@@ -115,7 +115,8 @@ impl Ports {
 pub(super) struct Port {
     key: &'static str,
     address: HostPort,
-    /// `None` if the port was only checked, and is bound again for listening.
+    /// The bound socket. `None` if it was closed after checking that the port is free, because on some systems it would
+    /// drop connections instead of refusing them. The port is then bound again for listening.
     socket: Option<Socket>,
 }
 

@@ -17,7 +17,8 @@ use crate::types::tasks::boxed;
 
 const CHARGE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Keeps the quotas of `policy` current until the quorum stops.
+/// Keeps the client quotas in `policy` in sync with the cluster metadata until the quorum stops, and has `policy`
+/// report controller mutations to the active controller.
 pub(super) fn connect(policy: &mut Policy, quorum: &Quorum, peers: &Peers) {
     let ledger = ActiveController { quorum: quorum.clone(), peers: peers.clone() };
     policy.mutation_ledger = Some(Arc::new(ledger));

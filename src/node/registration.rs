@@ -20,7 +20,8 @@ use crate::security::acl::AclGuard;
 pub(super) struct WithListeners {
     pub(super) quorum: Quorum,
     pub(super) topology: Topology,
-    /// The fingerprint of the authorizer's settings.
+    /// A fingerprint of the authorizer's settings, added to the registration so that brokers with different settings
+    /// can be detected. `None` without an authorizer.
     pub(super) authorizer: Option<String>,
     pub(super) acl_guard: Option<Arc<AclGuard>>,
 }

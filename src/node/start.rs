@@ -68,7 +68,8 @@ struct Start<'a> {
 }
 
 impl Node {
-    /// One attempt of [`Node::start_unless`].
+    /// Makes one attempt to start the node, for [`Node::start_unless`]. Returns `None` if `cancelled` completes before
+    /// the node has found its cluster.
     pub(super) fn start_once(
         config: &Config,
         settings: &Settings,

@@ -33,7 +33,8 @@ const SHARE_STATE: Standing = Excused("Kafka's brokers send it to each other; Ko
 const GROUP_TOOL: Standing =
     Excused("not modelled: it removes or replaces a group's offsets; tests/compat covers it");
 
-/// Whether the generator draws each route and API that changes something. A row lists several, separated by commas.
+/// For each HTTP route and Kafka API that changes something: whether the randomized workload exercises it, or why not.
+/// A row may list several, separated by commas.
 const TABLE: &[(&str, Standing)] = &[
     ("Produce, InitProducerId, POST /v1/topics/{name}/records", Drawn(WRITES)),
     (

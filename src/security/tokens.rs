@@ -13,7 +13,7 @@ pub struct TokenSettings {
     pub max_lifetime_ms: i64,
     /// How long a token is valid after its creation or a renewal.
     pub period_ms: i64,
-    /// How often expired tokens are removed.
+    /// How often expired delegation tokens are removed.
     pub sweep_interval: Duration,
 }
 

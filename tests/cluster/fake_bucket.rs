@@ -62,7 +62,7 @@ type Script = Box<dyn FnMut(&Request) -> Option<Fault> + Send>;
 pub(crate) struct State {
     /// The bucket's objects by key, each with the second at which it was written.
     pub(crate) objects: Objects,
-    /// If set, these objects replace the bucket's contents at the next request for a data file.
+    /// If set, these objects replace the bucket's contents at the next request for a backup's data file.
     pub(crate) change_at_data: Option<Objects>,
     pub(crate) now_s: u32,
     pub(crate) held: Vec<Request>,

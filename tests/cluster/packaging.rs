@@ -4,7 +4,8 @@ use std::fs;
 
 use super::harness::{closed, kontiki};
 
-/// Counts anonymous memory only, because the code of a debug build is several times that of a release.
+/// Counts anonymous memory only, because the mapped code of a debug build is several times that of a release. The
+/// tables are a fixed allocation of the `base2histogram` crate, made when Raft starts.
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_node_holds_little_beside_the_histogram_tables() {

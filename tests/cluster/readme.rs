@@ -63,8 +63,8 @@ fn steps(markdown: &str) -> Vec<Step> {
     steps
 }
 
-/// Replaces the README's loopback ports in `text`, keeping each port's offset but using the cluster's entry in
-/// `base_ports`.
+/// Replaces the loopback ports in the README's `text` with the test's own. The README shows two clusters; each port
+/// keeps its distance from its cluster's base port, which is replaced by the entry in `base_ports`.
 fn with_ports(text: &str, base_ports: [u16; 2]) -> String {
     let address = Regex::new(r"127\.0\.0\.1:([0-9]+)").expect("valid");
     let moved = address.replace_all(text, |found: &Captures<'_>| {

@@ -15,7 +15,8 @@ use crate::release::Release::Old;
 use crate::rolling::change_metadata;
 use crate::seed;
 
-/// Returns a fixed address for node `id`. The golden directory stores these addresses, so no other test may use them.
+/// Returns a fixed address for node `id`. The golden data directory (a checked-in test fixture) stores these addresses,
+/// so no other test may use them.
 fn address(id: i32, port: u16) -> String {
     format!("127.57.76.{id}:{port}")
 }

@@ -25,7 +25,8 @@ pub(crate) struct TierAndLink {
     source: Node,
     source_address: String,
     bootstrap: String,
-    /// The lines written so far to each partition of the tiered and the mirrored topic.
+    /// The record values, one per line, that the test has written to each partition of its tiered and its mirrored
+    /// topic.
     written: String,
     _ports: Ports,
 }
@@ -60,8 +61,8 @@ impl TierAndLink {
         Self { source, source_address, bootstrap, written: String::new(), _ports: ports }
     }
 
-    /// Writes one more record to each partition, waits until it is evicted or mirrored, and reads all records with
-    /// the commands of `release`.
+    /// Writes one more record to each partition of the tiered and the mirrored topic, and waits until it is only in
+    /// tiered storage or has been mirrored. Then reads all records with the command-line tool of `release`.
     pub(crate) async fn advance(&mut self, release: Release) {
         let bootstrap = &self.bootstrap;
         let count = self.written.lines().count() + 1;

@@ -9,13 +9,13 @@ use crate::harness::kontiki;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Release {
-    /// The release at format level 1, built from commit 57761fd.
+    /// The release with version 1 of the on-disk and protocol formats, built from commit 57761fd.
     Old,
-    /// The release at format level 5, built from commit e642f39.
+    /// The release with version 5 of the on-disk and protocol formats, built from commit e642f39.
     Level5,
-    /// The release at format level 6, built from commit f093f53.
+    /// The release with version 6 of the on-disk and protocol formats, built from commit f093f53.
     Level6,
-    /// The release at format level 7, built from commit b65ab687.
+    /// The release with version 7 of the on-disk and protocol formats, built from commit b65ab687.
     Level7,
     New,
 }

@@ -71,8 +71,8 @@ impl Upgrade {
         self.load.progress().await;
     }
 
-    /// Makes node `id` the active controller, and writes enough metadata that the other nodes check its metadata
-    /// digest.
+    /// Makes node `id` the active controller, and writes enough metadata that the other nodes compare the hash of their
+    /// replayed metadata with its own.
     async fn control_from(&self, id: i32) -> Result<(), Error> {
         eventually("the controller moves", || async {
             let output = New.output(&self.bootstrap, &format!("quorum transfer {id}"));
@@ -106,8 +106,8 @@ impl Upgrade {
         self.assert_level(FORMAT_LEVEL_MAX, false);
     }
 
-    /// Finalizes the upgrade from `level`, and asserts that the release `old` then starts only if this build has
-    /// no newer format level.
+    /// Finalizes the upgrade from format level `level` (the version of the on-disk and protocol formats). Asserts that
+    /// the release `old` is then refused if the level rose, and still starts otherwise.
     async fn finalize_from(&mut self, level: i16, old: Release) {
         let has_newer_level = FORMAT_LEVEL_MAX > level;
         self.assert_level(level, has_newer_level);
@@ -234,7 +234,8 @@ async fn a_cluster_founded_by_both_releases_survives_crashes_at_level_1() -> Res
     Ok(())
 }
 
-/// Commands that store state of format levels 3 and 5, each paired with a command that shows that state.
+/// Commands that store state which needs version 3 or 5 of the cluster's formats, such as quotas and group configs,
+/// each paired with a command that shows that state.
 const LEVEL_5_STATE: [(&str, &str); 3] = [
     ("quota set --user alice producer_byte_rate=1234567", "quota list"),
     ("group config workers --set share.record.lock.duration.ms=23456", "group config workers"),
@@ -291,7 +292,8 @@ async fn a_level_7_cluster_with_schemas_is_upgraded_and_goes_back() -> Result<()
     upgrade_with_features(7, Level7).await
 }
 
-/// The features of format levels 6 and 7 that a test keeps in use during an upgrade.
+/// The features that need version 6 or 7 of the cluster's formats (tiered storage, links and the schema registry),
+/// which a test keeps in use during an upgrade.
 struct Features {
     tier_and_link: TierAndLink,
     schemas: Option<Schemas>,

@@ -45,7 +45,8 @@ pub(crate) async fn write(client: &Client) -> Result<TransactionalProducer, Erro
     Ok(producer)
 }
 
-/// Checks what [`write`] stored. Its last transaction must not have been committed.
+/// Checks that the compacted records, group offset and transactions that [`write`] stored are intact. The transaction
+/// that it left open must not have been committed.
 pub(crate) async fn check(client: &Client) -> Result<(), Error> {
     let topic = client.admin().describe_topic(COMPACTED).await?;
     assert_eq!(topic.configs["cleanup.policy"], "compact");

@@ -45,7 +45,8 @@ impl TransactionLoad {
         Ok(Self { stop, task })
     }
 
-    /// Ends the load and checks that each committed record is there exactly once. Returns their number.
+    /// Stops the transactional workload, checks that the topic has each committed record exactly once, and returns the
+    /// number of records.
     pub(crate) async fn check(self, client: &Client) -> Result<i64, Error> {
         // A task that has ended already reports its error below.
         let _ = self.stop.send(());

@@ -76,7 +76,9 @@ async fn acquire(permits: &Semaphore) -> Option<SemaphorePermit<'_>> {
     permits.acquire().await.ok()
 }
 
-/// Like [`run`], but takes no cold-read permit. For replica streams, of which there are only a few per broker.
+/// Runs a read for a replica stream. If `is_cold` (it may miss the page cache), first moves the Tokio worker's other
+/// tasks to another thread. Unlike [`run`], it ignores the limit on concurrent cold reads, because a broker has only a
+/// few replica streams.
 pub(super) fn run_now<R>(is_cold: bool, read: impl FnOnce() -> R) -> R {
     if is_cold && PERMITS.with(|permits| permits.get().is_some()) {
         block_in_place(|| disk_watch::off_worker(read))

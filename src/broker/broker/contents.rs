@@ -1,6 +1,7 @@
 //! Reports this broker's offsets, sizes and rates by topic, and its disk usage.
 //!
-//! The reports are sent to clients, so their layouts are frozen together with their calls in `service::content_calls`.
+//! The reports are sent to clients, so their wire formats must not change. The calls that return them are in
+//! `service::content_calls`.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;

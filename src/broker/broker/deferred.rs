@@ -14,7 +14,7 @@ use crate::types::{TopicId, TopicIdPartition, TopicPartition};
 pub(super) struct Deferred {
     /// The partitions with a postponed change, each with the partition state that its replica applied last.
     partitions: BTreeMap<TopicIdPartition, Option<Arc<PartitionImage>>>,
-    /// Topics with a replica that still lacks the current config.
+    /// Topics whose config change is postponed, because one of their replicas is in a hung log directory.
     pub(super) configs: BTreeSet<TopicId>,
 }
 
@@ -23,8 +23,8 @@ impl Deferred {
         self.partitions.is_empty() && self.configs.is_empty()
     }
 
-    /// Adds the postponed changes to `delta`, which leads to `image`, then postpones the
-    /// changes of unresponsive replicas.
+    /// Adds the metadata changes postponed earlier to `delta`, the changes that lead to `image`. Then removes from
+    /// `delta`, for later, the changes of replicas whose log directory hangs.
     pub(super) fn exchange(
         &mut self,
         delta: &mut MetadataDelta,

@@ -47,7 +47,7 @@ impl Removal {
     }
 }
 
-/// The removals in one log directory.
+/// The replica removals that run together in one log directory.
 struct Job {
     logs: Vec<Arc<PartitionLog>>,
     /// Disconnects when all removals of this job have ended.
@@ -56,7 +56,7 @@ struct Job {
 
 pub(super) struct Deletions {
     logs: LogDirs,
-    /// The data runtime, on whose watched threads removals run. `None` with a single log
+    /// The runtime that runs replica removals, on threads that are watched for hung disk I/O. `None` with a single log
     /// directory, which is not watched.
     data: Option<Handle>,
     hung: Vec<Job>,
@@ -91,7 +91,7 @@ impl Deletions {
         }
     }
 
-    /// Returns the partitions whose removal still hangs. Their names cannot be reused yet.
+    /// Returns the partitions whose log deletion is still stuck on a hung disk. Their names cannot be reused yet.
     pub(super) fn unfinished(&mut self) -> HashSet<TopicPartition> {
         self.hung.retain(|job| job.ended.try_recv() == Err(TryRecvError::Empty));
         self.hung.iter().flat_map(|job| &job.logs).map(|log| log.name().clone()).collect()

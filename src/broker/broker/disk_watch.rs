@@ -34,16 +34,19 @@ pub(super) const TICK: Duration = Duration::from_millis(TICK_MS);
 /// A disk call without progress for this many watchdog ticks marks its directory as blocked. Ticks, unlike time, do not
 /// pass in a suspended process.
 const BLOCKED_TICKS: u64 = 5;
-/// How long a worker thread waits for a disk-call permit or a lock before it moves its tasks to another thread.
+/// How long a runtime worker thread waits for a lock, or for one of the limited permits to block in a disk call, before
+/// it moves its tasks to another thread.
 pub(super) const PATIENCE: Duration = Duration::from_millis(1);
 /// Once a log directory has been blocked for this long, client requests for it are refused instead of left waiting.
 const CLIENT_WAIT_MAX: Duration = Duration::from_secs(2);
-/// Client requests for a blocked directory are refused at once if this many extra threads are already in disk calls.
+/// Client requests for a hung log directory are refused at once if this many threads besides the runtime's workers are
+/// already in disk calls.
 const WAITING_THREADS_MAX: usize = 32;
 
 thread_local! {
     static THREAD: OnceCell<Arc<DataThread>> = const { OnceCell::new() };
-    /// True if this thread has moved its worker's tasks to another thread, so its disk calls need no permit (turn).
+    /// True if this thread has moved its runtime worker's tasks to another thread, so its disk calls do not count
+    /// against the limit on blocked workers.
     static IS_OFF_WORKER: Cell<bool> = const { Cell::new(false) };
 }
 

@@ -35,9 +35,11 @@ const BATCH_MAX: usize = 2000;
 #[cfg_attr(not(feature = "simulation"), expect(unreachable_pub, reason = "the simulator runs it"))]
 pub struct LogReporter {
     identity: Arc<Identity>,
-    /// The metadata that this node found on its disk.
+    /// The cluster metadata that this node found on its disk at startup. It shows whether each replica was in the ISR
+    /// or ELR before the restart.
     metadata_at_start: Arc<MetadataImage>,
-    /// The broker epoch recorded in the log directories at startup, or `NONE` if they record none.
+    /// The broker epoch recorded in the log directories at startup, or `NONE` if they record none. It shows whether the
+    /// logs are those of the registration in the stored metadata.
     previous_broker_epoch: BrokerEpoch,
     stopped_cleanly: bool,
     empty_at_stop: Arc<EmptyAtStop>,

@@ -29,7 +29,7 @@ async fn move_to(nodes: &Nodes, partition: TopicIdPartition, replicas: &[i32]) {
     .await;
 }
 
-/// Starts three brokers, and a partition on `replicas` that holds `values`.
+/// Starts three brokers, and creates a partition on the brokers `replicas` with one record for each of `values`.
 async fn start(replicas: &[i32], values: &[&str]) -> (Nodes, TopicIdPartition) {
     let nodes = Nodes::start(3, Durability::Fsync).await;
     let topic_id = nodes.create_topic(NodeId(1), "t", 1, 1).await;

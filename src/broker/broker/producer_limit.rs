@@ -26,7 +26,7 @@ const PAUSE_PER_REPLICA_US: u64 = 200;
 /// is left out of one recount.
 const ATTEMPTS: usize = 20;
 
-/// Refuses the batch of a producer that is new to the partition, if the quota is used up.
+/// Refuses the batch of a producer that is new to the partition, if the broker has reached `max.broker.producer.ids`.
 pub(super) fn admit(quota: &Quota, partition: &Partition, batch: &[u8]) -> Result<(), Exceeded> {
     // Validation reports a malformed batch.
     let Ok(header) = BatchHeader::parse(batch) else { return Ok(()) };

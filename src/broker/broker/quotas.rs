@@ -39,7 +39,8 @@ impl super::Broker {
 }
 
 impl Quotas {
-    /// Returns true if the group members or the transaction partitions that the coordinators hold exceed their limit.
+    /// Returns true if this broker's coordinators are over the limit on group member memory, or over the limit on
+    /// partitions in transactions.
     pub(super) fn are_overdrawn(&self) -> bool {
         [&self.members, &self.transaction_partitions].into_iter().any(|it| it.used() > it.max)
     }

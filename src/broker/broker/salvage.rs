@@ -23,8 +23,8 @@ use crate::types::probes::mark;
 use crate::types::simulation::tokio;
 use crate::types::{NodeId, TopicIdPartition, TopicPartition, time};
 
-/// Returns true if `change` elects the replica on broker `me` although the controller knows that it is offline.
-/// Only an operator does that.
+/// Returns true if `change` is an operator's order to recover the replica on broker `me`: it elects that replica
+/// although the controller knows that it is offline, which only an operator does.
 pub(super) fn is_ordered(change: &PartitionDelta, image: &MetadataImage, me: NodeId) -> bool {
     change.new.as_ref().is_some_and(|new| {
         new.leader == me
@@ -34,15 +34,17 @@ pub(super) fn is_ordered(change: &PartitionDelta, image: &MetadataImage, me: Nod
     })
 }
 
-/// The backoff before a failed truncation is retried.
+/// The backoff before a failed truncation of a replica that becomes a mirror is retried.
 const RETRY: Duration = Duration::from_secs(5);
 /// A replica that stays closed for truncation this long is reported as offline. Shorter truncations cause no election.
 const CLOSED_MAX: Duration = Duration::from_secs(2);
 
-/// Replicas that await their truncation, each with its name and why the last attempt failed, if one did.
+/// The replicas that are closed until they have been truncated to become mirrors, each with its name and why the last
+/// attempt failed, if one did.
 pub(super) type Closed = BTreeMap<TopicIdPartition, (TopicPartition, Option<String>)>;
 
-/// A log whose recovery or truncation has ended, and the time from which [`Salvages::take_ended`] returns it.
+/// A log whose background recovery or truncation has ended, and the earliest time at which [`Salvages::take_ended`]
+/// hands it back to the broker.
 type Ended = (Arc<PartitionLog>, Instant);
 
 #[derive(Debug, Default)]
@@ -52,7 +54,7 @@ pub(super) struct Salvages {
     truncations: BTreeMap<TopicIdPartition, Attempts>,
 }
 
-/// The attempts to truncate one replica.
+/// The state of one replica's truncation across retries: since when the replica is closed, and the last failure.
 #[derive(Debug)]
 struct Attempts {
     name: TopicPartition,
@@ -78,7 +80,8 @@ impl Salvages {
         });
     }
 
-    /// Closes the replica on a blocking thread, then saves and truncates its records from offset `to.offset` on.
+    /// Truncates a replica that becomes a mirror of a cluster link. On a blocking thread, closes the replica, saves a
+    /// copy of its records from offset `to.offset` on, and removes them.
     pub(super) fn begin_truncation(
         &mut self,
         partition: Arc<Partition>,

@@ -51,7 +51,7 @@ pub(super) struct Wiring<'a> {
     logs: LogDirs,
     offline: Arc<Offline>,
     lives: Arc<Lives>,
-    /// The broker epoch of the previous registration, if no record acknowledged under it can have
+    /// The broker epoch of this broker's registration before the restart, if no record acknowledged under it can have
     /// been lost; otherwise `NONE`.
     previous_broker_epoch: BrokerEpoch,
     registry: Arc<Registry>,

@@ -129,7 +129,8 @@ pub fn is_late(current_ms: TimestampMs, now_ms: TimestampMs, delete_retention_ms
 pub struct Local<'a> {
     pub start: Offset,
     pub end: Offset,
-    /// True if the mirror is so far behind that tombstones may have expired at the source; see [`is_late`].
+    /// True if the mirror is so far behind that the source may have compacted away tombstones which the mirror has not
+    /// copied; see [`is_late`].
     pub is_late: bool,
     /// True if records that the source deletes by retention or trimming are also deleted from the mirror.
     pub follows_start: bool,
@@ -140,7 +141,7 @@ pub struct Local<'a> {
     /// The leader epoch of the source partition's leader.
     pub source_epoch: LeaderEpoch,
     /// True if the next batch is the first that the mirror's current leader appends, so other replicas may have
-    /// uncommitted batches from `end` on.
+    /// uncommitted batches from this leader's log end offset on.
     pub begins_epoch: bool,
 }
 
@@ -253,8 +254,9 @@ impl Plan {
         self.batches.extend_from_slice(&batch);
     }
 
-    /// Truncates the plan at the first batch whose source leader epoch is not recorded in `noted`. Returns the epochs
-    /// to record before the removed batches can be appended, or `None` if no batch was removed.
+    /// Truncates the batches to append at the first one whose source leader epoch is not yet in `noted`, the epochs
+    /// recorded in the mirror's metadata. Returns the epochs to record before the removed batches can be appended, or
+    /// `None` if no batch was removed.
     pub fn split_at_new_epoch(
         &mut self,
         noted: &SourceEpochs,

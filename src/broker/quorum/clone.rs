@@ -210,7 +210,7 @@ mod tests {
     use crate::codec::testing::Golden;
     use crate::types::Uuid;
 
-    /// Nodes that are converted by different releases must get the same id.
+    /// The clone's cluster id must not depend on the release, because its nodes may be converted by different ones.
     #[test]
     fn the_derived_id_matches_its_golden_bytes() {
         let peers = |address: &str| NewPeers::from([(NodeId(1), address.parse().unwrap())]);

@@ -45,7 +45,8 @@ pub(super) struct Engine {
     running: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// The parts of a node that outlive a Raft engine, from which an engine is started.
+/// The node's long-lived parts (configuration, identity, transport) that are needed to start a Raft instance and its
+/// tasks. They are reused if Raft is restarted.
 pub(super) struct Wiring<'a> {
     pub(super) config: &'a QuorumConfig,
     pub(super) identity: &'a Arc<Identity>,
@@ -87,7 +88,8 @@ impl Stores {
         .await
     }
 
-    /// Sets the log and the snapshot aside. Only the vote is carried over.
+    /// Moves the Raft log and snapshot into a `set-aside-N` directory, and opens empty stores. Only the Raft vote is
+    /// carried over.
     async fn start_empty(path: &Path, vote: Option<Vote>) -> Result<Self, Error> {
         let io_error = |source| directory::Error::Io { path: path.to_owned(), source };
         let parts = [SNAPSHOT_DIRECTORY, LOG_DIRECTORY];

@@ -43,7 +43,8 @@ fn log_readers(raft: &Raft) -> BTreeSet<NodeId> {
 }
 
 impl ControllerLoop {
-    /// The running dedicated controllers that support every level that this release can finalise.
+    /// The running dedicated controllers that support every format level (the cluster-wide version of stored and sent
+    /// formats) that this release can finalise.
     fn up_to_date_controllers(&self) -> BTreeSet<NodeId> {
         let contacts = &self.tools.contacts;
         let mut profiles = contacts.profiles();
@@ -54,14 +55,14 @@ impl ControllerLoop {
         profiles.into_iter().map(|(node_id, _)| node_id).gather()
     }
 
-    /// Returns the readers of the metadata log that must show their support for a format level through a broker registration
-    /// before it can be finalised.
+    /// Returns the readers of the metadata log that must declare support for a format level (the cluster-wide version
+    /// of stored and sent formats) in a broker registration before that level can be finalised.
     pub(super) fn members_to_register(&self) -> BTreeSet<NodeId> {
         &log_readers(&self.tools.raft) - &self.up_to_date_controllers()
     }
 
-    /// The members that have the broker role and are not registered yet. A founding voter that has not reported its roles is
-    /// assumed to have the same roles as this node.
+    /// The quorum members that have the broker role and are not registered yet. While a new cluster forms, a member
+    /// that has not reported its roles is assumed to have the same roles as this node.
     pub(super) fn starting_brokers(&self, image: &MetadataImage) -> BTreeSet<NodeId> {
         let mut nodes = log_readers(&self.tools.raft);
         nodes.retain(|id| image.broker(*id).is_none() && image.removed_brokers().get(id).is_none());
@@ -78,8 +79,9 @@ impl ControllerLoop {
         nodes
     }
 
-    /// Finalises the format level of a new cluster if all members support it. The last broker registration normally does that;
-    /// this covers a dedicated controller that joins later.
+    /// Finalises the newest format level (the cluster-wide version of stored and sent formats) for a new cluster, if
+    /// all quorum members support it. The last broker registration normally does that; this covers a dedicated
+    /// controller that joins later.
     pub(super) fn finish_forming(&mut self) {
         let (image, level) = (self.image(), FORMAT_LEVEL_MAX);
         if is_forming(&image)
@@ -105,8 +107,9 @@ pub(super) fn not_understood(image: &MetadataImage, request: &ControllerRequest)
 }
 
 impl Inner {
-    /// Waits until a new cluster has its format level, or a timeout passes. The cluster starts to serve clients
-    /// slightly earlier, and their first security changes and replica-moving operations need the level.
+    /// Waits until a new cluster has chosen its format level (the cluster-wide version of stored and sent formats), or
+    /// a timeout passes. The cluster starts to serve clients slightly earlier, and their first security changes and
+    /// replica-moving operations need the level.
     pub(super) async fn wait_until_formed(&self, within: Duration) {
         let mut images = self.images.clone();
         // After a timeout, the check of the level refuses the request.
@@ -114,7 +117,8 @@ impl Inner {
             .await;
     }
 
-    /// Starts the task that records each finalised level in the metadata directory.
+    /// Starts the task that writes each finalised format level (the cluster-wide version of stored and sent formats) to
+    /// the metadata directory, so that older binaries refuse to open it.
     pub(super) fn record_format_levels(&self) {
         let (mut images, mut stopping) = (self.images.clone(), self.stopping.subscribe());
         let path = self.config.directory.path().to_owned();

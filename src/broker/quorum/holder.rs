@@ -21,7 +21,7 @@ impl Inner {
         probed.unwrap_or_else(|_| ProbeOutcome::Unknown(format!("no answer within {within:?}")))
     }
 
-    /// Whether another process with the claimant's node id answers at the address.
+    /// Returns true if another process with the node id of `claimant` answers at `address`.
     async fn is_held(&self, address: &HostPort, claimant: &NodeHello) -> bool {
         let ProbeOutcome::Alive(who) = self.probe_holder(address).await else { return false };
         if who.node_id != claimant.node_id || who.incarnation == claimant.incarnation {
@@ -37,8 +37,9 @@ impl Inner {
             }
     }
 
-    /// Refuses Raft messages and controller calls from a second process of a running member. A sender is probed only
-    /// while it is neither registered nor accepted.
+    /// Refuses Raft messages and controller calls from a process that uses the node id of another running quorum
+    /// member. That member's address is probed only if the sender is neither the registered process nor one accepted
+    /// before.
     pub(super) async fn check_sender(&self, from: Option<&NodeHello>) -> Result<(), WireError> {
         let Some(from) = from else { return Ok(()) };
         let registered =
@@ -77,7 +78,8 @@ impl Inner {
         self.check_heartbeats(holder, Some(claimant))
     }
 
-    /// Like [`Inner::check_move`], but decides only by whether messages still arrive from `holder`, without probing it.
+    /// Like [`Inner::check_move`], returns why `claimant` may not take over the disk of the quorum member `holder`, but
+    /// decides only by whether messages still arrive from `holder`, without probing it.
     pub(super) fn check_heartbeats(
         &self,
         holder: &Member,

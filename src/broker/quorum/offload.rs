@@ -6,7 +6,8 @@ use crate::types::tasks;
 
 /// Encoded metadata above this size is decoded on another thread.
 pub(super) const INLINE_SIZE_MAX: usize = 2 << 20;
-/// A batch with more records than this is replayed on another thread.
+/// A metadata batch with more records than this is applied to the metadata image on another thread, so that it does not
+/// delay Raft.
 pub(super) const INLINE_RECORDS_MAX: usize = 20_000;
 
 /// Runs `work` on the blocking pool if it is long, and otherwise in place.

@@ -74,8 +74,8 @@ impl ControllerLoop {
         image.is_active(node) && !self.is_known_broker_only(node)
     }
 
-    /// Returns warnings about the voters that a requested decommission removes. Computed here because the metadata
-    /// lacks the roles of learners.
+    /// Returns warnings about the quorum voters that a requested decommission removes. Computed here because the
+    /// cluster metadata does not say which non-voting members (learners) have the controller role.
     pub(super) fn warnings_about_votes(&self, request: &DecisionRequest) -> Vec<String> {
         let DecisionRequest::Call(ControllerCall {
             request: ControllerRequest::Operation(OperationRequest::Start(new)),

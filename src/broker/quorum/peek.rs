@@ -7,7 +7,7 @@ use super::store::directory::{IDENTITY_FILE, LOG_DIRECTORY, read_identity};
 use super::store::marker::Marker;
 use crate::types::{ClusterId, NodeId};
 
-/// Whether a node has kept its metadata here, even if it is damaged or was reset since.
+/// Whether a node has ever stored its Raft metadata in `path`, even if that is damaged or has since been moved aside.
 pub fn was_used(path: &Path) -> bool {
     path.join(IDENTITY_FILE).exists()
         || path.join(LOG_DIRECTORY).join("db").exists()

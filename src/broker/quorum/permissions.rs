@@ -1,4 +1,5 @@
-//! Keeps other local users out of the metadata directory, which holds SCRAM credentials from format level 3 on.
+//! Keeps other local users out of the metadata directory, because it can hold SCRAM credentials (from cluster format
+//! version 3 on).
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;

@@ -59,7 +59,8 @@ pub struct DamagedNode<'a> {
 }
 
 impl DamagedNode<'_> {
-    /// Resets the directory once the other nodes have an active controller. Returns `damage` if they do not.
+    /// Moves the damaged metadata directory's files aside, once the other nodes have an active controller from which
+    /// this node can copy the metadata again. Returns the original error `damage` if they have none.
     pub async fn repair(
         &self,
         damage: Error,

@@ -70,8 +70,8 @@ pub(super) struct Introduction {
     at: Instant,
 }
 
-/// The active controller's reply to an [`Inquiry`], and its member reports. Those are `None` from an older
-/// release without inquiries.
+/// The active controller's reply to an [`Inquiry`] (an extended `DescribeQuorum` call), and its report on each quorum
+/// member. The reports are `None` from an older release that does not support inquiries.
 type Answered = (Result<ControllerReply, Refusal>, Option<Members>);
 
 impl Quorum {

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 const PREFIX: &str = "set-aside-";
 
-/// Moves those of `names` that exist into a new directory, durably and in order. Returns the directory.
+/// Moves the entries `names` of the metadata directory, if they exist, into a new `set-aside-N` subdirectory, durably
+/// and in order. Returns that subdirectory.
 pub(super) fn move_aside(directory: &Path, names: &[&str]) -> io::Result<PathBuf> {
     let mut number = 1;
     let aside = loop {

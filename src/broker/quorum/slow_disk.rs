@@ -39,11 +39,13 @@ struct Backoff {
 }
 
 impl ElectionBackoff {
-    /// The cap on the sync time from which the pause is computed. It bounds the effect of one long stall.
+    /// The cap on the vote's sync time from which the pause before the next election is computed. It bounds the effect
+    /// of one long disk stall.
     const BASE_MAX: Duration = Duration::from_secs(1);
     const DOUBLINGS_MAX: u32 = 2;
 
-    /// Runs and times the `sync` of a vote, and starts a pause of pre-votes based on its duration.
+    /// Runs `sync`, which writes a Raft vote to disk, and then suspends pre-votes for a multiple of the time that it
+    /// took, so that a new election does not interrupt a slow one.
     pub(super) async fn measure<T>(&self, sync: impl Future<Output = T>) -> T {
         let start = time::now();
         self.0.lock().is_syncing = true;
@@ -63,7 +65,8 @@ impl ElectionBackoff {
         *self.0.lock() = Backoff::default();
     }
 
-    /// Turns a pre-vote that this node gives or receives into a rejection during the pause.
+    /// Turns a Raft pre-vote reply that this node sends or receives into a rejection while a vote is being synced to
+    /// disk, and during the backoff that follows.
     pub(super) fn filter(&self, mut reply: VoteResponse<TypeConfig>) -> VoteResponse<TypeConfig> {
         let backoff = self.0.lock();
         if backoff.is_syncing || backoff.until.is_some_and(|until| time::now() < until) {
@@ -73,12 +76,14 @@ impl ElectionBackoff {
     }
 }
 
-/// Passes a leader's appends and heartbeats to Raft.
+/// On a follower, passes the leader's appends and heartbeats to Raft, and answers a heartbeat itself if Raft's reply is
+/// held up by a slow disk sync.
 #[derive(Debug)]
 pub(super) struct Appends {
     raft: Raft,
     store: LogStore,
-    /// The vote of a leader, and the last entry that Raft acknowledged to that leader as durable.
+    /// A leader, identified by its Raft vote (term and node), and the last entry that this follower acknowledged to it
+    /// as durable.
     acknowledged: Mutex<Option<(Vote, LogId)>>,
 }
 
@@ -114,8 +119,8 @@ impl Appends {
         self.acknowledged.lock().filter(|(vote, _)| *vote == leader).map(|(_, last)| last)
     }
 
-    /// Returns true if this node still follows `leader`. The query queues behind the heartbeat, so Raft has renewed the
-    /// leader's lease when it answers.
+    /// Returns true if this node still follows `leader`. Called after a heartbeat was passed to Raft: the query queues
+    /// behind it, so Raft has renewed the leader's lease when it answers.
     async fn follows(&self, leader: Vote) -> bool {
         let (sender, current) = oneshot::channel();
         let asked = self.raft.external_request(move |state| {

@@ -150,8 +150,8 @@ async fn unreadable_topics(
     Ok(unreadable)
 }
 
-/// Checks replication, racks and balance as far as this user's permissions allow. `omitted` describes the topics missing
-/// from `view`.
+/// Checks replication, racks and balance as far as this user's permissions allow. `omitted` is a note on the topics
+/// that are missing from `view`.
 fn layout(
     view: &ClusterView,
     default_min_isr: Option<u32>,

@@ -22,12 +22,14 @@ pub(in crate::cli) struct Rehearsal {
 }
 
 impl Rehearsal {
-    /// Builds a copy of the registry from `versions` and the global settings. The settings of subjects are not loaded.
+    /// Builds an in-memory copy of the schema registry for dry runs, from `versions` and the registry's global
+    /// settings. The settings of subjects are not loaded.
     pub(in crate::cli) async fn of(remote: &Remote, versions: &Versions) -> Result<Self, Error> {
         Self::load(remote, versions, "/kontiki/constraints").await
     }
 
-    /// Builds a copy of the registry in `IMPORT` mode, for which it also loads the permanently deleted ids.
+    /// Builds an in-memory copy of the schema registry in `IMPORT` mode, for the dry run of an import. Also loads the
+    /// ids of permanently deleted schemas.
     pub(super) async fn of_import(remote: &Remote, versions: &Versions) -> Result<Self, Error> {
         let mut this = Self::load(remote, versions, "/kontiki/constraints?import=true").await?;
         this.assume("mode", None, &json!({ "mode": "IMPORT" }));

@@ -12,7 +12,8 @@ use crate::types::gather::Gather;
 
 const GROWTH_CHECK: Duration = Duration::from_secs(2);
 
-/// A resolved position and the offset range of its partition.
+/// The offset that a position (earliest, latest, an offset or a time) resolves to in one partition, with that
+/// partition's offset range.
 #[derive(Debug, Clone, Copy)]
 pub struct Place {
     pub start: Offset,

@@ -9,9 +9,11 @@ use crate::types::Offset;
 pub(super) struct Restart {
     /// The number of batches that the broker receives before the restart and does not answer.
     received: usize,
-    /// How many of the unanswered batches, counted from the first, are appended to the log.
+    /// How many of the batches that the restart leaves unanswered, counted from the first, the fake broker still
+    /// appends to its log.
     appended: usize,
-    /// The number of records from other producers that precede each appended batch.
+    /// The number of records from other producers that the fake broker puts before each batch that it appends without
+    /// answering.
     foreign: Offset,
 }
 

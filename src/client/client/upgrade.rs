@@ -34,7 +34,7 @@ pub struct FormatLevels {
 }
 
 impl FormatLevels {
-    /// The newest level that any running node supports.
+    /// The newest format level (version of the stored and wire formats) that any running node supports.
     pub fn newest(&self) -> i16 {
         self.supported.values().flatten().map(|levels| *levels.end()).fold(self.finalized, i16::max)
     }
@@ -61,7 +61,8 @@ impl Admin {
         Ok(FormatLevels { finalized, supported: supported.gather() })
     }
 
-    /// Raises the format level, or with `validate_only` checks that it could be raised.
+    /// Raises the cluster's format level (the version of its stored and wire formats) to `level`, or with
+    /// `validate_only` checks that it could be raised.
     #[doc(hidden)]
     pub async fn finalize_format(
         &self,

@@ -8,7 +8,7 @@ use crate::client::Admin;
 use crate::protocol::native::ConfigView;
 use crate::types::{ConfigResource, NodeId};
 
-/// Effective configs, by name.
+/// The effective configs of one resource, such as a broker, by config name.
 pub(super) type Described = BTreeMap<String, ConfigView>;
 
 pub(super) async fn describe(admin: &Admin, resource: ConfigResource) -> Result<Described> {

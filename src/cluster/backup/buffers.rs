@@ -29,7 +29,7 @@ impl Buffers {
         }
     }
 
-    /// A data file is uploaded once it has this size.
+    /// The size at which a backup data file that is being collected in memory is uploaded.
     pub(super) fn object_size(self) -> usize {
         self.stage_size / 2
     }

@@ -29,8 +29,9 @@ pub(super) struct Check<'a> {
 pub(super) type Ages = BTreeMap<String, TimestampMs>;
 
 impl Check<'_> {
-    /// Checks that every tiered object exists, and reads all data that will be imported; a partial restore also
-    /// reads the borrowed objects. Records that are lost to damage are added to `manifest.left_out`.
+    /// Checks that every tiered object exists, and reads all data that will be imported; a partial restore also reads
+    /// the tiered objects that topics will serve directly from the bucket. Records that are lost to damage are added to
+    /// `manifest.left_out`.
     pub(super) async fn run(
         &self,
         admin: &Admin,

@@ -34,7 +34,8 @@ pub(super) struct Pass<'a> {
 pub(super) struct Findings {
     /// The reason why the cut (the backup's consistent point) is unusable, if this partition showed one.
     pub(super) spoiled: Option<String>,
-    /// The lowest first offset of the transactions that committed after the cut, which a restore will abort.
+    /// The lowest first offset of the transactions that committed after the backup's consistent point. A restore aborts
+    /// them.
     pub(super) first_rolled_back: Option<Offset>,
     /// The group offsets at the backup's consistent point, if they differ from those at the end of the copied log.
     offsets: Option<OffsetsLog>,
@@ -55,7 +56,7 @@ pub(super) struct PartitionCopy {
     hasher: Option<Box<Xxh3>>,
     /// True if `state` comes from an earlier backup generation and has not yet been compared with the leader's log.
     is_inherited: bool,
-    /// True if the earlier generation's files could not be reused, so that the partition was copied from its start.
+    /// True if the previous backup's files could not be reused, so that the partition was copied from its start.
     pub(super) is_recopied: bool,
     pub(super) findings: Findings,
     /// Why the partition could not be copied in full. The backup still has its tiered records and those
@@ -177,8 +178,8 @@ impl PartitionCopy {
         }
     }
 
-    /// Returns true if the earlier generation's copy can be continued: its files exist, and its last batch
-    /// is still in the log.
+    /// Returns true if the previous backup's copy of this partition can be extended: its files exist, and its last
+    /// batch is still in the leader's log.
     async fn is_continued(&self, pass: &Pass<'_>, end: Offset) -> Result<bool> {
         if end < self.state.end_offset || pass.store.find_lost(&self.state.files)?.is_some() {
             return Ok(false);
@@ -272,7 +273,7 @@ impl PartitionCopy {
         Ok(())
     }
 
-    /// Updates the open transactions and the group offsets with one batch.
+    /// Updates the backup's record of open transactions and of committed group offsets with one copied batch.
     fn follow(&mut self, cut: Option<&Cut>, batch: &Batch<'_>) -> Result<()> {
         let header = &batch.header;
         if cut.is_some() && self.findings.offsets.is_none() {

@@ -1,5 +1,5 @@
-//! Takes a backup: runs a job that reads the cluster, commits the result as a new generation, and
-//! prunes old generations.
+//! Takes a backup: reads the cluster, commits the result as a new generation (one restorable version of the backup),
+//! and prunes old generations.
 
 use std::collections::BTreeMap;
 
@@ -23,9 +23,9 @@ use crate::types::text::count;
 pub struct BackupRequest {
     pub location: Location,
     pub selection: Selection,
-    /// If true, everything is copied again, and no file of an earlier generation is reused.
+    /// If true, all records are copied again, and no file of an earlier backup run is reused.
     pub full: bool,
-    /// Generations to keep, including the new one. `None` keeps all.
+    /// How many generations (restorable versions of the backup) to keep, including the new one. `None` keeps all.
     pub keep: Option<usize>,
     /// If true, pruning may also remove the last generation that holds a topic which
     /// later generations lack.
@@ -38,13 +38,14 @@ pub struct BackupRequest {
 pub struct BackupReport {
     #[serde(flatten)]
     pub summary: Summary,
-    /// Bytes of records that this generation added.
+    /// The bytes of records that this backup run added.
     pub copied: u64,
-    /// Partitions that no longer continued the previous generation, and were copied from their start.
+    /// The number of partitions that were copied from their start, because their log does not continue what the
+    /// previous backup run stored.
     pub recopied_partitions: usize,
     pub removed_generations: Vec<u32>,
-    /// Generations beyond `keep` that were not removed, because each is the last to hold the
-    /// records of some topic.
+    /// Old generations (versions of the backup) that pruning kept despite the `keep` limit, because each is the last to
+    /// hold the records of some topic.
     pub(crate) spared_generations: Vec<u32>,
     pub warnings: Vec<String>,
 }

@@ -25,29 +25,31 @@ pub(super) type Offsets = BTreeMap<TopicIdPartition, Offset>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Boundary {
-    /// The producer's markers up to and including this producer epoch are inside the cut.
+    /// The backup includes the producer's transaction markers up to and including this producer epoch.
     Epoch(i16),
-    /// The producer's markers below these per-partition offsets are inside the cut.
+    /// The backup includes the producer's transaction markers below these per-partition offsets.
     Offsets(Rc<Offsets>),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Cut {
-    /// Every write that was acknowledged before this time is inside the cut.
+    /// The time of the backup's consistent point. The backup includes every write that was acknowledged before it.
     pub(super) taken_ms: TimestampMs,
-    /// The high watermarks that were read first. Non-transactional offset commits below them are inside the cut.
+    /// The high watermarks that were read first when the backup's consistent point was fixed. The backup includes the
+    /// non-transactional offset commits below them.
     first: Rc<Offsets>,
     boundaries: BTreeMap<ProducerId, Boundary>,
-    /// Partitions of mirror topics. Their transactions have no coordinator in this cluster, so all their
-    /// markers are inside the cut.
+    /// Partitions of mirror topics. Their transactions have no coordinator in this cluster, so the backup includes all
+    /// their transaction markers.
     pub(super) mirrors: BTreeSet<TopicIdPartition>,
-    /// True if the cut was taken without the transaction coordinators. Every marker is then inside the cut.
+    /// True if the backup's consistent point was fixed without asking the transaction coordinators. Every copied commit
+    /// marker then counts as committed.
     is_loose: bool,
 }
 
 impl Cut {
-    /// Takes a cut from the high watermarks alone. Such a cut can split a transaction that is committing, but group
-    /// offsets are still never ahead of the records.
+    /// Takes a cut (the point up to which a backup holds data) from the high watermarks alone. Such a cut can split a
+    /// transaction that is committing, but group offsets are still never ahead of the records.
     pub(super) async fn without_coordinators(
         high_watermarks: impl Future<Output = Result<Offsets>>,
     ) -> Result<Self> {
@@ -136,7 +138,8 @@ impl Cut {
         true
     }
 
-    /// Returns true if `offset` is below the partition's high watermark at the start of the cut.
+    /// Returns true if `offset` is below the partition's high watermark as first read for this cut (the backup's
+    /// consistent point).
     pub(super) fn precedes(&self, partition: TopicIdPartition, offset: Offset) -> bool {
         self.first.get(&partition).is_some_and(|first| offset < *first)
     }

@@ -138,13 +138,13 @@ impl Origin {
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) brokers: Brokers,
-    /// The cluster-wide configs, which apply on a broker that has no dynamic configs of its own.
+    /// The target cluster's default broker configs, which apply on a broker that has no dynamic configs of its own.
     cluster: Described,
 }
 
 /// The value of one broker config before and after the restore, on one broker or cluster-wide.
 struct Level<'a> {
-    /// The broker that has this value, or `None` for the cluster-wide default.
+    /// The broker whose config value this describes, or `None` for the cluster-wide default.
     broker: Option<NodeId>,
     source: &'a str,
     before: String,
@@ -171,7 +171,8 @@ impl Target {
         levels.collect()
     }
 
-    /// Returns true if, once `settings` are written, config `name` differs from `old` on any live broker.
+    /// Returns true if, once the restore has written the backup's `settings`, broker config `name` differs from the
+    /// value `old` on any live broker of the target cluster.
     pub(super) fn will_differ(&self, settings: &Settings, name: &str, old: &str) -> bool {
         self.levels(settings, None, name).iter().any(|it| it.broker.is_some() && it.after != old)
     }

@@ -1,4 +1,4 @@
-//! Gaps: the partitions that a backup generation or a restore lacks in whole or in part, and why.
+//! Gaps: the partitions that a backup or a restore lacks in whole or in part, and why.
 
 use std::fmt;
 

@@ -1,6 +1,7 @@
-//! Restores one partition: turns its objects and data files into the batches to import, and finds where an earlier restore stopped.
+//! Restores one partition from a backup: turns its tiered storage objects and data files into the batches to import,
+//! and finds where an earlier restore stopped.
 //!
-//! The batches are a function of the generation alone, so a restore can resume without keeping any state.
+//! The batches depend only on the backup's contents, so a restore can resume without keeping any state.
 
 use std::{slice, vec};
 
@@ -30,7 +31,7 @@ pub(super) struct Batches<'a> {
     partition: &'a Partition,
     taken_ms: TimestampMs,
     number: i32,
-    /// Tiered objects that end at or below this offset are skipped.
+    /// The offset at which the restore resumes. Tiered storage objects that end at or below it are not read.
     from: Offset,
     /// The tiered objects that remain to be read. `None` until their list has been read from the root object.
     objects: Option<vec::IntoIter<Part>>,
@@ -42,7 +43,8 @@ pub(super) struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// Creates the batch sequence of one partition. Batches below offset `from` may be skipped.
+    /// Creates the sequence of batches that restores one partition from a backup. Batches below offset `from` may be
+    /// skipped.
     pub(super) fn new(
         store: &'a Store,
         (number, partition): (i32, &'a Partition),
@@ -178,8 +180,8 @@ impl<'a> Batches<'a> {
         }
     }
 
-    /// Returns true if the existing partition `id`, with offsets `start` to `end`, holds only a prefix of these batches.
-    /// Offsets below `self.from` are not compared.
+    /// Returns true if the existing partition `id`, with offsets `start` to `end`, holds only a prefix of the batches
+    /// being restored. Offsets below `self.from` are not compared.
     pub(super) async fn begin_with(
         mut self,
         reader: &LogReader,

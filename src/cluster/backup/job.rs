@@ -23,7 +23,7 @@ use crate::protocol::native::TopicView;
 use crate::storage::remote::Pins;
 use crate::types::{LeaderEpoch, TopicIdPartition};
 
-/// How many attempts to find a consistent cut are made before the backup fails.
+/// How many attempts to find a transactionally consistent point (a cut) are made before the backup fails.
 const CUTS_MAX: usize = 50;
 /// The retry time for each further partition after one partition has failed. It is short because thousands can
 /// fail for the same cause.
@@ -124,7 +124,7 @@ impl<'a> Job<'a> {
         })
     }
 
-    /// The partitions whose copy has not failed.
+    /// The partitions that the backup is still copying: those that have not failed.
     fn readable(&self) -> Vec<TopicIdPartition> {
         self.copies.iter().filter(|it| it.1.failure.is_none()).map(|it| *it.0).collect()
     }
@@ -176,8 +176,8 @@ impl<'a> Job<'a> {
         ))
     }
 
-    /// The leader epochs of the copied partitions and of `__transaction_state`. Waits until the latter has leaders, because
-    /// its transactions are not listed otherwise.
+    /// The leader epochs of the partitions being backed up and of `__transaction_state`. Waits until the latter has
+    /// leaders, because its transactions are not listed otherwise.
     async fn leader_epochs(&self) -> Result<BTreeMap<TopicIdPartition, LeaderEpoch>> {
         let (mut epochs, mut coordinators) = (BTreeMap::new(), Vec::new());
         for (name, topic) in self.reader.refresh().await?.topics {
@@ -241,7 +241,8 @@ impl<'a> Job<'a> {
         Ok(offsets)
     }
 
-    /// Copies every partition up to its current high watermark.
+    /// Runs one copy pass of the backup: copies every partition up to its current high watermark. `cut` is the backup's
+    /// consistent point, once that is fixed.
     async fn pass(&mut self, cut: Option<&Cut>) -> Result<()> {
         self.follow_topics().await?;
         // Records that are deleted after the cut still belong to it.
@@ -270,7 +271,7 @@ impl<'a> Job<'a> {
         stream::iter(copies).buffer_unordered(readers).try_collect().await
     }
 
-    /// Refreshes the metadata, starts a copy for each new partition, and drops the copies of deleted topics.
+    /// Refreshes the metadata, adds each new partition to the backup, and drops the partitions of deleted topics.
     async fn follow_topics(&mut self) -> Result<()> {
         let view = self.reader.refresh().await?;
         let mut known = std::mem::take(&mut self.copies);
@@ -321,7 +322,8 @@ impl<'a> Job<'a> {
         self.copies.get(&TopicIdPartition { topic_id: self.topics.get(topic)?.topic_id, partition })
     }
 
-    /// The reason why the cut that the last copy pass used is not transactionally consistent, or `None` if it is.
+    /// The reason why the point that the last copy pass chose for the backup (the cut) is not transactionally
+    /// consistent, or `None` if it is.
     fn find_cut_problem(&self) -> Option<String> {
         let findings = || self.copies.values().map(|copy| &copy.findings);
         findings().find_map(|it| it.spoiled.clone()).or_else(|| {
@@ -421,7 +423,7 @@ impl<'a> Job<'a> {
         Ok(groups)
     }
 
-    /// The previous generation's entries for the groups whose `__consumer_offsets` partition could not be read this time.
+    /// The previous backup's entries for the groups whose `__consumer_offsets` partition could not be read this time.
     fn earlier_groups(
         &self,
         by_id: &BTreeMap<&String, &&Topic>,

@@ -15,8 +15,8 @@ use crate::metadata::InternalTopic;
 use crate::protocol::ErrorCode;
 
 pub(super) const REQUEST_SIZE: &str = "socket.request.max.bytes";
-/// The most partitions that one request creates. The controller accepts 10,000 metadata records, including
-/// the topic's configs.
+/// The most partitions that one request creates. The controller accepts 10,000 metadata records per request, including
+/// those for the topic's configs.
 pub(super) const NEW_PARTITIONS_MAX: usize = 5000;
 /// The most entries in one request, except for requests that create partitions.
 const ITEMS_MAX: usize = 1000;

@@ -58,10 +58,12 @@ pub(super) struct Manifest {
     /// For a scheduled backup, the reason why it was incomplete when it was taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) problem: Option<String>,
-    /// The gaps that `problem` summarizes. Earlier releases do not record them.
+    /// The data that an incomplete scheduled backup lacks, which `problem` summarizes. Earlier releases do not record
+    /// it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) left_out: Vec<Gap>,
-    /// True if this generation is recorded in the cluster's metadata.
+    /// True if this backup's generation number is also recorded in the cluster's metadata. If the metadata later lacks
+    /// it, the next scheduled backup knows that the metadata was rolled back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_noted: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -118,7 +120,7 @@ pub(super) struct DataFile {
     pub(super) end_offset: Offset,
     /// The lowest `max_timestamp` among the file's batches.
     pub(super) oldest_ms: Option<TimestampMs>,
-    /// Set by a partial restore if the file is damaged. The other fields then describe only its intact prefix.
+    /// Set by a partial restore if this data file is damaged. The other fields then describe only its intact prefix.
     #[serde(skip)]
     pub(super) is_prefix: bool,
 }
@@ -191,7 +193,7 @@ pub struct Summary {
     pub taken_ms: TimestampMs,
     pub topics: usize,
     pub partitions: usize,
-    /// Bytes of records, including files shared with other generations.
+    /// The bytes of records in this backup generation, including files that it shares with other generations.
     pub size: u64,
     /// The part of `size` that is in tiered storage objects.
     pub(crate) tiered_size: u64,
@@ -199,7 +201,7 @@ pub struct Summary {
     pub broker_configs: usize,
     pub acls: usize,
     pub quotas: usize,
-    /// Why the generation is incomplete, in one line. `None` if it is complete.
+    /// Why this backup generation is incomplete, in one line. `None` if it is complete.
     pub problem: Option<String>,
     pub left_out: Vec<Gap>,
     pub forgotten: Vec<Forgotten>,

@@ -67,7 +67,7 @@ pub struct RestoredTopic {
 #[derive(Debug)]
 pub struct RestorePlan {
     pub(super) store: Store,
-    /// The generation's manifest, reduced to the selection and adapted to the target cluster.
+    /// The manifest of the backup to restore, reduced to what the request selects and adapted to the target cluster.
     pub(super) manifest: Manifest,
     /// For each topic that already exists in the target, the start and end offsets of its partitions.
     pub(super) existing: BTreeMap<String, Vec<(Offset, Offset)>>,

@@ -20,13 +20,14 @@ pub(super) struct Pruned {
     pub(super) spared: Vec<(u32, Vec<String>)>,
 }
 
-/// Decides which older generations must be kept because of newer ones. Pass each generation to `keeps`, newest first.
+/// Decides which older backups (generations) must be kept, given what the newer ones lack. Pass each generation to
+/// `keeps`, newest first.
 #[derive(Debug, Default)]
 struct KeepRules {
-    /// The number of complete generations seen so far.
+    /// The number of complete backups seen so far, going from newest to oldest.
     complete: usize,
-    /// The partitions for which no whole copy has been seen yet, as (topic id, partition). Internal topics go
-    /// by name instead of id.
+    /// The partitions that newer backups lack and that no backup seen so far holds in full, as (topic id, partition).
+    /// Internal topics go by name instead of id.
     lacking: BTreeSet<(String, Option<i32>)>,
     forgotten: BTreeSet<u32>,
 }
@@ -61,9 +62,9 @@ impl KeepRules {
     }
 }
 
-/// Removes old generations. Keeps the `keep` newest, the older ones that have partitions which those lack and, if
-/// `spares_dropped`, the last one with the records of each topic that later generations lack. If `newest` is given, the
-/// data files that the remaining generations reuse from earlier ones are verified first.
+/// Removes old generations (individual backups). Keeps the `keep` newest, and older ones that hold partitions which
+/// those lack. If `spares_dropped`, also keeps the last backup of each topic that later generations no longer contain.
+/// If `newest` is given, first verifies the data files that the remaining generations reuse from earlier ones.
 pub(super) fn prune(
     store: &mut Store,
     newest: Option<&Manifest>,
@@ -112,7 +113,7 @@ pub(super) fn prune(
 pub struct Removal {
     #[serde(flatten)]
     pub summary: Summary,
-    /// True if the generation was removed; false in a dry run.
+    /// True if the backup was removed; false in a dry run.
     pub removed: bool,
 }
 

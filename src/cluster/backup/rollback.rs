@@ -1,8 +1,9 @@
 //! Distinguishes records that were deleted from records that were lost in a metadata rollback, as after
 //! `kontiki quorum recover`.
 //!
-//! Each scheduled backup generation is recorded in the cluster metadata after its topics were read. Metadata without that
-//! record is older than the generation, so topics and records that it lacks were not deleted on purpose.
+//! Each run of a scheduled backup (a generation) is recorded in the cluster metadata after its topics were read.
+//! Metadata without that record is older than the generation, so topics and records that it lacks were not deleted on
+//! purpose.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::manifest::{Manifest, Partition, Topic};
 use super::some_of;
 
-/// A backup generation from before a metadata rollback, with the topics that lost records. It is kept until an
-/// operator removes it.
+/// A backup run (generation) from before the cluster metadata was rolled back, with the topics that lost records in the
+/// rollback. That backup is kept until an operator removes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forgotten {
     pub(super) generation: u32,

@@ -29,7 +29,7 @@ use crate::{BrokerAccess, ClusterService};
 /// clamped to this and `DEADLINE_MAX`.
 const DEADLINE_MIN: Duration = Duration::from_secs(10);
 const DEADLINE_MAX: Duration = Duration::from_secs(30);
-/// The time until the next backup after an incomplete generation, unless the configured interval is shorter.
+/// The delay until the next backup after an incomplete one, unless the configured interval is shorter.
 const INCOMPLETE_INTERVAL: Duration = Duration::from_mins(10);
 
 pub(super) const UNAUTHENTICATED: &str =
@@ -55,9 +55,9 @@ pub struct Attempt {
 pub struct Outcome {
     /// The number of the newest complete backup generation, and the time of its consistent point.
     pub newest: Option<(u32, TimestampMs)>,
-    /// The summary of the latest generation, or the error that kept it from being written.
+    /// The summary of the latest backup, or the error that kept it from being written.
     pub last: Option<std::result::Result<Summary, String>>,
-    /// The bytes copied, if this attempt wrote a generation.
+    /// The bytes copied, if this run of the scheduler wrote a backup.
     pub copied: Option<u64>,
     /// The time until the next backup is due. `None` after a failure.
     pub due_in: Option<Duration>,
@@ -66,8 +66,9 @@ pub struct Outcome {
 }
 
 impl Summary {
-    /// The problems of this generation: as a message for the operator, and as a `Shortfall` for health conditions. The
-    /// latter is `None` if the generation is incomplete but names no partition, which counts as a failure.
+    /// The problems of this backup, as a message for the operator and as a `Shortfall` for the cluster's health report.
+    /// The latter is `None` if the backup is incomplete but names no missing partition, which counts as a failed
+    /// backup.
     pub fn shortfall(&self) -> (Option<String>, Option<Shortfall>) {
         let kept = self.forgotten.iter().map(ToString::to_string);
         let text = self.problem.iter().cloned().chain(kept).reduce(|all, it| all + "; " + &it);
@@ -119,8 +120,8 @@ impl Attempt {
         outcome
     }
 
-    /// Returns the latest generation, and the number and time of the newest complete one. Only the first attempt searches
-    /// older generations for a complete one.
+    /// Returns the summary of the latest backup, and the generation number and time of the newest complete one. Only
+    /// the scheduler's first run searches older backups for a complete one.
     fn survey(&self, location: &Location) -> Option<(Summary, Option<(u32, TimestampMs)>)> {
         let store = Store::open_for(location, None, Duration::ZERO).ok()?;
         let mut manifests =
@@ -193,8 +194,8 @@ impl Scheduler {
         pin(store, &self.broker).await.inspect_err(|_| _ = store.release_pins())
     }
 
-    /// Completes the manifest with damaged objects and any detected metadata rollback, commits the generation, and records
-    /// it in the cluster metadata.
+    /// Finishes a backup: adds damaged tiered objects and any detected rollback of the cluster metadata to its
+    /// manifest, commits it to the store, and records it in the cluster metadata.
     pub(super) async fn commit(
         &self,
         store: &mut Store,
@@ -229,8 +230,8 @@ impl Scheduler {
         self.broker.note_backup(manifest.generation).await.map_err(|it| Error::Refused(it.message))
     }
 
-    /// Returns a gap for each partition with a tiered object that is missing from the bucket, or that its
-    /// leader has found corrupt.
+    /// Returns a `Gap` (data that the backup lacks) for each partition with a tiered object that is missing from the
+    /// bucket, or that its leader has found corrupt.
     fn find_damage(&self, store: &Store, manifest: &Manifest) -> Result<Vec<Gap>> {
         let (known, mut gaps) = (self.broker.image().rows::<DamagedObjects>(), Vec::new());
         let found = store.objects()?.find(manifest.roots().collect())?;
@@ -255,7 +256,8 @@ async fn rows(broker: &Broker) -> Result<(Pins, Uuid)> {
     broker.rows_to_pin().await.map_err(|refusal| Error::Refused(refusal.message))
 }
 
-/// Fails if the store has generations of an earlier cluster with the same cluster id, because new backups would prune them.
+/// Fails if the store has backups of an earlier cluster with the same cluster id, because new backups would prune them.
+/// `mark` is the id that tells this cluster's backups from those.
 fn check_mark(store: &Store, mark: Uuid) -> Result<()> {
     let mark = mark.to_string();
     for generation in store.generations() {

@@ -41,11 +41,11 @@ const REPAIR_ADVICE: &str = "`kontiki backup repair` rebuilds this index";
 
 #[derive(Debug, Serialize)]
 pub struct Repair {
-    /// The generations that the rebuilt index lists.
+    /// The backup generations that the rebuilt index file lists.
     pub generations: Vec<u32>,
-    /// True if the old index was missing, damaged or different from the rebuilt one.
+    /// True if the backup's index file needed repair: it was missing, damaged or different from the rebuilt one.
     pub needed: bool,
-    /// True if a new index was written; false in a dry run, or if no repair was needed.
+    /// True if the backup's index file was rewritten; false in a dry run, or if no repair was needed.
     pub repaired: bool,
     pub warnings: Vec<String>,
 }
@@ -60,9 +60,9 @@ pub(super) struct Store {
     /// The number of the next generation. It is above every number in the index or in a manifest's file name, so that no
     /// manifest is overwritten.
     next_generation: u32,
-    /// The generations whose manifest files existed when the store was opened.
+    /// The backup generations whose manifest files existed when the store was opened.
     present: BTreeSet<u32>,
-    /// The number of the next data file. `None` until the generation being written has its first file.
+    /// The number of the next data file. `None` until the backup being written has its first file.
     next_number: Cell<Option<u32>>,
 }
 
@@ -98,7 +98,7 @@ impl Store {
         self.medium.set_buffers(buffers);
     }
 
-    /// Exchanges the lock of a reader for that of a writer.
+    /// Releases the backup's shared (read) lock and reopens the store with the exclusive (write) lock.
     pub(super) fn into_writer(self) -> Result<Self> {
         let mut store = Self::new(&self.location)?;
         drop(self);
@@ -106,7 +106,7 @@ impl Store {
         Ok(store)
     }
 
-    /// Waits for the lock, and reads the index.
+    /// Waits up to `patience` for the backup location's lock, then reads its index (the list of backup generations).
     fn lock(&mut self, access: Access, patience: Duration) -> Result<()> {
         let deadline = time::now() + patience;
         while let Err(error) = self.medium.lock(access) {
@@ -133,8 +133,8 @@ impl Store {
         })
     }
 
-    /// Adds the generations whose manifests are newer than the index to the in-memory index. Returns
-    /// true if there were any.
+    /// Adds to the in-memory index (the list of backup generations) the newer generations that have a manifest but are
+    /// not listed yet. Returns true if there were any.
     fn catch_up(&mut self) -> Result<bool> {
         let names = self.medium.names("")?;
         let present: BTreeSet<_> = names.iter().filter_map(|name| manifest_number(name)).collect();
@@ -207,8 +207,8 @@ impl Store {
         )))
     }
 
-    /// Replaces a `Damaged` error by a request to retry if generations were pruned during the read. Other
-    /// errors are unchanged.
+    /// Replaces a `Damaged` error by advice to retry if another process removed backup generations during the read.
+    /// Other errors are unchanged.
     pub(super) fn explain(&self, error: Error) -> Error {
         match error {
             Error::Damaged(_) => self.check_not_pruned().err().unwrap_or(error),
@@ -248,7 +248,8 @@ impl Store {
         self.medium.sync(&[PINS.to_owned()])
     }
 
-    /// Removes the pins of generations that were pruned or will never be committed.
+    /// Removes the pin files, which protect tiered objects from deletion, of backup generations that were pruned or
+    /// will never be committed.
     pub(super) fn release_pins(&self) -> Result<()> {
         let mut kept = BTreeSet::from_iter(claims(&self.medium.names("")?));
         kept.extend(self.manifests()?);
@@ -289,7 +290,7 @@ impl Store {
         Ok(manifest)
     }
 
-    /// The manifest of `generation`, or `None` if it is missing or damaged.
+    /// The manifest of the backup with number `generation`, or `None` if it is missing or damaged.
     pub(super) fn find_manifest(&self, generation: u32) -> Result<Option<Manifest>> {
         undamaged(self.manifest(generation))
     }
@@ -314,7 +315,7 @@ impl Store {
         })
     }
 
-    /// The generations that have a manifest.
+    /// The numbers of the backup generations that have a manifest file.
     fn manifests(&self) -> Result<BTreeSet<u32>> {
         Ok(self.medium.names("")?.iter().filter_map(|name| manifest_number(name)).collect())
     }
@@ -345,7 +346,7 @@ impl Store {
         self.medium.open(&data_name(file))
     }
 
-    /// An empty file of the next generation. The first append creates it.
+    /// Allocates an empty data file for the backup generation being written. The first append creates it.
     pub(super) fn new_file(&self) -> Result<DataFile> {
         let generation = self.next_generation();
         if self.next_number.get().is_none() {
@@ -360,12 +361,14 @@ impl Store {
         self.medium.append(&data_name(file), bytes)
     }
 
-    /// Returns true if more can be appended to `file`, which must be a file that this backup has appended to.
+    /// Returns true if the backup's directory or bucket accepts more appends to the data file `file`. The running
+    /// backup must already have appended to it.
     pub(super) fn takes_more(&self, file: &DataFile) -> bool {
         self.medium.takes_more(&data_name(file), file.size)
     }
 
-    /// Commits a generation: makes its data files durable, then publishes its manifest and the new index.
+    /// Commits a new backup generation: makes its data files durable, then publishes its manifest and the index that
+    /// lists it.
     pub(super) fn commit(&mut self, manifest: &Manifest) -> Result<()> {
         let generation = manifest.generation;
         let own = manifest.files().filter(|it| it.generation == generation);
@@ -411,7 +414,7 @@ impl Store {
         Ok(())
     }
 
-    /// Removes the files of the generation that has not been committed yet.
+    /// Removes the files of the backup generation that is being written and has not been committed.
     pub(super) fn discard_unfinished(&self) -> Result<()> {
         let generation = self.next_generation();
         self.medium.end_appends(&[])?;
@@ -422,7 +425,7 @@ impl Store {
         self.remove_data(generation, &BTreeSet::new())
     }
 
-    /// Removes these generations, and the files that no other one needs.
+    /// Removes the backup generations `removed`, and the data files that no remaining generation needs.
     pub(super) fn prune(&mut self, removed: &[u32]) -> Result<()> {
         let mut kept = self.generations().to_vec();
         kept.retain(|it| !removed.contains(it));
@@ -452,7 +455,8 @@ impl Store {
     }
 }
 
-/// Writes a new index from the readable manifests, whatever the state of the old one.
+/// Rebuilds the backup's index file (its list of generations) from the readable manifests, whatever the state of the
+/// old index.
 pub fn repair(location: &Location, dry_run: bool) -> Result<Repair> {
     let mut store = Store::new(location)?;
     let dir = store.medium.root().to_owned();

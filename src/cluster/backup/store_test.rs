@@ -8,7 +8,7 @@ fn at(dir: &Path) -> Location {
     Location::Directory(dir.to_owned())
 }
 
-/// Adds a generation with one data file that holds `content`.
+/// Adds a generation (a version of the backup) with one data file that holds `content`, and returns its number.
 fn back_up(dir: &Path, cluster_id: &str, content: &str) -> Result<u32> {
     let mut store = Store::open_to_write(&at(dir), cluster_id)?;
     let file = DataFile { size: content.len() as u64, ..store.new_file()? };

@@ -80,7 +80,7 @@ pub(super) fn check_file(store: &Store, file: &DataFile, observer: &dyn Observer
 
 #[derive(Debug, Default, Serialize)]
 pub struct Listing {
-    /// The generations whose manifest is readable, oldest first.
+    /// The backups (generations) whose manifest is readable, oldest first.
     pub generations: Vec<Summary>,
     pub problems: Vec<String>,
 }
@@ -89,8 +89,8 @@ pub struct Listing {
 pub struct Verification {
     pub intact: Vec<u32>,
     pub damaged: Vec<u32>,
-    /// The generations that are not damaged, but lack data that could not be read
-    /// when they were taken.
+    /// The generation numbers of the backups that are not damaged, but lack data that could not be read when they were
+    /// taken.
     pub incomplete: Vec<u32>,
     pub files: usize,
     pub size: u64,

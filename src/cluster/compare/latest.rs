@@ -39,8 +39,8 @@ pub(crate) struct Latest {
     /// The latest entry of each record key and of each producer's transaction, by the hash of the key or producer id.
     entries: BTreeMap<u64, Entry>,
     entries_max: usize,
-    /// The range of hashes that this pass tracks. It shrinks to stay within `entries_max`; the hashes above
-    /// it need another pass.
+    /// The range of record key and producer id hashes that this pass over the replica tracks. It shrinks to keep the
+    /// number of entries within `entries_max`; the hashes above it need another pass.
     pub(crate) hashes: RangeInclusive<u64>,
     uncommitted: BTreeMap<ProducerId, Vec<(u64, Entry)>>,
     /// The highest log start offset seen while reading the replica.
@@ -54,8 +54,8 @@ impl Latest {
         Self { entries, entries_max, hashes, uncommitted, start_offset: 0, end_offset }
     }
 
-    /// Adds the replica's next batches. Batches from `end_offset` on count too, because compaction may have removed earlier
-    /// records in their favour.
+    /// Updates the latest value of each key from the replica's next batches. Batches past the compared range (from
+    /// `end_offset` on) count too, because compaction may have removed earlier records in their favour.
     pub(crate) fn read(&mut self, bytes: &[u8]) -> Result<(), Refusal> {
         for batch in batches(bytes) {
             let batch = batch?;

@@ -24,8 +24,8 @@ pub(super) fn with_siblings<'a>(
     all
 }
 
-/// The lag of a share group in each of `partitions`. Before format level 6, it is unknown where the group
-/// has no start offset.
+/// The lag of a share group in each of `partitions`. Where the group has no start offset, the lag is unknown unless the
+/// cluster's format level (the version of its stored and wire formats) is at least 6.
 pub(super) async fn share_lags(
     admin: &Admin,
     group: &str,

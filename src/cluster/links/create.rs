@@ -97,8 +97,8 @@ pub(super) fn invalid(message: impl Into<String>) -> Error {
 }
 
 impl LinkSettings {
-    /// Applies these settings to `options`, and adds any `warnings`. Returns the source's address
-    /// and credentials if either is given.
+    /// Applies these cluster link settings to `options`, and appends any warnings to `warnings`. Returns the source
+    /// cluster's address and credentials if either is given.
     pub(super) fn apply(
         self,
         options: &mut LinkOptions,
@@ -160,8 +160,8 @@ impl LinkSettings {
     }
 }
 
-/// Inspects the source cluster. At format level 6 it falls back to the older call, which returns no
-/// replication factors.
+/// Has a broker inspect the source cluster. If this cluster's format level (on-disk and protocol version) is too old
+/// for the current call, falls back to the older one, which returns no replication factors.
 async fn inspect(admin: &Admin, asked: InspectSource) -> Result<(Inspection, Factors)> {
     match relay(admin, &InspectSourceV2::from(asked.clone())).await {
         Err(error) if lacks_format_level(&error) => {

@@ -152,7 +152,7 @@ pub(super) fn following(status: &LinkStatus, chosen: &[String]) -> Vec<String> {
 #[derive(Default)]
 struct Watch {
     seen: Option<(Ends, Instant)>,
-    /// The source partition whose end offset moved most recently.
+    /// The source partition whose end offset moved most recently, which shows where producers are still writing.
     written: Option<String>,
     /// Descriptions of the old records that the source has but the mirrors have deleted. Waiting does
     /// not bring them back.

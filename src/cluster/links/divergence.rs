@@ -58,8 +58,9 @@ pub(super) struct Rejoining {
 }
 
 impl Rejoining {
-    /// Plans how each of `topics` becomes a mirror again. Topics that do not exist in this cluster are skipped. A topic
-    /// without cut-over offsets is treated as sharing no records with the source.
+    /// Plans how each of `topics` becomes a mirror of the source cluster again. Topics that do not exist in this
+    /// cluster are skipped. A topic without cut-over offsets (where mirroring stopped) is treated as sharing no records
+    /// with the source.
     pub(super) async fn plan(
         admin: &Admin,
         topics: &BTreeMap<String, Reversed>,
@@ -247,7 +248,8 @@ impl Rejoining {
     }
 }
 
-/// For each of the cut-over `topics`, the offsets and time at which it last agreed with the source.
+/// For each of `topics`, which were mirrors until their cut-over made them writable, the offsets and time at which it
+/// last agreed with the source cluster.
 pub(super) fn cut_overs(
     status: &LinkStatus,
     topics: &[String],

@@ -63,8 +63,9 @@ impl Calls<'_> {
         self.insist_with(question, &[]).await
     }
 
-    /// Like `insist`, but also sends the `metadata` strings of an offset commit. They are dropped
-    /// at format level 6, which cannot forward them.
+    /// Sends `question` to the source cluster and retries transient errors, as `insist` does, but also sends the
+    /// `metadata` strings of an offset commit. They are dropped while this cluster's format level (its version of
+    /// stored and sent formats) is 6, which cannot forward them.
     pub(super) async fn insist_with(
         self,
         question: Question,
@@ -126,7 +127,8 @@ impl<'a> Batches<'a> {
         Self { side, offsets, buffer: Bytes::new(), high_watermark: 0 }
     }
 
-    /// Extends the range to the present end of the log.
+    /// Extends the range of offsets that this reader returns to the partition's high watermark. For the source cluster,
+    /// that is the one in its latest response.
     pub(super) async fn extend(&mut self) -> Result<()> {
         let end = match self.side {
             Side::Here(reader, id) => {

@@ -44,7 +44,7 @@ use crate::types::{NodeId, TopicIdPartition, TopicPartition, random};
 const POLL: Duration = Duration::from_millis(100);
 /// The timeout of a link call to one broker, and the time for which a failed call is retried on the brokers in turn.
 const CALL_WITHIN: Duration = Duration::from_secs(10);
-/// How long a command waits for its change to take effect.
+/// How long a cluster link command, such as a cut-over, waits for the brokers to apply its change.
 const EFFECT_WITHIN: Duration = Duration::from_secs(20);
 /// The most reasons that an error message lists.
 const LISTED_MAX: usize = 10;
@@ -171,7 +171,8 @@ impl Calls<'_> {
         self.source(Question::SetFence { topics: topics.to_vec(), is_fenced }).await.map(drop)
     }
 
-    /// Has the link start a new sync of `topics` with its source, and waits for the result until `deadline`.
+    /// Has the link compare and update the metadata of `topics` from its source cluster (a sync) now, and waits for the
+    /// result until `deadline`.
     async fn sync(self, topics: &[String], deadline: Instant) -> Result<SyncStatus> {
         let call = AwaitSync {
             link: self.link.to_owned(),

@@ -30,7 +30,8 @@ impl Calls<'_> {
         Ok(status)
     }
 
-    /// Runs a new sync of `topics` with the source, and returns its result. Fails if the source could not be read.
+    /// Makes the cluster link compare `topics` with the source cluster now, and returns the result. Fails if the source
+    /// could not be read.
     async fn compare(self, topics: &[String]) -> Result<SyncStatus> {
         let sync = self.sync(topics, Instant::now() + ANSWER_MAX).await?;
         match sync.source_problem {
@@ -40,7 +41,7 @@ impl Calls<'_> {
     }
 }
 
-/// If `note` says that a topic is not mirrored, returns that topic's name.
+/// If `note`, a cluster link's message about its source, says that a topic is not mirrored, returns that topic's name.
 pub(super) fn unmirrored(note: &Note) -> Option<&String> {
     match &note.subject {
         Subject::Topic(name) if note.text.starts_with(NOT_MIRRORED) => Some(name),

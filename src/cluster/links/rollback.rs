@@ -203,8 +203,8 @@ fn incomplete(link: &str, topics: &[String], error: Error) -> Error {
     )
 }
 
-/// Fails if a topic has gained partitions since the cut-over. Returns warnings about topics that will not
-/// go back to the source.
+/// Fails if a topic has gained partitions since its cut-over from the source cluster to this one. Returns warnings
+/// about topics that the rollback will not return to the source.
 async fn check_topics(
     reader: &LogReader,
     status: &LinkStatus,
@@ -293,8 +293,8 @@ struct Returning<'a> {
 }
 
 impl Returning<'_> {
-    /// Waits until the local end offsets have not moved for `quiet` and no transaction is open. Returns each
-    /// partition's offset range.
+    /// Waits until the end offsets of the partitions to roll back have not moved in this cluster for `quiet`, and no
+    /// transaction is open. Returns each partition's offset range.
     async fn await_quiet(&self, quiet: Duration, deadline: Instant) -> Result<Bounds> {
         let ids: Vec<_> = self.mirrors.iter().map(|it| it.id()).collect();
         let (mut ends, mut since) =

@@ -30,7 +30,7 @@ impl Tail {
     }
 }
 
-/// The extent of each planned truncation, by topic name and partition.
+/// For each partition to be truncated, by topic name and index: how many of its offsets are cut off.
 pub(super) type Tails = BTreeMap<(String, i32), Tail>;
 
 #[derive(Debug, Default)]

@@ -28,7 +28,8 @@ const WRITE_SIZE: usize = 1 << 20;
 
 #[derive(Clone, Copy)]
 pub(super) enum Mode {
-    /// Write nothing, but fail where a write would, judging by the limits and configs that the source has reported.
+    /// A dry run of writing records back to the link's source cluster: writes nothing, but fails where a write would,
+    /// judging by the limits and configs that the source has reported.
     Check,
     Write,
 }
@@ -61,7 +62,8 @@ pub(super) struct Transfer<'a> {
     pub(super) name: &'a TopicPartition,
     pub(super) cut_over: Offset,
     pub(super) aborted: BTreeMap<ProducerId, Vec<Range<Offset>>>,
-    /// The committed group offsets beyond the cut-over, which must be translated to the source's offsets.
+    /// The committed group offsets beyond the cut-over (the offset at which the mirror became writable). A rollback
+    /// must translate them to the offsets that the records get in the source cluster.
     pub(super) marks: BTreeSet<Offset>,
     pub(super) mode: Mode,
     pub(super) limit: Option<WriteLimit>,
@@ -71,8 +73,9 @@ pub(super) struct Transfer<'a> {
     /// True if this rollback was attempted before. The source may since have deleted records that the
     /// earlier attempt wrote.
     pub(super) is_repeated: bool,
-    /// The producer id and epoch used at the source, and the source offset of its first record. It is kept across
-    /// retries, so that the source recognizes a delayed write as a duplicate.
+    /// The producer id and epoch with which records are written back to the source cluster, and the source offset of
+    /// the producer's first record. It is kept across retries, so that the source recognizes a delayed write as a
+    /// duplicate.
     pub(super) producer: Option<((ProducerId, i16), Offset)>,
 }
 
@@ -312,7 +315,7 @@ struct Unsent {
     batches: Vec<u8>,
     /// The offsets that the queued batches will have at the source.
     offsets: Range<Offset>,
-    /// The number of batches queued so far, including those already sent.
+    /// The number of batches queued so far for writing back to the source cluster, including those already sent.
     count: u32,
     size: u64,
 }

@@ -9,7 +9,8 @@ use crate::protocol::ErrorCode;
 use crate::types::NodeId;
 use crate::types::text::{count, nodes};
 
-/// Unless forced, refuses a drain that would leave a partition without a leader or below its minimum ISR.
+/// Starts a drain: a controlled shutdown of the broker that an operator asks for. Unless forced, refuses one that would
+/// leave a partition without a leader or below its minimum ISR.
 pub(super) fn drain(
     image: &MetadataImage,
     node_id: NodeId,

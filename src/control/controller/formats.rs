@@ -14,17 +14,19 @@ use crate::protocol::ErrorCode;
 use crate::types::NodeId;
 use crate::types::gather::Gather;
 
-/// The value of the format level feature while the founding nodes of a new cluster register. It counts as level 1, and
-/// level-1 binaries ignore it.
+/// The placeholder for the format level (the cluster-wide version of stored and sent formats) while the initial nodes
+/// of a new cluster register. It counts as level 1, and binaries that know only level 1 ignore it.
 const FORMING: i16 = 0;
 
-/// Whether the cluster is new and has not taken its first format level yet.
+/// Whether the cluster is new and has not yet chosen its first format level, the cluster-wide version of stored and
+/// sent formats.
 pub fn is_forming(image: &MetadataImage) -> bool {
     image.features.get(FORMAT_FEATURE) == Some(&FORMING)
 }
 
 impl ControllerRequest {
-    /// The format level that the cluster must have finalised before this request is sent or decided.
+    /// The format level (the cluster-wide version of stored and sent formats) that the cluster must have finalised
+    /// before this request may be sent or handled.
     #[doc(hidden)]
     pub fn format_level(&self) -> i16 {
         match self {
@@ -73,8 +75,8 @@ pub fn require_level(image: &MetadataImage, needed: i16) -> Result<(), Refusal> 
     refuse(ErrorCode::UnsupportedVersion, message)
 }
 
-/// Runs `decide`, and refuses the request if it or its records need a format level that the cluster has not finalised.
-/// Every controller decision passes through this function.
+/// Runs `decide`, and refuses the request if it or its records need a format level (the cluster-wide version of stored
+/// and sent formats) that the cluster has not finalised. Every controller decision passes through this function.
 ///
 /// `members` are the quorum members that must be able to read the log, whether registered or not.
 pub(super) fn gate(
@@ -99,8 +101,9 @@ pub(super) fn gate(
     Ok(decision)
 }
 
-/// The format level to record when a founding node of a new cluster registers: `FORMING` until the last one has
-/// registered, then the newest level that all support. `None` if the level stays as it is.
+/// The format level (the cluster-wide version of stored and sent formats) to record when an initial node of a new
+/// cluster registers: the placeholder `FORMING` until the last one has registered, then the newest level that all
+/// support. `None` if the level stays as it is.
 fn initial_level(
     image: &MetadataImage,
     members: &BTreeSet<NodeId>,

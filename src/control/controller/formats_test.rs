@@ -21,7 +21,8 @@ struct Controller {
 }
 
 impl Controller {
-    /// Registers nodes 1, 2, ... with binaries that support up to these levels.
+    /// Creates a controller and registers nodes 1, 2, ..., whose binaries support cluster format versions up to
+    /// `levels`.
     fn founded_by(levels: &[i16]) -> Self {
         let mut controller = Self::default();
         for (id, level) in (1..).zip(levels) {

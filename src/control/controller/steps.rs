@@ -24,11 +24,12 @@ const STEP_MAX: usize = 4000;
 /// evicted.
 pub const STEP_MIN: usize = 1000;
 
-/// The records of a decision that are not committed yet.
+/// The uncommitted metadata records of one controller decision, which are committed in several batches (steps).
 #[derive(Debug, Default)]
 pub(super) struct Steps {
     before: VecDeque<PartitionChangeRecord>,
-    /// The records that are not partition changes. They are committed together in one batch.
+    /// The controller decision's metadata records that are not partition changes. They are committed together in one
+    /// batch.
     others: Vec<MetadataRecord>,
     after: VecDeque<PartitionChangeRecord>,
     /// The records that store the reply for a retry of the request. They mark the request as done, so they are
@@ -41,12 +42,13 @@ pub(super) struct Steps {
 /// first.
 #[derive(Default)]
 struct ChangesByPriority {
-    /// Changes to partitions of internal topics, and to partitions that were written recently.
+    /// The changes to commit first: those to partitions of internal topics, and to partitions that were written
+    /// recently.
     urgent: Vec<PartitionChangeRecord>,
     new_leader: Vec<PartitionChangeRecord>,
     same_leader: Vec<PartitionChangeRecord>,
-    /// The changes that are committed last. They include those that leave a partition without a leader, because its old
-    /// leader may serve until then.
+    /// The partition changes with the lowest priority. They include those that leave a partition without a leader,
+    /// because its old leader may serve until they are committed.
     last: Vec<PartitionChangeRecord>,
 }
 

@@ -24,7 +24,7 @@ fn world_of(partitions: usize) -> World {
     world
 }
 
-/// A cluster in which broker 1 is the only member left in every ISR.
+/// A cluster at `metadata.version` `level`, in which broker 1 is the only member left in every ISR.
 fn last_member(level: i16) -> World {
     let mut world = world_of(COUNT);
     world.image.features.insert("metadata.version".to_owned(), level);
@@ -89,7 +89,8 @@ fn report_offline(world: &World, count: usize) -> DecisionRequest {
     }))
 }
 
-/// Decides `request` and commits at most `count_max` of its steps. The reply is `None` if steps remain.
+/// Has the controller decide `request`, and commits at most `count_max` of the metadata batches (steps) into which it
+/// splits the result. The reply is `None` if steps remain.
 fn commit(
     world: &mut World,
     request: &DecisionRequest,
@@ -258,8 +259,8 @@ fn small_stale_and_refused_requests_take_no_steps() {
     }
 }
 
-/// A pass over the partitions caches its outcome for each shared partition state. The cache must not hide differing
-/// configs or disks.
+/// When the controller visits all partitions, it reuses its decision for partitions with the same state. That must not
+/// hide differences in their configs or disks.
 #[test]
 fn partitions_that_share_a_state_follow_their_own_config_and_disk() {
     let mut world = World::new(3);

@@ -16,7 +16,8 @@ const LEVEL: i16 = 7;
 /// The format level from which the nodes' work reports include their wall clock, full disks and failing partitions.
 pub const OUTCOMES_LEVEL: i16 = 8;
 
-/// The schema for version 1 of a message or row about work reports and demotions.
+/// The envelope schema (name, number and version 1) of a message or metadata row about node health reports and
+/// demotions.
 pub const fn schema(name: &'static str, number: u16) -> Schema {
     Schema { name, number, version: 1, level: LEVEL }
 }
@@ -31,7 +32,8 @@ pub enum Symptom {
     CannotConnect,
     NoMetadata,
     BrokenLink,
-    /// A log directory is so full that it refuses client writes. This and the following symptoms need [`OUTCOMES_LEVEL`].
+    /// A log directory is so full that it refuses client writes. This and the later variants are reported only from
+    /// cluster format level (on-disk and protocol version) [`OUTCOMES_LEVEL`] on.
     FullDisk,
     ClockSkew,
     /// A log directory is so full that it also refuses replication.
@@ -92,7 +94,8 @@ impl Symptom {
         matches!(self, Self::StalledDisk | Self::FullDisk | Self::ExhaustedDisk | Self::ClockSkew)
     }
 
-    /// Returns true if a node with this symptom would rejoin ISRs, and then delay writes to those partitions.
+    /// Returns true if a broker with this symptom of partial failure could still catch up and rejoin ISRs, where it
+    /// would delay writes.
     pub fn delays_writes(self) -> bool {
         matches!(self, Self::Stalls | Self::SlowDisk | Self::CannotConnect | Self::ExhaustedDisk)
     }
@@ -101,7 +104,7 @@ impl Symptom {
 /// The demotion of a broker. A demoted broker leads only the partitions that no other broker can lead.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Demotion {
-    /// The broker epoch to which the demotion applies, so that a restart ends it.
+    /// The broker epoch in which the broker was demoted. The demotion applies only to that epoch, so a restart ends it.
     pub broker_epoch: BrokerEpoch,
     pub symptom: Symptom,
     pub cause: String,
@@ -125,7 +128,7 @@ impl Row for Demotion {
 }
 
 impl MetadataImage {
-    /// Whether nodes report their work to the active controller.
+    /// Returns true if nodes send health reports to the active controller, which uses them to detect partial failures.
     #[doc(hidden)]
     pub fn reports_work(&self) -> bool {
         self.format_level() >= LEVEL

@@ -8,20 +8,22 @@ use std::ops::RangeInclusive;
 
 use super::{MetadataImage, MetadataRecord, RegisterBrokerRecord};
 
-/// The feature that holds the format level, in images and registrations.
+/// The name of the feature, in the metadata image and in broker registrations, that holds the format level: the version
+/// of the cluster's on-disk and protocol formats.
 pub const FORMAT_FEATURE: &str = "metadata.version";
-/// The name of the format level feature in Kafka's protocol. It cannot be `metadata.version` there, whose levels stand
-/// for Kafka's own releases.
+/// The feature name under which Kafka clients see the format level (the version of the cluster's on-disk and protocol
+/// formats). It cannot be `metadata.version`, whose levels in Kafka's protocol stand for Kafka's own releases.
 pub const KAFKA_FORMAT_FEATURE: &str = "kontiki.format.version";
-/// The oldest format level that this build reads and writes.
+/// The oldest version of the cluster's on-disk and protocol formats that this build reads and writes.
 pub const FORMAT_LEVEL_MIN: i16 = 1;
-/// The newest format level that this build reads and writes.
+/// The newest version of the cluster's on-disk and protocol formats that this build reads and writes.
 pub const FORMAT_LEVEL_MAX: i16 = 8;
-/// The format level that introduced share groups, streams groups, their group configs, and client metrics
-/// subscriptions.
+/// The format level (version of the cluster's on-disk and protocol formats) that introduced share groups, streams
+/// groups, their group configs, and client metrics subscriptions.
 pub const GROUP_TYPES_LEVEL: i16 = 5;
 
-/// What this build advertises in [`RegisterBrokerRecord::features`].
+/// The features that this build advertises in [`RegisterBrokerRecord::features`], each with its lowest and highest
+/// supported level.
 pub fn supported_features() -> BTreeMap<String, (i16, i16)> {
     #[cfg(feature = "simulation")]
     if crate::types::simulation::IS_FIRST_RELEASE.get() {
@@ -31,7 +33,8 @@ pub fn supported_features() -> BTreeMap<String, (i16, i16)> {
 }
 
 impl MetadataImage {
-    /// The finalised format level. Formats of a higher level must not be sent or replicated.
+    /// The cluster's finalised format level: the version of its on-disk and protocol formats. Formats of a higher level
+    /// must not be sent or replicated.
     pub fn format_level(&self) -> i16 {
         self.features.get(FORMAT_FEATURE).map_or(1, |level| (*level).max(1))
     }
@@ -44,7 +47,7 @@ impl MetadataImage {
 }
 
 impl RegisterBrokerRecord {
-    /// The format levels that the registered binary supports.
+    /// The versions of the cluster's on-disk and protocol formats that the registered broker's binary supports.
     #[doc(hidden)]
     pub fn format_levels(&self) -> RangeInclusive<i16> {
         self.features.get(FORMAT_FEATURE).map_or(1..=1, |(min, max)| *min..=*max)
@@ -52,7 +55,7 @@ impl RegisterBrokerRecord {
 }
 
 impl MetadataRecord {
-    /// The format level that introduced this record.
+    /// The version of the cluster's on-disk and protocol formats that introduced this kind of record.
     #[doc(hidden)]
     pub fn format_level(&self) -> i16 {
         match self {
@@ -78,7 +81,8 @@ impl MetadataRecord {
     }
 }
 
-/// The version of a batch of `records` on top of `image`: the format level once the batch is applied.
+/// The version of a batch of `records` on top of `image`: the cluster's format level (its on-disk and protocol format
+/// version) once the batch is applied.
 ///
 /// A binary stops at the first batch whose version it does not know, so it cannot become the active controller of a
 /// cluster that has moved past it.

@@ -1,4 +1,5 @@
-//! Golden bytes of metadata batches, snapshots and the replay digest.
+//! Tests that the encodings of metadata batches and snapshots, and the digest with which nodes compare their replayed
+//! metadata, match the recorded (golden) bytes.
 
 use super::frozen::ImageV1;
 use super::{Explanation, FORMAT_FEATURE, MetadataBatch, MetadataImage, MetadataRecord};

@@ -89,7 +89,7 @@ pub struct Operation {
     /// The moves in progress. After a cancel, the moves that could not be reverted.
     pub active: Vec<PlannedMove>,
     pub bytes_total: u64,
-    /// The bytes that the queued and the active moves copy.
+    /// The total bytes that the operation's queued and running partition moves copy.
     pub bytes_left: u64,
 }
 

@@ -1,4 +1,5 @@
-//! What the metadata says about elections that compare logs (`docs/recovery.md`).
+//! Metadata queries for partition leader elections in which the controller compares the replicas' logs, because
+//! restarted brokers may have lost unsynced records. See `docs/recovery.md`.
 
 use std::time::Duration;
 
@@ -8,11 +9,12 @@ use crate::types::{ConfigResource, NodeId};
 /// The setting for how long an election that relies on a single replica's disk waits for the other replicas.
 pub(crate) const RECOVERY_TIMEOUT: &str = "unclean.recovery.timeout.ms";
 pub(super) const RECOVERY_TIMEOUT_DEFAULT: &str = "20000";
-/// The format level from which elections compare logs.
+/// The lowest cluster format version at which the controller compares the replicas' logs before it elects a leader.
 pub const COMPARISON_LEVEL: i16 = 2;
 
 impl MetadataImage {
-    /// Whether replicas of restarted brokers lead only after a comparison of logs.
+    /// Whether the cluster's format version is high enough that a restarted broker's replica becomes leader only after
+    /// the controller has compared the replicas' logs.
     #[doc(hidden)]
     pub fn compares_logs(&self) -> bool {
         self.format_level() >= COMPARISON_LEVEL

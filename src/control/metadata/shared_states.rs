@@ -32,7 +32,7 @@ impl SharedStates {
     }
 }
 
-/// FNV-1a over the fields that usually differ.
+/// An FNV-1a hash of the fields in which partition states usually differ: replicas, ISR, leader and epochs.
 fn hash(state: &PartitionImage) -> u64 {
     let nodes = state.replicas.iter().chain(&state.isr).chain([&state.leader]).map(|node| node.0);
     let words = nodes.chain([state.leader_epoch.0, state.partition_epoch.0]);

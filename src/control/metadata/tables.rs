@@ -1,4 +1,5 @@
-//! Where an image keeps the security metadata, the operations and the tables of [`envelope`].
+//! Stores the internal tables of a metadata image: security metadata, cluster operations and the tables of
+//! [`envelope`].
 //!
 //! The fields of [`MetadataImage`] are public API, so none can be added. Each table is therefore an entry of `configs`,
 //! under a name that no topic can have; config requests and records reach only topics that exist. Keys and values are
@@ -22,7 +23,7 @@ use crate::types::ConfigResource;
 pub(super) type Rows = OrdMap<String, String>;
 pub(super) type Configs = OrdMap<ConfigResource, Rows>;
 
-/// An index into [`RESOURCES`].
+/// Identifies an internal metadata table. It is an index into [`RESOURCES`], the keys under which they are stored.
 #[derive(Clone, Copy)]
 pub(super) enum Name {
     Acls,
@@ -148,7 +149,8 @@ fn decode<T: DeserializeOwned>(text: &str) -> T {
 }
 
 impl MetadataImage {
-    /// Whether a table has grown beyond `size_max` bytes in `after`.
+    /// Returns true if an internal metadata table is larger in the image `after` than in this one, and exceeds
+    /// `size_max` bytes there.
     pub(super) fn is_outgrown_in(&self, after: &Self, size_max: usize) -> bool {
         let size = |rows: &Rows| rows.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>();
         RESOURCES.iter().any(|table| match (self.configs.get(table), after.configs.get(table)) {

@@ -64,7 +64,7 @@ impl Bucket {
         self.runner.start(Box::pin(requests(self.objects.clone())))
     }
 
-    /// Runs `requests` to completion even if the interrupt is raised. Blocks.
+    /// Runs `requests` to completion even if the client's other requests have been cancelled. Blocks.
     pub fn clean_up<F>(&self, requests: impl FnOnce(Objects) -> F) -> Result<()>
     where
         F: Future<Output = Result<()>> + Send + 'static,
@@ -126,7 +126,7 @@ pub struct Pending<T> {
 }
 
 impl<T> Pending<T> {
-    /// Blocks until the requests finish or the interrupt is raised.
+    /// Blocks until the bucket requests finish, or until they are cancelled through their `Interrupt` flag.
     pub fn wait(self) -> Result<T> {
         loop {
             match self.result.recv_timeout(INTERRUPT_POLL) {

@@ -36,7 +36,7 @@ pub(super) struct Renewing {
 struct Current {
     client: Client,
     checked_at: Instant,
-    /// The error of the last reload, if it failed.
+    /// The error of the last attempt to rebuild the bucket client from its credential and TLS files, if it failed.
     problem: Option<String>,
 }
 

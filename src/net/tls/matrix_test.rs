@@ -176,7 +176,8 @@ fn shake_hands(server: Context, client: Context, host: &str) -> Result<[Connecti
     Ok(ends)
 }
 
-/// Runs the test cases in `forms.txt` whose line is accepted by `is_chosen`.
+/// Runs the certificate test cases in `forms.txt` whose line `is_chosen` accepts, and compares each handshake's result
+/// with Java's.
 fn check(is_chosen: fn(&str) -> bool) {
     let (parts, forms, mut wrong) = (Parts::read(), fixture("forms.txt"), Vec::new());
     let forms: Vec<_> = forms.lines().skip(1).filter(|line| is_chosen(line)).collect();

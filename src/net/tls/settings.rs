@@ -68,7 +68,7 @@ pub fn asks_for_tls(key: &str, value: &str) -> bool {
 pub enum Usage {
     Accept,
     Dial,
-    /// Both sides: a listener that this node serves and also connects to on other nodes.
+    /// Both TLS server and client: this node serves the listener, and also connects to it on other nodes.
     Both,
 }
 
@@ -127,7 +127,8 @@ impl Settings {
         Ok(Self { name: "client".to_owned(), usage: Usage::Dial, values })
     }
 
-    /// These settings, overridden by the stores that `dynamic` names for this listener.
+    /// Returns these settings with the key store and trust store settings that the dynamic configs `dynamic` give this
+    /// listener.
     pub(super) fn with_stores(&self, dynamic: &BTreeMap<String, String>) -> Self {
         let store =
             |key: &str| dynamic.get(key).filter(|_| is_listener_store(key)).map(String::as_str);
@@ -140,7 +141,7 @@ impl Settings {
         STORES.iter().any(|key| self.get(key).is_some())
     }
 
-    /// The paths of the stores.
+    /// The paths of the key store and trust store files, where configured.
     pub fn files(&self) -> impl Iterator<Item = &str> {
         [KEYSTORE_LOCATION, TRUSTSTORE_LOCATION].into_iter().filter_map(|key| self.get(key))
     }

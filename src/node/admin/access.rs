@@ -98,7 +98,7 @@ impl Access {
         }
     }
 
-    /// Refuses an anonymous caller where a login is required, whatever the ACLs allow it.
+    /// Refuses an anonymous caller where a login is required, even if the ACLs would allow its request.
     pub(super) fn admit(&self, context: &RequestContext) -> Result<(), Problem> {
         if !is_anonymous(context) || self.serves_anonymous(context) {
             return Ok(());

@@ -15,7 +15,7 @@ use crate::types::NodeId;
 
 pub(super) type Answer = Result<Response<Full<Bytes>>, Problem>;
 
-/// One decoded request, with the services that can answer it.
+/// One decoded HTTP request to the admin API, with the services that can answer it.
 pub(super) struct Call {
     pub(super) node: Service,
     pub(super) cluster: ClusterService,

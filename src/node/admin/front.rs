@@ -31,8 +31,8 @@ pub(crate) struct Front {
 }
 
 impl Front {
-    /// The state for a program that embeds the admin API: it has no authorizer, and connects to
-    /// brokers in plaintext.
+    /// Creates the HTTP port's shared state for a program that embeds the admin API. It has no authorizer, and connects
+    /// to brokers in plaintext.
     pub(super) fn embedded(api: &AdminApi) -> Self {
         let brokers = BrokerAccess::new(Connector::of_client(), ListenerName::default());
         Self { brokers: Some(brokers), ..api.into() }

@@ -38,7 +38,8 @@ impl Unread {
         self.finish().map(|()| input)
     }
 
-    /// Removes the `wanted` parameters, and returns them as JSON of their types.
+    /// Takes the `wanted` query parameters out of the request, and converts each to the JSON type that its schema
+    /// declares.
     fn take_fields(&mut self, wanted: Vec<Parameter>) -> Result<Map<String, Value>, Problem> {
         let mut fields = Map::new();
         for Parameter { name, schema, .. } in wanted {

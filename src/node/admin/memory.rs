@@ -34,12 +34,14 @@ const WAIT_MAX: Duration = Duration::from_secs(15);
 /// the response has been written.
 pub(super) type Unsent = Arc<watch::Sender<(Weak<Grant>, usize)>>;
 
-/// The memory pools of the admin port. A request reserves from `bodies` first, then from one of the other pools.
+/// The memory pools of the admin port. A request reserves memory for its body from `bodies` first, then memory for its
+/// work from one of the other pools.
 #[derive(Debug, Clone)]
 pub(crate) struct Memory {
     bodies: Arc<Pool>,
     views: Arc<Pool>,
-    /// The pool for requests on records. It is separate from `views`, because a read may wait for new records.
+    /// The memory pool for HTTP requests that read or write records. It is separate from the pool for cluster
+    /// descriptions (`views`), because a read may wait for new records.
     records: Arc<Pool>,
 }
 

@@ -103,7 +103,7 @@ impl Topology {
         self.clients.first().unwrap_or_else(|| self.peer())
     }
 
-    /// The values to show for settings whose defaults depend on others.
+    /// The effective values, for display, of the listener settings whose defaults are derived from other settings.
     pub(super) fn derived_texts(&self) -> Vec<(String, String)> {
         let mut texts = vec![(PEER_LISTENER.to_owned(), self.peer().addresses.bind.to_string())];
         if self.clients.iter().any(|listener| listener.name != ListenerName::default()) {

@@ -1,4 +1,4 @@
-//! Values that are valid in Kafka and lie outside the range that Kontiki works with, such as "no limit".
+//! Maps setting values that are valid in Kafka, such as "no limit", into the range that Kontiki works with.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

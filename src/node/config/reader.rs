@@ -1,4 +1,5 @@
-//! The reader of a node's settings. The other files of `config` give it a method for each subject.
+//! Parses a node's settings into typed values. The other files of `config` add a method to the reader for each group of
+//! settings.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
@@ -17,8 +18,8 @@ impl<'a> Reader<'a> {
         Self(settings::Reader { set, problems: Vec::new() })
     }
 
-    /// Runs `read` on a reader over `texts`. Returns its result, or all the
-    /// problems that it recorded.
+    /// Runs `read` on a settings reader over `texts`, the unparsed values by key. Returns its result, or all the
+    /// configuration errors that it recorded.
     pub(super) fn read<T>(
         texts: &'a BTreeMap<String, String>,
         read: impl FnOnce(&mut Self) -> T,

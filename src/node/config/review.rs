@@ -168,7 +168,7 @@ impl Review {
         if problems.is_empty() { loaded } else { Err(Problems(problems)) }
     }
 
-    /// Adds a row for each entry, and returns the accepted values.
+    /// Validates each setting in `entries`, records its outcome in the review, and returns the accepted values by key.
     fn accept(&mut self, entries: &[Entry]) -> BTreeMap<String, String> {
         let providers = Providers::declared_in(entries);
         let last: BTreeMap<&str, &Entry> = entries.iter().map(|it| (it.key.as_str(), it)).collect();

@@ -11,7 +11,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::ErrorCode;
 
-/// The Kafka error codes of format level 1, indexed by their encoded number. This table must never change.
+/// The Kafka error codes that existed in version 1 of Kontiki's storage and wire formats. A code's index in this table
+/// is its encoding, so the table must never change.
 const LEVEL_1: [i16; 93] = [
     -1, 0, 1, 2, 3, 5, 6, 7, 10, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27,
     28, 32, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56,

@@ -1,8 +1,8 @@
 //! The time that the nodes agree on, and this node's permission to expire data (`docs/decisions/0040-one-decision-deletes.md`).
 //!
-//! The active controller renews both the time and the permission in each response to a node's work
-//! report. Between responses, the agreed time advances with the monotonic clock, so a jump of this
-//! node's wall clock does not change it.
+//! The active controller renews both the time and the permission in each response to a node's periodic report. Between
+//! responses, the agreed time advances with the monotonic clock, so a jump of this node's wall clock does not change
+//! it.
 //!
 //! Invariant (INV-35): code that deletes by age or by a config takes its time from [`ClusterClock::expiry_ms`], and reads the
 //! config afterwards.
@@ -35,7 +35,7 @@ pub struct ClusterClock {
 }
 
 impl Default for ClusterClock {
-    /// Creates a clock that permits no expiry until [`ClusterClock::permit`] is called.
+    /// Creates a clock that does not let this node expire (delete) any data until [`ClusterClock::permit`] is called.
     fn default() -> Self {
         Self::permitting_until(steady_ms())
     }
@@ -124,8 +124,9 @@ impl ClusterClock {
         }
     }
 
-    /// Marks the metadata as current until `until_ms`, by [`steady_ms`]. If `does_clock_agree`,
-    /// also permits expiry until then.
+    /// Marks this node's cluster metadata as up to date until `until_ms`, a time of the monotonic clock [`steady_ms`].
+    /// If this node's wall clock agrees with the cluster's (`does_clock_agree`), also lets the node expire data until
+    /// then.
     pub fn permit(&self, until_ms: TimestampMs, does_clock_agree: bool) {
         self.current_until_ms.fetch_max(until_ms, Release);
         if does_clock_agree {

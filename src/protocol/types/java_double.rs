@@ -14,8 +14,8 @@ pub(crate) fn parse(text: &str) -> Option<f64> {
     Some(mantissa as f64 * 2_f64.powi(exponent.parse::<i32>().ok()?.checked_sub(shift)?))
 }
 
-/// Rewrites a ratio from 0 to 1 without sign or exponent, the only spelling that format level 1 can read. `None`
-/// for any other value.
+/// Rewrites a ratio from 0 to 1 without sign or exponent, the only spelling that nodes of the oldest cluster format
+/// (level 1) can read. `None` for any other value.
 pub fn plain_ratio(text: &str) -> Option<String> {
     parse(text).filter(|ratio| (0.0..=1.0).contains(ratio)).map(|ratio| ratio.abs().to_string())
 }

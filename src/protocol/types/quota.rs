@@ -24,7 +24,7 @@ pub struct Quota {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Asker {
     Newcomer,
-    /// A group member or transaction that exists already. It may exceed the bound by a quarter.
+    /// A group member or transaction that exists already. It may exceed the quota's limit by a quarter.
     Admitted,
 }
 
@@ -98,7 +98,7 @@ impl Quota {
         Exceeded { setting: self.setting, max: self.max }
     }
 
-    /// Adjusts the usage by replacing the amount `counted` with `actual`, regardless of the bound.
+    /// Corrects the quota's usage by replacing the amount `counted` with `actual`, even if that exceeds the limit.
     pub fn correct(&self, counted: u64, actual: u64) {
         self.used.fetch_add(actual.wrapping_sub(counted), Relaxed);
     }

@@ -44,7 +44,8 @@ pub(super) enum Id {
     Guid(u128),
 }
 
-/// Which view of a schema a GET request asks for.
+/// What a GET request asks for about a schema: all of it, only its text, or the subjects, versions or other schemas
+/// that use it.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum View {
     Whole,

@@ -53,7 +53,7 @@ pub struct Context<'a> {
     /// unclean leader election.
     pub writer: &'a str,
     /// True if `_schemas` may be missing schema ids that were assigned: it has any record, or may have lost records.
-    /// Consulted only if no record names a writer.
+    /// Consulted only if no record identifies the registry that last wrote the topic.
     pub may_lack_ids: bool,
     pub wall_ms: i64,
     /// The limit on the estimated memory of the registry's state, in bytes.

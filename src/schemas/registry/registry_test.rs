@@ -514,7 +514,8 @@ fn a_list_continues_after_a_version_that_is_deleted_meanwhile() {
     assert_eq!(log.send("GET /schemas?after=1:a", ""), rest);
 }
 
-/// Later releases must read these records, and compaction needs the same bytes in their keys.
+/// Freezes the schema registry's log records as written at cluster format level 7. Later releases must read them, and
+/// compaction needs their keys to keep the same bytes.
 #[test]
 fn the_records_of_level_7_are_written_and_read() {
     let mut log = Log { writer: "w", ..Log::default() };

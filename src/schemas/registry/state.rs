@@ -45,8 +45,8 @@ pub struct State {
     /// deleted.
     pub(super) retired: OrdMap<i32, u128>,
     pub(super) size: usize,
-    /// True if the last record is from another registry. Every batch that Kontiki writes ends with a
-    /// [`Key::Ids`] record.
+    /// True if the last record of `_schemas` was written by another registry implementation. Every batch that Kontiki
+    /// writes ends with a [`Key::Ids`] record.
     pub(super) has_foreign_end: bool,
     /// The offset of the first record that replay had to skip, and the reason.
     pub skipped: Option<(i64, &'static str)>,
@@ -257,8 +257,8 @@ impl State {
         deleted.flat_map(|(key, _)| self.tombstones(key)).take(MISSING_TOMBSTONES_MAX)
     }
 
-    /// The writer named in the last batch that Kontiki wrote to `_schemas`. `None` if only other registries
-    /// have written.
+    /// The writer id in the last batch that Kontiki wrote to `_schemas`. The id changes after a restore, a cluster link
+    /// cut-over or an unclean leader election. `None` if only other registry implementations have written.
     pub fn writer(&self) -> Option<&str> {
         self.settings.get(&Key::Ids)?.get("writer")?.as_str()
     }

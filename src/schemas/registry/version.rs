@@ -56,8 +56,9 @@ pub struct Version {
 }
 
 impl Version {
-    /// The schema's record names: at least those that the subject name ends with. May be `None` before
-    /// [`super::State::find_record_names`] is called.
+    /// The full names of the record types that the schema defines, for the record name subject strategies. May be
+    /// limited to those that the subject name ends with, and may be `None` before [`super::State::find_record_names`]
+    /// is called.
     pub fn record_names(&self) -> Option<&[String]> {
         Some(&self.subject_record_names)
             .filter(|it| !it.is_empty())

@@ -17,8 +17,8 @@ use crate::types::roles::Roles;
 #[derive(Debug)]
 pub struct AclGuard {
     images: watch::Receiver<Arc<MetadataImage>>,
-    /// The metadata log index at startup, if that metadata has neither ACLs nor a broker with an
-    /// authorizer. Otherwise `None`.
+    /// The metadata log index at startup, if that metadata has neither ACLs nor a broker with an authorizer. Otherwise
+    /// `None`. A node that has not caught up yet serves clients only while its metadata is at this index.
     open_index: Option<u64>,
     roles: Roles,
     /// Whether the cluster had ACLs when this node caught up with the metadata. `None` until then.

@@ -51,7 +51,8 @@ impl Buckets {
         }
     }
 
-    /// Returns the key of the subject's regular bucket and the key of its overflow bucket.
+    /// Returns the key of the token bucket that `subject` (a client or an address) uses under the quota `rule`, and the
+    /// key of the shared bucket that it uses instead when there are too many buckets.
     fn groups(&self, rule: &Rule, subject: Subject<'_>) -> (u64, u64) {
         let (hasher, entity) = (self.all.hasher(), &rule.entity);
         let (owner, client_id) = match subject {

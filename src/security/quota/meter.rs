@@ -22,7 +22,7 @@ use crate::protocol::native::ChargeMutationsRequest;
 const REQUEST_THROTTLE_MAX: Duration = Duration::from_secs(1);
 
 /// The minimum throttle time for byte-rate quotas, because Kafka's Java client logs a warning for each throttled
-/// response. The bucket keeps the credit earned during a longer pause.
+/// response. The token bucket keeps the credit earned during a longer pause.
 const BYTE_THROTTLE_MIN: Duration = Duration::from_millis(200);
 
 /// The maximum throttle time for `controller_mutation_rate`: half the default deadline of Kafka's admin client.
@@ -133,7 +133,8 @@ impl Meter {
         false
     }
 
-    /// Waits until a read of unknown size may start. Call [`Meter::charge_read`] after it.
+    /// Waits until the consumer byte-rate quota lets a read of records start, when its size is not known in advance.
+    /// Call [`Meter::charge_read`] after the read.
     pub async fn admit_read(&self) {
         self.acquire(ConsumerByteRate, 0).await;
     }

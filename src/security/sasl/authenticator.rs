@@ -43,7 +43,8 @@ impl Shared {
         self.credentials.send_replace(Some(credentials));
     }
 
-    /// Returns a copy for an authenticator that accepts no stored SCRAM users and no delegation tokens.
+    /// Returns a copy of this shared SASL state without the credentials stored in the metadata. An authenticator that
+    /// uses it accepts no stored SCRAM users and no delegation tokens.
     pub fn without_credentials(&self) -> Self {
         let shared = Self { credentials: watch::Sender::default(), ..self.clone() };
         shared.set_credentials(Arc::new(NoCredentials));

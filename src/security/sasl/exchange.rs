@@ -71,7 +71,7 @@ pub struct Authenticated {
     pub mechanism: Mechanism,
     /// The id of the delegation token, if one was used.
     pub token_id: Option<Arc<str>>,
-    /// When the credential expires, by the wall clock.
+    /// When the credential used for this login expires, by the wall clock.
     pub(crate) expires_ms: Option<TimestampMs>,
     /// True if the password matched only a SCRAM credential stored in the metadata, which clients can change.
     pub is_stored_user: bool,
@@ -98,7 +98,7 @@ pub struct Failure {
     pub reason: String,
     /// The message sent to the client. If `None`, the client gets the generic message about invalid credentials.
     pub message: Option<String>,
-    /// The name that the client claimed.
+    /// The user name with which the client tried to log in. It is not verified.
     pub user: Option<String>,
     /// True if the credentials could not be checked at present. The server then closes the connection without an
     /// authentication error, because Kafka clients give up after such an error but retry after a disconnect.
@@ -141,7 +141,7 @@ pub enum Step {
 pub(crate) trait ServerMechanism: Send + Sync {
     fn start(self: Arc<Self>, workers: Workers) -> Box<dyn ServerExchange>;
 
-    /// Starts background work when the node starts.
+    /// Starts the SASL mechanism's background work, such as refreshing OAuth signing keys. Called when the node starts.
     fn activate(&self, _metrics: &KeyMetrics) {}
 
     /// Checks a bearer token outside an exchange, for HTTP.

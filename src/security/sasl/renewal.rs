@@ -14,7 +14,7 @@ use super::{Failure, Settings};
 use crate::types::log::{info, warn};
 use crate::types::{Backoff, random, time};
 
-/// How long a renewal may delay logins that could use the current value.
+/// How long a login waits for a renewal in progress before it uses the cached, still valid credential or keys.
 const RENEWAL_WAIT_MAX: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The cap on all time periods (100 years), so that adding one to an `Instant` cannot overflow.
@@ -174,7 +174,7 @@ impl<T: Send + Sync + 'static> Renewal<T> {
         }
     }
 
-    /// Schedules a renewal for when the current value is `age` old. Called when the value was
+    /// Moves the next renewal forward to when the cached credential or key set is `age` old. Called when it was
     /// rejected or is out of date.
     pub(super) fn renew_early(&self, age: Duration) {
         self.state.send_if_modified(|state| {

@@ -78,7 +78,7 @@ impl Settings {
         self.find(key).map_or(key, |(written, _)| written).to_owned()
     }
 
-    /// Whether the value of `key` was written with this mechanism's prefix.
+    /// Whether the setting `key` was given with the prefix of this listener and SASL mechanism.
     pub(super) fn is_for_mechanism(&self, key: &str) -> bool {
         self.listener.is_some() && self.key(key).starts_with(&self.prefixes[0])
     }

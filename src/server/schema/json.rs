@@ -52,8 +52,8 @@ pub(super) fn json_error(error: serde_json::Error) -> Error {
 
 pub(super) struct Validator(jsonschema::Validator);
 
-/// The validator's only source of referenced documents, and a count of the documents requested so
-/// far.
+/// Supplies the JSON Schema validator with the documents that `$ref` names, and counts those requested so far. The
+/// validator has no other source of documents.
 struct References(Sources, AtomicUsize);
 
 impl Retrieve for References {

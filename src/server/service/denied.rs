@@ -1,7 +1,7 @@
 //! Per-item denials: removes the denied items of a request, and puts their errors back among the results.
 
-/// The original positions and the errors of the items that were removed from a request. Allocates only if
-/// an item was removed.
+/// The original positions and the errors of the items that were denied and removed from a request. Allocates only if an
+/// item was removed.
 #[derive(Debug)]
 pub(super) struct Denied<E>(Vec<(usize, E)>);
 
@@ -10,7 +10,7 @@ impl<E> Denied<E> {
         Self(Vec::new())
     }
 
-    /// Removes the items that fail `check`.
+    /// Removes the request items that fail `check`, and returns their positions and errors.
     pub(super) fn remove<T>(
         items: &mut Vec<T>,
         mut check: impl FnMut(&mut T) -> Result<(), E>,

@@ -35,7 +35,7 @@ use crate::net::{BoxFuture, Reply};
 use crate::protocol::envelope::{Message, Registry, Schema, Sealed};
 use crate::protocol::native::Frame;
 
-/// The dispatch table, with a handler for every version of every enveloped call.
+/// The dispatch table of the versioned native-protocol calls that clients send, with a handler for each version.
 const CALLS: Registry<Handler> = Registry::new(&[
     call::<CountHiddenTopics>(),
     call::<CountHiddenOffsets>(),

@@ -210,7 +210,7 @@ impl<'a> MetadataView<'a> {
 
 #[cfg(test)]
 impl MetadataView<'static> {
-    /// The view of [`RequestContext::for_test`] without an authorizer.
+    /// Creates a view of `image` for tests, with the caller of [`RequestContext::for_test`] and no authorizer.
     pub(crate) fn for_test(image: MetadataImage) -> Self {
         static CALLER: OnceLock<(Policy, RequestContext)> = OnceLock::new();
         let (policy, context) =

@@ -162,7 +162,8 @@ impl Default for Policy {
     }
 }
 
-/// The operations that need only the metadata and the controller.
+/// The client and admin operations that any node can serve, because they need only the cluster metadata and the
+/// controller.
 #[derive(Clone)]
 pub struct Service {
     pub node: Arc<dyn Node>,

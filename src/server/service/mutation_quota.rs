@@ -22,8 +22,8 @@ use crate::types::time;
 
 /// Charges partition mutations to the `controller_mutation_rate` token buckets on the active controller.
 pub trait MutationLedger: Debug + Send + Sync {
-    /// Sends the charge to the active controller and returns its reply. `None` if this node is the active controller
-    /// or cannot reach it.
+    /// Asks the active controller to count partition creations or deletions against a client's quota, and returns its
+    /// reply. `None` if this node is the active controller or cannot reach it.
     fn charge<'a>(
         &'a self,
         request: &'a ChargeMutationsRequest,
@@ -93,8 +93,8 @@ impl Service {
         context.clone().with_meter(self.connection_meter(context).of_client(OWN_CLIENT_ID))
     }
 
-    /// Waits, as a muted connection would, until earlier excess of the mutation quota is paid off. Then charges all
-    /// of `partitions` at once.
+    /// Waits, as a throttled Kafka connection would, until the client is back within its `controller_mutation_rate`
+    /// quota. Then charges the sum of the `partitions` counts to that quota at once.
     async fn charge_whole(&self, meter: &Meter, partitions: &[u32]) {
         let total = partitions.iter().copied().fold(0, u32::saturating_add);
         while total > 0

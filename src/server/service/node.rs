@@ -1,4 +1,5 @@
-//! What the service needs from a node of any role.
+//! The trait through which the request-handling layer uses its node, whether that is a broker or a dedicated
+//! controller.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -170,8 +170,8 @@ fn split_voters(roll: &RollCall, findings: &[Finding], controller: NodeId) -> Op
     Some(format!("the other voters could not elect a controller: {}", link.cause))
 }
 
-/// Describes the first blocking fault of a node other than `node`. Even if `node` is faulty itself, it may be needed
-/// for a majority or an ISR when another node fails too.
+/// Returns advice on the first fault in `blockers` (faults that make stopping a node unsafe) that is not just that of
+/// `node`. Even if `node` is faulty itself, it may be needed for a majority or an ISR when another node fails too.
 fn other_fault(blockers: &[Observation], node: NodeId) -> Option<String> {
     let other = blockers.iter().find(|it| it.nodes != [node])?;
     let is_alone = blockers.iter().all(|it| it.nodes == other.nodes);
@@ -179,8 +179,8 @@ fn other_fault(blockers: &[Observation], node: NodeId) -> Option<String> {
     Some(format!("{remedy} node {} first: {}", nodes(&other.nodes), other.cause))
 }
 
-/// Lists the cluster operations. For one that is no longer running, lists only the partition moves that are still in
-/// progress.
+/// Lists the replica-moving operations, such as balances and decommissions. For one that is no longer running, lists
+/// only the partition moves that are still in progress.
 fn without_ended_moves(image: &MetadataImage) -> Vec<Operation> {
     let mut operations = image.operations();
     for operation in operations.iter_mut().filter(|it| it.state != OperationState::Running) {
@@ -230,7 +230,8 @@ fn stop_check(image: &MetadataImage, roll: &RollCall, node: NodeId) -> StopCheck
     StopCheck { safe: reasons.is_empty(), reasons, warnings }
 }
 
-/// Describes what the running operation is waiting for. `None` while it only copies data.
+/// Describes what a running operation that moves replicas, such as a decommission, is waiting for. `None` while it only
+/// copies data.
 fn waits_for(
     image: &MetadataImage,
     operation: &Operation,

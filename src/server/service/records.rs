@@ -23,7 +23,7 @@ use crate::types::{LeaderEpoch, Offset, TopicIdPartition};
 
 type Batches = Vec<(TopicIdPartition, BytesMut)>;
 
-/// Completes with one result for each batch, once all are acknowledged or have failed.
+/// The future of a produce request. It yields one result for each batch, once all are acknowledged or have failed.
 pub trait Acknowledgement:
     Future<Output = Vec<Result<Produced, PartitionError>>> + Send + 'static
 {

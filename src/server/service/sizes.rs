@@ -46,7 +46,7 @@ impl BrokerService {
         of_groups.contains(&number).then(|| self.group_rows())
     }
 
-    /// The bytes used by the members of the groups that this broker coordinates.
+    /// The memory, in bytes, used by the members of the groups that this broker coordinates.
     pub(crate) fn member_bytes(&self) -> usize {
         self.used(|it| it.members.used())
     }

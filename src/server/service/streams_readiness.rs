@@ -22,7 +22,8 @@ impl Message for ExplainStreamsGroup {
 }
 
 impl ClientCall for ExplainStreamsGroup {
-    /// The status code and detail that a heartbeat would get; `None` if the topics fit the topology.
+    /// The status code and detail that a member of the streams group would get in a heartbeat response; `None` if the
+    /// topics fit the group's topology.
     type Reply = Option<(i8, String)>;
 
     fn access(&self) -> Access {

@@ -18,8 +18,8 @@ pub(super) struct Step {
     range: Range<u64>,
 }
 
-/// The byte range of the whole write-back steps that an append of `appended` bytes has completed. `size` is the file
-/// size after the append.
+/// The byte range of a segment file that an append of `appended` bytes has made ready for write-back, in whole chunks
+/// of `STEP` bytes. `size` is the file size after the append.
 fn completed(size: u64, appended: u64) -> Range<u64> {
     size.saturating_sub(appended) / STEP * STEP..size / STEP * STEP
 }

@@ -46,12 +46,13 @@ impl Checkpoint {
     }
 }
 
-/// A partition directory, and what it should hold.
+/// A partition directory found at startup, with the offsets and files that it is expected to hold.
 pub(super) struct FoundLog {
     pub(super) name: TopicPartition,
     /// The log's expected offsets and files. It lists no files unless `is_manifested` is true.
     pub(super) entry: LogEntry,
-    /// `entry` comes from a valid manifest.
+    /// True if `entry` comes from a valid manifest (the log directory's list of its logs), not from Kafka's checkpoint
+    /// files.
     pub(super) is_manifested: bool,
     /// The log's offsets according to Kafka's checkpoint files.
     pub(super) claimed: Offsets,
@@ -62,9 +63,10 @@ pub(super) struct FoundLog {
     pub(super) is_trusted: bool,
     /// True if no unsynced write has been lost since the last run, so that a crash cannot explain missing records.
     pub(super) kept_page_cache: bool,
-    /// The partition has other replicas.
+    /// True if the partition has other replicas, from which this log can be repaired.
     pub(super) is_replicated: bool,
-    /// True if the last run kept a manifest that is missing or invalid; see [`Expectation::lost_manifest`].
+    /// True if the log directory's manifest (its list of logs) from the node's previous run is missing or invalid; see
+    /// [`Expectation::lost_manifest`].
     pub(super) lost_manifest: bool,
     /// True if Apache Kafka may have written and compacted this log. Unlike Kontiki's cleaner, Kafka's leaves offset
     /// gaps between segments.
@@ -74,7 +76,7 @@ pub(super) struct FoundLog {
 }
 
 impl FoundLog {
-    /// A log about which nothing but `entry` is known.
+    /// Describes the log `name` when nothing is known about it but `entry`, its expected offsets and files.
     pub(super) fn new(name: TopicPartition, entry: LogEntry) -> Self {
         Self {
             name,
@@ -113,7 +115,8 @@ pub(super) struct Expectation {
     checkpoints: [OffsetMap; 4],
     mark: Option<BrokerEpoch>,
     has_recovery_points: bool,
-    /// The last run kept a manifest, which is now missing or invalid.
+    /// True if the node's previous run kept a manifest (the list of logs in this log directory) that is now missing or
+    /// invalid.
     pub(super) lost_manifest: bool,
     pub(super) kept_page_cache: bool,
 }
@@ -147,13 +150,13 @@ impl Expectation {
         })
     }
 
-    /// The broker epoch of the last run, if that ended cleanly.
+    /// The broker epoch of the node's previous run, if that ended with a clean shutdown.
     pub(super) fn clean_shutdown(&self) -> Option<BrokerEpoch> {
         let mark = self.mark?;
         self.manifest.as_ref().map_or(Some(mark), |manifest| manifest.clean_shutdown)
     }
 
-    /// Returns true if the directory has a clean-shutdown marker that the last run did not write.
+    /// Returns true if the log directory has a clean-shutdown marker that the node's previous run did not write.
     pub(super) fn has_stale_mark(&self) -> bool {
         self.mark != self.clean_shutdown()
     }
@@ -168,8 +171,8 @@ impl Expectation {
         self.manifest.as_ref()?.logs.get(name)
     }
 
-    /// Returns true if the last run found a directory of this name and topic id, and treated it as a foreign copy of a
-    /// log.
+    /// Returns true if the node's previous run found a partition directory with this name and topic id, and recorded
+    /// that it holds a log which the node did not write there.
     pub(super) fn has_copy(&self, name: &TopicPartition, topic_id: TopicId) -> bool {
         self.manifest.as_ref().is_some_and(|it| it.copies.contains(&(name.clone(), topic_id)))
     }
@@ -241,7 +244,8 @@ impl Expectation {
         )
     }
 
-    /// Whether a checkpoint differs from the manifest in any way.
+    /// Whether the offsets in this Kafka checkpoint file differ from those in the log directory's manifest (its list of
+    /// logs). False if there is no manifest.
     pub(super) fn differs(&self, checkpoint: Checkpoint) -> bool {
         let Some(manifest) = &self.manifest else { return false };
         manifest.logs.keys().chain(self.checkpoints[checkpoint as usize].keys()).any(|name| {

@@ -36,7 +36,7 @@ impl Expiry {
         self.of_broker.get().map_or(&self.own, |it| it)
     }
 
-    /// Returns true if the clock has jumped since the last call.
+    /// Returns true if the clock by which logs expire data has jumped since the last call.
     pub(super) fn take_step(&self) -> bool {
         let count = self.clock().step_count();
         self.seen_step_count.swap(count, Ordering::Relaxed) != count

@@ -32,18 +32,18 @@ pub(super) struct Listing {
     pub(super) lost: Vec<FoundLog>,
     /// The `-future` directories: copies of logs that were being moved to this log directory.
     pub(super) futures: Vec<PathBuf>,
-    /// The logs found in `-delete` directories, each with the generation of the list of deleted replicas that its
-    /// directory name carries.
+    /// The logs found in `-delete` directories. Each comes with a number from its directory name, if there is one: the
+    /// version of the broker's persisted list of deleted replicas that first includes it.
     pub(super) deleted: Vec<(TopicIdPartition, Option<u64>)>,
-    /// The replicas found in `-stray` directories, each with the generation of the list of deleted replicas that its
-    /// directory name carries.
+    /// The replicas found in `-stray` directories. Each comes with a number from its directory name: the version of the
+    /// broker's persisted list of deleted replicas that first includes it.
     pub(super) set_aside: Vec<(TopicIdPartition, u64)>,
 }
 
 pub(super) struct Lister<'a> {
     pub(super) dir: &'a LogDir,
     pub(super) expected: &'a Expectation,
-    /// The expected contents of all log directories that could be read.
+    /// For each readable log directory of the node, the partitions that it is expected to hold.
     pub(super) all: &'a [&'a Expectation],
     pub(super) config: &'a StorageConfig,
     pub(super) opener: Opener,
@@ -173,7 +173,8 @@ impl Lister<'_> {
         })
     }
 
-    /// Returns true if a partition directory that no manifest or checkpoint records was copied here from elsewhere.
+    /// Returns true if a partition directory that none of this node's bookkeeping files (manifests and offset
+    /// checkpoints) lists was copied here from elsewhere.
     fn is_copy(&self, name: &TopicPartition, path: &Path, topic_id: TopicId) -> bool {
         if self.opener == Opener::Embedded || self.all.iter().any(|other| other.knows(name)) {
             return false;

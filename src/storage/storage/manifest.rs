@@ -36,7 +36,8 @@ pub(super) struct Manifest {
     cluster_id: ClusterId,
     node_id: NodeId,
     pub(super) directory_id: DirectoryId,
-    /// A random id shared by a succession of manifests. Generations are comparable only within one series.
+    /// A random id shared by the successive manifests of a log directory. The `generation` counters of two manifests
+    /// are comparable only if this id is the same.
     series: Uuid,
     generation: u64,
     /// The broker epoch, if the manifest was written by a clean shutdown.
@@ -47,7 +48,7 @@ pub(super) struct Manifest {
     pub(super) copies: BTreeSet<(TopicPartition, TopicId)>,
 }
 
-/// The values of one log in Kafka's four offset checkpoints; 0 where it has none.
+/// One log's offsets in Kafka's four offset checkpoint files; 0 where a file has no entry for the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Offsets {
     pub(super) recovery_point: Offset,
@@ -67,11 +68,12 @@ pub(super) struct LogEntry {
     pub(super) is_repairing: bool,
     /// True if a compaction pass was under way. It may have replaced segments since, so `segments` is empty.
     pub(super) is_compacting: bool,
-    /// Base offset of the first segment, if it is below the recovery point.
+    /// The base offset of the log's first segment, if it is below the recovery point.
     pub(super) first_base: Option<Offset>,
-    /// The segments that begin below the recovery point.
+    /// The log's segments that begin below its recovery point.
     pub(super) segments: Vec<SegmentEntry>,
-    /// The log's leader epochs and producer snapshots. `None` if the log was already damaged when it was first listed.
+    /// The log's leader epochs and producer snapshots. `None` if the log was already damaged when it was first added to
+    /// the manifest.
     pub(super) derived: Option<Derived>,
 }
 
@@ -91,9 +93,9 @@ pub(super) struct SegmentEntry {
     pub(super) end_offset: Offset,
     /// The segment's size in bytes. `None` if the segment extended beyond `end_offset`.
     pub(super) size: Option<u64>,
-    /// The CRC field of the first batch.
+    /// The CRC field of the segment's first batch, by which a replaced segment file is recognized.
     pub(super) first_crc: Option<u32>,
-    /// Digest of the index files, once they are complete.
+    /// A digest of the segment's index files. `None` until they are complete.
     pub(super) indexes: Option<u32>,
 }
 
@@ -119,16 +121,17 @@ impl LogEntry {
     }
 }
 
-/// The outcome of reading a manifest.
+/// The outcome of reading a log directory's manifest.
 pub(super) enum Loaded {
     Valid(Manifest),
-    /// The directory is new, or was last used by a release without manifests.
+    /// There is no manifest to check: the log directory is new, or was last used by a release without manifests.
     NotKept,
     Invalid(String),
 }
 
 impl Manifest {
-    /// Reads the manifest of `dir`, whose lock file is `lock`.
+    /// Reads the manifest of the log directory `dir`. Its lock file `lock` names the current manifest, so that an old
+    /// copy is rejected.
     pub(super) fn load(dir: &Path, lock: &File) -> Result<Loaded> {
         let Some((series, generation, _)) = read_note(lock) else { return Ok(Loaded::NotKept) };
         let Some(content) = fs::read_lossy(&dir.join(MANIFEST))? else {
@@ -158,7 +161,7 @@ fn format_note(series: Uuid, generation: u64) -> String {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct JournalNote {
     pub(super) id: Uuid,
-    /// The frames up to this sequence number were synced.
+    /// The write-ahead journal's frames up to this sequence number were synced.
     pub(super) synced: u64,
 }
 
@@ -168,7 +171,8 @@ impl JournalNote {
     }
 }
 
-/// Parses the line in the lock file into the manifest's series, its generation, and the journal note if there is one.
+/// Parses the line in the log directory's `.lock` file: the id of the current series of manifests, the latest
+/// manifest's number in it, and the journal's id and sync progress, if present.
 fn read_note(lock: &File) -> Option<(Uuid, u64, Option<JournalNote>)> {
     let mut note = [0; 128];
     let size = lock.read_at(&mut note, 0).ok()?;
@@ -218,12 +222,13 @@ pub(super) struct ManifestWriter {
     directory_id: DirectoryId,
     series: Uuid,
     generation: u64,
-    /// True if `.lock` durably names this series and `journal`. A later generation can then be written without a sync,
-    /// because an outdated generation in `.lock` invalidates no manifest.
+    /// True if `.lock` durably holds the current `series` id and `journal`. The number of a later manifest can then be
+    /// written there without a sync, because an outdated number in `.lock` invalidates no manifest.
     is_note_synced: bool,
     journal: Option<JournalNote>,
     lock: Weak<FileLock>,
-    /// Logs that are missing and may be on a disk that is offline. They stay listed for the next start.
+    /// Logs that are missing from this log directory and may be on a disk that is offline. The manifest keeps listing
+    /// them for the next start.
     pub(super) absent: LogEntries,
     pub(super) copies: BTreeSet<(TopicPartition, TopicId)>,
     pub(super) clean_shutdown: Option<BrokerEpoch>,
@@ -250,8 +255,8 @@ impl ManifestWriter {
         }
     }
 
-    /// Writes a new manifest that lists `logs`. On success the previous manifest is durably replaced or, on a full
-    /// disk, removed, so that retention can continue there.
+    /// Writes a new manifest of the log directory `dir` that lists `logs`. On success the previous manifest is durably
+    /// replaced. On a full disk it is removed instead, so that retention can still delete segments.
     pub(super) fn write(&mut self, dir: &Path, mut logs: LogEntries) -> Result<()> {
         // Without the lock, the directory may belong to the next process.
         let Some(lock) = self.lock.upgrade() else { return Ok(()) };
@@ -279,15 +284,16 @@ impl ManifestWriter {
         }
     }
 
-    /// Durably writes the journal's id to the lock file, or removes it if `id` is `None`.
+    /// Durably writes the id of the log directory's write-ahead journal to its `.lock` file, or removes the id from
+    /// that file if `id` is `None`.
     pub(super) fn note_journal(&mut self, dir: &Path, id: Option<Uuid>) -> Result<()> {
         let Some(lock) = self.lock.upgrade() else { return Ok(()) };
         (self.journal, self.is_note_synced) = (id.map(|id| JournalNote { id, synced: 0 }), false);
         self.write_note(&lock, &dir.join(LOCK))
     }
 
-    /// Records that the journal's frames up to `sequence` are synced. The lock file says so durably after the next
-    /// manifest write.
+    /// Records that the write-ahead journal's frames up to `sequence` are synced. The next manifest write stores this
+    /// durably in the log directory's `.lock` file.
     pub(super) fn on_journal_synced(&mut self, sequence: u64) {
         if let Some(journal) = self.journal.as_mut().filter(|journal| journal.synced < sequence) {
             (journal.synced, self.is_note_synced) = (sequence, false);

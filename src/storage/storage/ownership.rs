@@ -38,12 +38,13 @@ pub(super) fn parse_put_away(file_name: &str, suffix: &str) -> Option<TopicParti
     TopicPartition::parse(name).filter(|_| is_unique)
 }
 
-/// How many leading hex digits of the unique part of a `-delete` or `-stray` directory name hold a generation. Random
-/// digits of this length do not fit into 64 bits, so they are not mistaken for one.
+/// How many leading hex digits of the unique part of a `-delete` or `-stray` directory name hold the version
+/// (generation) of `kontiki-deleted`, the list of deleted replicas. Random digits of this length do not fit into 64
+/// bits, so they are not mistaken for a version.
 pub(super) const GENERATION_DIGITS: usize = 24;
 
-/// Extracts the generation of `kontiki-deleted` from a directory name that [`parse_put_away`] accepts. `None` for a
-/// name that another program chose.
+/// Extracts, from a `-delete` or `-stray` directory name that [`parse_put_away`] accepts, the version (generation) of
+/// the file `kontiki-deleted` that lists the replica as deleted. `None` for a name that another program chose.
 pub(super) fn parse_generation(file_name: &str) -> Option<u64> {
     let digits = file_name.rsplit_once('.')?.1.get(..GENERATION_DIGITS)?;
     u64::from_str_radix(digits, 16).ok()
@@ -158,7 +159,8 @@ pub(super) fn move_log(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Removes a file, or the log in a directory, and the directory if that leaves it empty.
+/// Removes `path` if it is a file or a link. If it is a directory, removes only the log's own files in it, and then the
+/// directory if that leaves it empty.
 pub(super) fn remove(path: &Path) -> Result<()> {
     if let Ok(target) = path.read_link() {
         warn!(path = %path.display(), target = %target.display(), "link removed; its target is kept");

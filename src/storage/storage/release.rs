@@ -22,15 +22,15 @@ const FREE_SHARE_MIN: u64 = 10;
 /// of the factor times the step's duration.
 const PACES: [(Duration, u32); 2] = [(Duration::from_secs(60), 8), (Duration::from_secs(300), 1)];
 
-/// The pause after one step of freeing a deleted file, as a multiple of the step's duration. `None` if the removal must
-/// not wait any longer.
+/// Deleted files are freed in small truncation steps. Returns the pause after one step, as a multiple of the step's
+/// duration. `None` if the removal is too far overdue, or the disk too full, to pause.
 pub(super) fn pause_factor(overdue: Duration, space: Space) -> Option<u32> {
     let pace = PACES.iter().find(|(limit, _)| overdue < *limit);
     pace.map(|(_, factor)| *factor).filter(|_| space.free >= space.total / FREE_SHARE_MIN)
 }
 
-/// Frees one step's worth of space of the deleted segment or partition directory at `path`. Returns false if only
-/// unlinking is left.
+/// Frees some disk space of the deleted segment or partition directory at `path`, by truncating one file a little.
+/// Returns false if only unlinking is left.
 pub(super) fn step(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     if is_log_file(path) && name.ends_with(".deleted") {

@@ -23,9 +23,9 @@ use crate::types::{TopicId, TopicPartition, Uuid};
 
 const UNKNOWN_TOPIC: TopicId = Uuid([0; 16]);
 
-/// A file that contradicts the manifest, without any record being lost.
+/// A file that contradicts the log directory's manifest (its checksummed list of logs), although no record is lost.
 pub struct Mismatch {
-    /// A one-word category of the mismatch, such as `checkpoint`.
+    /// A one-word category of this inconsistency found by `fsck`, such as `checkpoint`.
     pub kind: &'static str,
     pub path: PathBuf,
     pub reason: String,
@@ -33,7 +33,7 @@ pub struct Mismatch {
     pub restore: Option<Restore>,
 }
 
-/// The correction of a [`Mismatch`].
+/// The file change with which `fsck` corrects a [`Mismatch`] between a file and the log directory's manifest.
 pub enum Restore {
     Write(PathBuf, String),
     Remove(PathBuf),
@@ -55,7 +55,7 @@ impl Restore {
     }
 }
 
-/// Whether `path` is one of the four offset checkpoints.
+/// Whether `path` is one of Kafka's four offset checkpoint files in a log directory.
 pub fn is_checkpoint(path: &Path) -> bool {
     Checkpoint::ALL.iter().any(|checkpoint| path.ends_with(checkpoint.file_name()))
 }
@@ -176,7 +176,8 @@ impl Survey {
         Ok(Some(seen))
     }
 
-    /// Whether the directory holds no log, or a copy of another topic's.
+    /// Whether `dir` is not a partition directory that this node wrote: it holds no log files, or it is a copy of
+    /// another partition directory, judging by the topic id `stated` in it.
     fn is_foreign(&self, dir: &Path, name: &TopicPartition, stated: Option<TopicId>) -> bool {
         let mut entries = self.expected.manifest.iter().flat_map(|manifest| &manifest.logs);
         !Contents::list(dir).is_ok_and(|contents| !contents.own.is_empty())

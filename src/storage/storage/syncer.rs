@@ -28,7 +28,7 @@ use crate::types::probes::mutated;
 use crate::types::time::now;
 use crate::types::wakes;
 
-/// Logs are synced and acknowledged in groups of this size, unless one `syncfs` serves them all.
+/// The most logs that are synced before their appends are acknowledged, unless one `syncfs` serves them all.
 const GROUP_MAX: usize = 32;
 /// One step of a journal checkpoint normally syncs at most `STEP_LOGS` logs, and writes about `STEP_BYTES` bytes.
 const STEP_LOGS: usize = 16;
@@ -130,7 +130,8 @@ fn grow_journal(dir: &LogDir) {
     }
 }
 
-/// Writes back the journaled bytes of the next queued log. Returns false if no log was queued.
+/// Takes the next queued log, and writes back to disk its segment bytes that so far are durable only in the write-ahead
+/// journal. Returns false if no log was queued.
 fn write_behind(dir: &LogDir) -> bool {
     let Some(log) = dir.sync.work.lock().write_behind.pop_front() else { return false };
     if let Some((file, range)) = log.take_write_behind(dir, STEP_BYTES) {
@@ -145,8 +146,8 @@ fn write_back(dir: &LogDir, file: &File, range: Range<u64>) -> Result<()> {
     fs::write_back(file, &dir.path, range).map_err(|error| dir.fail(error))
 }
 
-/// Runs one step of a journal checkpoint. Returns the checkpoint if steps remain, and `None` if it has finished or
-/// failed.
+/// Runs one step of a journal checkpoint, which syncs segments so that their bytes in the write-ahead journal are no
+/// longer needed. Returns the checkpoint if steps remain, and `None` if it has finished or failed.
 pub(super) fn advance(
     dir: &LogDir,
     mut checkpoint: Checkpoint,

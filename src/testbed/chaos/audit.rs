@@ -14,7 +14,7 @@ const RETRY: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(super) struct Audit<'a> {
     pub(super) client: &'a Client,
-    /// The time limit for each step of the audit.
+    /// The time limit for each step of checking a previously damaged node's logs.
     pub(super) within: Duration,
 }
 

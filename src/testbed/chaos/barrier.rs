@@ -73,8 +73,8 @@ pub(super) struct Flow {
     dialler: i32,
     listener: i32,
     is_replica: OnceLock<bool>,
-    /// The node that received the first Raft append. This is the node that opened the connection if it is a broker that
-    /// lets the Raft leader send requests over that connection.
+    /// The Raft follower on this connection: the node that received its first Raft append or snapshot. It can be the
+    /// node that opened the connection, because a broker may open one for the Raft leader to send requests over.
     raft_follower: OnceLock<i32>,
 }
 

@@ -119,8 +119,8 @@ impl<'a> NodeClone<'a> {
         }
     }
 
-    /// Returns true if a config change sent to the clone is committed, which only the live quorum can do. The change
-    /// affects an unused group.
+    /// Returns true if a config change sent to the clone (a process on a copy of a node's data) is committed, which
+    /// only the original cluster's quorum can do. The change affects an unused group.
     async fn commits_a_change(&self, peers: &Peers) -> bool {
         let set = ConfigOperation::Set("50000".to_owned());
         let changes = vec![ConfigChange {

@@ -80,7 +80,7 @@ enum Sign {
     /// Probe writes to a partition that the node leads keep their usual latency, or the node's clock keeps its usual
     /// offset.
     Writes { topic: String, probe: Box<Probe>, is_of_clock: bool, usual: Option<(Duration, i64)> },
-    /// The node, a dedicated controller, stays in contact with the active controller.
+    /// The sign of health for a dedicated controller: it stays in contact with the active controller.
     Contact,
 }
 

@@ -106,7 +106,8 @@ impl Drop for Guest {
     }
 }
 
-/// The guard process: waits until standard input ends, then kills all processes of the run.
+/// The main function of the guard, a helper process of `kontiki dev -- COMMAND`: waits until its standard input ends,
+/// then kills the command and all processes that it started.
 pub(super) fn guard(run: Uuid) {
     /// The most scans of `/proc`. One is not enough, because a process may start another during a scan.
     const ROUNDS_MAX: usize = 100;

@@ -29,8 +29,8 @@ impl ClusterRegistry {
         Box::pin(self.0.call_one_broker(&sealed, ANSWER_MAX, is_repeatable)).await
     }
 
-    /// Returns true if the cluster's built-in registry is enabled. It asks for the schema types,
-    /// which an enabled registry lists even during an outage.
+    /// Returns true if the cluster's built-in schema registry is enabled. It asks for the schema types, which an
+    /// enabled registry lists even during an outage.
     pub async fn is_on(&self) -> Result<bool, Error> {
         match self.call(Call::get("/schemas/types")).await {
             Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => Ok(false),

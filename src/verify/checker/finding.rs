@@ -27,8 +27,8 @@ pub struct Finding {
     pub text: String,
 }
 
-/// The checker's report together with the run's own findings, and with a verdict that takes both
-/// into account.
+/// The result of a test run: the history checker's report, the problems that the run observed itself (findings), and a
+/// verdict that takes both into account.
 #[derive(Debug, Serialize)]
 pub struct Judgement {
     #[serde(flatten)]

@@ -1,4 +1,5 @@
-//! Histories of a share group: one for each anomaly, and clean ones with unknown outcomes.
+//! Tests the share group checker on sample event histories: one for each anomaly, and valid ones in which some requests
+//! have unknown outcomes.
 
 use serde_json::{Value, json};
 

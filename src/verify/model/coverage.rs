@@ -15,7 +15,7 @@ impl Coverage {
         self.0.insert((op, fault));
     }
 
-    /// Adds the pairs of another run.
+    /// Adds the (operation, fault) pairs that another run has tested together.
     pub fn merge(&mut self, other: &Self) {
         self.0.extend(&other.0);
     }

@@ -25,11 +25,12 @@ pub struct Shape {
     pub dedicated_controllers: usize,
 }
 
-/// The features that a seed stresses.
+/// A named group of related operations and faults, which a test run that stresses the group generates more often.
 #[derive(Debug)]
 struct Subject {
     name: &'static str,
-    /// The stressed operations. One that is listed twice is drawn twice as often.
+    /// The operations that a run which stresses this subject generates more often. Listing one twice doubles its
+    /// weight.
     ops: &'static [O],
     faults: &'static [F],
     suits: fn(&Shape) -> bool,
@@ -137,7 +138,7 @@ const SUBJECTS: &[Subject] = &[
     },
 ];
 
-/// The parameters that are fixed for one run.
+/// The parameters of one randomized test run, fixed by its seed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Setup {
@@ -171,7 +172,8 @@ pub struct Setup {
 const STRESS: usize = 5;
 
 impl Setup {
-    /// Draws the setup of a run. The same seed and capabilities give the same setup.
+    /// Chooses the parameters of a test run at random, within what the test driver supports. The same seed and
+    /// capabilities give the same setup.
     ///
     /// # Panics
     /// If the capabilities have no shape.

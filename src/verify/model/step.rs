@@ -1,4 +1,5 @@
-//! What the generator asks a driver to do: operations, faults and waits.
+//! The steps of a randomized cluster test: operations, faults and waits. A generator draws them, and a driver carries
+//! them out against a real or simulated cluster.
 
 use std::fmt;
 
@@ -18,7 +19,7 @@ pub enum Step {
     Break(Fault),
     Heal(Fault),
     WaitMs(u64),
-    /// Waits a few seconds at most for moves to end and replicas to catch up.
+    /// Waits a few seconds at most for reassignments to end and replicas to catch up.
     Settle,
 }
 
@@ -61,7 +62,7 @@ pub enum Op {
         offset: Offset,
         within: Option<Transaction>,
     },
-    /// A member joins, reads committed records from the group's offsets, commits and leaves.
+    /// A consumer joins the group, reads committed records from the group's offsets, commits and leaves.
     Consume {
         group: String,
         topic: String,
@@ -71,12 +72,13 @@ pub enum Op {
         group: String,
         partition: Partition,
     },
-    /// Deletes all but the last `keep` offsets. The driver reports the offset with `Model::trim`.
+    /// Deletes a partition's records except for its last `keep` offsets, as DeleteRecords does. The test driver reports
+    /// the offset that it trims to with `Model::trim`.
     Trim {
         partition: Partition,
         keep: i64,
     },
-    /// Sets [`Policy::config`] and [`Retention::configs`].
+    /// Changes a topic's cleanup policy and retention, by setting [`Policy::config`] and [`Retention::configs`].
     AlterTopic {
         topic: String,
         policy: Policy,
@@ -114,9 +116,11 @@ pub enum Op {
         brokers: Vec<NodeId>,
         throttle: Option<u64>,
     },
-    /// Lifts the throttles of the running operation and of all moves. `Ok` also if there are none.
+    /// Lifts the replication throttles of the running cluster operation (such as a balance) and of all reassignments.
+    /// The outcome is also `Ok` if there are none.
     Unthrottle,
-    /// Cancels the running operation. `Ok` also if there is none.
+    /// Cancels the running cluster operation, such as a balance or a decommission. The outcome is also `Ok` if there is
+    /// none.
     CancelOperation,
     CancelMove(Partition),
     Drain(NodeId),
@@ -150,8 +154,8 @@ pub struct Write {
     pub records: Vec<Record>,
     /// If true, the records' timestamps are [`OLD_AGE_MS`] in the past.
     pub is_old: bool,
-    /// If true, the batch is sent once, and the driver continues within milliseconds. A fault can then interrupt the
-    /// write, and a deposed leader can collect several batches.
+    /// If true, the batch is sent once, and the test driver waits only milliseconds for the response before its next
+    /// step. A fault can then interrupt the write, and a deposed leader can collect several batches.
     pub is_in_flight: bool,
 }
 
@@ -180,7 +184,8 @@ pub struct Transaction {
 pub enum Ending {
     Commit,
     Abort,
-    /// InitProducerId aborts the transaction. This ending is drawn for every transaction with a step that was not `Ok`.
+    /// InitProducerId aborts the transaction. The test's generator picks this ending for every transaction with a step
+    /// that was not `Ok`.
     Fence,
     /// No request is sent: the transaction times out, or the producer's next InitProducerId aborts it.
     Abandon,
@@ -331,7 +336,8 @@ kinds! {
         PowerLoss,
         PowerLossAll,
         FreezeDisk,
-        /// Syncs fail. Healing restarts the node with what its disk really has.
+        /// The node's fsync calls fail. When the fault ends, the node restarts with only the data that reached its
+        /// disk.
         FailSync,
         FullDisk,
         /// The disk is filled until little more than `log.dirs.min.free` is left.
@@ -342,7 +348,8 @@ kinds! {
         Wipe,
         /// The node is killed permanently. This fault has no `Heal` step: the broker is decommissioned instead.
         Lose,
-        /// `Break` copies the directory of the only controller, and `Heal` puts the copy back.
+        /// Rolls the cluster metadata back: the directory of the only controller is copied when the fault begins, and
+        /// the copy is put back when it ends.
         OldMetadata,
         /// The other nodes cannot connect to this node.
         ClosePort,
@@ -361,7 +368,8 @@ kinds! {
 }
 
 kinds! {
-    /// The operations that a driver can state as its capabilities, and that coverage counts.
+    /// The kinds of test operation. A test driver lists those that it supports, and coverage statistics count
+    /// operations by kind.
     OpKind {
         Write,
         Tombstone,
@@ -388,7 +396,7 @@ kinds! {
         Balance,
         Decommission,
         Unthrottle,
-        /// Cancels a cluster operation or a reassignment.
+        /// Cancels a cluster operation (such as a balance or a decommission) or a reassignment.
         Cancel,
         /// Drains or undrains a broker.
         Drain,
@@ -407,7 +415,7 @@ kinds! {
 pub(super) const BULK_SIZE: usize = 60_000;
 
 impl Op {
-    /// The kind under which coverage counts this operation.
+    /// The kind under which the test's coverage statistics count this operation.
     pub fn kind(&self) -> OpKind {
         match self {
             Self::Write(write) => write.kind(),

@@ -56,7 +56,8 @@ impl Tiers {
         if self.random.below(3) == 0 { Vec::new() } else { self.enabled() }
     }
 
-    /// Draws the tiering change that follows a step, if any. `mirrors` are additional topics that the model does not know.
+    /// Randomly picks a change of one topic's tiering configs to make after a test step, or none. `mirrors` are mirror
+    /// topics, which may be picked too although `model` does not know them.
     pub fn draw(&mut self, model: &Model, mirrors: &[String]) -> Option<TierChange> {
         let mut topics = Vec::from_iter(model.partitions().into_iter().map(|it| it.topic));
         topics.extend_from_slice(mirrors);

@@ -53,8 +53,8 @@ impl Stage {
         json
     }
 
-    /// Asserts that the backup verifies, and that the bucket holds no lock and no file outside its
-    /// generations.
+    /// Asserts that the backup at `at` passes verification, and that the bucket holds no lock and no file that belongs
+    /// to no backup generation.
     #[track_caller]
     pub(super) fn assert_tidy(&self, at: &str) {
         let found = self.run(&format!("backup verify {at}"), 0, "");

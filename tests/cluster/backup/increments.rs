@@ -86,8 +86,8 @@ async fn increments_follow_deleted_trimmed_compacted_and_truncated_topics() {
     assert_eq!(source.read("recreated", 0).await.2, records(&[(0, "a1"), (1, "b1")]));
 }
 
-/// After the restart, the leader fills the offset gap with an empty batch that the backup lacks;
-/// `--resume` must accept it.
+/// An interrupted restore stops at a gap in the offsets. After a restart, the leader fills the gap with an empty batch
+/// that the backup lacks; `--resume` must accept that batch.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_resumes_after_a_leader_change_at_a_gap() {
     let (site, source, mut target) =

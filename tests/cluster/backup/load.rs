@@ -103,8 +103,8 @@ async fn a_backup_under_transactional_load_passes_the_checker() {
     }
 }
 
-/// Lets the copying group catch up on the restored cluster, and checks both topics. The first `acknowledged` sends must
-/// be present.
+/// On the restored cluster, lets the consumer group that copies `SOURCE` to `COPY` catch up, and checks both topics.
+/// The first `acknowledged` of `sends` must be present.
 async fn check(target: &Server, sends: &[Send], acknowledged: usize) {
     let mut checker = Checker::default();
     checker.add(Event::Begin(Begin {

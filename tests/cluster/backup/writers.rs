@@ -1,4 +1,5 @@
-//! Transactional load: two producers that write each value to every partition, and a group that copies them.
+//! Transactional load for the backup tests: two producers that write each value to every partition of a topic, and a
+//! consumer group that copies the values exactly once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +31,7 @@ const NEVER: Duration = Duration::from_secs(600);
 #[derive(Default)]
 pub(super) struct Shared {
     pub(super) stop: AtomicBool,
-    /// All sends, in the order in which their outcomes became known.
+    /// All writes of the test's producers, in the order in which their outcomes became known.
     pub(super) sends: Mutex<Vec<Send>>,
 }
 
@@ -161,8 +162,8 @@ pub(super) fn write_keeping(brokers: &[String], process: u32, shared: &Shared) {
     }
 }
 
-/// Copies committed records exactly once, from the group's offsets until `is_done` returns true for the
-/// current positions.
+/// Runs an exactly-once copy of the committed records of topic `SOURCE`. Starts at the consumer group's offsets, and
+/// ends when `is_done` returns true for the position in each partition.
 pub(super) async fn copy(client: &Client, is_done: impl Fn(&BTreeMap<i32, i64>) -> bool) {
     let join = || async { client.member(COPY, SOURCE, NEVER).await.map_err(|it| it.to_string()) };
     let mut member = eventually("the group is joined", join).await;

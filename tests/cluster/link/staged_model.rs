@@ -20,7 +20,8 @@ struct Application {
     name: &'static str,
     records: [Vec<String>; 2],
     readers: [BTreeSet<usize>; 2],
-    /// The number of records that the topic had at its cut-over; `None` while it is not cut over.
+    /// The number of records that the topic had when its clients moved from the source cluster to the target (its
+    /// cut-over); `None` while it is not cut over.
     moved_at: Option<usize>,
     /// `Some` if an ACL at the source denies writes to the topic: true if the link created that ACL, false if the
     /// user did.

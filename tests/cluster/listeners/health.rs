@@ -6,7 +6,7 @@ use super::deployment::{Deployment, Listener};
 use crate::harness::eventually;
 use crate::tools::run;
 
-/// Repeats a command against broker 4 until its exit code and JSON are as expected.
+/// Repeats a `kontiki` command against the broker-only node (id 4) until its exit code and JSON output are as expected.
 async fn printed(
     nodes: &Deployment,
     line: &str,

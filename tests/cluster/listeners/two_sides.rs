@@ -26,8 +26,8 @@ struct Side {
     stop: AtomicBool,
 }
 
-/// Runs the scenario: clients of the inside and the outside listener work on `runtimes` while each of `victims` is
-/// killed in turn.
+/// Starts a cluster with two client listeners, `inside` and `outside`. Runs the clients of each on one of `runtimes`,
+/// while each node in `victims` is killed in turn.
 pub(crate) async fn run(nodes: &mut Deployment, runtimes: [Handle; 2], victims: &[u16]) {
     BROKERS.into_iter().for_each(|id| nodes.configure(id, "broker", &CONTROLLERS).start());
     CONTROLLERS.into_iter().for_each(|id| nodes.configure(id, "controller", &CONTROLLERS).start());

@@ -33,7 +33,7 @@ fn conditions(cluster: &Cluster) -> Vec<Value> {
     command(cluster, "cluster status").1["conditions"].as_array().cloned().unwrap_or_default()
 }
 
-/// Waits for a condition with this code, node and text.
+/// Waits until the cluster reports a health condition with this code that names `node` and contains `text`.
 async fn named(cluster: &Cluster, code: &str, node: i32, text: &str) -> Value {
     eventually(&format!("{code} names node {node}"), || async {
         let all = conditions(cluster);

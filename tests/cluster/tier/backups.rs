@@ -40,8 +40,8 @@ impl Site {
         }
     }
 
-    /// Waits for more new backup generations, complete or not, than the schedule keeps. Returns the generations
-    /// that are then listed.
+    /// Waits until the backup schedule has run more often than the number of backups (generations) that it keeps,
+    /// counting incomplete ones. Returns the generations that are then listed.
     pub(super) async fn until_more_generations(&self) -> Vec<Value> {
         let list = format!("backup list {}", self.folder().display());
         let newest = |it: &Value| it["generations"].as_array()?.last()?["generation"].as_u64();

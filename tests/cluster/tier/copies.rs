@@ -211,8 +211,8 @@ async fn a_repair_keeps_the_offsets_of_a_missing_newer_object() {
     repair_around_the_newest("data", true, false).await;
 }
 
-/// A log end offset large enough for several blocks per object: a repair compares an object's last block with the log, and
-/// `damage` hits the first.
+/// A log end offset large enough that each tiered object has several blocks. A repair compares an object's last block
+/// with the log, whereas this file's `damage` corrupts the first.
 const LOG_END: u32 = 200_000;
 
 /// Uploads the offsets 10 to `end` as one object and runs `later`, then rolls the stopped nodes back to a log that ends at

@@ -5,7 +5,8 @@ use kontiki::client::{ProducerConfig, Record};
 use super::Site;
 use crate::harness::eventually;
 
-/// Only broker 1 applies the trim. During the first upload, it is then either stopped or a follower.
+/// Only broker 1 applies a `topic trim` (DeleteRecords), because broker 2 is down. During broker 2's first upload to
+/// tiered storage, broker 1 is either stopped or a follower.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trim_that_timed_out_leaves_no_gap_after_the_tier() {
     for is_away in [false, true] {

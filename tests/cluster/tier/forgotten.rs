@@ -130,8 +130,8 @@ async fn evictions_that_no_log_has_recorded_are_found_in_the_bucket() {
     site.assert_has(0..30);
 }
 
-/// Builds a cluster with four one-record objects, whose restored metadata lists only the first, and
-/// whose root objects are deleted.
+/// Builds a cluster with four one-record objects in tiered storage, whose metadata is restored from a copy that lists
+/// only the first. The root objects, which list a partition's objects in the bucket, are deleted too.
 async fn forget_objects_and_roots() -> Site {
     let mut site = Site::start("--replication-factor 1").await;
     site.write(0..1).await;

@@ -46,7 +46,7 @@ impl Operator {
         operator
     }
 
-    /// Returns the properties that the page shows for `step`, with the paths and addresses of node
+    /// Returns the properties that `docs/securing-a-cluster.md` shows for `step`, with the paths and addresses of node
     /// `id` filled in.
     fn settings(&self, id: usize, step: usize) -> String {
         let block =
@@ -102,7 +102,7 @@ impl Operator {
         )
     }
 
-    /// Runs the commands of the page's step 5, and checks that only `admin` can administer the
+    /// Runs the commands of step 5 in `docs/securing-a-cluster.md`, and checks that only `admin` can administer the
     /// cluster afterwards.
     fn take_control(&self) {
         let commands = [

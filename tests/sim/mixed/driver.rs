@@ -28,7 +28,7 @@ const ROUNDS: usize = 2;
 const STEPS: usize = 70;
 /// The virtual time within which a cluster without faults must complete a request.
 pub(super) const HEALED_WITHIN: Duration = Duration::from_secs(30);
-/// The longest wait of [`Step::Settle`].
+/// The longest time that a [`Step::Settle`] waits for the simulated cluster to become stable.
 const SETTLE_MAX: Duration = Duration::from_secs(4);
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(100);
 
@@ -44,7 +44,7 @@ pub(super) struct Driver<'a> {
     pub(super) tails: Vec<super::tails::Tail>,
     pub(super) tiering: Option<Tiering>,
     pub(super) registrar: Option<Registrar>,
-    /// The metadata image from which `facts` were taken.
+    /// The active controller's metadata image when the driver last looked at the cluster. `facts` is derived from it.
     pub(super) image: Arc<MetadataImage>,
 }
 
@@ -70,7 +70,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Runs the rounds and returns their findings. Stops after the first round that has any.
+    /// Runs the workload's rounds of operations and faults, and returns the violations found. Stops after the first
+    /// round that has any.
     pub(super) async fn run(
         mut self,
         only: Option<Part>,
@@ -304,8 +305,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Returns true if every registered broker that is not lost is ready, and is neither fenced nor demoted in its
-    /// current incarnation.
+    /// Returns true if every registered broker, except those killed for good, is ready in its current incarnation, and
+    /// is neither fenced nor demoted from leading partitions.
     pub(super) fn are_brokers_ready(&self) -> bool {
         self.image.brokers.iter().all(|(node, registered)| {
             let is_ready = |broker: Arc<Broker>| {

@@ -55,7 +55,7 @@ const OUT_OF_REACH: [Regression; 3] = [
     Regression::LoseEmptyReplicas,
 ];
 
-/// The regressions that need a cluster link.
+/// The regressions (known bugs that a test can switch back on) that only a run with a cluster link can find.
 const OF_LINKS: [Regression; 4] = [
     Regression::TrustTruncatedSource,
     Regression::IgnoreMissedTombstones,
@@ -63,7 +63,7 @@ const OF_LINKS: [Regression; 4] = [
     Regression::KeepMirroredTransactions,
 ];
 
-/// The regressions that need tiered storage.
+/// The regressions (known bugs that a test can switch back on) that only a run with tiered storage can find.
 const OF_TIERS: [Regression; 10] = [
     Regression::EvictBeforeUpload,
     Regression::CommitWithoutFencing,
@@ -89,11 +89,11 @@ fn shortcut(regression: Regression) -> (Option<Part>, &'static str) {
     }
 }
 
-/// A run with this many seeds that have a link must reach all of [`link::PATHS`]. The same holds for tiered storage and
-/// the schema registry.
+/// Once this many seeds of a run have had a cluster link, the run must have covered all code paths in [`link::PATHS`].
+/// The same holds for the code paths of tiered storage and of the schema registry.
 const FULL_RUN: u64 = 200;
 
-/// Which seeds enable an optional feature, such as a link, that runs alongside the generator.
+/// Which seeds (none, some or all) run an optional feature, such as a cluster link, alongside the random workload.
 #[derive(Clone, Copy)]
 enum Share {
     None,
@@ -120,10 +120,11 @@ impl Share {
     }
 }
 
-/// A part of a seed's run that can be run on its own.
+/// A phase of one seed's simulation that can be run on its own.
 #[derive(Clone, Copy)]
 enum Part {
-    /// Checks that the cluster makes progress, and blames the right node, under one lasting partial fault.
+    /// Checks that the cluster makes progress, and reports the right node as faulty, while one node keeps running but
+    /// works only in part.
     Partial,
     /// Stops nodes one after the other, as `safe-to-stop` allows.
     Stops,
@@ -203,7 +204,7 @@ struct Run {
 }
 
 impl Run {
-    /// A one-line summary of the first finding, if there is one.
+    /// A one-line summary of the first anomaly that this run's checks found, if there is one.
     fn failure(&self) -> Option<String> {
         let text = self.findings.first()?.to_string().replace('\n', " ");
         Some(format!("({}) {text:.300}", self.subject))

@@ -81,7 +81,8 @@ impl Cluster {
         self.administer_counting(request).await.map(drop)
     }
 
-    /// Like [`Cluster::administer`], but returns the number of attempts.
+    /// Sends an admin request to the controller with retries, like [`Cluster::administer`], and returns the number of
+    /// attempts.
     async fn administer_counting(&self, request: ControllerRequest) -> Result<usize, Failed> {
         let once = request.must_happen_once().then(random::uuid);
         let call = ControllerCall { once, ..ControllerCall::new("operator", request) };
@@ -105,7 +106,7 @@ impl Cluster {
         })
     }
 
-    /// Sends the request for the running operation, if there is one.
+    /// Sends `request` to the controller for the running cluster operation, such as a balance, if there is one.
     async fn on_operation(&self, request: fn(u64) -> OperationRequest) -> Result<(), Failed> {
         let running = self.controller().ok_or(UNSENT)?.running_operation();
         let Some(operation) = running else { return Ok(()) };

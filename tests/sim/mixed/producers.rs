@@ -149,7 +149,8 @@ impl Cluster {
     }
 }
 
-/// Marks a failure as a definite refusal, because the step's own request was never sent.
+/// Marks the failure of a preparatory request as a definite refusal of the test operation, whose own request was never
+/// sent.
 fn unsent(failed: Failed) -> Failed {
     Failed { outcome: model::Outcome::Refused, ..failed }
 }
@@ -236,7 +237,8 @@ impl Driver<'_> {
         Duration::from_millis(self.setup.producer_expiry_ms)
     }
 
-    /// Whether every replica of the partition must know the last batches of all its producers.
+    /// Returns true if the test may expect every replica of the partition to know each producer's last batches, and so
+    /// to recognise a retry.
     pub(super) fn remembers_producers(&self, partition: &Partition) -> bool {
         self.producer_expiry() > elapsed()
             && self.model.spec(&partition.topic).is_some_and(|spec| !spec.is_page_cache)

@@ -101,7 +101,8 @@ impl Cluster {
         }
     }
 
-    /// Returns true if `victim` is blamed or fenced, or reports failing writes. Fails if another node is blamed or fenced.
+    /// Returns true if the controller considers `victim` faulty or has fenced it, or if `victim` reports failing
+    /// writes. Fails if the controller blames or has fenced another node.
     pub(super) async fn is_named(&self, victim: NodeId) -> Result<bool, String> {
         let fails_writes = self.reports_failing_writes(victim).await;
         let Some(controller) = self.controller() else { return Ok(false) };

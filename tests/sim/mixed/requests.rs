@@ -19,16 +19,16 @@ use crate::world::Cluster;
 
 /// The timeout that requests carry.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long a client waits for an answer.
+/// How long a simulated client waits for a broker's response to one attempt.
 const PATIENCE: Duration = Duration::from_millis(700);
-/// The time after the first attempt within which a request is retried.
+/// How long a simulated client keeps retrying a request, counted from the first attempt.
 const RETRIES_WITHIN: Duration = Duration::from_millis(1200);
 const BACKOFF: Duration = Duration::from_millis(40);
 
 /// The error code that stands for a missing response.
 pub(super) const NO_ANSWER: ErrorCode = ErrorCode::NetworkException;
 
-/// A request that did not succeed.
+/// The error of a simulated client's request, and whether the request may still have taken effect.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Failed {
     pub(super) code: ErrorCode,
@@ -49,7 +49,7 @@ const REFUSALS: [ErrorCode; 10] = [
     ErrorCode::UnknownMemberId,
 ];
 
-/// Repeats an attempt until it succeeds, is refused, or the time is up.
+/// Repeats a client request until it succeeds, fails with a non-retriable error, or `RETRIES_WITHIN` has passed.
 pub(super) async fn retry<T>(
     mut attempt: impl AsyncFnMut() -> Result<T, ErrorCode>,
 ) -> Result<T, Failed> {

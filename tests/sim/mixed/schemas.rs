@@ -49,7 +49,7 @@ impl Driver<'_> {
         answer.is_ok()
     }
 
-    /// Sometimes sends a registry request. Called between two of the generator's steps.
+    /// At random, sends a schema registry request. Called between two steps of the main workload.
     pub(super) async fn use_registry(&mut self) {
         if let Some(step) = self.registrar.as_mut().and_then(|it| it.draw(self.model)) {
             self.take_schema_step(&step).await;

@@ -25,13 +25,14 @@ enum Condition {
     Well,
     Away,
     Slow,
-    /// A third of the requests fail, and may take effect later.
+    /// A third of the bucket's requests fail, and may still take effect later.
     Flaky,
     /// A third of the objects are stored or delivered with a flipped bit.
     Corrupting,
-    /// Half of the new objects are lost once they are read back.
+    /// The bucket loses half of the newly uploaded objects once they have been read back.
     Forgetting,
-    /// The bucket's volume is unmounted on this broker, which sees the bare mount point instead.
+    /// The bucket is a directory on a volume that is unmounted on this broker, which sees the empty mount point
+    /// instead.
     Unmounted(NodeId),
     /// Each broker occasionally sees the bare mount point, too briefly for a health check to notice.
     Remounting,
@@ -41,35 +42,40 @@ enum Condition {
 pub(super) struct Objects {
     condition: Condition,
     pub(super) stored: BTreeMap<String, Bytes>,
-    /// The objects that were written to a bare mount point instead of the bucket.
+    /// The objects that a broker wrote to the mount point while the bucket's volume was unmounted. They are not in the
+    /// bucket.
     hidden: BTreeMap<String, Bytes>,
-    /// Until when each node process sees the bare mount point.
+    /// Until when the bucket's volume is unmounted for each node process.
     remounts: BTreeMap<Group, Duration>,
-    /// The names of the objects that were stored when the condition last changed.
+    /// The names of the objects that the bucket held when its failure mode last changed.
     earlier: BTreeSet<String>,
     /// The objects that each node process has read from the bucket.
     found: BTreeSet<(Group, String)>,
-    /// The objects that each node process has seen in a listing. That suffices for letting a new replica skip the
-    /// replication of their records.
+    /// The objects that each node process has seen in a listing of the bucket. A new replica may skip replicating their
+    /// records on that evidence alone.
     listed: BTreeSet<(Group, String)>,
-    /// The names of all objects that ever reached the bucket, as opposed to a bare mount point.
+    /// The names of all objects that ever reached the bucket, excluding writes while its volume was unmounted.
     arrived: BTreeSet<String>,
     /// The contents first sent under each object name.
     sent: BTreeMap<String, Bytes>,
     pub(super) rewritten: Option<String>,
-    /// A referenced object that never reached the bucket, recorded before a repair can hide it.
+    /// An object that the metadata refers to, but that never reached the bucket. It is recorded before a repair can
+    /// hide the violation.
     never_stored: Option<String>,
-    /// The objects that will be lost at their next read.
+    /// The objects that the simulated bucket will lose at their next read.
     doomed: BTreeSet<String>,
-    /// The lost objects, until they are uploaded again or an operator restores them at the end of the round.
+    /// The objects that the bucket has lost. They stay here until they are uploaded again, or until the test restores
+    /// them, as an operator would, at the end of a round of faults.
     pub(super) lost: BTreeMap<String, Bytes>,
-    /// The objects that may have reappeared after their deletion. Only the daily garbage collection finds those.
+    /// The objects that may have reappeared in the bucket after their deletion. Only the brokers' daily garbage
+    /// collection finds those.
     pub(super) stored_twice: BTreeSet<String>,
-    /// The objects that were ever lost. Their repair upload is never corrupted, because a replica reads only an
-    /// object's index before it deletes its local copy.
+    /// The objects that the bucket has ever lost. The simulation never corrupts their second upload: a replica checks
+    /// only an object's index before it deletes its local copy, so it could not notice.
     once_lost: BTreeSet<String>,
     pub(super) evicted_while_lost: Option<String>,
-    /// All topic ids that mirror topics have had. A resync keeps the objects of the old id.
+    /// All topic ids that mirror topics have had. When a mirror is copied anew under a new topic id, the objects of the
+    /// old id stay in the bucket.
     mirrors: BTreeSet<TopicId>,
 }
 
@@ -142,7 +148,7 @@ impl Bucket {
         ));
     }
 
-    /// Returns true if the broker whose task is running sees the bare mount point.
+    /// Returns true if the bucket's volume is unmounted on the broker whose task is running.
     fn is_unmounted(&self) -> bool {
         let (node, mut objects) = (self.1.node_of(running()), self.0.lock());
         if objects.condition != Condition::Remounting {
@@ -156,7 +162,7 @@ impl Bucket {
     }
 
     /// Remembers the object's topic id if the topic is a mirror. Called at each upload, because a topic id can come and
-    /// go within one step of the driver.
+    /// go within one step of the test workload.
     fn note_mirror(&self, name: &str) {
         let Some(topic_id) = name.split('/').nth(1).and_then(|it| it.parse().ok()) else { return };
         let id = TopicIdPartition { topic_id, partition: 0 };
@@ -260,7 +266,7 @@ impl Bucket {
         objects.stored.append(&mut objects.lost);
     }
 
-    /// Finds an object that `image` refers to, but that was only ever written to a bare mount point.
+    /// Finds an object that `image` refers to, but that was only ever written while the bucket's volume was unmounted.
     pub(super) fn find_never_stored(&self, image: &MetadataImage) -> Option<String> {
         let objects = self.0.lock();
         if objects.never_stored.is_some() {
@@ -271,9 +277,9 @@ impl Bucket {
         referenced(image, &get).err()
     }
 
-    /// Builds the check of INV-32: a replica evicts local records only after it has found their objects in the bucket.
-    /// It cannot know of a loss after its last read, so the check requires only that it has found each object at least
-    /// once.
+    /// Builds the check of INV-32: a replica deletes its local copy of tiered records only after it has found their
+    /// objects in the bucket. A replica cannot know of a loss after its last read, so the check requires only that it
+    /// has found each object at least once.
     pub(super) fn eviction_check(&self) -> EvictionCheck {
         let objects = self.0.clone();
         Box::new(move |eviction| {

@@ -32,7 +32,8 @@ impl Tail {
 }
 
 impl Driver<'_> {
-    /// Finds a replica with a diverged tail. Also returns the number of committed offsets beyond the tail's end.
+    /// Finds a replica whose log ends in batches that the leader does not have (a diverged tail). Also returns the
+    /// number of committed offsets beyond that tail's end.
     fn find_tail(&self, partition: Partition) -> Option<(Tail, Offset)> {
         let (cluster, id) = (self.cluster, self.id(&partition).ok()?);
         let leader =
@@ -54,7 +55,8 @@ impl Driver<'_> {
         Some((Tail { partition, id, node, producer, end }, leader.high_watermark() - end))
     }
 
-    /// Trims most partitions that have a diverged tail to the end of that tail. Called before a fault is healed.
+    /// For most partitions in which a replica's log ends in batches that the leader lacks, advances the log start
+    /// offset to the end of those batches. Called before a fault is healed.
     pub(super) async fn trim_to_tails(&mut self, generator: &mut Generator) {
         for partition in self.model.partitions() {
             let found = self.find_tail(partition.clone());

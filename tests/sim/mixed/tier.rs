@@ -21,7 +21,8 @@ use super::{elapsed, note};
 use crate::cluster::pause_up_to;
 use crate::nemesis::pick;
 
-/// The rare code paths of tiered storage, as named in calls of `mark`, that a run of many seeds must reach.
+/// The rare code paths of tiered storage that the simulation must reach over many seeds, by the labels that the code
+/// passes to `mark`.
 pub(super) const PATHS: &[&str] = &[
     "a backup keeps a deleted topic",
     "a backup keeps objects",

@@ -20,7 +20,8 @@ use kontiki_storage::storage::{CompactionConfig, LogDirs, Owner, PartitionLog, S
 use super::{Cluster, HOUSEKEEPING_MS, note};
 use crate::nemesis::{crash, pick};
 
-/// The mean time between two rehearsals in one storage thread, if it is busy.
+/// The mean time between two rehearsals (checks of what a power loss would leave on disk) in one storage thread, if it
+/// is busy.
 const REHEARSAL_EVERY_MS: usize = 1500;
 
 #[derive(Clone, Copy)]
@@ -28,7 +29,8 @@ pub(super) struct Interruption {
     /// The number of recorded disk operations that take effect before the node is killed.
     len: usize,
     crash: Option<Crash>,
-    /// If true, the node restarts at once, and the interruption is cancelled if the node opens its logs before it is due.
+    /// If true, the killed node restarts at once, and the planned kill is cancelled if the node opens its logs before
+    /// it is due.
     restarts: bool,
 }
 
@@ -108,8 +110,8 @@ impl Cluster {
         self.state.lock().interruptions.clear();
     }
 
-    /// Runs one step of the simulated world, and carries out the interruptions that are due. Returns false when nothing
-    /// can happen any more.
+    /// Runs one step of the simulated world, and kills the nodes that are due to crash between two disk operations.
+    /// Returns false when nothing can happen any more.
     pub(crate) fn step(&self) -> bool {
         let goes_on = World::step();
         self.watch_last_step();

@@ -85,15 +85,17 @@ pub(crate) struct State {
     hosts: BTreeMap<NodeId, Host>,
     last_group: Group,
     interruptions: BTreeMap<NodeId, Interruption>,
-    /// The node processes that were killed in the middle of a step. Nothing that they sent in that step arrives.
+    /// The node processes that were killed in the middle of a simulation step. Nothing that they sent in that step
+    /// arrives.
     interrupted: BTreeSet<Group>,
-    /// The node whose process most recently finished starting its Raft quorum member.
+    /// The node that opened its quorum in the current simulation step, so that the checks start to watch its metadata.
     pub(crate) opened: Option<NodeId>,
-    /// The last vote that a node has granted.
+    /// The Raft vote granted in the current simulation step, with the node that granted it.
     pub(crate) vote: Option<(NodeId, Vote)>,
-    /// The nodes that a decommission has named. They may exit.
+    /// The nodes that the test has asked to decommission. Their processes may exit without failing the test.
     pub(crate) leaving: BTreeSet<NodeId>,
-    /// True if older metadata was restored. Any node may then exit, and is restarted.
+    /// True if the test restored an older copy of the cluster metadata. Any node may then exit without failing the
+    /// test, and is restarted.
     pub(crate) is_rolled_back: bool,
     pub(crate) findings: Vec<Finding>,
 }
@@ -112,18 +114,18 @@ pub(crate) struct Host {
     /// The recording of the node's disk operations. It outlives a killed process, as the page cache does. Drop it
     /// before changing the files.
     pub(crate) tape: Option<Tape>,
-    /// The last vote that the node must remember.
+    /// The last Raft vote that the node granted. The test checks that its stored vote is not older.
     pub(crate) granted: Option<Vote>,
     watch: Watch,
     pub(crate) machine: Machine,
     pub(crate) clock_ahead_ms: i64,
     /// True if the machine has no power, so that it neither refuses nor closes connections.
     pub(crate) is_off: bool,
-    /// True if a disk was made to fail, so that the node may exit.
+    /// True if the test made a disk of this node fail. The node's process may then exit without failing the test.
     pub(crate) is_failing: bool,
     /// If true, syncs of the log directories do not complete.
     pub(crate) is_frozen: bool,
-    /// True if the node was lost or decommissioned.
+    /// True if the node was permanently lost or decommissioned, so that it is never started again.
     pub(crate) is_gone: bool,
     /// An earlier copy of the log directory.
     pub(crate) old_logs: Option<PathBuf>,
@@ -254,7 +256,7 @@ impl Cluster {
         Config::load(None, &settings).unwrap_or_else(|problems| panic!("{problems}"))
     }
 
-    /// Starts a node's process, unless it is already running or the node is gone.
+    /// Starts a node's process, unless it is already running or the node was permanently lost or decommissioned.
     pub(crate) fn start(&self, node: NodeId) {
         if self.host(node, |host| host.group.is_some() || host.is_gone) {
             return;
@@ -428,7 +430,7 @@ pub(crate) fn elapsed() -> Duration {
     with_world(|world| world.elapsed())
 }
 
-/// Adds a line to the history and to the log.
+/// Adds a line to the simulation's event history and to the tracing log.
 pub(crate) fn note(text: String) {
     tracing::info!(target: "sim", "{text}");
     with_world(|world| world.note(|| text));

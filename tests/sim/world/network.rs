@@ -23,7 +23,7 @@ use super::{Cluster, elapsed};
 use crate::cluster::pause_up_to;
 use crate::nemesis::pick;
 
-/// The socket buffer size of a replica stream.
+/// The simulated socket buffer size of a replica stream (a replication connection between two brokers).
 const BUFFER_SIZE: usize = 64 << 10;
 /// A connection ends when sent bytes stay unacknowledged for this long.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(2);

@@ -14,11 +14,11 @@ use crate::nemesis::pick;
 /// The largest message that needs no jumbo frame.
 const PACKET_SIZE: usize = 1400;
 
-/// One fault of one node, in the form that the seed has picked.
+/// A simulated partial failure of one node, with the details that the run's seed has picked.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Partial {
     pub(crate) kind: FaultKind,
-    /// If true, a cut connection is refused. Otherwise it gets no answer.
+    /// If true, a connection attempt that the fault blocks is refused. Otherwise it gets no answer.
     pub(crate) refuses: bool,
     /// The active controller when the fault began.
     controller: Option<NodeId>,

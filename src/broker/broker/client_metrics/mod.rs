@@ -129,7 +129,8 @@ struct State {
 #[derive(Debug, Default)]
 struct Instance {
     client: Arc<Client>,
-    /// The version of the subscriptions that `terms` come from.
+    /// The value of the broker's subscription change counter when `terms`, the metrics and interval requested from this
+    /// client, were computed.
     version: Option<u64>,
     terms: Terms,
     values: Arc<BTreeMap<Series, f64>>,
@@ -147,7 +148,7 @@ struct Terms {
     /// True if the client has pushed since its last GetTelemetrySubscriptions. The first push is
     /// exempt from the push interval.
     has_pushed: bool,
-    /// The last error told the client to ask for its subscription again.
+    /// True if the last error response told the client to send GetTelemetrySubscriptions again.
     must_resubscribe: bool,
     is_terminated: bool,
 }
@@ -329,8 +330,8 @@ impl State {
         self.series_count -= removed.map_or(0, |instance| instance.values.len());
     }
 
-    /// Replaces the stored values of client instance `id`. If `series_max` leaves too little room, its
-    /// existing series take priority.
+    /// Replaces the stored metric values of client instance `id`. If the broker-wide limit of `series_max` time series
+    /// leaves too little room, the series that the instance already had take priority.
     fn store(&mut self, id: Uuid, pushed: Pushed, series_max: usize) {
         let Some(instance) = self.instances.get_mut(&id) else { return };
         let (before, count) = (std::mem::take(&mut instance.values), pushed.values.len());

@@ -1,4 +1,4 @@
-//! Turns a pushed payload into series of bounded number and size.
+//! Turns the metrics that a client pushes (KIP-714, in OTLP) into Prometheus series of bounded number and size.
 //!
 //! Invariant: a client's text becomes only label values, and label names that are valid and not the broker's own.
 
@@ -9,7 +9,8 @@ use prost::Message;
 use super::otlp::{DELTA, KeyValue, MetricsData, Number, Point, Scalar};
 use crate::types::metrics::label_value;
 
-/// The most series kept from one push, so that one client cannot use up the broker's default series limit.
+/// The most series kept from one push of a client's metrics, so that one client cannot use up the broker's default
+/// series limit.
 const SERIES_PER_CLIENT_MAX: usize = 2000;
 const ATTRIBUTES_MAX: usize = 16;
 /// The most bytes that the name and attributes of one series may take together.
@@ -25,12 +26,13 @@ pub(super) struct Series {
     pub(super) labels: Vec<(String, String)>,
 }
 
-/// The contents of one push.
+/// The metrics that a client has sent in one PushTelemetry request.
 #[derive(Debug, Default)]
 pub(super) struct Pushed {
     /// The value of each series, and whether it is a delta to add to the previous value.
     pub(super) values: BTreeMap<Series, (f64, bool)>,
-    /// Data points that were left out.
+    /// The number of pushed data points that were left out: not subscribed to, invalid, or over a limit. A metric that
+    /// is neither a sum nor a gauge counts as one.
     pub(super) dropped: u64,
 }
 

@@ -55,7 +55,7 @@ impl ConditionKind {
 macro_rules! kinds {
     ($($name:ident = $severity:ident $code:literal, $remedy:expr;)*) => {
         $(pub static $name: ConditionKind = ConditionKind::$severity($code, $remedy);)*
-        /// All condition kinds, the most severe first.
+        /// All kinds of cluster health condition, the most severe first.
         pub static ALL: &[&ConditionKind] = &[$(&$name),*];
     };
 }

@@ -1,4 +1,5 @@
-//! Tests envelopes between brokers on loopback, with a test-only call, push and report.
+//! Tests the versioned messages (envelopes) between brokers, on loopback. Uses three test-only messages: a request, a
+//! push from leader to follower, and a report from follower to leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,7 @@ use crate::types::{NodeId, Offset, TopicIdPartition};
 
 const LONG: Duration = Duration::from_secs(120);
 
-/// A test call that carries a token. The reply is the token and the id of the receiving broker.
+/// A test request between brokers that carries an arbitrary byte. The reply is that byte and the receiving broker's id.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskNodeId(u8);
 
@@ -38,7 +39,8 @@ impl PeerCall for AskNodeId {
     }
 }
 
-/// A test push that asks a follower for its log end offset. With token 0, it ends the follower's subscription instead.
+/// A test message from a leader that asks a follower for its log end offset. If it holds 0, it ends the follower's
+/// replication of the partition instead.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskLogEnd(u8);
 
@@ -62,8 +64,8 @@ impl Message for LogEndReport {
     const SCHEMA: Schema = schema("LogEndReport", 60_000);
 }
 
-/// The reports that leaders received in all tests, with the follower and its slot. Random topic
-/// ids keep the tests apart.
+/// The test messages that partition leaders received from followers, each with the follower's id and its slot (the
+/// partition's number in the replication stream). All tests share the list; random topic ids keep them apart.
 static RECEIVED: Mutex<Vec<(TopicIdPartition, NodeId, u32, LogEndReport)>> = Mutex::new(Vec::new());
 
 impl Report for LogEndReport {
@@ -112,7 +114,8 @@ impl Pair {
         until("the leader has the report", || RECEIVED.lock().contains(&expected)).await;
     }
 
-    /// Sends `sealed` from broker 1 to broker 2, bypassing the sender's check of the format level.
+    /// Sends the encoded request `sealed` from broker 1 to broker 2, bypassing the sender's check that the cluster's
+    /// format version allows it.
     async fn call(&self, sealed: &Sealed) -> Result<(u8, NodeId), Refusal> {
         let broker = self.nodes.broker(NodeId(1));
         broker.call_peer(NodeId(2), FRAME_KIND, sealed, LONG).await.unwrap().0

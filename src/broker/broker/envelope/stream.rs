@@ -45,8 +45,9 @@ const REPORTS: Registry<ReportHandler> = Registry::new(&[
 
 /// A message from the leader of a partition to a follower, sent on the replica stream.
 pub(in crate::broker) trait Push: Message {
-    /// Handles the push in the follower's stream task. May answer with a [`Report`] of the same or an earlier format
-    /// level. `Err` ends the follower's subscription and says when to subscribe again.
+    /// Handles this leader-to-follower message in the follower's replica stream task. May answer with a [`Report`] that
+    /// needs no newer cluster format level (protocol version) than this message. `Err` ends the follower's subscription
+    /// to the partition and says when to subscribe again.
     fn apply(self, partition: &Partition, slot: u32) -> Result<Option<Sealed>, NextStep>;
 }
 
@@ -111,8 +112,8 @@ pub(in crate::broker) fn post(outbox: &Outbox, slot: u32, sealed: &Sealed) -> Re
 /// Hooks for the simulator, which delivers the messages of a replica stream itself.
 #[cfg(feature = "simulation")]
 impl Partition {
-    /// Takes the pushes queued in a leader's `outbox`. Each frame's request id is the slot of the
-    /// subscription that it belongs to.
+    /// Takes the leader-to-follower messages (pushes) queued in a leader's `outbox`. Each frame's request id is the
+    /// number (slot) of the follower's partition subscription that it belongs to.
     pub fn take_simulated_pushes(outbox: &Outbox) -> Vec<Frame> {
         outbox.take_posted()
     }
@@ -123,13 +124,15 @@ impl Partition {
     }
 }
 
-/// Returns the subscription slot of a frame that holds an envelope or an error reply. `None` for any other frame.
+/// Returns the number (slot) of the partition subscription that a replica stream frame belongs to, if the frame holds a
+/// versioned control message or an error reply. `None` for any other frame.
 pub(in crate::broker) fn slot_of(frame: &Frame) -> Option<u32> {
     let is_ours = Sealed::is_in(frame) || frame.kind == Kind::Error;
     u32::try_from(frame.request_id).ok().filter(|_| is_ours)
 }
 
-/// Handles a frame that [`slot_of`] accepted, on the follower. Its answer goes to `outbox`.
+/// On the follower, handles a control message or error reply that the leader sent on the replica stream. Any answer is
+/// queued in `outbox`.
 pub(in crate::broker) fn on_push(
     frame: &Frame,
     slot: u32,
@@ -148,7 +151,7 @@ pub(in crate::broker) fn on_push(
     next
 }
 
-/// Handles a follower's report on the leader; the counterpart of [`on_push`].
+/// On the leader, handles a control message (a report) that `follower` sent on the replica stream.
 pub(in crate::broker) fn on_report(
     frame: &Frame,
     slot: u32,

@@ -12,8 +12,8 @@ use crate::protocol::ErrorCode;
 use crate::types::gather::Gather;
 
 impl Broker {
-    /// Returns those of `topics` that `link` itself has fenced at the source. Format level 6 cannot record
-    /// fences, so it returns all.
+    /// Returns those of `topics` that `link` itself has fenced at the source. Returns all of them while the cluster's
+    /// format level (on-disk and protocol version) is too old to record fences.
     pub(super) fn own_fences(&self, link: &str, topics: &[String]) -> BTreeSet<String> {
         let (image, all) = (self.image(), topics.iter().cloned().gather());
         if image.format_level() < ADDITIONS_LEVEL {

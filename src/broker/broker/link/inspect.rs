@@ -34,14 +34,15 @@ pub struct InspectSource {
     pub taken_over: Vec<String>,
 }
 
-/// A request to inspect a source cluster, with the fields that format level 7 adds to [`InspectSource`].
+/// A request to inspect a link's source cluster: [`InspectSource`] plus the fields added in level 7 of the cluster's
+/// on-disk and wire format.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct InspectSourceV2 {
     pub asked: InspectSource,
     pub options: AddedOptions,
     /// The name of the link being altered, if any. Its address and credentials apply unless the request gives others.
     pub link: Option<String>,
-    /// If true, the link's topics are selected again, as for a new link.
+    /// If true, the source topics to mirror are selected again as for a new link, even if the link was cut over.
     pub selects: bool,
 }
 
@@ -56,7 +57,7 @@ impl From<InspectSource> for InspectSourceV2 {
     }
 }
 
-/// The replication factor that each topic of an [`Inspection`] would have in this cluster.
+/// The replication factor that each source topic of an [`Inspection`] would have as a mirror in this cluster.
 pub type Factors = Vec<usize>;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -68,7 +69,7 @@ pub struct Inspection {
     pub acl_count: usize,
     /// The findings of the inspection. Each note marked as a problem is a reason to refuse the link.
     pub notes: Vec<Note>,
-    /// The empty local topics that become mirrors.
+    /// The existing, empty local topics that would become mirrors of the source topics with the same names.
     pub adopted: BTreeMap<String, Start>,
 }
 
@@ -108,7 +109,8 @@ impl Broker {
         })
     }
 
-    /// Returns the link as it would be after `call`, and the link's options before the change.
+    /// Returns the cluster link as it would be with the address and options that `call` proposes, and the link's
+    /// options before that change.
     fn inspected_link(&self, call: &InspectSourceV2) -> Result<(Link, LinkOptions), Refusal> {
         let (asked, image) = (&call.asked, self.image());
         let mut link = match &call.link {

@@ -1,4 +1,5 @@
-//! The metrics of links. Each broker reports the mirrors that it leads, and the link coordinator the rest.
+//! The metrics of cluster links. Each broker reports on the mirror partitions that it leads. The broker that
+//! coordinates a link also reports on the link's metadata sync.
 
 use std::collections::BTreeMap;
 use std::fmt;

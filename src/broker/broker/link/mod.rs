@@ -86,13 +86,13 @@ pub(super) struct Links {
 #[derive(Debug)]
 struct Running {
     name: String,
-    /// The link as it was when this state was created. Only its address, credentials and cluster
-    /// id are sure to be current.
+    /// The cluster link's definition when its tasks were started. Only the source's address, credentials and cluster id
+    /// are sure to be current.
     link: Arc<Link>,
     source: Result<Arc<Source>, Refusal>,
     progress: Mutex<BTreeMap<TopicIdPartition, Weak<Mutex<Progress>>>>,
     copied_bytes: AtomicU64,
-    /// One lock per source partition, held while a rollback writes to that partition.
+    /// One lock per source partition, held while a rollback of a cut-over writes records back to that partition.
     writers: Mutex<BTreeMap<TopicPartition, Arc<tokio::sync::Mutex<()>>>>,
     started_ms: TimestampMs,
     sync: SyncState,
@@ -103,12 +103,13 @@ impl Links {
         Self { make_connector, view: watch::Sender::default(), running: Mutex::default() }
     }
 
-    /// Ends all link tasks. Call it once the reconciler has ended.
+    /// Ends all cluster link tasks. Call it once the broker has stopped applying metadata images.
     pub(super) fn stop(&self) {
         self.publish(&Arc::default(), &Mirrors::default());
     }
 
-    /// Passes `image` and its mirror tables to the link tasks. The reconciler calls this for every image.
+    /// Passes `image` and its mirror tables to the cluster link tasks. Called for every metadata image that the broker
+    /// applies to its partitions.
     pub(super) fn publish(&self, image: &Arc<MetadataImage>, mirrors: &Mirrors) {
         if mirrors.is_empty() {
             self.view.send_if_modified(|view| !std::mem::take(view).mirrors.is_empty());
@@ -225,7 +226,8 @@ impl Broker {
         })
     }
 
-    /// Sends updates of mirror partitions to the controller. Returns each partition's resulting metadata row.
+    /// Sends updates of mirror partitions to the controller. Returns each partition's resulting mirror state in the
+    /// cluster metadata.
     async fn update_mirrors(
         &self,
         updates: Vec<MirrorUpdate>,

@@ -20,9 +20,11 @@ use crate::types::gather::Gather;
 use crate::types::tasks::timeout;
 use crate::types::{Offset, ProducerId, TopicPartition, time};
 
-/// The timeout for all requests to the source that belong to one [`Question`] or one inspection.
+/// The total time allowed for the requests to a link's source cluster that serve one [`Question`] (a command's query or
+/// action) or one inspection of the source.
 pub const ANSWER_MAX: Duration = Duration::from_mins(5);
-/// After this time, a write to the source stops between two batches and returns the offset reached.
+/// How long one request may keep writing records back to a link's source cluster. It then stops between two batches and
+/// returns the offset reached.
 const WRITE_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -41,7 +43,8 @@ pub enum Question {
     /// Checks whether the source would allow [`Question::SetFence`].
     CheckFence,
     NewProducer,
-    /// Writes batches of an idempotent producer to a source partition. The first batch must be assigned `offset`.
+    /// Writes batches of an idempotent producer back to a partition of the link's source cluster, during a rollback.
+    /// The first batch must be assigned `offset`.
     Write {
         partition: TopicPartition,
         offset: Offset,
@@ -65,7 +68,7 @@ pub enum Answer {
     Ends(BTreeMap<TopicPartition, Result<SourceEnds, Refusal>>),
     Read(SourceRead),
     Producer(ProducerId, i16),
-    /// The offset after the last batch that was written.
+    /// The offset after the last batch that was written back to the source cluster's partition.
     Written(Offset),
     Done,
     WriteLimits(BTreeMap<String, WriteLimit>),
@@ -78,11 +81,13 @@ pub struct SourceEnds {
     pub high_watermark: Offset,
 }
 
-/// The configs and write fence of a source topic, which determine whether a rollback can write to it.
+/// The configs of a topic on a link's source cluster, and whether it is fenced (refuses writes). They determine whether
+/// a rollback of the migration can copy records back to it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct WriteRules {
     pub configs: BTreeMap<String, String>,
-    /// True if the topic has a write fence that the link did not set, and so will not remove.
+    /// True if the source topic is closed to writes by a setting that the cluster link did not make, and so will not
+    /// undo.
     pub stays_fenced: bool,
 }
 
@@ -133,7 +138,7 @@ impl Broker {
         Ok(rules)
     }
 
-    /// Runs `question` against the source cluster of `link`. For a `Commit`, `metadata` holds the
+    /// Sends the request `question` to the source cluster of `link`. For an offset commit, `metadata` holds the
     /// metadata string of each offset.
     #[doc(hidden)]
     pub async fn ask_source(

@@ -1,4 +1,4 @@
-//! The link commands that the simulator issues as an operator, and the mirror state that it observes.
+//! The cluster link commands that the simulator issues as an operator, and the mirror state that it observes.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +21,8 @@ pub enum Command {
 }
 
 impl Command {
-    /// Builds the equivalent of `kontiki mirror resync --truncate` for topic `name`. `None`
-    /// unless the topic is cut over.
+    /// Builds the equivalent of `kontiki mirror resync --truncate`, which makes topic `name` a mirror again. `None`
+    /// unless the topic is cut over, that is, has stopped mirroring and become writable.
     pub fn rejoin(image: &MetadataImage, name: &str) -> Option<Self> {
         let topic = image.topic(name)?;
         let ids = (0..)
@@ -93,7 +93,7 @@ pub struct MirrorFacts {
     /// The name of the mirror's state, as `kontiki mirror list` prints it.
     pub state: &'static str,
     pub failure: Option<String>,
-    /// True if a resync is about to replace the topic.
+    /// True if the mirror topic is about to be replaced by a fresh copy of its source (`kontiki mirror resync`).
     pub is_pending: bool,
     pub skipped: i64,
     /// The local leader epoch in which the partition last became a mirror.

@@ -46,7 +46,8 @@ pub struct LeaderReport {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct BrokerReport {
     pub(super) led: BTreeMap<TopicIdPartition, LeaderReport>,
-    /// The status of the link's metadata sync. `None` unless the reporting broker is the link coordinator.
+    /// The status of copying topics, configs, ACLs and group offsets from the source. `None` unless the reporting
+    /// broker is the link coordinator, which does that copying.
     sync: Option<SyncStatus>,
 }
 
@@ -76,26 +77,28 @@ pub struct LinkStatus {
     pub is_paused: bool,
     pub is_cut_over: bool,
     pub pending: Vec<String>,
-    /// The status of the metadata sync. `None` if the link coordinator does not answer, or has
-    /// not reached the source yet.
+    /// The status of copying topics, configs, ACLs and group offsets from the source. `None` if the link coordinator
+    /// (the broker that copies them) does not answer, or has not reached the source yet.
     pub sync: Option<SyncStatus>,
     /// The link's mirror partitions, sorted by topic name and partition.
     pub mirrors: Vec<MirrorStatus>,
     /// The number of mirror topics omitted because the caller may not describe them.
     pub hidden_topics: usize,
-    /// The ACLs that were copied, and have been removed here since the cut-over.
+    /// The ACLs that the link copied from the source, and that have been removed in this cluster since the cut-over.
     pub revoked_acls: Vec<AclBinding>,
-    /// The fields added in format level 7. They are sent separately, because this struct's layout is frozen.
+    /// The status fields added in level 7 of the cluster's on-disk and wire format. They are sent separately, because
+    /// this struct's wire layout must not change.
     #[serde(skip)]
     pub added: AddedStatus,
 }
 
-/// The fields that format level 7 adds to a [`LinkStatus`].
+/// The fields that level 7 of the cluster's on-disk and wire format adds to a [`LinkStatus`].
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct AddedStatus {
-    /// The topics that this link has fenced at the source.
+    /// The topics that this link has closed to writes in the source cluster, with a deny ACL.
     pub fenced: Vec<String>,
-    /// The topics that were cut over and then deleted here. They may have been created again.
+    /// The former mirror topics that were cut over (made writable) and then deleted in this cluster. They may have been
+    /// created again.
     pub deleted: Vec<String>,
     /// The copied users, quotas and group configs that were changed or removed in this cluster since the cut-over.
     pub changed_settings: Vec<(Setting, LinkedSetting)>,

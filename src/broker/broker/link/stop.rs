@@ -60,7 +60,8 @@ fn stopping(broker: &Broker, view: &View) -> Vec<(Arc<Partition>, LeaderEpoch)> 
     led.collect()
 }
 
-/// Advances the cut-over of a partition. Returns its next metadata row, or `None` if there is nothing to record yet.
+/// Advances a partition's cut-over from mirroring to local writes. Returns the new mirror state to store in the cluster
+/// metadata, or `None` if there is nothing to record yet.
 fn step(partition: &Partition, epoch: LeaderEpoch) -> Option<Mirror> {
     let role =
         partition.mirror().filter(|it| !it.topic.intent.follows() && !partition.is_blocked())?;

@@ -1,4 +1,5 @@
-//! Computes the recent rates of three counters. Needs no timer: the first increment in each second records the totals.
+//! Computes recent per-second rates from the running totals of three counters, such as a topic's produced bytes,
+//! produced records and fetched bytes. Needs no timer: the first increment in each second records the totals.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, Ordering};

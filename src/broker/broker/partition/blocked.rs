@@ -12,7 +12,7 @@ use crate::broker::disk_watch::{self, PATIENCE, TICK};
 use crate::types::tasks::boxed;
 
 /// The lock of a partition's state. With several log directories, a thread that has to wait for it first moves its
-/// worker's tasks to another thread.
+/// Tokio worker's other tasks to another thread, because the holder may be stuck on a hung disk.
 pub(super) struct StateLock(Mutex<State>);
 
 impl StateLock {

@@ -32,8 +32,8 @@ pub(super) enum JoinSync {
 }
 
 impl Partition {
-    /// Prepares a follower's new subscription in `leader_epoch`. Returns whether it must fsync its
-    /// log before it joins the ISR.
+    /// Prepares this follower for a new replication stream from the leader of `leader_epoch`. Returns whether it must
+    /// fsync its log before it joins the ISR.
     pub(super) fn begin_catch_up(&self, state: &mut State, leader_epoch: LeaderEpoch) -> JoinSync {
         let copy = Some(FreshCopy { leader_epoch, end_offset: self.log.end_offset() });
         if state.fresh_copy != copy {
@@ -46,12 +46,13 @@ impl Partition {
         }
     }
 
-    /// Empties this follower's log if its tail cannot be verified. Call it before the first message
-    /// of a subscription is applied.
+    /// Empties this follower's log if its tail cannot be verified. Call it before the first message of a new
+    /// replication stream is applied.
     ///
     /// If this log ends at the leader's log start, the leader had no epochs to compare it with. Records that are not
     /// known to be committed may then differ from the ones that the leader deleted, and so may the producer and
-    /// transaction state derived from them. They cannot differ if this replica `is_complete`.
+    /// transaction state derived from them. They cannot differ if this replica is in the ISR or the ELR
+    /// (`is_complete`).
     pub(super) fn drop_unverified_log(
         &self,
         state: &mut State,
@@ -105,8 +106,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Empties the follower's log and restarts it at offset `at`. The returned error forces a new subscription, because
-    /// the leader keeps the highest offsets that a subscription has reported.
+    /// Empties the follower's log and restarts it at offset `at`. The returned error forces a new replication stream,
+    /// because the leader keeps the highest offsets that the follower has reported on a stream.
     pub(super) fn start_over(&self, state: &mut State, at: Offset, reason: &str) -> FollowerError {
         let gap = FollowerRefusal::Gap { offset: self.log.end_offset(), end_offset: at };
         self.empty_log(state, at, reason).err().unwrap_or_else(|| gap.into())

@@ -1,4 +1,5 @@
-//! A replica's part in elections that compare logs (`docs/recovery.md`).
+//! A replica's part in elections in which the controller compares the replicas' logs to choose a partition leader
+//! (`docs/recovery.md`).
 
 use super::Partition;
 use super::error::FollowerError;
@@ -11,8 +12,8 @@ use crate::types::log::{error, warn};
 use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, NodeId, Offset};
 
-/// The most leader epochs in a log position report. Logs that differ by more epochs are told apart
-/// by their high watermarks.
+/// The most leader epochs that a replica reports when the controller compares logs for an election. Logs that differ by
+/// more epochs are told apart by their high watermarks.
 const EPOCHS_MAX: usize = 16;
 
 impl Partition {
@@ -33,7 +34,8 @@ impl Partition {
         })
     }
 
-    /// Whether the controller needs this replica's log position.
+    /// Whether the controller waits for this replica's log position (its end offset and leader epochs), to compare the
+    /// replicas' logs and elect a leader.
     pub(crate) fn awaits_comparison(&self) -> bool {
         self.state.lock().awaits_comparison()
     }
@@ -71,8 +73,9 @@ impl Partition {
         })
     }
 
-    /// Warns if this follower has just received records of an earlier leader epoch from offset `end` on, where its log
-    /// ended when an election compared it. Call it after the first push since that election.
+    /// Warns that this follower was stale if the records that it has just received from offset `end` on belong to an
+    /// earlier leader epoch. `end` is where its log ended when the controller compared the replicas' logs for an
+    /// election. Call it after the leader's first push of records since that election.
     pub(super) fn warn_if_stale(&self, state: &State, end: Offset) {
         let epoch = self.log.epoch_of(end).filter(|_| end < self.log.end_offset());
         if epoch.is_some_and(|epoch| epoch < state.replica.leader_epoch()) {

@@ -64,11 +64,12 @@ impl Partition {
         }
     }
 
-    /// Returns true if a follower's log start offset is later than this leader's, and the follower can be
-    /// told to copy the log again.
+    /// Returns true if a follower's log start offset is later than this leader's, and the follower can be told to copy
+    /// the log again.
     ///
     /// Tiered logs are exempt, because replicas differ in what they have evicted. The follower's release must support
-    /// [`CopyAgain`], but format level 8 need not be finalised, because nothing new is stored.
+    /// [`CopyAgain`], but the cluster's format level (on-disk and protocol version) need not be raised to 8, because
+    /// nothing new is stored.
     #[inline]
     fn is_later_start(&self, follower: NodeId, start: Offset) -> bool {
         start > self.log.start_offset()

@@ -29,8 +29,8 @@ pub(in crate::broker) struct MirrorRole {
 }
 
 impl MirrorRole {
-    /// Returns the cut-over recorded in the metadata. `None` if there is none, or if it does not fit
-    /// `log` and must be repeated.
+    /// Returns the partition's cut-over (the point where mirroring ends and local writes begin) from the metadata.
+    /// `None` if there is none, or if an election has left a `log` that does not match it, so that it must be repeated.
     pub(in crate::broker) fn cut_over(&self, log: &PartitionLog) -> Option<&CutOver> {
         let (cut_over, end) = (self.row.cut_over.as_ref()?, log.end_offset());
         cut_over.fits(end, log.epoch_of(end - 1)).then_some(cut_over)
@@ -66,8 +66,8 @@ impl Partition {
                 .is_some_and(|it| self.log.has_tail_before(it.offset, it.leader_epoch))
     }
 
-    /// Returns true if the partition was truncated to become a mirror after this log's last batch, which can have
-    /// removed committed records.
+    /// Returns true if this log's last batch is older than the truncation that turned the partition into a mirror of
+    /// another cluster. That truncation can have removed committed records.
     pub(super) fn predates_truncation(&self) -> bool {
         self.truncation().is_some_and(|it| self.log.latest_epoch() < it.leader_epoch)
     }

@@ -1,4 +1,5 @@
-//! The producer state that a leader sends to a follower because it cannot be derived from the batches (format level 6).
+//! The producer state that a leader sends to a follower because it cannot be derived from the batches. It is sent from
+//! cluster format level (on-disk and protocol version) 6 on.
 //!
 //! Invariant: each message is posted before the batches that it concerns are handed to the stream, so it arrives first.
 
@@ -26,7 +27,8 @@ pub(super) const AGES_VALID_FOR: Duration = Duration::from_millis(500);
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker) struct LogStart {
     log_start_offset: Offset,
-    /// True if the follower is known to have the committed records, and no others below the log start.
+    /// True if the leader knows that the follower has all committed records, and no uncommitted ones below the log
+    /// start offset. The follower then keeps its log.
     is_complete: bool,
     /// A producer snapshot of the deleted records, so that the follower can recognise a retried batch.
     producers: Option<Vec<u8>>,
@@ -123,8 +125,8 @@ impl Partition {
         }
     }
 
-    /// Returns the follower's own log start offset if it is electable and the format level is
-    /// below 6; otherwise `None`.
+    /// Returns the follower's own log start offset if it is electable and the cluster's format level (on-disk and
+    /// protocol version) is below 6; otherwise `None`.
     ///
     /// At such a level, no [`LogStart`] tells a follower that it has all committed records, and its own metadata may
     /// not show that yet. If the leader's first message names the follower's own log start offset, the follower does

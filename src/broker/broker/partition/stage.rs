@@ -22,7 +22,8 @@ use crate::types::Offset;
 /// that they send in parallel.
 const RELAYED_SIZE_MAX: usize = 32 << 10;
 
-/// Passes an append on to the followers. `batch` is what was written, or empty if it has to be read from the log.
+/// Passes a leader's append on to its followers. `batch` holds the appended bytes, or is empty if they must be read
+/// from the log.
 pub(super) fn replicate(
     streams: &mut [FollowerStream],
     leader: &Leader,
@@ -50,7 +51,7 @@ pub(super) fn replicate(
 }
 
 impl FollowerStream {
-    /// Tells the follower a new high watermark, with the next batches or after a short delay.
+    /// Sends this follower a new high watermark and log start offset, with the next batches or after a short delay.
     pub(super) fn tell(&mut self, high_watermark: Offset, log_start_offset: Offset) {
         let offsets = (high_watermark, log_start_offset);
         if self.told != offsets && !self.stage(&[], offsets, &mut Relay::default()) {

@@ -53,8 +53,8 @@ impl Push for Tiered {
     }
 }
 
-/// Tells a follower which offsets are in the bucket, in case the cluster metadata has reverted to a version that does
-/// not list them.
+/// A leader's message that tells a follower which offsets are in tiered storage, in case the cluster metadata has
+/// reverted to a version that does not list them.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker) struct LeaderBase(KnownTier);
 
@@ -69,7 +69,8 @@ impl Push for LeaderBase {
     }
 }
 
-/// Asks a follower to upload damaged objects again, whose records the leader has evicted or skipped.
+/// A leader's request that a follower upload damaged tiered storage objects again, because the leader has no local copy
+/// of their records.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker) struct UploadAgain(Vec<Part>);
 
@@ -110,8 +111,8 @@ impl Partition {
         })
     }
 
-    /// Returns an error message with the remedy if this log has evicted records that the
-    /// metadata does not list as tiered.
+    /// Returns an error message with the remedy if this log has deleted its local copy of uploaded records that the
+    /// cluster metadata does not list as tiered.
     pub(in crate::broker) fn unlisted_problem(&self) -> Option<String> {
         let (Range { start, end }, topic) = (self.log.unlisted()?, &self.name().topic);
         let first = match self.log.is_tiered() {
@@ -125,15 +126,16 @@ impl Partition {
         ))
     }
 
-    /// Fails if `offsets` overlap evicted records that the metadata does not list. The error is retriable, because
-    /// clients would skip offsets that are reported as out of range.
+    /// Fails if `offsets` overlap records that are only in tiered storage, but that the cluster metadata does not list
+    /// as tiered. The error is retriable, because clients would skip offsets that are reported as out of range.
     fn check_listed(&self, offsets: &Range<Offset>) -> Result<(), PartitionError> {
         let met = self.log.unlisted().filter(|it| it.start < offsets.end && offsets.start < it.end);
         met.and_then(|_| self.unlisted_problem()).map_or(Ok(()), |it| Err(Miss::Failed(it).into()))
     }
 
-    /// Records a trim to `start` in this replica and its followers if the partition has no tier metadata. Only the
-    /// replicas can then remember that uploaded but unlisted records were deleted.
+    /// Records in this replica and its followers that the records below `start` were deleted, if the cluster metadata
+    /// has no tiered storage state for the partition. Only the replicas can then remember that those uploaded records
+    /// are deleted.
     pub(super) fn trim_unlisted(&self, state: &State, start: Offset) {
         if self.log.tier().is_none()
             && let Some(known) = self.log.known_tier()
@@ -192,8 +194,8 @@ impl Partition {
         })
     }
 
-    /// Sends the tiering state to all followers. Returns the log end offset: every follower gets the state before any
-    /// record from that offset on.
+    /// Tells all followers whether the topic is tiered and which offsets are uploaded. Returns the log end offset:
+    /// every follower learns this before it gets any record from that offset on.
     pub(in crate::broker) fn tell_tiered(&self) -> Offset {
         self.update(|state, _, _| {
             state.streams.iter().for_each(|stream| self.tell_tiered_to(stream));
@@ -241,8 +243,8 @@ impl Partition {
         Poll::Ready((end < point).then_some(point))
     }
 
-    /// Saves the local records before the log restarts at `at`, if the bucket has a damaged object. They
-    /// may then exist nowhere else.
+    /// Saves a copy of the local records before this follower discards its log to restart at offset `at`, if tiered
+    /// storage has a damaged object. The records may then exist nowhere else.
     pub(super) fn save_if_last_copy(&self, at: Offset) -> Result<(), FollowerError> {
         let from = self.log.start_offset().max(self.log.first_offset());
         if from < self.log.end_offset().min(at)
@@ -263,8 +265,8 @@ impl Partition {
         own.is_some_and(|own| own != root.epochs[1] && root.epochs[1] != LeaderEpoch::NONE)
     }
 
-    /// Aligns the log with the tiered records before this replica becomes leader. Returns `image` without a leader if
-    /// that fails; otherwise `None`.
+    /// Makes the local log consistent with the records in tiered storage before this replica becomes leader. If that
+    /// fails, returns the partition state `image` with its leader removed; otherwise `None`.
     pub(super) fn yield_to_tier(
         &self,
         state: &mut State,

@@ -24,9 +24,11 @@ struct Progress {
     start: Offset,
     next: Offset,
     last_epoch: Option<LeaderEpoch>,
-    /// The last leader of `_schemas` whose high watermark this copy reached. `None` during a load.
+    /// The last leader of `_schemas` whose high watermark this broker's copy reached. `None` while the copy is being
+    /// loaded from the start of the topic.
     leader: Option<Leader>,
-    /// The leader of `_schemas`, and the revision of its log, at the first read of this load.
+    /// The leader of `_schemas` and its log's revision (which compaction changes) when this broker began to load the
+    /// topic. If they have changed, a gap in the offsets may hide a tombstone, and the load restarts.
     origin: Option<(Leader, u64)>,
 }
 

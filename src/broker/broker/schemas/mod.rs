@@ -38,9 +38,10 @@ use crate::types::{LeaderEpoch, Offset, TopicId, time};
 
 /// The timeout for a whole schema registry request.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a request looks for a leader that can serve it; long enough for a failover.
+/// How long a schema registry request looks for a leader of `_schemas` that can serve it; long enough for a failover.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// Replaces [`PATIENCE`] for a request that may be answered from an outdated copy of `_schemas`.
+/// How long a request looks for a leader of `_schemas` if it may be answered from an outdated copy instead. Other
+/// requests use [`PATIENCE`].
 const SHORT_PATIENCE: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(50);
 /// The number of jobs that may parse schemas at once. More than one, so that a slow request does not hold up all others.
@@ -72,7 +73,7 @@ pub(super) struct Schemas {
     /// The time since which this broker's copy of `_schemas` has failed to advance, and the cause.
     fault: Mutex<Option<(Instant, String)>>,
     writing: tokio::sync::Mutex<()>,
-    /// When the last catch-up with the controller began, if it succeeded.
+    /// When the registry last began to bring this broker's metadata up to date with the controller, if that succeeded.
     caught_up: Arc<tokio::sync::Mutex<Option<Instant>>>,
     worker: Arc<Semaphore>,
     retries: validation::retries::Retries,

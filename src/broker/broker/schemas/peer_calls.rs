@@ -1,4 +1,5 @@
-//! The calls between the leader of `_schemas` and the other brokers.
+//! The inter-broker requests of the built-in schema registry, between the leader of its topic `_schemas` and the other
+//! brokers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -118,7 +119,7 @@ impl PeerCall for FindSchemasEnd {
 pub(in crate::broker) struct ReadSchemas {
     pub(super) leader: Leader,
     pub(super) from: Offset,
-    /// The leader epoch of the batch before `from`.
+    /// The leader epoch of the caller's last batch before offset `from`, with which the leader detects a diverged log.
     pub(super) last_epoch: LeaderEpoch,
     pub(super) wait_ms: u32,
 }
@@ -204,7 +205,8 @@ impl PeerCall for WriteSchemas {
     }
 }
 
-/// Sent by the leader of `_schemas` to another broker, which answers once its copy has reached this position.
+/// A request from the leader of `_schemas` to another broker, which answers once its schema registry has loaded the
+/// topic up to this position.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker) struct AwaitSchemas(pub(super) Position);
 

@@ -32,7 +32,8 @@ pub(in crate::broker) struct Validator {
     topic: Arc<str>,
     rules: [Validation; 2],
     sequence: Option<Sequence>,
-    /// The deadline for confirming a refusal. It counts from the append, so that the batches of a request share the wait.
+    /// The deadline for rechecking refused schema ids against the up-to-date registry. It counts from the append, so
+    /// that the batches of a request share the wait.
     deadline: Instant,
     /// The last accepted key and value schema ids, cached because most records repeat them.
     accepted: SchemaIds,
@@ -132,8 +133,8 @@ impl Validator {
         format!("the {name}'s {schema} is not registered under {subject}")
     }
 
-    /// Checks a refusal against the up-to-date registry. Returns `error` if the refusal stands, and a
-    /// retriable error otherwise.
+    /// Rechecks the batch's refused schema ids against the up-to-date registry, because the local copy may lag. Returns
+    /// `error` if the refusal stands, and a retriable error otherwise.
     pub(in crate::broker) async fn confirm(
         mut self: Box<Self>,
         error: PartitionError,

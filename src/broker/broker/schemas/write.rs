@@ -18,8 +18,8 @@ use crate::record::{BatchBuilder, Compression};
 use crate::types::settings::keys::REGISTRY_TAKEOVER;
 use crate::types::{NodeId, time};
 
-/// How long a change waits for the other brokers to apply it. Without this wait, validation there
-/// would ask producers to retry.
+/// How long a schema registry change waits for the other brokers to apply it. Without this wait, schema validation on
+/// those brokers would ask producers of a new schema to retry.
 const SPREAD_WAIT: Duration = Duration::from_millis(250);
 
 impl Broker {
@@ -109,8 +109,8 @@ fn read_only(cause: &str) -> Failure {
     Code::NotPermitted.because(format!("The registry is read-only: {cause}"))
 }
 
-/// Returns the reason why the registry must refuse changes even if its partition accepts
-/// writes. `None` if there is none.
+/// Returns the reason why the schema registry must refuse changes even if the `_schemas` partition accepts writes.
+/// `None` if there is none.
 pub(super) fn obstacle(image: &MetadataImage, snapshot: &Snapshot) -> Option<String> {
     let is_foreign = snapshot.end.is_some_and(|it| it.offset > 0)
         && snapshot.state.writer().is_none()

@@ -50,7 +50,8 @@ impl Broker {
     }
 }
 
-/// Applies the dynamic settings of each image. The reconciler calls it before it reports the image as applied.
+/// Applies the dynamic broker settings in each new metadata image. The broker runs it before it reports that image as
+/// applied.
 pub(in crate::broker) struct SettingsFollower {
     node_id: NodeId,
     logs: LogDirs,
@@ -59,13 +60,14 @@ pub(in crate::broker) struct SettingsFollower {
     static_producer_expiration_ms: i64,
     tiering: Arc<Tiering>,
     static_tier: TierSettings,
-    /// The static election and retention settings of this node that other nodes overrule, as last logged.
+    /// This node's static election and retention settings that the static configs of other brokers override. They are
+    /// remembered so that each is logged only once.
     overruled: Vec<&'static str>,
 }
 
 impl SettingsFollower {
-    /// Creates the follower and applies the settings in the stored metadata, so that limits hold
-    /// before the quorum is reached.
+    /// Creates the `SettingsFollower` and applies the dynamic settings in the metadata on disk, so that limits hold
+    /// before this node reaches the metadata quorum.
     pub(in crate::broker) fn new(
         node_id: NodeId,
         config: &BrokerConfig,
@@ -114,7 +116,8 @@ impl SettingsFollower {
         dynamic(&self.live.borrow(), REPLICA_STREAMS, |it| it.parse().ok())
     }
 
-    /// Warns once when a static election or retention setting of this node is not the one in force.
+    /// Warns once for each static election or retention setting of this node that the static configs of other brokers
+    /// override.
     pub(in crate::broker) fn report_overruled(
         &mut self,
         image: &MetadataImage,

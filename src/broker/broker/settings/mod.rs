@@ -23,7 +23,7 @@ use crate::types::settings::{self, INT_MAX, Reader, Support};
 pub struct BrokerSetup {
     pub config: BrokerConfig,
     pub settings: BrokerSettings,
-    /// The broker's resource limits. If `None`, it has no limits.
+    /// The broker's limits on resources such as partitions, groups and producer ids. If `None`, it has no limits.
     pub quotas: Option<Quotas>,
     /// Creates the connector with which a cluster link reaches its source.
     pub make_connector: MakeConnector,

@@ -29,7 +29,8 @@ pub(crate) struct TierSettings {
     pub(crate) delete_delay: Duration,
     /// The interval between two runs of a tiered replica's background work (the *task interval*).
     pub(crate) interval: Duration,
-    /// The least time that a fetch without records waits for data to be loaded from the bucket.
+    /// The minimum time that a fetch waits for data from the tiered storage bucket when it has no other records to
+    /// return.
     pub(crate) fetch_wait: Duration,
     pub(crate) list_timeout: Duration,
     /// The limit on uploads to the bucket, in bytes per second. `fetch_rate` limits downloads in the same unit.

@@ -28,7 +28,7 @@ use crate::types::{Offset, TimestampMs, TopicIdPartition, random, time};
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The bytes read from the source partition at a time, and the size at which a batch of dead letters is sent.
 const BATCH_SIZE: usize = 256 << 10;
-/// The most offset ranges of dead letters taken from the share-partition's window at a time.
+/// The most offset ranges of records awaiting a dead letter that are taken from the share-partition at a time.
 const RUNS_MAX: usize = 256;
 const WARNING_PAUSE_MS: TimestampMs = 30_000;
 
@@ -39,10 +39,11 @@ enum Trouble {
     Drop(String),
 }
 
-/// The next batch of dead letters.
+/// A batch of records to be written to a share group's dead-letter topic.
 struct Letters {
     batch: BatchBuilder,
-    /// The source offset up to which (exclusive) this batch covers the due records.
+    /// The offset in the share-partition up to which (exclusive) this batch covers the records that await a dead
+    /// letter.
     end: Offset,
 }
 

@@ -23,7 +23,7 @@ use crate::types::{LeaderEpoch, Offset, TopicIdPartition, time};
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// The most bytes that one share fetch takes from one partition, unless a single batch is larger.
 const READ_SIZE_MAX: usize = 8 << 20;
-/// Bytes that are read at a time in search of batch headers.
+/// How many bytes of the log a share fetch reads at a time while it looks for batch headers.
 const SCAN_SIZE: usize = 4096;
 
 #[derive(Debug, Clone, Copy)]
@@ -35,8 +35,8 @@ pub struct ShareQuery {
     pub is_strict: bool,
 }
 
-/// Acquired records that are confirmed and may be sent to the consumer. The slice may also hold
-/// records outside `ranges`.
+/// Records acquired by a share fetch that may be sent to the consumer, because the group coordinator has stored the
+/// acquisition. `slice` may also hold records outside `ranges`.
 #[derive(Debug)]
 pub struct Delivered {
     pub slice: Slice,
@@ -71,7 +71,7 @@ struct Pass<'a> {
     broker: &'a Arc<Broker>,
     member: &'a ShareMember,
     config: &'a ShareConfig,
-    /// What is left of the query's limits.
+    /// The share fetch's record and byte limits, reduced by what has been acquired so far.
     left: ShareQuery,
     has_records: bool,
     /// True for the last attempt, made at the fetch's deadline. Only that attempt reports a failure to load the
@@ -80,7 +80,7 @@ struct Pass<'a> {
     waiter: Arc<FetchWaiter>,
 }
 
-/// The batches from which records can be acquired.
+/// The batches of one partition from which a share fetch can acquire records.
 struct Candidate {
     shared: Arc<SharePartition>,
     wanted: Range<Offset>,
@@ -173,8 +173,8 @@ impl Pass<'_> {
         found
     }
 
-    /// Finds the batches of partition `id` from which records can be acquired. Also registers the waiter, to be
-    /// woken when there may be more.
+    /// Finds the batches of partition `id` from which this share fetch can acquire records. Also registers the fetch to
+    /// be woken when there may be more.
     async fn candidate(&self, id: TopicIdPartition) -> Result<Option<Candidate>, PartitionError> {
         let (shared, log_start) = self.broker.share_partition(&self.member.group, id)?;
         let limits = &self.config.limits;

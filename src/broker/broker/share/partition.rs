@@ -15,7 +15,8 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::PartitionError;
 use crate::types::{LeaderEpoch, TimestampMs, time};
 
-/// How long a request waits for the coordinator. The write is retried for longer.
+/// How long a request waits for the group coordinator to store a change of the share-partition's state. The write
+/// itself is retried for longer.
 const STORE_WAIT_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -23,7 +24,8 @@ pub(super) struct SharePartition {
     pub(super) group: Arc<str>,
     pub(super) partition: Arc<Partition>,
     pub(super) state: Mutex<State>,
-    /// The last version of the window that the coordinator has committed, or the error that ended the share-partition.
+    /// The number of the last change to the in-flight records that the group coordinator has stored, or the error with
+    /// which the share-partition was unloaded.
     pub(super) stored: watch::Sender<Result<i64, ErrorCode>>,
     /// Wakes the share-partition's persistence task.
     pub(super) work: Notify,
@@ -33,13 +35,14 @@ pub(super) struct SharePartition {
 pub(super) struct State {
     /// The in-flight records. `None` before the share-partition is loaded and after it has ended.
     pub(super) window: Option<Window>,
-    /// The number of changes to the window of in-flight records, used to tell which are stored.
+    /// Counts the changes to the window of in-flight records, to tell which of them the group coordinator has stored.
     pub(super) version: i64,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) used_ms: TimestampMs,
-    /// When to ask the coordinator whether this state is still the current one.
+    /// When to next ask the group coordinator whether this broker's copy of the share-partition's state is still
+    /// current.
     pub(super) check_ms: TimestampMs,
-    /// Why the last load failed.
+    /// Why the last attempt to load the share-partition's state from the group coordinator failed.
     pub(super) load_failure: Option<ErrorCode>,
     pub(super) has_ended: bool,
     waiters: FetchQueue,
@@ -94,8 +97,9 @@ impl SharePartition {
         self.state.lock().window.as_ref().map(look)
     }
 
-    /// Applies `change` to the window; the closure returns whether it modified the window. Returns its result and a
-    /// receipt for the write, or `None` if no window is loaded.
+    /// Applies `change` to the window of in-flight records; the closure returns whether it modified the window. Returns
+    /// the closure's result and a handle for waiting until the coordinator has stored the change, or `None` if no
+    /// window is loaded.
     pub(super) fn change<R>(
         self: &Arc<Self>,
         limits: &Limits,
@@ -116,7 +120,8 @@ impl SharePartition {
         Some((result, receipt))
     }
 
-    /// Ends the share-partition and drops its in-flight state. The next fetch loads it again.
+    /// Unloads the share-partition: drops its in-flight records, and fails with `code` the requests that wait for a
+    /// change to be stored. The next fetch loads it again.
     pub(super) fn end(&self, code: ErrorCode) {
         self.state.lock().end();
         self.stored.send_modify(|stored| *stored = stored.and(Err(code)));

@@ -107,8 +107,8 @@ impl Task<'_> {
         self.broker.upgrade().filter(|_| leads).ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
-    /// Expires the acquisition locks that are due. Returns the next coordinator call with the window version that it
-    /// confirms, or how long to wait.
+    /// Expires the acquisition locks that are due. Returns the next call to make to the group coordinator, with the
+    /// number of the last state change that it covers, or else how long to wait.
     fn next(
         &self,
         broker: &Broker,

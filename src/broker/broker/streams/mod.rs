@@ -1,4 +1,5 @@
-//! Replica streams between brokers: both ends, their throttle, and the ISR changes that follow from them.
+//! Replication streams, over which leaders push records to followers: the leader and follower sides, the replication
+//! throttle, and the resulting ISR changes.
 
 pub(super) mod alter_partition;
 pub(super) mod isr_log;

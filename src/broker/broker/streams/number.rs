@@ -9,10 +9,12 @@ use crate::protocol::native::Frame;
 /// The most regular replica streams from one leader broker. Each can have an additional catch-up stream.
 pub(super) const STREAMS_MAX: u32 = 8;
 pub(in crate::broker) const CONNECTIONS_MAX: usize = 2 * STREAMS_MAX as usize;
-/// The request id of a [`StreamNumber`] frame. It is above every subscription slot, and differs from that of a ping.
+/// The request id in the header of a [`StreamNumber`] frame. Other frames on a replica stream use that field for a
+/// partition's subscription slot or to mark a ping, so this value differs from all of those.
 const REQUEST_ID: u64 = u64::MAX - 1;
 
-/// Identifies a replica stream. The follower sends it as the first frame on every stream but [`StreamNumber::FIRST`].
+/// Identifies one of the replica streams (replication connections) between two brokers. The follower sends it as the
+/// first frame on every stream but [`StreamNumber::FIRST`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(in crate::broker) struct StreamNumber {
     pub(in crate::broker) index: u32,
@@ -24,7 +26,8 @@ impl Message for StreamNumber {
 }
 
 impl StreamNumber {
-    /// The first regular stream, and the only one below format level 7.
+    /// The first regular (not catch-up) replica stream. It is the only stream while the cluster's format level (its
+    /// on-disk and protocol version) is below 7.
     pub(in crate::broker) const FIRST: Self = Self::regular(0);
 
     pub(in crate::broker) const fn regular(index: u32) -> Self {

@@ -1,4 +1,5 @@
-//! The ping with which a follower checks that its replica stream still delivers data. It belongs to no subscription.
+//! The ping with which a follower checks that its replica stream (its replication connection to a leader) still
+//! delivers data. The ping concerns the whole stream, not one partition.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +8,8 @@ use crate::metadata::demotion::schema;
 use crate::protocol::envelope::{Error, FRAME_KIND, Message, Schema, Sealed};
 use crate::protocol::native::Frame;
 
-/// The request id of a ping frame. It is above every subscription slot.
+/// The request id of a ping frame. Other frames on a replica stream carry the 32-bit number of a partition subscription
+/// there, so this id cannot collide with them.
 const REQUEST_ID: u64 = u64::MAX;
 /// The payload of a padded ping reply. It is larger than a jumbo frame, to detect a path that drops large packets.
 static PADDING: [u8; 16 << 10] = [0; 16 << 10];

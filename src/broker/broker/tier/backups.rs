@@ -27,7 +27,8 @@ use crate::types::{ClusterId, NodeId, TimestampMs, Uuid, time};
 
 #[derive(Debug, Default)]
 pub(super) struct Backups {
-    /// A cache of the backup pins found in the bucket. A complete pin never changes.
+    /// A cache of the pins found in the bucket: the files with which backups protect tiered objects from deletion. A
+    /// complete pin never changes.
     pins: Mutex<BTreeMap<PinName, Pin>>,
     /// The status of scheduled backups. `None` unless this broker currently takes them.
     pub(super) status: Mutex<Option<BackupStatus>>,
@@ -35,7 +36,8 @@ pub(super) struct Backups {
 
 #[derive(Debug, Clone)]
 enum Pin {
-    /// A pin that is still being written, with the time at which this broker first saw it.
+    /// A backup's pin (its list of tiered objects to keep) that is still being written, with the time at which this
+    /// broker first saw it.
     Begun(Instant),
     Whole(Arc<Pins>),
 }
@@ -60,18 +62,19 @@ pub struct BackupStatus {
     pub newest: Option<(u32, TimestampMs)>,
     /// The problem of the last backup attempt, if it had one.
     pub problem: Option<String>,
-    /// What the last attempt's backup lacks, if that attempt wrote a generation. `problem` then
-    /// describes the same as text.
+    /// The data that is missing from the backup that the last attempt wrote, if it wrote one. `problem` then describes
+    /// the same as text.
     #[serde(skip)]
     pub shortfall: Option<Shortfall>,
 }
 
-/// What a backup generation lacks.
+/// The data that is missing from an incomplete scheduled backup.
 #[derive(Debug, Clone, Default)]
 pub struct Shortfall {
     /// The partitions that were not backed up completely, as topic name and partition number.
     pub partitions: Vec<(String, i32)>,
-    /// The earlier backup generations that are kept because they have records that the cluster's metadata has lost.
+    /// The earlier backup generations that are not pruned, because they hold records that the cluster lost when its
+    /// metadata went back to an older state.
     pub kept_generations: Vec<u32>,
 }
 
@@ -96,7 +99,8 @@ impl Tiering {
         })
     }
 
-    /// Returns all backup pins in the bucket. `None` while one is being written, or if one was just released.
+    /// Returns all pins in the bucket: the lists of tiered objects that backups protect from deletion. `None` while one
+    /// is being written, or if one was just released.
     pub(super) async fn pins(&self) -> Result<Option<Vec<Arc<Pins>>>> {
         let (bucket, folder) = (self.bucket()?, format!("{}/{BACKUPS}/{PINS}", self.cluster_id));
         let listed =
@@ -126,8 +130,8 @@ impl Tiering {
         Ok(Some(all))
     }
 
-    /// Returns the tier metadata of all partitions with records in the bucket, at least as new as
-    /// any commit before the call.
+    /// Returns the tiered storage metadata of all partitions with records in the bucket. It includes every metadata
+    /// change that was committed before the call.
     pub(super) async fn current_rows(&self) -> Result<Pins> {
         self.catch_up().await?;
         let rows = self.publication.image().rows::<Tier>();
@@ -153,8 +157,8 @@ impl Broker {
         self.on_tier(boxed(async move { tiering.ask(note).await })).await
     }
 
-    /// Returns the tier metadata that a backup pins, and the bucket's identity mark. Fails unless this
-    /// broker's bucket is the cluster's.
+    /// Returns the tiered storage metadata whose objects a backup must protect from deletion, and the id in the
+    /// bucket's identity marker. Fails unless this broker's bucket is the cluster's.
     #[doc(hidden)]
     pub async fn rows_to_pin(&self) -> std::result::Result<(Pins, Uuid), Refusal> {
         let tiering = self.tiering.clone();

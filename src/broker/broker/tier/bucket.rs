@@ -153,7 +153,8 @@ impl Bucket {
         Ok(())
     }
 
-    /// The objects of a partition, or of one of its subfolders. Names of another form are left out.
+    /// Lists the objects in a partition's folder in the bucket, or only in its subfolder `only`. Names that are not
+    /// valid object names are left out.
     pub(super) async fn list_objects(
         &self,
         folder: Folder,
@@ -209,7 +210,8 @@ impl Bucket {
         self.read(&name, None, |bytes| Object::of(part, bytes)).await
     }
 
-    /// Reads the batch that holds `offset`, or else the next batch, from `part` or the objects that it lists.
+    /// Reads the batch that holds `offset`, or else the next batch, from tiered storage. `part` is a data object, or an
+    /// object list that is searched for one.
     pub(super) async fn read_batch(
         &self,
         mut part: Part,
@@ -232,7 +234,8 @@ impl Bucket {
         Ok(found.map(|it| it.bytes.to_vec()))
     }
 
-    /// Returns `root` and everything that it refers to: its pages (nested lists) and all data objects.
+    /// Returns `root`, a partition's top-level object list, and everything that it refers to: its nested lists and all
+    /// data objects.
     pub async fn read_closure(&self, root: &Part, partition: i32) -> Result<Vec<Part>> {
         let (mut parts, mut next) = (vec![*root], 0);
         while let Some(part) = parts.get(next).copied() {

@@ -1,4 +1,5 @@
-//! The in-memory cache of tiered storage: object lists, indexes and blocks, and the fetches that wait for them to load.
+//! The in-memory cache of tiered storage: lists of a partition's objects, and the indexes and data blocks of those
+//! objects, and the fetches that wait for them to load.
 //!
 //! Each entry has an expiry time. A load for a reader evicts the entries that expire first, and read-ahead evicts only
 //! expired entries. So readers cannot push each other's data out by reading ahead.
@@ -22,7 +23,8 @@ const GRACE: Duration = Duration::from_secs(2);
 const BLOCK_CHARGE_MIN: usize = if cfg!(feature = "simulation") { 32 << 10 } else { 512 << 10 };
 const AHEAD_MAX: usize = 16;
 
-/// A cache key: an object and a block number. `None` instead of a block number means the object's list or index.
+/// A cache key: an object in the bucket, and the number of a data block in it. `None` instead of a number means the
+/// object's index or, for an object that lists other objects, that list.
 pub(super) type Key = (ObjectId, Option<usize>);
 
 #[derive(Debug, Clone)]
@@ -32,10 +34,11 @@ pub(super) enum Value {
     Block(Arc<Block>),
 }
 
-/// Collects the loads from the bucket that one attempt to read partitions found still in progress.
+/// The downloads from the tiered storage bucket that a read of partitions must wait for before it tries again.
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Waiting {
-    /// Woken when any of the pending loads ends. Created at the first such load, unless the caller has set it.
+    /// Woken when any of the awaited downloads from the bucket ends. Created at the first such download, unless the
+    /// caller has set it.
     pub(in crate::broker) waiter: Option<Arc<FetchWaiter>>,
     pub(in crate::broker) count: usize,
 }
@@ -170,7 +173,7 @@ impl Cache {
         fits
     }
 
-    /// Stores the result of a load and releases its `reserved` bytes. Returns the fetches to wake.
+    /// Caches the result of a download from the bucket and releases its `reserved` bytes. Returns the fetches to wake.
     pub(super) fn finish(
         &mut self,
         (key, reserved): (Key, usize),

@@ -21,7 +21,8 @@ use crate::types::gather::Gather;
 use crate::types::tasks::boxed;
 use crate::types::{Offset, TopicIdPartition, time};
 
-/// After this time, a check reads no further object, so that its call is answered in time.
+/// After this time, one call of `kontiki tier check` downloads no further object from the bucket, so that the call is
+/// answered before it times out.
 const READ_FOR: Duration = Duration::from_secs(2);
 
 /// The result of `kontiki tier check` for one partition. Its wire layout is frozen together with its call.
@@ -44,8 +45,8 @@ pub struct Damage {
     pub name: String,
 }
 
-/// Returns the `parts` that are missing from `listed` or have the wrong size there, each with its error. Skips parts
-/// that `folder` does not own, such as those of a restored cluster.
+/// Returns the objects in `parts` that the bucket listing `listed` lacks or shows with the wrong size, each with its
+/// error. Skips objects stored outside `folder`, such as those that a restored cluster shares with its original.
 pub(super) fn lacking(folder: Folder, parts: &[Part], listed: &[Listed]) -> Vec<(Part, Error)> {
     let mut sizes =
         Vec::from_iter(listed.iter().filter(|it| it.is_whole).map(|it| (it.id, it.size)));
@@ -74,7 +75,8 @@ pub(super) fn lacking(folder: Folder, parts: &[Part], listed: &[Listed]) -> Vec<
 }
 
 impl Bucket {
-    /// Returns the data objects of `root` in offset order. Fails unless the bucket's listing has each with the expected size.
+    /// Returns, in offset order, the data objects reachable from `root`, a tiered partition's top-level object list.
+    /// Fails unless a listing of the bucket shows each with the expected size.
     pub async fn find_objects(&self, root: &Part, partition: i32) -> Result<Vec<Part>> {
         let mut parts = self.read_closure(root, partition).await?;
         parts.retain(|it| it.id.kind == Kind::Data);
@@ -90,7 +92,8 @@ impl Bucket {
 }
 
 impl Checked {
-    /// Records `part` as missing or corrupt according to `error`. Returns any other kind of error to the caller.
+    /// Adds the bucket object `part` to the check's result as missing or corrupt, according to `error`. Returns any
+    /// other kind of error to the caller.
     fn note(&mut self, replica: &Replica, part: &Part, error: Error) -> Result<()> {
         let (found, name) = match &error {
             Error::Missing(name) => (&mut self.missing, name.clone()),
@@ -168,8 +171,8 @@ async fn check(
     Ok(checked)
 }
 
-/// Rereads the data objects that were found damaged earlier, because a listing does not show corruption. Continues past
-/// `deadline` only while none is corrupt.
+/// Downloads again the data objects that were found damaged earlier, because a bucket listing does not show corruption.
+/// Continues past `deadline` only while none is corrupt.
 async fn read_suspects(
     replica: &Replica,
     parts: &[Part],

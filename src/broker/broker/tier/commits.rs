@@ -13,7 +13,8 @@ use crate::types::LeaderEpoch;
 use crate::types::tasks::{boxed, sleep, timeout};
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
-/// The pause between two requests to the controller, so that busy partitions share one batch of the metadata log.
+/// The pause between two requests with tiered storage updates to the controller, so that the updates of busy partitions
+/// share one batch of the metadata log.
 const LINGER: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Default)]

@@ -17,15 +17,16 @@ use crate::types::log::debug;
 use crate::types::probes::mark;
 use crate::types::{Offset, time};
 
-/// The longest time between two checks for compaction work while the object list is unchanged, in multiples of
-/// `remote.log.manager.task.interval.ms`.
+/// The longest time between two checks for compaction work while the partition's list of tiered objects is unchanged,
+/// in multiples of `remote.log.manager.task.interval.ms`.
 const LOOK_EVERY: u32 = 15;
 
 pub(super) struct Pass {
     rules: RemotePass,
-    /// The end offset of the uncompacted (dirty) objects. `None` once their keys are mapped.
+    /// The end offset of the uncompacted (dirty) objects, whose keys a compaction pass first reads into its offset map.
+    /// `None` once that phase is over.
     unmapped_end: Option<Offset>,
-    /// The first offset of the next object to map or to rewrite.
+    /// The first offset of the next tiered object that the compaction pass reads into its offset map, or rewrites.
     next: Offset,
     _turn: OwnedSemaphorePermit,
 }
@@ -98,8 +99,8 @@ impl Lead {
         Ok(pass)
     }
 
-    /// Returns the current object list, and the consecutive data objects from `offset` on that are small
-    /// enough to merge into one.
+    /// Returns the partition's current list of tiered objects, and the consecutive data objects from `offset` on that
+    /// are small enough to merge into one.
     async fn group_at(&self, row: &Tier, offset: Offset) -> Result<(List, Vec<Part>)> {
         let mut list = self.draft(row).await?;
         let (first, mut size) = (self.open_page(&mut list, offset).await?, 0);
@@ -116,7 +117,8 @@ impl Lead {
         if group.is_empty() { Err(Error::Superseded) } else { Ok((list, group)) }
     }
 
-    /// Compacts and commits the next group of objects. Returns the pass, or `None` once it has ended.
+    /// Compacts the next group of adjacent tiered objects, and commits the result to the partition's metadata. Returns
+    /// the state of the compaction pass, or `None` once it has ended.
     async fn rewrite_next(&mut self, row: &Tier, mut pass: Box<Pass>) -> Result<Option<Box<Pass>>> {
         let (from, clean_end) = (pass.next.max(row.start), pass.rules.clean_end());
         let mut list = None;

@@ -42,7 +42,8 @@ impl Replica {
         self.problems.lock().damaged.retain(|id, _| !is_settled(id));
     }
 
-    /// Returns a placeholder id for the corrupt objects that do not fit into the metadata row. No real object has generation 0.
+    /// Returns a placeholder id that stands for all corrupt objects that do not fit into the partition's list of
+    /// damaged objects in the cluster metadata. Its `generation` field is 0, which no real object id has.
     fn overflow(&self) -> ObjectId {
         self.folder.id(0, 0, Kind::Data)
     }
@@ -51,8 +52,8 @@ impl Replica {
         suspects.contains(&part.id) || suspects.contains(&self.overflow())
     }
 
-    /// Builds the metadata row of damaged objects. Missing objects are the first to be left out, because any
-    /// listing finds them again.
+    /// Builds the partition's size-limited list of damaged objects for the cluster metadata. Missing objects are the
+    /// first to be left out, because any listing of the bucket finds them again.
     fn to_row(&self, damaged: &BTreeMap<ObjectId, Error>) -> DamagedObjects {
         let (missing, others): (Vec<_>, Vec<_>) =
             damaged.iter().partition(|it| matches!(it.1, Error::Missing(_)));
@@ -77,8 +78,8 @@ impl Replica {
         self.read_problem().is_some() || !self.problems.lock().damaged.is_empty()
     }
 
-    /// Publishes the partition's damaged objects in the metadata, if this replica leads. A new leader first
-    /// adopts the recorded ones.
+    /// Records the partition's missing and corrupt objects in the cluster metadata, if this replica leads. A new leader
+    /// first takes over those that earlier leaders recorded.
     pub(super) async fn share_damage(&self, partition: &Partition) -> Result<()> {
         let Some(leader_epoch) = partition.led_epoch() else {
             self.forget_damage(|_| true);
@@ -110,8 +111,8 @@ impl Replica {
         Box::pin(self.tiering.ask(ReportDamage { partition: id, leader_epoch, objects })).await
     }
 
-    /// Uploads `parts` again from this follower's log, in the background. Reads each object first, because another
-    /// follower may have repaired it.
+    /// Rebuilds the damaged objects `parts` from this follower's log and uploads them, in the background. Reads each
+    /// object first, because another follower may have repaired it.
     pub(in crate::broker) fn upload_for_leader(self: Arc<Self>, parts: Vec<Part>) {
         let Some(partition) = self.partition.upgrade().filter(|it| it.is_usable()) else { return };
         self.tiering.clone().spawn(boxed(async move {
@@ -183,7 +184,8 @@ impl Lead {
         read
     }
 
-    /// Repairs the objects that a listing lacks, and those that a check has found corrupt. Returns true if there were any.
+    /// Repairs the partition's objects that are missing from the bucket, or that an earlier check found corrupt.
+    /// Returns true if there were any.
     pub(super) async fn repair_objects(&mut self) -> Result<bool> {
         let (tiering, row, number) = (self.tiering.clone(), self.row()?, self.folder.partition);
         let Some(root) = row.live_root() else { return Ok(false) };
@@ -199,8 +201,8 @@ impl Lead {
         Ok(has_any)
     }
 
-    /// Verifies and repairs the `parts` that overlap the local log, because the log may evict those records once the
-    /// metadata lists these objects. Returns the first damage that could not be repaired.
+    /// Verifies and repairs those objects in `parts` whose records are also in the local log, because the local records
+    /// may be deleted once the metadata lists the objects. Returns the first damage that could not be repaired.
     pub(super) async fn repair_overlap(
         &mut self,
         mut parts: Vec<Part>,
@@ -238,7 +240,8 @@ impl Lead {
         Ok(damaged)
     }
 
-    /// Repairs the `damaged` objects from this log or a follower's. Returns the first damage that could not be repaired.
+    /// Uploads the `damaged` objects again, from this replica's log or a follower's. Returns the first damage that
+    /// could not be repaired.
     pub(super) async fn upload_damaged(
         &mut self,
         damaged: Vec<(Part, Error)>,
@@ -273,7 +276,7 @@ impl Lead {
         Ok(first)
     }
 
-    /// Waits for a follower to upload `part` again. Returns true if the object becomes readable in time.
+    /// Waits for a follower to upload the damaged object `part` again. Returns true if it becomes readable in time.
     async fn wait_for_reupload(&self, part: &Part) -> Result<bool> {
         for pause in FOLLOWER_PAUSES_MS {
             sleep(Duration::from_millis(pause)).await;

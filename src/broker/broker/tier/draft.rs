@@ -28,7 +28,8 @@ impl Lead {
         self.folder.id(self.generation + 1, random::seed(), kind)
     }
 
-    /// Returns an editable copy of the current object list, without the objects below the log start offset.
+    /// Returns an editable copy of the list of the partition's tiered objects, without those below the log start
+    /// offset.
     pub(super) async fn draft(&self, row: &Tier) -> Result<List> {
         let start = if row.live_root().is_some() { row.start } else { self.log().first_offset() };
         let mut list =
@@ -55,7 +56,7 @@ impl Lead {
         Ok(list.position(offset))
     }
 
-    /// Uploads a data object.
+    /// Uploads an object of record batches to the bucket, within the upload rate limit.
     pub(super) async fn put_data(&mut self, id: &ObjectId, bytes: Bytes) -> Result<()> {
         let (tiering, name) = (self.tiering.clone(), object_name(id, self.folder.partition));
         let bucket = tiering.bucket()?;
@@ -86,7 +87,8 @@ impl Lead {
         Ok(())
     }
 
-    /// Uploads `list` as a root of `generation`. Returns the metadata row that would commit that root.
+    /// Uploads `list` as version `generation` of the partition's root (top-level object list). Returns the tiered
+    /// storage metadata that would make it the current root once committed.
     pub(super) async fn write_root(&mut self, mut list: List, generation: u64) -> Result<Tier> {
         if !list.is_contiguous() {
             return Err(Error::failed("INV-33: the next list of objects has a gap or an overlap"));
@@ -111,8 +113,8 @@ impl Lead {
         Ok(Tier { generation, start, start_epoch, cleaned, root, borrowed_end, ..Tier::default() })
     }
 
-    /// Returns the leader epoch at the start offset of `list`, or `NONE` if the object needed
-    /// to find it cannot be read.
+    /// Returns the leader epoch at the start offset of the object list `list`, or `NONE` if the tiered storage object
+    /// needed to find it cannot be read.
     async fn start_epoch(&self, list: &List) -> LeaderEpoch {
         let row = self
             .row()
@@ -133,7 +135,8 @@ impl Lead {
             .unwrap_or(LeaderEpoch::NONE)
     }
 
-    /// Commits a root without the objects below the log start offset, so that the sweep can delete them.
+    /// Commits a new object list for the partition without the objects below the log start offset, so that they become
+    /// unreferenced and can be deleted.
     pub(super) async fn prune(&mut self) -> Result<bool> {
         let row = self.row()?;
         if self.staged.is_empty() && row.root.is_some_and(|root| root.base < row.start) {
@@ -144,8 +147,8 @@ impl Lead {
 }
 
 impl Tiering {
-    /// Returns the leader epoch of the batch that holds `offset`, or of the next batch, in `part` or
-    /// the objects that it lists.
+    /// Returns the leader epoch of the batch that holds `offset`, or of the next batch. Reads it from the tiered
+    /// storage object `part`, or from the objects that `part` lists.
     async fn epoch_at(&self, part: Part, partition: i32, offset: Offset) -> Option<LeaderEpoch> {
         let batch = self.bucket().ok()?.read_batch(part, partition, offset).await.ok()??;
         BatchHeader::parse(&batch).ok().map(|it| it.leader_epoch)
@@ -153,8 +156,9 @@ impl Tiering {
 }
 
 impl Replica {
-    /// Records the leader epoch of the new log start offset `start` in the tier metadata, after a trim to below the end
-    /// of `root`. If the bucket is slow, the next root records it instead.
+    /// Records the leader epoch of the new log start offset `start` in the tiered storage metadata, after records were
+    /// deleted up to an offset within the object list `root`. If the bucket is slow, the next commit of the object list
+    /// records it instead.
     pub(in crate::broker) async fn complete_start(
         self: Arc<Self>,
         leader_epoch: LeaderEpoch,

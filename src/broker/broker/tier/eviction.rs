@@ -14,11 +14,12 @@ use crate::types::Offset;
 use crate::types::log::debug;
 use crate::types::probes::{mark, regressed};
 
-/// The most bucket reads that verify one eviction, so that the first read is still recent when the records are deleted.
+/// The most bucket reads made to verify that records are in tiered storage before one deletion of their local copy. The
+/// limit ensures that the first read is still recent at the time of the deletion.
 const READS_MAX: usize = 32;
 
-/// Runs the eviction steps that need no bucket: rolls the active segment if it is due, and removes the records below the
-/// log start offset. Returns true if an eviction is due.
+/// Runs the steps of local eviction (deleting records that tiered storage holds) that need no bucket access: rolls the
+/// active segment if it is due, and removes the records below the log start offset. Returns true if an eviction is due.
 pub(super) async fn prepare(
     partition: &Arc<Partition>,
     replica: &Replica,
@@ -105,7 +106,8 @@ async fn find(
     Ok((end, None))
 }
 
-/// Returns the offset up to which local records are due for eviction, and whether the active segment must be rolled.
+/// Returns the offset up to which the local copies of tiered records are due for deletion, and whether the active
+/// segment must be rolled.
 fn plan(partition: &Partition, replica: &Replica, state: &TierState) -> Result<(Offset, bool)> {
     let log = partition.log();
     let spans = log.spans(0).map_err(Error::failed)?;

@@ -34,7 +34,8 @@ const RETRY_MIN: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Default)]
 pub(super) struct BucketState {
-    /// The identity mark that this broker last found in the bucket.
+    /// The UUID of the marker object that this broker last found in the bucket. The marker identifies the cluster's
+    /// bucket.
     found: Mutex<Option<Uuid>>,
     /// The result of the last bucket check. `None` until the first check ends.
     health: Mutex<Option<Health>>,
@@ -47,7 +48,7 @@ pub(super) struct BucketState {
 struct Health {
     result: Result<()>,
     checked: Instant,
-    /// The time of the first check in the current run of passed, or of failed, checks.
+    /// When the bucket's health checks began to pass, or to fail, without interruption.
     since: Instant,
 }
 
@@ -81,8 +82,8 @@ impl Tiering {
             .map(|it| it.0)
     }
 
-    /// Returns true if this process has found the cluster's identity mark in the bucket, and not found it missing since. An
-    /// outage does not change the result.
+    /// Returns true if this process has found the marker object that identifies the cluster's bucket, and not found it
+    /// missing since. An outage does not change the result.
     pub(super) fn knows_bucket(&self) -> bool {
         let found = *self.bucket_state.found.lock();
         found.is_some() && found == self.mark()
@@ -93,8 +94,8 @@ impl Tiering {
         self.bucket_state.health.lock().as_ref().map(|it| it.result.clone())
     }
 
-    /// Summarises the recent bucket checks. If the cluster has a bucket but this broker has no `remote.storage.url`,
-    /// all checks count as failed.
+    /// Summarises this broker's recent checks that it can use the tiered storage bucket. If the cluster has a bucket
+    /// but this broker has no `remote.storage.url`, all checks count as failed.
     pub(in crate::broker) fn bucket_checks(&self) -> Option<BucketChecks> {
         if !self.has_bucket() && self.mark().is_some() {
             let (first_age, last_age) = (Duration::MAX, Duration::ZERO);
@@ -139,8 +140,8 @@ impl Tiering {
         if probes { self.probe().await } else { Ok(()) }
     }
 
-    /// Writes this broker's `alive` object. This proves that the broker can write, and any such object tells
-    /// `kontiki tier purge` that the cluster is running.
+    /// Writes this broker's `alive-NODE_ID` object to the bucket. This proves that the broker can write, and any such
+    /// object tells `kontiki tier purge` that the cluster is running.
     async fn write_alive(&self) -> Result<()> {
         let name = self.identity_name(format!("alive-{}", self.node_id));
         self.put(&name, Bytes::from_static(b"alive\n")).await
@@ -152,8 +153,8 @@ impl Tiering {
         self.bucket()?.put(mark.as_deref(), name, bytes).await
     }
 
-    /// Lists `folder` in the bucket that has the cluster's identity mark. Use it when a decision
-    /// depends on objects being absent.
+    /// Lists `folder` in the bucket. A store that can be unmounted fails the listing unless it has the cluster's marker
+    /// object. Use it when a decision depends on objects being absent.
     pub(super) async fn list_marked(&self, folder: &str) -> Result<Vec<Entry>> {
         let mark = self.mark().map(|it| self.identity_name(it));
         self.bucket()?.list_beside(mark.as_deref(), folder).await
@@ -167,8 +168,8 @@ impl Tiering {
         self.bucket()?.put(None, &self.identity_name(mark), self.mark_text()).await
     }
 
-    /// Rewrites the identity mark periodically, so that a lifecycle rule for old objects does not
-    /// expire it before the records.
+    /// Periodically rewrites the marker object that identifies the cluster's bucket, so that a lifecycle rule for old
+    /// objects does not expire it before the records.
     async fn renew_mark(&self, mark: Uuid) -> Result<()> {
         let (renewed, now) = (*self.bucket_state.renewed.lock(), time::now());
         if renewed.is_none_or(|at| now >= at + RENEW_EVERY) {
@@ -209,8 +210,8 @@ impl Tiering {
         Ok(())
     }
 
-    /// Fails unless the bucket has the cluster's identity mark; writes a mark if the cluster has none yet. Call it
-    /// before a commit or a deletion.
+    /// Fails unless the bucket has the marker object that identifies it as the cluster's; writes a marker if the
+    /// cluster has none yet. Call it before recording uploads in the metadata, and before a deletion.
     pub(super) async fn confirm_bucket(&self) -> Result<()> {
         let mark = match self.mark() {
             Some(mark) => mark,

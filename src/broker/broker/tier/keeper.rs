@@ -82,7 +82,8 @@ pub(super) async fn run(
     join3(local, evicting, remote).await;
 }
 
-/// Runs one round of the leader's work on the bucket, if this replica leads. Returns true if more work is due at once.
+/// If this replica leads, runs one round of its tiered storage work, such as uploads. Returns true if more work is due
+/// at once.
 async fn step(
     partition: &Arc<Partition>,
     replica: &Arc<Replica>,

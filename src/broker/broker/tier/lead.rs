@@ -27,35 +27,40 @@ pub(super) struct Lead {
     pub(super) epoch: LeaderEpoch,
     pub(super) is_enabled: bool,
     pub(super) generation: u64,
-    /// Every follower is told that the topic is tiered before it receives any record at or above this offset.
+    /// Every follower is told that the topic is tiered before it receives any record at or above this offset. Below it,
+    /// replicas may have compacted their logs differently.
     pub(super) told_at: Offset,
     /// True once the roots (top-level object lists) in the bucket were compared with the partition's tier metadata.
     pub(super) is_verified: bool,
     /// The progress of compaction, and of copying objects from another cluster's or topic's folder, as recorded in the
-    /// current root.
+    /// partition's current top-level object list.
     pub(super) progress: Progress,
-    /// The data objects uploaded for the next generation, and not committed yet.
+    /// The data objects that are uploaded, but not yet in the partition's committed object list.
     pub(super) staged: Vec<Part>,
-    /// The data objects uploaded for the next generation to replace committed objects.
+    /// The uploaded data objects that replace existing ones at the next commit of the partition's object list.
     pub(super) replacements: Vec<Part>,
     pub(super) pass: Option<Box<Pass>>,
-    /// The tier generation in which compaction last looked for work, and the time of its next check.
+    /// The version of the partition's object list in which compaction last looked for work, and the time of its next
+    /// check.
     pub(super) clean_until: Option<(u64, Instant)>,
-    /// The pending sweep: the tier metadata that decides which objects are unreferenced, and the time to delete them.
+    /// The pending deletion of unreferenced objects: the tiered storage metadata that decides which objects are
+    /// unreferenced, and the time to delete them.
     pub(super) sweep: Option<(Tier, Instant)>,
-    /// The time at which the next sweep of unreferenced objects will be scheduled.
+    /// When to schedule the next sweep, which deletes the partition's unreferenced objects from the bucket.
     pub(super) plan_sweep_at: Instant,
     /// The earliest time for another attempt to rebuild the partition's damaged object lists.
     pub(super) rebuild_at: Instant,
-    /// The data objects already downloaded and verified for a rebuild of the object lists.
+    /// The data objects already downloaded and verified while rebuilding the partition's damaged object lists in the
+    /// bucket.
     pub(super) surveyed: BTreeMap<ObjectId, Part>,
-    /// The time until which the controller's last confirmation of this leader allows uploads.
+    /// Until this time, the broker may upload objects without asking the controller again whether it still leads the
+    /// partition.
     confirmed_until: Instant,
 }
 
 impl Lead {
-    /// Returns the leader state in `slot`, creating it anew if it is absent or outdated. `None` unless this
-    /// replica leads and is usable.
+    /// Returns the partition leader's tiered storage state in `slot`, creating it anew if it is absent or outdated.
+    /// `None` unless this replica leads and is usable.
     pub(super) async fn current<'a>(
         slot: &'a mut Option<Self>,
         partition: &Arc<Partition>,
@@ -94,8 +99,9 @@ impl Lead {
         self.partition.log()
     }
 
-    /// Returns the partition's tier metadata. Fails if the leader epoch or the tier generation has changed, or tiering
-    /// was turned on or off, so success also proves that the log was not truncated.
+    /// Returns the partition's tiered storage metadata. Fails if the leader epoch or the version of the object list
+    /// differs from this leader state's, or tiering was turned on or off, so success also proves that the log was not
+    /// truncated.
     pub(super) fn row(&self) -> Result<Tier> {
         let is_own = |it: &crate::storage::TierState| {
             (it.is_enabled, it.row.generation) == (self.is_enabled, self.generation)
@@ -123,8 +129,9 @@ impl Lead {
         self.row().map(drop)
     }
 
-    /// Runs one round of upload, pruning, copying, compaction and sweep. Returns true if more work is due at once. A step
-    /// that fails does not hold up the others.
+    /// Runs one round of the leader's tiered storage work: uploads segments, unlists deleted records, copies objects of
+    /// other clusters or topics, compacts, and deletes unreferenced objects. Returns true if more work is due at once.
+    /// A step that fails does not hold up the others.
     pub(super) async fn step(&mut self) -> Result<bool> {
         if !self.is_enabled && (self.tiering.mark().is_none() || !self.tiering.has_bucket()) {
             return Ok(false);
@@ -148,8 +155,9 @@ impl Lead {
         }
     }
 
-    /// Commits `next` as the partition's tier metadata. If the outcome is unknown, either the metadata changes, which
-    /// resets this state, or another commit of the same generation takes its place.
+    /// Has the controller commit `next` as the partition's tiered storage metadata. An unknown outcome is safe: either
+    /// the metadata changes, which resets this leader state, or a later commit with the same version number
+    /// (generation) takes its place.
     pub(super) async fn commit(&mut self, next: Tier) -> Result<()> {
         let replaced = self.row()?.root.filter(|it| Some(*it) != next.root);
         self.plan_sweep_at = time::now();

@@ -83,9 +83,10 @@ use crate::types::{ClusterId, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// The most objects held in memory at a time for uploads and their verification.
 const UPLOADS_MAX: usize = 2;
-/// The most partitions that list or sweep their bucket folders at a time.
+/// The most partitions that may list their folders in the bucket, or delete unreferenced objects there, at a time.
 const LISTINGS_MAX: usize = 8;
-/// The lower bound on the blocks being read ahead at a time. The cache size sets the limit, up to `TRANSFERS_MAX`.
+/// The lowest value of the limit on concurrent read-ahead downloads from the bucket, in blocks. The limit grows with
+/// the cache size, up to `TRANSFERS_MAX`.
 const TRANSFERS_MIN: usize = 16;
 const TRANSFERS_MAX: usize = 256;
 
@@ -133,7 +134,7 @@ pub(super) struct Tiering {
     listings: Semaphore,
     /// The permits that limit the blocks being read ahead, one per block.
     transfers: Arc<Semaphore>,
-    /// A single permit, so that only one compaction pass has its key map in memory at a time.
+    /// A semaphore with one permit, so that only one compaction of tiered records holds a key map in memory at a time.
     cleaner: Arc<Semaphore>,
     handle: Handle,
     runtime: Mutex<Option<Runtime>>,
@@ -151,13 +152,16 @@ pub(super) struct Replica {
     tiering: Arc<Tiering>,
     folder: Folder,
     partition: Weak<Partition>,
-    /// The leader's tiering state. Weak, because that state refers to the partition; the replica's background task owns it.
+    /// The tiering state that this replica has while it leads. Weak, because that state refers to the partition; the
+    /// replica's background task owns it.
     lead: Weak<tokio::sync::Mutex<Option<Lead>>>,
-    /// True if the bucket has roots (object lists) that the metadata does not know. Nothing is deleted meanwhile.
+    /// True if the bucket has root objects (lists of the partition's objects) that the cluster metadata does not know.
+    /// Nothing is deleted while this is true.
     is_held: AtomicBool,
-    /// True once this process has compared the bucket with the metadata, and found no unknown roots.
+    /// True once this process has checked that the cluster metadata knows every root object (list of the partition's
+    /// objects) in the bucket.
     is_compared: AtomicBool,
-    /// The log start offset requested for a mirror partition, following its source.
+    /// For a mirror partition of a cluster link: the log start offset to advance to, following the source partition.
     wanted_start: AtomicI64,
     wake: Notify,
     skip_proof: Mutex<skip::Proof>,
@@ -178,7 +182,8 @@ struct Problems {
     damaged: BTreeMap<ObjectId, Error>,
     /// The end offset of the last lost data object, if that loss prevents a rebuild of the object lists.
     gap_end: Option<Offset>,
-    /// The last leader epoch in which this replica adopted the damaged objects recorded in the metadata.
+    /// The last leader epoch in which this replica, as the new leader, loaded the list of damaged objects from the
+    /// cluster metadata.
     shared_in: Option<LeaderEpoch>,
 }
 
@@ -281,7 +286,8 @@ impl Tiering {
         })
     }
 
-    /// Passes changed tier metadata to the local replicas. Call it before they take their new roles. Takes no partition's lock.
+    /// Passes changes of the tiered storage metadata to the local replicas. Call it before they become leaders or
+    /// followers under the `new` image. Takes no partition's lock.
     pub(super) fn follow(
         self: &Arc<Self>,
         (old, new): (&MetadataImage, &MetadataImage),

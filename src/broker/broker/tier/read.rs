@@ -57,7 +57,7 @@ pub(super) struct Look<'a> {
     partition: i32,
     /// Collects the loads that the reader must wait for. `None` for read-ahead and retention, which do not wait.
     waiting: Option<&'a mut Waiting>,
-    /// The last key that was not in the cache.
+    /// The cache key of the latest cache miss in this read attempt.
     lacked: Option<Key>,
 }
 
@@ -67,7 +67,8 @@ impl Replica {
         Look { tiering, problems, partition: self.folder.partition, waiting, lacked: None }
     }
 
-    /// Reads tiered batches from one block, with their aborted transactions. Starts read-ahead up to `local_offset`.
+    /// Reads batches at `offsets` from one block (a cached range of a tiered object), with their aborted transactions.
+    /// Starts read-ahead up to `local_offset`, where the local log begins.
     pub(in crate::broker) fn read(
         &self,
         (row, local_offset): (&Tier, Offset),
@@ -115,8 +116,8 @@ impl Replica {
         miss
     }
 
-    /// Starts concurrent loads of the indexes of the objects that hold the next `blocks` blocks. Small objects would
-    /// otherwise be read one at a time.
+    /// Starts concurrent downloads of the indexes of the tiered objects that hold the next `blocks` blocks to read
+    /// ahead. Small objects would otherwise be read one at a time.
     fn load_indexes(
         &self,
         row: &Tier,
@@ -163,7 +164,8 @@ fn absent(offset: Offset) -> Miss {
 }
 
 impl Look<'_> {
-    /// Finds the object, its index and the number of the block that holds `offset`, or else the next batch.
+    /// Finds the tiered object that holds `offset`, or else the next batch after it. Returns the object, its index, and
+    /// the number of the block within the object.
     fn locate(&mut self, row: &Tier, offset: Offset) -> Looked<(Part, Arc<Index>, usize)> {
         let part = self.object_at(row, offset)?;
         let index = self.index(&part)?;
@@ -343,8 +345,8 @@ impl Tiering {
         }
     }
 
-    /// Returns the object list `part` from the cache, or downloads it. Unlike a client's read, this waits; it is
-    /// for the leader's own work.
+    /// Returns the contents of `part`, an object that lists other tiered objects, from the cache or the bucket. Unlike
+    /// a client's read, this waits for the download; it is for the leader's own work.
     pub(super) async fn list(&self, part: &Part, partition: i32) -> Result<Arc<List>> {
         let cached = self.cache.lock().peek(&(part.id, None));
         if let Some(Value::List(list)) = cached {
@@ -365,7 +367,8 @@ impl Tiering {
 /// A finished load: the cache key with its reserved bytes, and the loaded value with the bytes to charge for it.
 type Loaded = ((Key, usize), Result<(Value, usize)>);
 
-/// Estimates the cache bytes that the decoded list or index of `part` takes, including its cache entry.
+/// Estimates the cache bytes needed for the decoded index of the data object `part`, or for its entries if it is a list
+/// of other objects. Includes the overhead of the cache entry.
 fn head_charge(part: &Part) -> usize {
     2 * part.index_size as usize + 1024
 }

@@ -20,8 +20,8 @@ struct Failure {
     at: Instant,
 }
 
-/// A partition's failed bucket reads, by cache key. The key `None` is for a failure without an object, such as
-/// an offset that no list has.
+/// A partition's failed bucket reads, by cache key. The key `None` is for a failure that concerns no particular object,
+/// such as an offset that none of the partition's objects covers.
 #[derive(Debug, Default)]
 pub(super) struct ReadFailures(BTreeMap<Option<Key>, Failure>);
 

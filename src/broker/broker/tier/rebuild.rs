@@ -12,8 +12,8 @@ use crate::types::log::warn;
 use crate::types::probes::mark;
 use crate::types::time;
 
-/// The pause after a rebuild failed for lack of objects, in multiples of `remote.log.manager.task.interval.ms`. Each
-/// attempt lists the whole folder.
+/// The pause after a rebuild of a partition's object lists failed because data objects are missing, in multiples of
+/// `remote.log.manager.task.interval.ms`. Each attempt lists the partition's whole folder in the bucket.
 const RETRY_AFTER: u32 = 600;
 
 impl Lead {
@@ -50,8 +50,8 @@ impl Lead {
         Ok(())
     }
 
-    /// Finds data objects that cover the offsets of `root`, uploading the records that only the local log has. `None` if they
-    /// cannot be covered safely.
+    /// Finds data objects that cover the offsets of the damaged object list `root`, uploading the records that only the
+    /// local log has. `None` if the offsets cannot be covered safely.
     async fn find_parts(&mut self, root: &Part) -> Result<Option<Vec<Part>>> {
         let tiering = self.tiering.clone();
         let (bucket, folder) = (tiering.bucket()?, Folder::of(&root.id, self.folder.partition));
@@ -96,8 +96,9 @@ impl Lead {
         Ok(Some(parts))
     }
 
-    /// Rewrites the identity mark if the bucket lacks it but has the current objects of a partition. While no partition has
-    /// objects, any object of the cluster is proof enough. Returns true if it wrote the mark.
+    /// Rewrites the marker object that identifies the cluster's bucket, if it is missing but the bucket has the current
+    /// objects of a partition. While no partition has objects, any object of the cluster is proof enough. Returns true
+    /// if it wrote the marker.
     pub(super) async fn restore_mark(&mut self) -> Result<bool> {
         let tiering = self.tiering.clone();
         let Some(mark) = tiering.mark() else { return Ok(false) };

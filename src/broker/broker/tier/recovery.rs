@@ -99,14 +99,14 @@ impl Lead {
         Ok(())
     }
 
-    /// Returns true if this log has seen tier metadata later than `row` that dropped all objects without a trim, as
-    /// turning tiering off does.
+    /// Returns true if the local log has seen tiered storage metadata newer than `row` that dropped all objects without
+    /// raising the log start offset past them, as turning tiering off does.
     fn was_emptied_after(&self, row: &Tier) -> bool {
         let later = self.log().known_tier().filter(|it| it.generation > row.generation);
         later.is_some_and(|it| it.end <= it.start && it.start < row.end())
     }
 
-    /// Returns the newest tier generation that this log has seen committed, or 0.
+    /// Returns the newest version of the partition's tiered object list that the local log has seen committed, or 0.
     fn known_generation(&self) -> u64 {
         self.log().known_tier().map_or(0, |it| it.generation)
     }
@@ -121,8 +121,9 @@ impl Lead {
         }
     }
 
-    /// Restores the log's record of its evicted offsets from the `newest` root. A log written by an earlier release has
-    /// no such record, so its evicted records would count as deleted.
+    /// Restores the local log's note of which offsets it has evicted to tiered storage, from the `newest` top-level
+    /// object list. A log written by an earlier release has no such note, so its evicted records would count as
+    /// deleted.
     async fn recall_evictions(&mut self, newest: &Listed) -> Result<()> {
         let local = self.log().start_offset();
         if local > self.row()?.end()
@@ -136,7 +137,8 @@ impl Lead {
         Ok(())
     }
 
-    /// Suspends uploads and deletions because generation `newest` is ahead of the metadata. Always returns an error.
+    /// Suspends the partition's uploads and deletions, because the bucket has a version (`newest`) of its object list
+    /// that is ahead of the cluster metadata. Always returns an error.
     async fn hold(&mut self, newest: u64) -> Result<()> {
         self.is_verified = false;
         // A leader that was replaced without noticing sees the roots of its successor.
@@ -158,8 +160,8 @@ impl Lead {
         Ok((root.ok_or_else(|| corrupt("it lists no object".to_owned()))?, list))
     }
 
-    /// Returns true if the records of `root` agree with this log. Leader epochs alone cannot prove that, because
-    /// restored metadata assigns them again.
+    /// Returns true if the tiered records listed by `root` agree with the local log. Leader epochs alone cannot prove
+    /// that, because the same epochs are assigned again after older metadata is restored.
     async fn fits(&self, root: &Part) -> Result<bool> {
         let (log, known_end) = (self.log().clone(), self.row()?.end());
         if root.end > log.end_offset() || self.partition.contradicts(root) {
@@ -175,7 +177,7 @@ impl Lead {
         self.shares_batch(root, root.end).await
     }
 
-    /// Returns true if this log and `root` have the same batch at offset `end - 1`.
+    /// Returns true if the local log and the tiered objects listed by `root` have the same batch at offset `end - 1`.
     pub(super) async fn shares_batch(&self, root: &Part, end: Offset) -> Result<bool> {
         let remote =
             self.tiering.bucket()?.read_batch(*root, self.folder.partition, end - 1).await?;
@@ -189,14 +191,14 @@ impl Lead {
         .await
     }
 
-    /// Returns true if this log, which ends at `end`, is a proper prefix of the records of `root`.
+    /// Returns true if the local log, which ends at `end`, is a proper prefix of the tiered records listed by `root`.
     async fn is_continued_by(&self, root: &Part, end: Offset) -> Result<bool> {
         let is_uploaded = end <= self.row()?.end() || end == self.log().start_offset();
         Ok(end < root.end && (is_uploaded || self.shares_batch(root, end).await?))
     }
 
-    /// Removes the records at and after the end offset of `row` from `list`. Splits an object if compaction has merged
-    /// them with earlier records.
+    /// Truncates the object list `list` to the end offset of the tiered storage metadata `row`. Splits an object in
+    /// which compaction has merged records from both sides of that offset.
     async fn cut(&mut self, list: &mut List, row: &Tier, generation: u64) -> Result<()> {
         let end = row.end();
         let at = self.open_page(list, end).await?;
@@ -217,8 +219,9 @@ impl Lead {
         Ok(())
     }
 
-    /// Adopts a root that is newer than the metadata. If `discards`, gives up the records that this log contradicts or
-    /// has not reached. Returns true if the tier metadata changed.
+    /// Adopts a root (top-level object list) in the bucket that is newer than the partition's tiered storage metadata.
+    /// If `discards`, gives up the records that the local log contradicts or has not reached. Returns true if the
+    /// metadata changed.
     pub(super) async fn repair(&mut self, discards: bool) -> Result<bool> {
         let (tiering, row) = (self.tiering.clone(), self.row()?);
         tiering.confirm_bucket().await?;
@@ -254,21 +257,23 @@ impl Lead {
         )))
     }
 
-    /// Returns true if this log has evicted records that only a root later than `root` lists.
+    /// Returns true if the local log has evicted records that are missing from the object list `root`, and appear only
+    /// in a later version of that list.
     fn has_passed(&self, root: &Part) -> bool {
         let known_end = self.log().known_tier().map_or(0, |it| it.end);
         self.log().unlisted().is_some_and(|it| root.end < it.end.min(known_end))
     }
 
-    /// Reads `root`, and returns its summary, its list, and all the objects that it refers to.
+    /// Reads the top-level object list `root` from the bucket. Returns a reference to it, its content, and all the
+    /// objects that it refers to.
     async fn inspect(&self, root: &Listed) -> Result<(Part, List, Vec<Part>)> {
         let (root, list) = self.read_root(root).await?;
         let parts = self.tiering.bucket()?.read_closure(&root, self.folder.partition).await?;
         Ok((root, list, parts))
     }
 
-    /// Adopts the best root of the newest generation, even if some of its objects are missing: an earlier generation
-    /// would lose their offsets permanently.
+    /// Makes the best of the newest `roots` (top-level object lists in the bucket) the partition's current one, even if
+    /// some of its objects are missing: an older root would lose their offsets permanently.
     async fn adopt(
         &mut self,
         roots: &[&Listed],
@@ -307,8 +312,8 @@ impl Lead {
         )))
     }
 
-    /// Repairs with `--discard`: keeps only the tiered records that this log agrees with. Takes them from the data
-    /// objects, or else from the newest root whose new objects all exist.
+    /// Implements `kontiki tier repair --discard`: keeps only the tiered records that agree with the local log. Takes
+    /// them from the data objects, or else from the newest root (top-level object list) whose new objects all exist.
     async fn discard(
         &mut self,
         roots: &[&Listed],
@@ -343,7 +348,8 @@ impl Lead {
         self.verify().await.map(|()| true)
     }
 
-    /// Commits the current root again under `generation`, so that the sweep deletes the newer objects.
+    /// Commits the partition's current object list again with the higher version number `generation`, so that the newer
+    /// objects in the bucket become unreferenced and are deleted.
     async fn give_up(&mut self, generation: u64) -> Result<bool> {
         self.commit(Tier { generation, ..self.row()? }).await?;
         self.verify().await.map(|()| true)

@@ -12,8 +12,9 @@ use crate::types::log::warn;
 use crate::types::{LeaderEpoch, Offset};
 
 impl Lead {
-    /// Commits a new root built from the data objects in `listed`. Returns false if that is not possible. Fails if it
-    /// would give up records, unless `discards` is true.
+    /// Builds a new root (the partition's top-level object list) from the data objects in `listed`, and records it in
+    /// the cluster metadata. Returns false if that is not possible. Fails if records would be lost, unless `discards`
+    /// is true.
     pub(super) async fn relist(
         &mut self,
         listed: &[Listed],
@@ -64,7 +65,8 @@ impl Lead {
         self.verify().await.map(|()| true)
     }
 
-    /// Builds a placeholder for a lost root that may have listed any object from offset `base` on.
+    /// Builds a placeholder for a lost root (a partition's top-level object list) that may have listed any object from
+    /// offset `base` on.
     fn any_root(&self, generation: u64, base: Offset) -> Part {
         Part {
             id: self.folder.id(generation, 0, Kind::Root),

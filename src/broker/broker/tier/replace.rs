@@ -14,8 +14,8 @@ use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, Offset};
 
 impl Lead {
-    /// Replaces the damaged object `part` with new objects from the local log. Returns false unless the current root lists it
-    /// and the log has its records.
+    /// Replaces the damaged tiered object `part` with new objects from the local log. Returns false unless the
+    /// partition's current object list contains it and the log has its records.
     pub(super) async fn replace(&mut self, part: &Part) -> Result<bool> {
         let row = self.row()?;
         let base = part.base.max(row.start);
@@ -41,8 +41,8 @@ impl Lead {
         Ok(true)
     }
 
-    /// Uploads exactly `offsets` from the local log as objects of the next generation. After a failure, the next call
-    /// resumes where it stopped.
+    /// Uploads exactly `offsets` from the local log as tiered objects with new names, to replace damaged ones. After a
+    /// failure, the next call resumes where it stopped.
     pub(super) async fn upload_range(&mut self, offsets: Range<Offset>) -> Result<Vec<Part>> {
         let (tiering, log) = (self.tiering.clone(), self.log().clone());
         if log.last_stable_offset(log.high_watermark_checkpoint()) < offsets.end {

@@ -1,5 +1,5 @@
-//! Attaches tiered objects to a partition whose log lacks their records: those of a backup, or newer ones
-//! after a metadata rollback.
+//! Attaches tiered objects to a partition whose log lacks their records: those of a backup, or those uploaded after the
+//! point to which the cluster metadata was rolled back.
 //!
 //! Invariant: the leader accepts no write between its check of the log end and the next leader epoch, in which the log
 //! restarts at the end of the objects. So no acknowledged record is replaced.
@@ -16,8 +16,9 @@ use crate::types::tasks::{boxed, sleep};
 use crate::types::{Offset, TopicIdPartition};
 
 impl Lead {
-    /// Commits `list` and restarts the log at its end in a new leader epoch, provided that the log still ends at
-    /// `log_end`. This `Lead` is outdated afterwards.
+    /// Makes `list` the partition's list of tiered objects, and restarts the log at the end of these objects in a new
+    /// leader epoch, provided that the log still ends at `log_end`. `self` belongs to the old epoch, and is outdated
+    /// afterwards.
     pub(super) async fn restart(
         &mut self,
         list: List,
@@ -80,7 +81,8 @@ impl Broker {
         .await
     }
 
-    /// Makes an empty partition serve the records of `root` from `start` on. It copies the objects in the background.
+    /// Makes an empty partition serve a backup's tiered records from offset `start` on. `root` is the top-level list of
+    /// the backup's objects, which the partition copies in the background.
     #[doc(hidden)]
     pub async fn restore_tier(
         &self,

@@ -15,7 +15,7 @@ use crate::types::log::info;
 use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
-/// Applies retention to a tiered partition. Remembers the oldest object, so that the object lists
+/// Applies retention to a tiered partition. Remembers the partition's oldest object, so that the lists of its objects
 /// need not stay in the cache.
 #[derive(Debug, Default)]
 pub(super) struct Retention(Option<Oldest>);
@@ -31,13 +31,14 @@ struct Oldest {
 struct Walk {
     limit: Limit,
     now_ms: TimestampMs,
-    /// The bytes of the partition from the scan's current position on.
+    /// The partition's size in bytes, less the objects that the retention scan has found expired so far.
     size: u64,
     start: Offset,
 }
 
 impl Walk {
-    /// Advances the scan over the expired objects of `part`. Returns the first data object that is retained, if any.
+    /// Advances the retention scan over the expired objects that `part` refers to, directly or through a list. Returns
+    /// the first data object that is retained, if any.
     fn pass(&mut self, look: &mut Look<'_>, part: &Part) -> Looked<Option<Part>> {
         let after = self.size.saturating_sub(part.size);
         let age_ms = self.now_ms.saturating_sub(part.age_base_ms);
@@ -57,8 +58,9 @@ impl Walk {
     }
 }
 
-/// Returns true if the tier metadata may be a restored older version, with an outdated retention. A leader first
-/// compares it with the bucket; during an outage, it can only compare it with its own log.
+/// Returns true if the partition's tiered storage metadata `row` may be a restored older version, whose retention
+/// settings are outdated. A leader first compares it with the bucket; during a bucket outage, it can only compare it
+/// with its own log.
 fn may_be_outdated(replica: &Replica, log: &PartitionLog, row: &Tier) -> bool {
     let is_away =
         || !replica.tiering.has_bucket() || matches!(replica.tiering.bucket_health(), Some(Err(_)));

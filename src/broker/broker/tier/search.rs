@@ -38,8 +38,8 @@ struct Search<'a> {
 }
 
 impl Replica {
-    /// Searches `offsets` for the first record at or after `from_ms`, or, if that is `None`, for the first that has the
-    /// largest timestamp. `best` is the result of the local search.
+    /// Searches the tiered records at `offsets` for the first with a timestamp at or after `from_ms`, or, if that is
+    /// `None`, for the first that has the largest timestamp. `best` is the match found in the local log.
     pub(in crate::broker) fn search(
         &self,
         (row, offsets): (&Tier, Range<Offset>),
@@ -59,7 +59,7 @@ impl Replica {
     }
 }
 
-/// Returns a sort key for records that match the search. The better match has the higher key.
+/// Returns a sort key for the records that match a search by timestamp. The better match has the higher key.
 fn rank(from_ms: Option<TimestampMs>, timestamp_ms: TimestampMs, offset: Offset) -> impl Ord {
     (from_ms.unwrap_or(timestamp_ms), Reverse(offset))
 }

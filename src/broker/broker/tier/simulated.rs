@@ -47,8 +47,8 @@ fn note(eviction: &Eviction) {
 }
 
 impl Eviction {
-    /// Returns the names of the objects needed to read these records after their eviction. `get` must return every
-    /// list that was ever stored.
+    /// Returns the names of the bucket objects needed to read these records once their local copy is gone. `get` must
+    /// return the content of every list object (an index of other objects) that was ever stored.
     pub fn objects(&self, get: &dyn Fn(&str) -> Bytes) -> Vec<String> {
         let (mut open, mut names) = (vec![self.root], Vec::new());
         while let Some(part) = open.pop() {
@@ -65,7 +65,8 @@ impl Eviction {
     }
 }
 
-/// The generation, log start offset and end of a partition's tier. `None` if it was never tiered.
+/// A partition's tiered storage state: the version of its object list, its log start offset, and the end offset of its
+/// tiered records. `None` if it was never tiered.
 pub fn position(image: &MetadataImage, id: TopicIdPartition) -> Option<(u64, Offset, Offset)> {
     super::state_of(image, id).map(|it| (it.row.generation, it.row.start, it.row.end()))
 }
@@ -86,18 +87,20 @@ pub fn referenced(
     closure(image.rows::<Tier>().iter(), get)
 }
 
-/// Returns the names of a backup pin's two files, in the order in which a backup writes them.
+/// Returns the names of the two files of a backup pin, in the order in which a backup writes them. A pin keeps the
+/// tiered objects that a backup refers to from being deleted.
 pub fn pin_names(cluster_id: ClusterId, random: u64) -> [String; 2] {
     let name = PinName { generation: 1, random };
     [name.begun(), name.rows()].map(|it| format!("{cluster_id}/{BACKUPS}/{PINS}/{it}"))
 }
 
-/// Returns the content of a backup pin's second file: the tier metadata to pin. `None` if the broker cannot provide it.
+/// Returns the encoded tiered storage metadata that a backup stores in its pin, the file that keeps the objects it
+/// refers to from being deleted. `None` if the broker cannot provide it.
 pub async fn note_rows(broker: &Broker) -> Option<Bytes> {
     broker.rows_to_pin().await.ok().map(|(pins, _)| pins.encode().into())
 }
 
-/// Like [`referenced`], for the tier metadata in a backup pin.
+/// Returns the names of all tiered objects that a backup's pin file protects from deletion.
 ///
 /// # Errors
 /// If the pin cannot be decoded, an object is missing or corrupt, or a list has a gap.

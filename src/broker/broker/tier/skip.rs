@@ -17,7 +17,8 @@ use crate::types::{NodeId, time};
 
 /// How long a new replica waits for the bucket listing that lets it skip tiered records.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// How long the result of a bucket listing stays valid: long enough for a follower to subscribe twice.
+/// How long the leader reuses the result of a bucket listing to let new replicas skip tiered records: long enough for a
+/// follower to send its replication request twice.
 const VALID_FOR: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default, Clone, Copy)]
@@ -25,7 +26,8 @@ pub(super) enum Proof {
     #[default]
     Unasked,
     Asked,
-    /// The listing has ended. `root` is `None` unless all of its objects were found in the bucket.
+    /// The bucket listing has ended. `root` is the partition's top-level object list if all of its objects were found
+    /// in the bucket, and otherwise `None`.
     Ended {
         root: Option<Part>,
         at: Instant,
@@ -33,8 +35,8 @@ pub(super) enum Proof {
 }
 
 impl Replica {
-    /// Returns the root whose tiered records a new replica on `follower` may skip: `current`, a recent one, or none.
-    /// While the result is `Pending`, the follower must ask again.
+    /// Returns the top-level list of bucket objects (the root) whose records a new replica on `follower` need not copy:
+    /// `current`, a recently verified one, or none. While the result is `Pending`, the follower must ask again.
     pub(in crate::broker) fn skippable(
         self: &Arc<Self>,
         follower: NodeId,

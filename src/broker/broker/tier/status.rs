@@ -1,5 +1,5 @@
-//! A broker's report on its bucket and on the tiered partitions that it leads. The wire layouts are
-//! frozen together with the call.
+//! A broker's report on its tiered storage bucket and on the tiered partitions that it leads. These types are sent
+//! between nodes, so their layouts must not change within a version of the call that returns them.
 
 use std::time::Duration;
 
@@ -37,8 +37,8 @@ pub struct LedTier {
     pub local_bytes: u64,
     /// The bytes of closed segments that are not uploaded yet.
     pub lag_bytes: u64,
-    /// The bytes that a new replica copies: those above the end of the tier if it may skip tiered records, or
-    /// else the whole local log.
+    /// The bytes that a new replica would copy: those not yet uploaded to tiered storage if it may skip uploaded
+    /// records, or else the whole local log.
     pub tail_bytes: u64,
     pub objects: u64,
     pub is_borrowing: bool,
@@ -51,7 +51,8 @@ impl Replica {
         self.current_problems().reads.newest().cloned()
     }
 
-    /// Locks and returns the replica's problems, after dropping the read failures that are out of date.
+    /// Locks and returns the replica's tiered storage errors, after dropping the failed bucket reads that are out of
+    /// date.
     pub(super) fn current_problems(&self) -> MutexGuard<'_, Problems> {
         // A read that failed in an outage says nothing once the bucket is back.
         let passing = self.tiering.bucket_checks().filter(|it| it.passed);

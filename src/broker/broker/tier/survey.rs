@@ -15,15 +15,17 @@ use crate::record::batches;
 use crate::storage::remote::{Corrupt, Folder, Index};
 use crate::types::Offset;
 
-/// The readable objects that a root may have listed, newest first.
+/// The readable data objects in the bucket that a partition's top-level object list (`root`) may have named, newest
+/// first. Used when that list or a nested one is lost.
 pub(super) struct Survey {
     root: Part,
     pub(super) objects: Vec<Part>,
 }
 
 impl Lead {
-    /// Finds the readable data objects that `root` may have listed; `listed` is the listing of its folder. A leader downloads
-    /// each sound object only once across attempts.
+    /// Finds the readable data objects that the partition's top-level object list `root` may have named, for when that
+    /// list or a nested one is lost. `listed` is the listing of the partition's folder in the bucket. A leader
+    /// downloads each intact object only once across attempts.
     pub(super) async fn survey(&mut self, root: Part, listed: &[Listed]) -> Result<Survey> {
         let mut objects = Vec::new();
         for Listed { id, name, .. } in listed.iter().filter(|it| may_list(&root, it)) {
@@ -39,8 +41,9 @@ impl Lead {
 }
 
 impl Bucket {
-    /// Returns the data objects of `root` in order, for a restore; some may be damaged. If a list is lost, downloads the
-    /// objects of its folder up to its generation and uses those instead.
+    /// Returns, in order, the data objects under a partition's top-level object list `root`, for a restore; some may be
+    /// damaged. If a list is lost, downloads the objects in the partition's folder that are not newer than that list,
+    /// and uses those instead.
     pub async fn trace_objects(
         &self,
         root: Part,
@@ -95,8 +98,8 @@ impl Survey {
         Self { root, objects }
     }
 
-    /// Drops the objects that a later generation superseded. Only for an uncompacted topic: where an offset was uploaded
-    /// again, the earlier objects from there on were abandoned or discarded, and may hold other records.
+    /// Drops the data objects that a later upload superseded. Only for an uncompacted topic: where an offset was
+    /// uploaded again, the earlier objects from there on were abandoned or discarded, and may hold other records.
     pub(super) fn drop_superseded(&mut self) {
         let mut sorted = self.objects.clone();
         sorted.sort_by_key(|it| it.base);
@@ -111,7 +114,7 @@ impl Survey {
         }
     }
 
-    /// The newest object for each offset, in order.
+    /// The most recently uploaded data object for each offset, in offset order.
     fn newest(&self) -> Vec<Part> {
         let mut by_end = BTreeMap::<_, Part>::new();
         for part in &self.objects {
@@ -122,7 +125,8 @@ impl Survey {
         by_end.into_values().collect()
     }
 
-    /// Returns the newest objects if their count, size, offsets, epochs and timestamp match the root's summary.
+    /// Returns the newest data object for each offset, if together they match what the metadata records about the lost
+    /// top-level object list: object count, size, offsets, leader epochs and largest timestamp.
     pub(super) fn exact(&self) -> Option<Vec<Part>> {
         let (mut parts, root) = (self.without_emptied(self.newest())?, &self.root);
         let mut end = root.base;
@@ -135,8 +139,8 @@ impl Survey {
         ((size_of_all(&parts), end, epochs, newest) == expected).then_some(parts)
     }
 
-    /// Reduces `parts` to the root's object count by removing the objects that compaction emptied, which lie just before the
-    /// object that replaced them. `None` unless exactly one such run explains the surplus.
+    /// Reduces `parts` to the object count that the metadata records, by removing the objects that compaction emptied,
+    /// which lie just before the object that replaced them. `None` unless exactly one such run explains the surplus.
     fn without_emptied(&self, mut parts: Vec<Part>) -> Option<Vec<Part>> {
         let count = parts.len().checked_sub(self.root.count.try_into().ok()?)?;
         let size = size_of_all(&parts).checked_sub(self.root.size)?;
@@ -151,7 +155,8 @@ impl Survey {
         Some(parts)
     }
 
-    /// Like [`Survey::contiguous`], but continues after each gap.
+    /// Returns data objects that cover as many offsets from `start` on as possible. Unlike [`Survey::contiguous`], it
+    /// continues after each gap.
     pub(super) fn covering(&self, start: Offset) -> Vec<Part> {
         let mut parts = self.contiguous(start);
         loop {
@@ -165,8 +170,8 @@ impl Survey {
         }
     }
 
-    /// Returns the longest sequence of objects without a gap from `start`. Unsafe for a compacted topic, where it
-    /// could revive a deleted key.
+    /// Returns the longest sequence of data objects that covers the offsets from `start` on without a gap. Unsafe for a
+    /// compacted topic, where an old object could revive a deleted key.
     pub(super) fn contiguous(&self, start: Offset) -> Vec<Part> {
         let (mut sorted, mut by_end) = (self.objects.clone(), BTreeMap::new());
         sorted.sort_by_key(|it| it.end);
@@ -186,8 +191,8 @@ fn size_of_all(parts: &[Part]) -> u64 {
     parts.iter().map(|it| it.size).sum()
 }
 
-/// Builds the summary of a data object from its bytes. Verifies every block, because an upload that failed its read-back stays
-/// in the folder until the next sweep.
+/// Rebuilds a data object's entry in an object list (offsets, epochs, size) from its bytes. Verifies every block,
+/// because an upload that failed verification stays in the bucket until unreferenced objects are next deleted.
 fn summarise(
     id: ObjectId,
     bytes: &[u8],
@@ -212,7 +217,8 @@ mod tests {
     use crate::storage::remote::Folder;
     use crate::types::{LeaderEpoch, Uuid};
 
-    /// Builds a survey for a root of the offsets 0 to 30. `objects` are offset ranges, newest first, with one byte per offset.
+    /// Builds the objects found in a bucket for a lost object list of the offsets 0 to 30, which had `count` objects
+    /// and `size` bytes. `objects` are offset ranges, newest first, with one byte per offset.
     fn survey(count: u64, size: u64, objects: &[(i64, i64)]) -> Survey {
         let folder = Folder { cluster_id: Uuid::ZERO, topic_id: Uuid::ZERO, partition: 0 };
         let part = |&(base, end): &(i64, i64)| Part {

@@ -21,11 +21,11 @@ use crate::types::time;
 /// partitions are swept less often.
 const WAIT_PER_OBJECT_MS: u64 = if cfg!(feature = "simulation") { 1 } else { 100 };
 const WAIT_MAX: Duration = Duration::from_hours(1);
-/// The time after which an idle partition is swept for late uploads, in multiples of `remote.log.delete.delay.ms`: a
-/// day by default.
+/// The time after which an idle partition's objects are listed again, to delete unreferenced uploads that arrived late.
+/// In multiples of `remote.log.delete.delay.ms`: a day by default.
 const IDLE_DELAYS: u32 = 288;
-/// The time between sweeps while a backup keeps unreferenced objects, in multiples of `remote.log.delete.delay.ms`: an
-/// hour by default.
+/// The time between sweeps (deletions of a partition's unreferenced objects) while a backup still protects some of
+/// those objects. In multiples of `remote.log.delete.delay.ms`: an hour by default.
 const PINNED_DELAYS: u32 = 12;
 const IDLE_MIN: Duration = Duration::from_secs(20);
 
@@ -45,8 +45,8 @@ impl Lead {
         Ok(false)
     }
 
-    /// Returns the objects that backups have pinned through roots other than that of `row`. `None`
-    /// while a pin is being written.
+    /// Returns this partition's objects that backups protect (pin) through object lists other than the current one in
+    /// `row`, the partition's tiered storage metadata. `None` while a backup is still writing its pin.
     async fn pinned(&self, row: &Tier) -> Result<Option<BTreeSet<ObjectId>>> {
         let Some(pins) = self.tiering.pins().await? else { return Ok(None) };
         let (id, mut pinned) = (self.partition.id(), BTreeSet::new());

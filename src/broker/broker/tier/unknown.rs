@@ -51,8 +51,9 @@ pub(super) async fn watch(tiering: Arc<Tiering>) {
 }
 
 impl Tiering {
-    /// Lists the partitions that have a root in the bucket but no tier metadata. A topic may be created or purged during the
-    /// listing, so it must be unknown both in `before` and afterwards.
+    /// Lists the partitions that have a top-level object list in the bucket but no tiered storage state in the
+    /// metadata. A topic may be created or purged during the listing, so it must be unknown both in `before` and
+    /// afterwards.
     async fn find_unknown(&self, before: &MetadataImage) -> Result<BTreeSet<TopicIdPartition>> {
         let listed = self.bucket()?.list(&self.cluster_id.to_string()).await?;
         let objects = listed.into_iter().filter_map(|it| Folder::find(self.cluster_id, &it.name));

@@ -1,7 +1,7 @@
-//! Uploads closed segments whose transactions have ended, and copies the objects that a cloned or restored partition still
-//! borrows from another folder.
+//! Uploads closed segments whose transactions have ended to tiered storage. Also gives a cloned or restored partition
+//! its own copies of the objects that it still reads from another partition's folder.
 //!
-//! Replicas roll at different offsets, so an upload begins at the end of the tier, wherever that is in a segment.
+//! Replicas roll at different offsets, so an upload begins where the tiered records end, wherever that is in a segment.
 
 use super::lead::Lead;
 use super::{Error, Result, off_worker};
@@ -12,11 +12,13 @@ use crate::types::log::{debug, error};
 use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, Offset, time};
 
-/// The most objects uploaded for one commit, so that a backlog can be evicted while it is being uploaded.
+/// The most objects uploaded to tiered storage before they are committed to the partition's metadata. The limit lets
+/// local disk space be freed while a backlog is still being uploaded.
 const OBJECTS_MAX: usize = 8;
 
 impl Lead {
-    /// Uploads and commits the segments that are due. Returns true if more are due.
+    /// Uploads the segments that are due to tiered storage, and commits them to the partition's metadata. Returns true
+    /// if more are due.
     pub(super) async fn upload(&mut self) -> Result<bool> {
         let (row, log) = (self.row()?, self.log().clone());
         let from = row.live_root().map_or_else(|| log.first_offset(), |root| root.end);
@@ -68,14 +70,15 @@ impl Lead {
     }
 
     /// Returns true if the topic may ever have been compacted, so that replicas may differ in the tombstones that they
-    /// have removed. Below format level 6, only the log keeps a trace of an earlier cleanup policy.
+    /// have removed. Below cluster format version 6 the metadata does not record this, so the local log is checked too.
     pub(super) fn may_be_compacted(&self) -> bool {
         let image = self.tiering.publication.image();
         image.was_ever_compacted(self.folder.topic_id) || self.log().has_been_compacted()
     }
 
-    /// Returns an offset from which on no follower has deleted records. A follower's log may start later than this one,
-    /// through its own retention or a trim that timed out, and it would lead with a gap if the tier ended below its start.
+    /// Returns an offset from which on no follower has deleted records, and which tiered storage must therefore reach.
+    /// A follower's log may start later than the leader's, through its own retention or a DeleteRecords that timed out.
+    /// If the tiered records ended below that start, the follower would have a gap on becoming leader.
     async fn deleted_end(&self, from: Offset, spans: &[Span]) -> Result<Offset> {
         let partition = self.partition.clone();
         let start = off_worker(move || Ok(partition.highest_follower_start())).await?;
@@ -84,7 +87,7 @@ impl Lead {
         Ok(end.map_or(self.told_at, |end| end.min(self.told_at)))
     }
 
-    /// The end of the last segment that is to be uploaded.
+    /// The end offset of the last segment that is due for upload to tiered storage.
     fn due_end(&self, spans: &[Span], stable: Offset) -> Offset {
         let (settings, now_ms) = (self.log().settings(), self.log().with_clock(|it| it.now_ms()));
         let mut after: u64 = spans.iter().map(|span| span.size).sum();
@@ -124,8 +127,9 @@ impl Lead {
         self.put_data(&id, bytes).await.map(|()| part)
     }
 
-    /// Commits an empty object for the offsets from `from` on that neither this log nor the bucket has, so that consumers
-    /// skip them. An operator has accepted their loss, or a follower's retention deleted them during the first upload.
+    /// Adds an empty object to tiered storage for the offsets from `from` on that neither the local log nor the bucket
+    /// has, so that consumers skip them. Such a gap exists if an operator has accepted the loss of the records, or if a
+    /// follower's retention deleted them during the first upload.
     async fn skip_gap(&mut self, from: Offset) -> Result<()> {
         self.verify().await?;
         let (row, to) = (self.row()?, self.log().start_offset());
@@ -146,8 +150,8 @@ impl Lead {
         Ok(())
     }
 
-    /// Copies the next object borrowed from another cluster or topic into this partition's folder.
-    /// Returns true if there was one.
+    /// A cloned or restored partition at first refers to tiered storage objects of another cluster or topic. Copies the
+    /// next such object into this partition's own folder, and returns true if there was one.
     pub(super) async fn copy_borrowed(&mut self) -> Result<bool> {
         let row = self.row()?;
         let from = self.progress.borrowed.start.max(row.start);

@@ -59,12 +59,12 @@ pub struct HangingSearch {
     pub gaps: Vec<String>,
 }
 
-/// Asks shards of the transaction coordinator which transactional ids have these producers.
+/// An inter-broker request that asks the transaction coordinator which transactional ids own the given producer ids.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker) struct FindOwners {
     shards: Vec<i32>,
     producers: BTreeSet<ProducerId>,
-    /// If true, each shard commits a record before it answers, which a deposed coordinator cannot do.
+    /// If true, each coordinator proves that it is still in charge by committing a record before it answers.
     is_confirmed: bool,
 }
 
@@ -133,8 +133,9 @@ impl Owners {
 }
 
 impl Broker {
-    /// Finds the hanging transactions in the partitions that this broker leads, waiting up to a second for the
-    /// coordinators. Below format level 7, only this broker's own coordinator shards answer. Call it on the data runtime.
+    /// Finds the hanging transactions (open, but no coordinator will end them) in the partitions that this broker
+    /// leads. Waits up to a second for the coordinators; below cluster format version 7, only those on this broker
+    /// answer. Call it on the Tokio runtime that serves records.
     #[doc(hidden)]
     pub async fn hanging_transactions(&self) -> HangingSearch {
         let mut open: Vec<(Arc<Partition>, ProducerEntry)> = Vec::new();

@@ -21,7 +21,7 @@ use super::source::Layout;
 use crate::metadata::MetadataImage;
 use crate::metadata::link::Link;
 
-/// The maximum number of names listed in one note.
+/// The most names that one message about a difference between the source cluster and this cluster lists.
 const NAMED_MAX: usize = 20;
 
 pub struct Plan<'a> {

@@ -44,10 +44,12 @@ pub(super) struct AddressCheck {
     started: Instant,
     /// True if the data directory was found to be a copy, in this process or at an earlier start.
     pub(super) is_known_copy: bool,
-    /// True once the node was admitted on the answers of a leader or of a majority of the voters.
+    /// True once this node's use of its identity at its address was approved on the answers of the quorum's leader or
+    /// of a majority of the voters.
     pub(super) is_vetted: bool,
     silent_since: Option<Instant>,
-    /// When a majority of a running cluster first answered.
+    /// When a majority of the voters of a running cluster first answered this node. It starts the grace period in which
+    /// the process at this node's old address may restart.
     cluster_seen: Option<Instant>,
 }
 
@@ -143,9 +145,9 @@ impl AddressCheck {
     }
 }
 
-/// Returns the old and new address of each member if the whole cluster is moving. `--peers` then also gives the
-/// addresses of members that have not started yet. The old addresses must not be used again: the original
-/// cluster may come back there.
+/// Returns the old and new address of each quorum member if the whole cluster is restarting at new addresses. `--peers`
+/// then also gives the addresses of members that have not started yet. The old addresses must not be used again: the
+/// original cluster may come back there.
 pub(super) fn relocations(view: &View<'_>) -> BTreeMap<RaftNodeId, (HostPort, HostPort)> {
     if view.former_address().is_none() || view.cluster_runs() {
         return BTreeMap::new();

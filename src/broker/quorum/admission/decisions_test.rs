@@ -1,4 +1,4 @@
-//! The address and voting decisions of node 1, on scripted survey rounds.
+//! Tests when a starting node may use its address and may vote in the quorum, given scripted answers from its peers.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ fn at(index: u64) -> Option<Position> {
     Some(Position { term: 1, index })
 }
 
-/// Builds the survey report of a voter whose membership lists nodes 1 to 3 at ports 1 to 3.
+/// Builds a voter's answer to a starting node's query of its peers. Its membership lists nodes 1 to 3 at ports 1 to 3.
 fn report(last_index: u64) -> Report {
     let seat = |id: u16| Seat { node_id: NodeId(id.into()), peer: address(id), is_voter: true };
     let seats = (1..=3).map(|id| (id.into(), seat(id))).collect();
@@ -30,8 +30,8 @@ struct Scene {
 }
 
 impl Scene {
-    /// Sets up node 1 with 10 log entries. Node N is at the port in `seeds` that ends in N; all listed
-    /// addresses refuse connections.
+    /// Sets up node 1 with 10 log entries. `seeds` are the ports of the configured peers; a port that ends in the digit
+    /// N is node N's. Ports 1 to 3, which the Raft membership lists, refuse connections.
     fn new(seeds: [u16; 3]) -> Self {
         Self {
             address: address(seeds[0]),
@@ -58,7 +58,7 @@ impl Scene {
         check.decide(&self.view(after), false, self.start + after)
     }
 
-    /// Returns the address verdict after one survey round at the start and another one `after` that.
+    /// Returns whether node 1 may use its address, having queried its peers once at the start and again `after` that.
     fn verdict(&self, after: Duration) -> Verdict {
         let mut check = AddressCheck::new(false, self.start);
         check.decide(&self.view(AT_ONCE), self.start);

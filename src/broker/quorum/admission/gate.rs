@@ -20,14 +20,16 @@ const OPENING_WAIT: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Default)]
 pub(in crate::quorum) struct State {
-    /// True if this node serves Raft messages and controller calls.
+    /// True if this node is admitted far enough to serve incoming Raft messages and controller calls.
     pub(in crate::quorum) follows: bool,
     /// True once enough peers agree that this process may use its node identity at its address.
     pub(in crate::quorum) may_join: bool,
-    /// True if this node casts and requests votes, for candidates whose logs reach `vote_floor`.
+    /// True if this node casts and requests Raft votes. Until it has caught up, it supports only candidates whose logs
+    /// reach the position `vote_floor`.
     pub(super) votes: bool,
     pub(super) vote_floor: Option<Position>,
-    /// True once this node's log has held everything that a leader had committed. Its votes are then unrestricted.
+    /// True once this node's log has held everything that a leader had committed. It may then vote for any candidate
+    /// that Raft allows.
     pub(super) has_caught_up: bool,
     /// True once the node is fully admitted: it has caught up, and its history matches the leader's. It may then send
     /// requests to the active controller.
@@ -36,14 +38,15 @@ pub(in crate::quorum) struct State {
     /// True if a leader's log contradicts an entry that this node applied.
     pub(super) has_diverged: bool,
     pub(super) has_seeds: bool,
-    /// True once another node has sent a frame to this process.
+    /// True once another node has sent a frame to this process, which shows that peers can reach its address.
     pub(super) was_reached: bool,
     pub(super) was_asked_to_vote: bool,
     /// True if a peer has a metadata log. An empty local log then does not mean that the cluster is still forming.
     pub(in crate::quorum) cluster_has_log: bool,
-    /// The addresses at which members answered the last survey.
+    /// The addresses at which quorum members answered this node's last query of its peers.
     pub(in crate::quorum) answering: BTreeSet<HostPort>,
-    /// The addresses in the newest membership that a peer reported, until this node has caught up.
+    /// Each member's address in the newest Raft membership that a peer reported. Kept only until this node has caught
+    /// up.
     pub(in crate::quorum) listed: BTreeMap<RaftNodeId, HostPort>,
     /// The old and new address of each member when the whole cluster moves.
     pub(in crate::quorum) relocations: BTreeMap<RaftNodeId, (HostPort, HostPort)>,
@@ -58,7 +61,8 @@ pub(in crate::quorum) struct Gate {
     stored: Mutex<BTreeMap<RaftNodeId, MetadataIndex>>,
 }
 
-/// What a successful Raft append proves about the logs of its sender and its receiver.
+/// What a successful AppendEntries request proves: up to which committed index its sender and receiver store the log,
+/// and whether the receiver has caught up.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::quorum) struct AppendProof {
     leader: RaftNodeId,
@@ -82,8 +86,8 @@ impl AppendProof {
 }
 
 impl Gate {
-    /// Creates the gate. It is open at once for a new metadata directory (`is_new_disk`), which cannot have lost votes
-    /// or entries and had no earlier process.
+    /// Creates the gate that admits this node to Raft. It admits at once a node with a new metadata directory
+    /// (`is_new_disk`), which cannot have lost votes or entries and had no earlier process.
     pub(in crate::quorum) fn new(is_new_disk: bool) -> Self {
         let gate = Self { state: watch::Sender::default(), stored: Mutex::default() };
         if is_new_disk {
@@ -171,7 +175,8 @@ impl Gate {
         Err(self.refusal())
     }
 
-    /// Records that this node accepted an append from the leader.
+    /// Records what follows from an AppendEntries request that this node accepted: how far the leader stores the log,
+    /// and whether this node has caught up.
     pub(in crate::quorum) fn on_appended(&self, proof: AppendProof) {
         self.on_stored(proof.leader, proof);
         if proof.catches_up {

@@ -47,14 +47,15 @@ use crate::types::{HostPort, NodeId, RaftNodeId, tasks, time};
 /// The pause between survey rounds. `LONG_PAUSE` applies once the wait for admission has become long.
 const PAUSE: Duration = Duration::from_millis(25);
 const LONG_PAUSE: Duration = Duration::from_millis(250);
-/// How long admission waits for the addresses in `--peers` before it surveys the peers without them.
+/// How long a restarted node waits to be given the addresses in `--peers` before it queries the other nodes without
+/// them.
 const SEEDS_WAIT: Duration = Duration::from_millis(250);
 /// A wait for admission is logged only once it has lasted this long.
 const QUIET_START: Duration = Duration::from_secs(1);
 /// A Raft node id that no member has. Voting for it uses up this node's vote in a term.
 const NO_CANDIDATE: RaftNodeId = 0;
 
-/// Admits the node, and then watches for divergence.
+/// Admits this restarted node to the quorum, and then watches for its metadata log diverging from the quorum's.
 pub(super) async fn run(node: Weak<Inner>, gate: Arc<Gate>, images: ImageSender) {
     let Some(mut admission) = node.upgrade().map(|node| Admission::new(&node)) else { return };
     let _ = tasks::timeout(SEEDS_WAIT, gate.wait_for(|state| state.has_seeds)).await;
@@ -83,9 +84,9 @@ struct Admission {
     query: Query,
     address: AddressCheck,
     voting: VotingCheck,
-    /// Addresses from the newest membership that a peer reported.
+    /// The addresses of quorum members, from the newest Raft membership that a peer reported.
     learned: BTreeSet<HostPort>,
-    /// The last reason for waiting that was logged.
+    /// The last logged reason why this node is still waiting for admission to the quorum.
     logged: String,
     has_raised_term: bool,
     has_skipped_terms: bool,
@@ -179,8 +180,8 @@ impl Admission {
         Ok(())
     }
 
-    /// Returns true if this process may take part in the quorum at its address. Otherwise closes
-    /// the gate to Raft messages.
+    /// Returns true if this process may take part in the quorum at its address. Otherwise, as for a copy of another
+    /// running node, stops it from accepting Raft messages.
     fn check_address(
         &mut self,
         node: &Inner,
@@ -328,8 +329,8 @@ impl Admission {
         Ok(true)
     }
 
-    /// Sets diverged local metadata aside and rejoins with an empty log. Fails if the node was already admitted or has
-    /// done this once; the next start then does it.
+    /// Moves aside local metadata that has diverged from the quorum's, and rejoins with an empty log. Fails if the node
+    /// was already admitted to the quorum or this process has done so before; the next start of the node then does it.
     async fn start_over(&mut self, node: &Inner, images: &ImageSender) -> Result<(), Error> {
         error!(
             applied_index = node.images.borrow().index,

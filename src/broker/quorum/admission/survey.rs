@@ -1,7 +1,8 @@
 //! The survey: a read-only question that a restarted node asks its peers about their metadata logs.
 //!
-//! It travels as the payload of a `Form` frame, so it works at every format level. A level 1 release ignores the payload
-//! and replies without one; its term and last entry are then read with a pre-vote that it cannot grant.
+//! It travels as the payload of a cluster formation (`Form`) frame, which every release accepts. The first release
+//! ignores the payload and replies without one; its term and last entry are then read with a pre-vote that it cannot
+//! grant.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -65,11 +66,12 @@ impl Query {
 /// Whether the leader's log contains the last metadata batch that the surveying node applied.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum History {
-    /// Not checked, because the answering peer is not a confirmed leader.
+    /// The metadata logs were not compared, because the answering peer is not a confirmed Raft leader.
     #[default]
     Unchecked,
     Shared,
-    /// The leader's log was purged and begins after the surveying node's last batch.
+    /// Unknown, because the leader's metadata log was purged and begins after the last batch that the asking node
+    /// applied.
     Purged,
     Forgotten,
 }
@@ -86,33 +88,35 @@ pub(super) type Seats = BTreeMap<RaftNodeId, Seat>;
 /// The answer to a survey: the state of a node's metadata log, and what that node knows about the asker.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(in crate::quorum) struct Report {
-    /// The incarnation id of the answering process. `None` from a release with format level 1.
+    /// The incarnation id of the answering process. `None` if it runs the first release, which does not report one.
     pub(super) incarnation: Option<IncarnationId>,
     pub(super) term: u64,
     pub(super) last: Option<Position>,
     pub(super) committed: Option<Position>,
     pub(super) seats: Seats,
-    /// True if the answering node's own membership lists it at another address.
+    /// True if the quorum membership in the answering node's own log lists that node at an address other than its
+    /// current one.
     pub(super) is_moving: bool,
     pub(in crate::quorum) is_copy: bool,
     /// True if the answering node accepts Raft messages.
     pub(super) follows: bool,
-    /// True if the answering process has led or caught up with a leader, so its disk is not an old copy.
+    /// True if the answering process has been the Raft leader or caught up with one, so its metadata directory is not
+    /// an old copy.
     pub(super) stayed_up: bool,
     pub(super) is_leader: bool,
-    /// True if a majority acknowledged the answering node's leadership: just now, or within the
-    /// lease in earlier releases.
+    /// True if a majority has just acknowledged the answering node as Raft leader. Earlier releases also accept an
+    /// older acknowledgement, within the leader lease.
     pub(super) has_lease: bool,
     pub(super) history: History,
-    /// The index of a committed entry that the asking node is known to have stored.
+    /// The index of a committed metadata log entry that the answering node knows the asking node to have stored.
     pub(super) asker_stored: Option<MetadataIndex>,
-    /// Milliseconds since a message from another live process with the asker's node id.
+    /// If another live process uses the asking node's id: the milliseconds since the last message from that process.
     pub(super) rival_silence_ms: Option<u64>,
 }
 
 impl Report {
-    /// Returns true if the answering node leads with a majority. A release with format level 1 reports no lease, so
-    /// its claim to lead is enough.
+    /// Returns true if the answering node is the Raft leader and a majority acknowledges it. The first release does not
+    /// report that acknowledgement, so its claim to lead is enough.
     pub(in crate::quorum) fn is_active_leader(&self) -> bool {
         self.has_lease || (self.is_leader && self.incarnation.is_none())
     }
@@ -129,13 +133,13 @@ pub(in crate::quorum) struct Peer {
     pub(in crate::quorum) report: Report,
 }
 
-/// The process and data directory that answered a survey for a node, and whether that process may vote without
-/// restriction.
+/// Identifies the process and metadata directory that answered for a node when it was asked about its metadata log, and
+/// tells whether that process is fully admitted to the quorum.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::quorum) struct Presence {
     pub(in crate::quorum) node_id: NodeId,
     pub(in crate::quorum) disk: RaftNodeId,
-    /// The incarnation id of the answering process. `None` from a release with format level 1.
+    /// The incarnation id of the answering process. `None` if it runs the first release, which does not report one.
     pub(in crate::quorum) incarnation: Option<IncarnationId>,
     pub(in crate::quorum) is_admitted: bool,
     pub(in crate::quorum) is_moving: bool,
@@ -154,7 +158,7 @@ impl Peer {
 #[derive(Debug, Clone)]
 pub(in crate::quorum) enum Found {
     Peer(Box<Peer>),
-    /// Another process with the asker's node id.
+    /// The address is served by another process that has the asking node's id.
     Rival,
     /// No peer is at this address: the connection was refused, or another cluster or the asker itself answered.
     Vacant,
@@ -267,7 +271,7 @@ impl Inner {
         round
     }
 
-    /// Answers a `Form` frame that carries a [`Query`].
+    /// Answers a restarted peer's [`Query`] about this node's metadata log. The query is the payload of `frame`.
     pub(in crate::quorum) async fn on_survey(
         &self,
         from: Option<NodeHello>,
@@ -302,7 +306,8 @@ impl Inner {
         Ok(Reply { payload, ..Reply::new(&self.on_form(&asker)?) })
     }
 
-    /// Builds the part of this node's survey report that does not depend on the asker.
+    /// Reports the state of this node's metadata log for a restarted peer that asks about it. The fields that depend on
+    /// the asking peer are left to the caller.
     pub(super) async fn report(&self) -> io::Result<Report> {
         let mut store = self.store.clone();
         let last = store.get_log_state().await?.last_log_id;
@@ -324,7 +329,7 @@ impl Inner {
         })
     }
 
-    /// The membership in this node's log, or the initial voters while the log is empty.
+    /// The quorum members in this node's metadata log, or the initial voters while the log is empty.
     pub(super) fn seats(&self) -> Seats {
         let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
         let mut seats = Seats::new();

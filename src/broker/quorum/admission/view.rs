@@ -1,4 +1,5 @@
-//! One survey round together with this node's own state: the input of the admission decisions.
+//! What a starting node's peers reported about their metadata logs in one round of queries (a survey), together with
+//! the node's own state. From this the node decides whether it may take part in the quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -35,7 +36,7 @@ impl View<'_> {
         self.peers().filter(|peer| peer.report.has_lease).max_by_key(|peer| peer.report.term)
     }
 
-    /// The membership of the leader, or else of the most up-to-date log.
+    /// The quorum's members as the Raft leader reports them, or else as the most up-to-date metadata log has them.
     pub(super) fn seats(&self) -> &Seats {
         let reports = self.peers().map(|peer| &peer.report).filter(|it| !it.seats.is_empty());
         let newest = reports.chain([self.own]).max_by_key(|it| (it.has_lease, it.last));
@@ -73,12 +74,13 @@ impl View<'_> {
         (is_stuck && self.leader().is_none()).then_some(wiped)
     }
 
-    /// Returns true if any other member runs at its listed address, with a metadata log.
+    /// Returns true if any other quorum member has a metadata log and runs at the address that the membership lists.
     pub(super) fn cluster_runs(&self) -> bool {
         self.peers().any(|peer| !peer.report.is_moving && peer.report.last.is_some())
     }
 
-    /// Returns the index of an entry that peers know this node once stored, if its log no longer reaches that entry.
+    /// Detects that this node's metadata log has lost entries: returns the highest index that peers know this node once
+    /// stored, if its log no longer reaches that index.
     pub(super) fn lost_entry(&self) -> Option<MetadataIndex> {
         let stored = self.peers().filter_map(|peer| peer.report.asker_stored).max();
         stored.filter(|index| Some(*index) > self.own.last.map(|last| last.index))

@@ -12,12 +12,14 @@ use crate::types::NodeId;
 /// How long a cold start waits for absent voters once a majority is present.
 pub(super) const GRACE: Duration = Duration::from_secs(5);
 
-/// An upper bound on the Raft terms per second of a cluster that still commits entries.
+/// An upper bound on how many Raft terms pass per second in a cluster that still commits entries. It is used to
+/// estimate the highest term that an absent voter can have reached.
 const TERMS_PER_SECOND: u64 = 2;
-/// The fewest terms skipped when voting without all voters present. It covers a burst of elections.
+/// The minimum by which the Raft term is raised when a restarted quorum elects a leader without all its voters, so that
+/// it exceeds the terms of the absent ones. It covers a burst of elections.
 const TERMS_SKIPPED_MIN: u64 = 5;
-/// The cap on the time since the last commit from which the number of skipped terms is computed. It keeps a wrong clock
-/// from using up the 31 bits that Kafka's protocol has for the term.
+/// The cap on the time since the last commit, when that time is used to estimate the Raft term of absent voters. It
+/// keeps a wrong clock from using up the 31 bits that Kafka's protocol has for the term.
 const GAP_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,8 +43,9 @@ pub(super) struct VotingCheck {
 }
 
 impl VotingCheck {
-    /// Decides from one survey round whether this node may vote. `was_asked` is true if a candidate has requested its
-    /// vote, perhaps under a membership that it has not seen.
+    /// Decides whether this restarted node may vote in Raft elections, from one round of its peers' reports about their
+    /// logs. `was_asked` is true if a candidate has requested its vote, perhaps under a membership that it has not
+    /// seen.
     pub(super) fn decide(&mut self, view: &View<'_>, was_asked: bool, now: Instant) -> Voting {
         let seats = view.seats();
         let voters = || {
@@ -83,9 +86,11 @@ impl VotingCheck {
     }
 }
 
-/// A term above any that an absent voter can have reached in the `gap` since an entry of `term` was committed.
+/// A Raft term above any that an absent voter can have reached in the time `gap` since an entry of `term` was
+/// committed.
 ///
-/// Entries written from that term on never share a log id with forgotten ones, and they win later elections against them.
+/// Entries written from that term on never share a log id with entries that only the absent voters have, and they win
+/// later elections against those.
 pub(super) fn term_after_gap(term: u64, gap: Duration) -> u64 {
     term + TERMS_SKIPPED_MIN + TERMS_PER_SECOND * gap.min(GAP_MAX).as_secs()
 }

@@ -59,7 +59,8 @@ impl Plan {
         self.seeds().into_iter().map(|(_, address)| address).gather()
     }
 
-    /// As [`Plan::seeds`], with the id and advertised address of each bootstrap server that answered.
+    /// Returns the ids and addresses of the configured controllers. A bootstrap server that answered in `round` appears
+    /// with its real id and advertised address instead of a placeholder id.
     fn identified_seeds(&self, round: &Round) -> BTreeMap<NodeId, HostPort> {
         let identify = |(id, address): (NodeId, HostPort)| match round.get(&address) {
             Some(Ok(Introduced { node, profile })) if self.voters.is_empty() => {
@@ -93,8 +94,8 @@ fn answers(round: &Round) -> impl Iterator<Item = (&HostPort, &Introduced)> {
 }
 
 impl Quorum {
-    /// Forms or joins a cluster like [`Quorum::form_or_join`], but follows the [`Plan`] if
-    /// [`Quorum::set_plan`] was called.
+    /// Forms or joins a cluster. Finds it through the Kafka-style quorum settings if [`Quorum::set_plan`] supplied
+    /// them, and otherwise through `voters`, like [`Quorum::form_or_join`].
     #[doc(hidden)]
     pub async fn enter(&self, voters: &[(NodeId, HostPort)]) -> Result<(), Error> {
         let inner = &self.inner;
@@ -134,8 +135,8 @@ impl Inner {
         asking.collect().await
     }
 
-    /// Finds or forms this node's cluster. Returns the last round of introductions once the cluster's
-    /// identity is stored on disk.
+    /// Finds or forms this node's cluster. Once the cluster's identity is stored on disk, returns the answers of the
+    /// nodes that were contacted last.
     async fn find_cluster(&self, plan: &Plan) -> Result<Round, Error> {
         if self.config.directory.cluster().is_some() {
             return Ok(self.introduce_to_all(plan.addresses()).await);

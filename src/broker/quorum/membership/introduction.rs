@@ -1,7 +1,9 @@
-//! Introductions: two nodes tell each other their roles, their address and the newest format level they support.
+//! Introductions: two nodes tell each other their roles, their address and the newest format level (on-disk and
+//! protocol version) that they support.
 //!
 //! Dedicated controllers do not register as brokers, so this is how the active controller knows them. An introduction
-//! travels as the payload of a `Form` frame and writes nothing. A level 1 release ignores the payload and replies without one.
+//! travels as the payload of a cluster formation (`Form`) frame and writes nothing. The first release ignores the
+//! payload and replies without one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -38,11 +40,11 @@ impl Profile {
     }
 }
 
-/// A node's answer to an introduction: its identity, cluster and profile.
+/// A node's reply when another node introduces itself: its identity, cluster, roles and address.
 #[derive(Debug, Clone)]
 pub(in crate::quorum) struct Introduced {
     pub(in crate::quorum) node: FormReply,
-    /// The node's roles, address and format level. `None` from a release without roles.
+    /// The node's roles, address and newest supported format version. `None` if its release predates node roles.
     pub(in crate::quorum) profile: Option<Profile>,
 }
 

@@ -23,7 +23,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Quorum {
     /// Sets the node's configured roles and quorum settings, after checking them against the stored metadata. Call it
-    /// once, before frames are served.
+    /// once, before requests from other nodes are served.
     #[doc(hidden)]
     pub fn set_plan(&self, plan: Plan) -> Result<(), Error> {
         let inner = &self.inner;
@@ -159,8 +159,8 @@ impl ControllerLoop {
         profiles.iter().any(|(id, profile)| *id == node_id && profile.roles == Roles::Broker)
     }
 
-    /// Asks the members `disks` for their roles before they become voters. Fails if one is a broker
-    /// only, or does not answer.
+    /// Asks the quorum members with the Raft ids `disks` for their `process.roles` before they become voters. Fails if
+    /// one is a broker only, or does not answer.
     pub(in crate::quorum) fn check_may_vote(
         &self,
         disks: &[RaftNodeId],

@@ -58,8 +58,8 @@ impl fmt::Display for Absence {
 
 #[derive(Debug, Default)]
 pub struct RollCall {
-    /// Each voter, with the reason if it cannot vote at the moment. While a disk is replaced, its
-    /// node may be listed twice.
+    /// Each voter, with the reason if it cannot vote at the moment. A voter is identified by its data directory, so a
+    /// node may be listed twice while its disk is replaced.
     pub voters: Vec<(NodeId, Option<Absence>)>,
     /// True if a change of voters is in progress, which needs a majority of both the old and the new voters.
     pub is_changing: bool,
@@ -101,8 +101,9 @@ impl Progress {
     }
 }
 
-/// Returns why the voter `disk` cannot vote, or `None` if it can. `waited` is the time from the start of the roll call to
-/// the controller's answer, and `log_end` is the offset up to which a voter must have stored the log.
+/// Returns why the voter with the Raft id `disk` cannot vote, or `None` if it can. `waited` is the time from the start
+/// of this check of all voters to the active controller's answer, and `log_end` is the offset up to which a voter must
+/// have stored the metadata log.
 fn absence(
     disk: RaftNodeId,
     presence: Option<Presence>,
@@ -181,7 +182,7 @@ fn silent_brokers(image: &MetadataImage, present: &BTreeMap<NodeId, Presence>) -
 }
 
 impl Inner {
-    /// The processes that answer for the voters and the unfenced brokers.
+    /// Contacts the voters and the unfenced brokers, and returns the identity of each process that answers, by node id.
     async fn find_present(
         &self,
         image: &MetadataImage,

@@ -42,7 +42,7 @@ impl EntryCache {
         self.entries.push_back(Cached { first_chunk: first_chunk.to_vec(), entry, size });
     }
 
-    /// Empties the cache if its only entry exceeds the size limit.
+    /// Empties the cache if it exceeds the size limit, which happens only when it holds a single oversized entry.
     pub(in crate::quorum) fn trim(&mut self) {
         if self.size > SIZE_MAX {
             *self = Self::default();

@@ -10,7 +10,7 @@ use super::directory::write_durably;
 pub(in crate::quorum) enum Marker {
     /// This directory is a copy, and the original node ran after the copy was made.
     Copy,
-    /// The log and the snapshot must be set aside before Raft starts.
+    /// The node's Raft log has diverged from the quorum's, so it and the snapshot must be set aside before Raft starts.
     Diverged,
     /// `kontiki cluster clone` was interrupted.
     Cloning,

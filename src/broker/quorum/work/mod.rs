@@ -45,16 +45,16 @@ pub trait Worker: Debug + Send + Sync {
 
     fn outcomes(&self) -> BrokerOutcomes;
 
-    /// The metadata index whose configs all logs have applied. `None` while the broker knows that it may be missing
-    /// newer metadata.
+    /// The index of the metadata whose topic configs all of the broker's partition logs have applied. `None` while the
+    /// broker knows that it may be missing newer metadata.
     fn applied_index(&self) -> Option<MetadataIndex>;
 
     /// Restricts the broker to serving the partitions in `still_led`, or lifts the restriction. See [`Standing::still_led`].
     fn serve_only(&self, still_led: Option<BTreeSet<TopicIdPartition>>);
 }
 
-/// The interval between two work reports. It is rounded like the heartbeat period, so that reports share their wake-ups
-/// with other timers.
+/// The interval between two health reports of a node to the active controller. It is rounded like the heartbeat period,
+/// so that reports share their wake-ups with other timers.
 pub(crate) fn report_period(session: Duration) -> Duration {
     super::pacer::heartbeat_period(session / 3)
 }
@@ -64,13 +64,13 @@ pub(super) struct Work {
     worker: OnceLock<Weak<dyn Worker>>,
     /// When this node last received a frame from each other node.
     calls: Mutex<BTreeMap<NodeId, Instant>>,
-    /// Set while this node is the active controller.
+    /// The state of partial failure detection. Set only while this node is the active controller.
     term: Mutex<Option<Term>>,
     last_answer: Mutex<Option<Answer>>,
     permits: Permits,
 }
 
-/// The active controller's answer to a work report of this node.
+/// The active controller's answer to one of this node's periodic health reports.
 #[derive(Debug, Clone, Copy)]
 struct Answer {
     at: Instant,
@@ -95,8 +95,8 @@ impl Work {
         calls.iter().filter(|(_, at)| !is_active && now < **at + length).map(|it| *it.0).gather()
     }
 
-    /// How long to wait for a silent node, according to the active controller's last answer. Zero unless nodes have
-    /// recently stalled and recovered. See [`Standing::patience`].
+    /// The minimum time to wait for a silent node before treating it as failed, according to the active controller's
+    /// last answer. Zero unless nodes have recently stalled and recovered. See [`Standing::patience`].
     pub(super) fn patience(&self) -> Duration {
         self.last_answer.lock().map_or(Duration::ZERO, |it| it.patience)
     }
@@ -121,7 +121,8 @@ async fn ask<R: DeserializeOwned>(
 }
 
 impl Quorum {
-    /// Adds a broker's work to this node's reports. Later calls have no effect.
+    /// Includes the health of the broker `worker` in this node's periodic reports to the active controller. Later calls
+    /// have no effect.
     #[doc(hidden)]
     pub fn report_for(&self, worker: Weak<dyn Worker>) {
         let _ = self.inner.contacts.work.worker.set(worker);
@@ -152,7 +153,8 @@ impl Quorum {
         self.inner.contacts.work.findings().unwrap_or_default()
     }
 
-    /// Asks the active controller which nodes have partial failures. Empty below format level 7.
+    /// Asks the active controller which nodes run but cannot do all their work. Empty while the cluster's format level
+    /// (the version of its stored and wire formats) is below 7.
     #[doc(hidden)]
     pub async fn findings(&self, within: Duration) -> Result<Vec<Finding>, Error> {
         let (node, question) = (&self.inner, Sealed::new(&ListFindings));

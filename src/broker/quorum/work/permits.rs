@@ -18,8 +18,9 @@ pub(super) struct Permits {
 }
 
 impl Permits {
-    /// Stores a permit until its metadata is applied. Its expiry time `until_ms` counts from when the report was sent,
-    /// so a late answer permits nothing.
+    /// Stores a permit (the controller's short lease to delete expired data) until this node has applied the metadata
+    /// index that it names. Its expiry time `until_ms` counts from when the node sent the request, so a late answer
+    /// permits nothing.
     pub(super) fn add(&self, permit: Permit, until_ms: TimestampMs) {
         let now_ms = time::steady_ms();
         if now_ms >= until_ms {
@@ -36,7 +37,8 @@ impl Permits {
         pending.push((permit, until_ms));
     }
 
-    /// Activates the pending permits up to `applied_index`, whose configs all logs of this node must have applied.
+    /// Activates the pending permits (leases to delete expired data) whose metadata index is at most `applied_index`.
+    /// All logs of this node must already use the configs of that index.
     pub(super) fn on_applied(&self, applied_index: MetadataIndex) {
         self.pending.lock().retain(|(permit, until_ms)| {
             let is_applied = permit.metadata_index <= applied_index;

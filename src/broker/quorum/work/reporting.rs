@@ -61,7 +61,7 @@ pub(in crate::quorum) async fn run(node: Weak<Inner>, session: Duration) {
     }
 }
 
-/// The details of a sent report that are needed to handle its answer.
+/// What a node remembers about a health report that it sent to the controller, in order to handle the reply.
 #[derive(Clone, Copy)]
 struct Sent {
     applied_index: MetadataIndex,
@@ -123,7 +123,8 @@ impl Inner {
         self.contacts.work.last_answer.lock().filter(|it| time::now() < it.at + age)
     }
 
-    /// Like [`Inner::leader`], but prefers a controller that answers the work reports and that Raft does not know of yet.
+    /// Returns the active controller. Like [`Inner::leader`], but prefers a newer controller that has answered this
+    /// node's health reports and that the local Raft instance does not know of yet.
     pub(in crate::quorum) fn answering_controller(&self) -> Option<(RaftNodeId, Member)> {
         let (known, server) = (self.leader(), self.raft.server_metrics());
         let server = server.borrow_watched();
@@ -135,7 +136,8 @@ impl Inner {
             .or(known)
     }
 
-    /// Sends a work report to the active controller, or to all voters if the last report got no answer.
+    /// Sends this node's periodic health report to the active controller, or to all voters if the last report got no
+    /// answer.
     fn send_report(&self, report: &WorkReportV2, is_v2: bool, period: Duration) {
         let sent =
             Sent { applied_index: report.work.applied_index, until_ms: self.end_of_permit_ms() };

@@ -24,7 +24,8 @@ pub(super) struct Subject {
 
 struct Wanted {
     line: u64,
-    /// The version number by which references in the file refer to this entry (`referenced_as`).
+    /// The entry's `referenced_as` value: the version number by which other schemas in the `kontiki apply` file refer
+    /// to it.
     label: Option<i32>,
     is_unchecked: bool,
     /// The schema to register; its id and version number are not set.

@@ -17,7 +17,8 @@ use crate::client::Error;
 #[derive(Default)]
 pub(super) struct Modes {
     writable: BTreeSet<Option<String>>,
-    /// The subjects, or `None` for the registry, whose mode an interrupted import has marked as switched.
+    /// The subjects (`None` for the whole registry) that an interrupted earlier import switched to `IMPORT` mode,
+    /// according to the markers that it left.
     noted: BTreeSet<Option<String>>,
     pub(super) read_only: BTreeSet<Option<String>>,
 }

@@ -35,8 +35,8 @@ impl Directory {
         Ok(Self { root: root.to_owned(), dir: dir.into(), lock: None })
     }
 
-    /// Opens the backup directory `root`, creating it if necessary. Fails unless the parent directory has the
-    /// cluster's identity file `mark`.
+    /// Opens the backup directory `root`, creating it if necessary. Fails unless its parent directory has the marker
+    /// file `identity/MARK`, which identifies it as this cluster's tiered storage location.
     pub(super) fn beside(root: &Path, mark: Uuid) -> Result<Self> {
         let parent = Self::open(root.parent().unwrap_or(root))?;
         let mark = format!("{IDENTITY}/{mark}");

@@ -112,7 +112,8 @@ pub(super) trait Medium: Debug {
     /// Opens a data file, and returns a reader and the file's size. Convert the reader's errors
     /// with [`read_error`].
     fn open(&self, name: &str) -> Result<(Box<dyn Read>, u64)>;
-    /// The number of a generation's first data file.
+    /// The number at which the data files of a new generation (one backup run) start: 0 in a directory, random in a
+    /// bucket.
     fn first_number(&self) -> u32;
     /// Appends to a data file. The first append creates the file.
     fn append(&self, name: &str, bytes: &[u8]) -> Result<()>;

@@ -20,7 +20,7 @@ pub(super) struct Choice<'a> {
     pub(super) log: &'a LogPosition,
     /// True if the chosen log is that of an eligible leader replica (ELR), or a continuation of such a log.
     pub(super) is_clean: bool,
-    /// True if the log of some replica was left out of the comparison.
+    /// True if the leader was chosen without comparing the logs of all replicas.
     pub(super) is_partial: bool,
 }
 
@@ -191,8 +191,8 @@ impl<'a> Election<'a> {
         (epoch, end, keeps_records, if keeps_records { -start } else { start })
     }
 
-    /// Returns the report `first`, unless a log in `among` has committed records that `first` lacks; that log then
-    /// takes its place.
+    /// Returns the leader candidate `first`, unless a replica in `among` has committed records that `first` lacks; that
+    /// replica then takes its place.
     fn most_committed(&self, first: Report<'a>, among: &[Report<'a>]) -> Report<'a> {
         among.iter().fold(first, |best, other| {
             if self.is_overruled(other.1, best.1) || !other.1.disproves(best.1) {
@@ -212,8 +212,9 @@ impl<'a> Election<'a> {
             && (spans_epoch_gap(old, new) || unclean.is_some_and(|at| old < *at && *at <= new))
     }
 
-    /// The longest reported log that continues `first`, or else `first` itself. A replica outside the ELR may have a
-    /// higher last epoch and still lack committed records (figure 8 of the Raft paper), so rank alone never elects it.
+    /// The longest reported replica log that continues `first`, or else `first` itself. A replica that is not an
+    /// eligible leader replica (ELR) may have a higher last epoch and still lack committed records (figure 8 of the
+    /// Raft paper), so it is never elected for its epoch and length alone.
     fn longest_from(&self, first: Report<'a>) -> Report<'a> {
         let longer = self.select(|_, log| {
             log.extends(first.1, self.is_tiered()) && !self.is_overruled(log, first.1)

@@ -1,4 +1,4 @@
-//! Elections after restarts, from registration to leader.
+//! Tests how the controller elects a leader after a partition's replicas have restarted, by comparing their logs.
 
 use std::time::Duration;
 

@@ -1,9 +1,10 @@
 //! Elections that compare logs, for partitions of which no complete replica stayed up (KIP-966).
 //!
-//! A restarted broker may be running on an old copy of its disk. From format level 2 on, its eligible leader replicas
-//! are therefore *unverified*: they are listed in `last_known_elr` too, and lead only after a comparison. Brokers report
-//! the log positions of leaderless partitions (`position`), the controller collects them (`reports`) and picks a leader
-//! once the evidence suffices (`choice`). `docs/recovery.md` has the rules.
+//! A restarted broker may be running on an old copy of its disk. From version 2 of the cluster's formats (its format
+//! level) on, its eligible leader replicas are therefore *unverified*: they are listed in `last_known_elr` too, and
+//! lead only after a comparison. Brokers report the log positions of leaderless partitions (`position`), the controller
+//! collects them (`reports`) and picks a leader once the evidence suffices (`choice`). `docs/recovery.md` has the
+//! rules.
 //!
 //! Invariant: no replica is elected over a reported log that continues its own (INV-26).
 
@@ -84,7 +85,7 @@ fn elected(old: &PartitionImage, choice: &Choice<'_>, min_isr: usize) -> Partiti
 }
 
 /// The partition state that starts a new election: no leader, and the ISR moved to the ELR. Used when the leader has
-/// found a replica with a longer log that the last comparison missed.
+/// found a replica with a longer log, which the comparison of logs in the last election missed.
 fn reopened(old: &PartitionImage) -> PartitionImage {
     let mut next = old.clone();
     next.leader = NodeId::NONE;

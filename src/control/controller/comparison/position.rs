@@ -13,8 +13,9 @@ pub fn spans_epoch_gap(earlier: LeaderEpoch, later: LeaderEpoch) -> bool {
     later.0.saturating_sub(earlier.0) >= EPOCH_GAP
 }
 
-/// A broker's report of its log positions in leaderless partitions, repeated until each has a leader. A leader reports
-/// its own partition to request a new log comparison. Needs format level 2.
+/// A broker's report of its log positions in leaderless partitions, repeated until each has a leader. The controller
+/// compares the replicas' logs to elect one. A leader reports its own partition to request a new comparison. Needs
+/// cluster format level (on-disk and protocol version) 2.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportLogsRequest {
     pub node_id: NodeId,
@@ -49,9 +50,10 @@ pub struct LogPosition {
 /// The history of a replica as recorded on its broker's disks. An election uses it to tell how current the log is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provenance {
-    /// The replica was in the ISR or the ELR when these disks were last used.
+    /// True if the replica was in the ISR or among the eligible leader replicas (ELR) when its broker last ran on its
+    /// current disks.
     pub was_complete: bool,
-    /// The broker epoch under which the broker's disks were last used.
+    /// The epoch that the broker had when it last ran on its current disks.
     pub broker_epoch: Option<BrokerEpoch>,
     /// True if the broker's last run on these disks ended in a clean shutdown, so the log is not a snapshot of a
     /// running node.

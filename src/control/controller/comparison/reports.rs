@@ -14,12 +14,14 @@ const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub struct LogReports {
-    /// The metadata when this controller took over.
+    /// The cluster metadata when this controller became active. It gives the broker epochs and ISRs from before an
+    /// outage.
     inherited: MetadataImage,
     /// The brokers that have sent this controller a heartbeat without having registered again since it took over.
     survivors: BTreeSet<NodeId>,
     rounds: BTreeMap<TopicIdPartition, Round>,
-    /// Per partition, the leader epoch in which this controller first received a log report.
+    /// Per partition, the leader epoch in which a broker first reported its log position to this controller for an
+    /// election.
     first_epochs: BTreeMap<TopicIdPartition, LeaderEpoch>,
     pruned_at: Duration,
 }

@@ -74,7 +74,8 @@ pub trait Request: Message {
 
     fn access(&self) -> Access;
 
-    /// `false` for a query or a dry run, which is not audited and whose records are dropped.
+    /// Whether the request changes the metadata. `false` for a query or a dry run: such a request is not audited, and
+    /// any metadata records that it produces are discarded.
     fn is_change(&self) -> bool;
 
     /// A short description of the request for the metadata log and the audit event. It must not contain secrets.

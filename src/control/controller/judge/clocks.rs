@@ -50,8 +50,9 @@ impl Clocks {
         offsets.is_some_and(|(own, agreed)| own.abs_diff(agreed) <= SKEW_MAX_MS)
     }
 
-    /// Updates the agreed time, and returns a finding for each reporting node whose clock is skewed. The reporting
-    /// nodes decide; if they have no majority, the last reports of silent nodes count too.
+    /// Updates the time that most nodes' clocks agree on, and returns a health finding for each skewed clock among the
+    /// nodes that have recently reported their time. These nodes decide; if they have no majority, the last reports of
+    /// silent nodes count too.
     pub(super) fn compare(&mut self, nodes: &Electorate) -> Vec<Finding> {
         self.offsets_ms.retain(|node, _| nodes.members.contains(node));
         let known = self.offsets_ms.keys().copied().gather();

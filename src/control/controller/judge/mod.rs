@@ -57,8 +57,8 @@ pub struct Judge {
     /// When each broker's last demotion ended, and how often in a row it had by then failed again soon after a
     /// demotion.
     restored: BTreeMap<NodeId, (Duration, u32)>,
-    /// The metadata index and the failures for which the last search found no partition that needs another leader or
-    /// ISR. The search is not repeated until one of them changes.
+    /// The metadata index and the detected failures at the last search for partitions that need another leader or ISR,
+    /// if it found none. The search is not repeated until one of the two changes.
     routed: Option<(MetadataIndex, Obstacles)>,
     findings: Vec<Finding>,
     clocks: Clocks,
@@ -69,18 +69,20 @@ pub struct Judge {
 struct Received {
     at: Duration,
     report: WorkReport,
-    /// When the node's metadata was last current, or last advanced.
+    /// When the reporting node's copy of the cluster metadata was last up to date, or last advanced. Used to detect a
+    /// node that has stopped receiving metadata.
     advanced_at: Duration,
     outcomes: Option<BrokerOutcomes>,
 }
 
-/// The result of one evaluation of the work reports: the actions that the active controller must take.
+/// The actions that the active controller must take after one evaluation of the nodes' health reports.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
     pub ruling: Option<Ruling>,
     /// True if this node should hand the active controller role over to another voter.
     pub hands_over: bool,
-    /// The nodes that must not be fenced for their silence, because the controller is at fault.
+    /// The nodes that must not be fenced although the controller does not hear from them, because the fault is on the
+    /// controller's side.
     pub unheard: Vec<NodeId>,
     /// The minimum time to wait for a silent node before fencing it; see [`Standing::patience`].
     pub patience: Duration,
@@ -121,9 +123,9 @@ impl Judge {
         self.reports.insert(node, Received { at: now, report, advanced_at, outcomes: None });
     }
 
-    /// Records the wall clock and the broker's serving state from a [`WorkReportV2`]; call it after
-    /// [`Judge::on_report`]. Returns the node's permission to expire data, which is valid only if the caller knows that
-    /// it is still the active controller.
+    /// Records a node's wall clock and its broker's serving state from its health report ([`WorkReportV2`]); call it
+    /// after [`Judge::on_report`]. Returns whether the node may delete expired data. That answer is valid only if the
+    /// caller knows that it is still the active controller.
     pub fn on_outcomes(
         &mut self,
         image: &MetadataImage,
@@ -152,7 +154,7 @@ impl Judge {
         }
     }
 
-    /// Returns true if the node's last report includes its broker's work, and so the state of its disks.
+    /// Returns true if the node's last health report covers its broker, and so the state of its disks.
     pub fn watches(&self, node: NodeId) -> bool {
         self.reports.get(&node).is_some_and(|it| it.report.broker.is_some())
     }

@@ -14,7 +14,8 @@ use crate::types::{NodeId, TopicIdPartition};
 /// How long a partition that keeps failing stays away from a broker on which it has already failed.
 const RETRY_AFTER: Duration = Duration::from_mins(5);
 
-/// When each failing partition was last reported by each of its leaders.
+/// When each (partition, leader) pair was last reported as failing client requests. It keeps the leadership from
+/// returning to a broker on which the partition has just failed.
 #[derive(Debug, Default)]
 pub(super) struct Attempts(BTreeMap<(TopicIdPartition, NodeId), Duration>);
 

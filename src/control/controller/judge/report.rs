@@ -18,7 +18,8 @@ pub struct WorkReport {
     /// The latest pauses of the node's process, oldest first.
     pub stalls: Vec<Stall>,
     pub broker: Option<BrokerWork>,
-    /// The nodes that have recently called this node. A node calls all voters while the active controller does not answer it.
+    /// The nodes that have recently sent this node any control request. A node contacts all voters while the active
+    /// controller does not answer it.
     pub callers: BTreeSet<NodeId>,
 }
 
@@ -26,7 +27,8 @@ impl Message for WorkReport {
     const SCHEMA: Schema = schema("WorkReport", 1);
 }
 
-/// Replaces [`WorkReport`] from format level 8 on. It is answered with an `Option<(Standing, Option<Permit>)>`.
+/// A node's periodic health report to the active controller. It replaces [`WorkReport`] from cluster format version 8
+/// on, and is answered with an `Option<(Standing, Option<Permit>)>`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkReportV2 {
     pub work: WorkReport,
@@ -38,7 +40,7 @@ impl Message for WorkReportV2 {
     const SCHEMA: Schema = Schema { version: 2, level: OUTCOMES_LEVEL, ..WorkReport::SCHEMA };
 }
 
-/// The part of a report that says whether a broker can serve its clients.
+/// The part of a node's periodic health report to the controller that says whether its broker can serve clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerOutcomes {
     /// The log directories that refuse client writes for lack of space.
@@ -46,9 +48,9 @@ pub struct BrokerOutcomes {
     pub are_all_full: bool,
     /// True if some log directory has no room even for replicated records.
     pub refuses_replication: bool,
-    /// For the partitions that this broker leads, the in-sync replicas that lack the leader's first records.
+    /// The partitions for which client requests keep failing on this broker.
     pub failing: BTreeSet<TopicIdPartition>,
-    /// The incomplete replicas of the partitions that this broker leads.
+    /// For each partition that this broker leads, the replicas that lack the first records of the leader's log.
     pub incomplete: BTreeMap<TopicIdPartition, IncompleteReplicas>,
 }
 
@@ -56,9 +58,11 @@ pub struct BrokerOutcomes {
 /// when the node sent its report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Permit {
-    /// The metadata index that the node must apply before it expires data. It includes every acknowledged change.
+    /// The metadata log index that the node must have applied before it deletes expired data. It covers every metadata
+    /// change that the controller has acknowledged.
     pub metadata_index: MetadataIndex,
-    /// The wall clock time that a majority of nodes agrees on. `None` while there is no such majority.
+    /// The wall clock time that a majority of nodes agrees on, for expiring data. `None` while there is no such
+    /// majority.
     pub agreed_time_ms: Option<TimestampMs>,
     /// The time of the clock that is furthest ahead.
     pub latest_time_ms: TimestampMs,
@@ -69,7 +73,7 @@ pub struct Permit {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClockVerdict {
     Agrees,
-    /// The clock has only just jumped, or no majority of clocks agrees.
+    /// The node's clock cannot be judged yet: it has only just jumped, or no majority of the nodes' clocks agrees.
     Unsettled,
     Wrong,
 }
@@ -83,7 +87,7 @@ pub struct Stall {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerWork {
     pub broker_epoch: BrokerEpoch,
-    /// The replica streams that deliver nothing, by leader.
+    /// The replication streams from which this broker, as a follower, receives nothing, keyed by the leader's node id.
     pub failing_streams: BTreeMap<NodeId, StreamFailure>,
     /// The median time of recent syncs in the slowest log directory, and its path. `None` without recent syncs.
     pub sync_time: Option<(Duration, String)>,
@@ -106,14 +110,15 @@ pub struct StreamFailure {
     pub error: String,
 }
 
-/// The active controller's reply to a node's work report.
+/// The active controller's reply to a node's periodic health report.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
     pub term: u64,
-    /// How long to wait for a silent node before treating it as failed. Nonzero only if nodes of this cluster have
-    /// recently stalled and come back.
+    /// How long the reporting node should wait for a silent peer before treating it as failed. Nonzero only if nodes of
+    /// this cluster have recently stalled and come back.
     pub patience: Duration,
-    /// For a broker that gets no metadata: the partitions that it still leads.
+    /// The partitions that the reporting broker still leads, if it is cut off from metadata updates. It must serve no
+    /// others. `None` means no restriction.
     pub still_led: Option<BTreeSet<TopicIdPartition>>,
 }
 
@@ -133,7 +138,8 @@ pub struct Finding {
     pub symptom: Symptom,
     /// The other ends of the failing connections.
     pub peers: Vec<NodeId>,
-    /// True if the node is considered at fault. False for a single broken link, and for a symptom that other nodes have too.
+    /// True if the controller blames this node for the failure. False for a single broken connection between two nodes,
+    /// and for a symptom that other nodes have too.
     pub is_blamed: bool,
     pub is_demoted: bool,
     pub cause: String,

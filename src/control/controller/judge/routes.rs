@@ -1,4 +1,5 @@
-//! Chooses, for each partition, a leader that enough replicas can work with.
+//! Moves partition leadership away from brokers with partial failures, such as broken replication connections or full
+//! disks, to a replica that enough other replicas can work with.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,13 +8,13 @@ use crate::metadata::demotion::Symptom;
 use crate::metadata::{InternalTopic, MetadataImage, PartitionImage};
 use crate::types::{NodeId, TopicIdPartition};
 
-/// The maximum number of partitions in one metadata change that the failure detector requests.
+/// The maximum number of partitions whose leader or ISR the controller's failure detector changes in one request.
 pub(super) const REROUTES_MAX: usize = 4000;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Obstacles {
     pub(super) demoted: BTreeMap<NodeId, Symptom>,
-    /// The brokers that report their work and would learn of a new leader.
+    /// The brokers that send health reports and whose metadata is up to date, so that they would learn of a new leader.
     pub(super) informed: BTreeSet<NodeId>,
     /// The failing replica streams by (follower, leader), each with whether it has failed long enough to act on.
     pub(super) streams: BTreeMap<(NodeId, NodeId), bool>,
@@ -40,7 +41,8 @@ impl Obstacles {
         all.take(REROUTES_MAX).collect()
     }
 
-    /// Returns true if the broker is one end of a persistently broken link, and neither end is demoted.
+    /// Returns true if replication between this broker and another has been failing persistently, and neither of the
+    /// two is demoted (made the last choice as leader).
     fn lacks_link(&self, node: NodeId) -> bool {
         let lasting = self.streams.iter().filter(|(_, is_lasting)| **is_lasting);
         lasting.map(|(ends, _)| <[NodeId; 2]>::from(*ends)).any(|ends| {

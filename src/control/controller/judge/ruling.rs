@@ -24,8 +24,8 @@ pub enum Ruling {
     Reroute(Vec<Reroute>),
     BucketFault(NodeId),
     EndBucketFault(NodeId),
-    /// Sets, for each partition, the replicas that lack their leader's first records; `None` clears the list. Needs
-    /// format level 8.
+    /// Records, for each partition, the replicas that lack the oldest records of their leader's log; `None` clears the
+    /// list. Needs level 8 of the cluster's on-disk and wire format.
     Incomplete(Vec<(TopicIdPartition, Option<IncompleteReplicas>)>),
 }
 

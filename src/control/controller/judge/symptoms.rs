@@ -34,12 +34,13 @@ pub(super) struct View<'a> {
     pub(super) contact: Contact,
     /// True if the node's last report is recent.
     pub(super) reports: bool,
-    /// True if the node's calls reach a voter other than the active controller.
+    /// True if the node's requests reach a quorum voter other than the active controller.
     pub(super) calls_others: bool,
     /// How long the node's metadata has been behind without any progress.
     pub(super) stuck_for: Duration,
     pub(super) stalls: Vec<Stall>,
-    /// The broker's work, if the node is an unfenced broker with a recent report.
+    /// The broker's report on its replica streams, disks and tiered storage bucket. `None` unless the node is an
+    /// unfenced broker that has reported recently.
     pub(super) work: Option<&'a BrokerWork>,
     pub(super) outcomes: Option<&'a BrokerOutcomes>,
 }
@@ -274,8 +275,8 @@ impl Views<'_> {
         found
     }
 
-    /// How long to wait for a silent node before treating it as failed; zero without recent stalls. After two short
-    /// stalls, the next silence is most likely another stall.
+    /// How long to wait for a silent node before treating it as failed. Zero unless nodes have recently had at least
+    /// two short stalls (process pauses), after which a silence is most likely another stall.
     pub(super) fn patience(&self) -> Duration {
         let stalls = self
             .nodes

@@ -68,16 +68,18 @@ pub enum LinkChange {
     Delete,
 }
 
-/// The additional fields of a cluster link change, available from format level 7 on.
+/// The fields of a cluster link change that need level 7 of the cluster's on-disk and protocol format.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddedChange {
     pub options: Option<AddedOptions>,
-    /// Topics that are to become mirrors, even if they were cut over.
+    /// The topics that are to become mirrors, each with how it starts: created, adopted as it is, or replaced. This
+    /// includes former mirrors that were made writable (cut over).
     pub starts: BTreeMap<String, Start>,
-    /// The existing topics that are truncated to the end offsets in their `Start::Adopt` before they become mirrors.
+    /// The existing local topics that are truncated before they become mirrors. The offsets to truncate to are in each
+    /// topic's `Start::Adopt` entry in `starts`.
     pub truncates: BTreeSet<String>,
-    /// Users, quotas and group configs of this cluster that a link in the opposite direction has copied. This link
-    /// treats them as its own copies.
+    /// Users, quotas and group configs of this cluster that a link in the opposite direction has copied to the other
+    /// cluster. This link manages them as if it had copied them from there.
     pub copies: Vec<(Setting, LinkedSetting)>,
 }
 

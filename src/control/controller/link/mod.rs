@@ -79,8 +79,8 @@ fn removed_rows(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord
     records
 }
 
-/// The records that remove a mirror topic but keep its data: brokers set its logs aside, and its objects stay in tiered
-/// storage.
+/// The metadata records that remove a mirror topic but keep its data: brokers keep its log files, and its objects stay
+/// in tiered storage.
 fn setting_aside(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
     let mut records = removed_rows(image, topic);
     records.extend(super::tier::deletion(image, topic, false));

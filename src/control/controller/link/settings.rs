@@ -127,7 +127,8 @@ fn change(
     }
 }
 
-/// Returns the records of a decision, or the first refusal if any part of the request was refused.
+/// Returns the metadata records that the controller decided to write, or the first refusal if it refused any part of
+/// the request.
 pub(super) fn accepted(decision: Decision) -> Result<Vec<MetadataRecord>, Refusal> {
     if let ControllerReply::AlterConfigs { results, .. }
     | ControllerReply::Security { reply: SecurityReply::Altered(results), .. } = decision.reply?

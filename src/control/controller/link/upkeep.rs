@@ -12,7 +12,8 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::types::TopicId;
 use crate::types::text::count;
 
-/// How many deleted mirror topics a link remembers, for a broker that was down during the deletion.
+/// How many deleted mirror topics a link remembers, so that a broker that was down during a deletion still keeps the
+/// topic's logs in `-stray` directories.
 const SET_ASIDE_MAX: usize = 1000;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -25,7 +26,8 @@ pub struct KeepLink {
 pub enum Upkeep {
     /// Records topics as fenced at the source cluster. Sent before the fences are set.
     Fenced(Vec<String>),
-    /// Records that topics are no longer fenced at the source cluster. Sent after the fences are lifted.
+    /// Records that these topics accept writes in the source cluster again. Sent after their deny ACLs are removed
+    /// there.
     Unfenced(Vec<String>),
     /// The source topic was deleted, so its mirror is removed; brokers keep the logs in `-stray` directories. If the
     /// source has created the topic again, a new mirror takes its place.

@@ -67,8 +67,8 @@ fn revert(draft: &mut Draft, planned: &PlannedMove) -> Result<bool, Refusal> {
     draft.extend(Vec::from_iter(record)).map(|()| true)
 }
 
-/// Abandons the moves to a broker that has been unregistered since planning. A decommission or a change of the
-/// replication factor replaces these moves when it plans again.
+/// Abandons the operation's replica moves to a broker that has been unregistered since they were planned. A
+/// decommission or a change of the replication factor replaces these moves when it plans again.
 fn skip_doomed(draft: &mut Draft, operation: &mut Operation) -> Result<(), Refusal> {
     for planned in std::mem::take(&mut operation.active) {
         if planned.to.iter().all(|node| draft.image.broker(*node).is_some()) {
@@ -220,7 +220,8 @@ fn could_finish(image: &MetadataImage, goal: &OperationGoal) -> bool {
     needed.is_none_or(|needed| needed <= staying)
 }
 
-/// Unregisters an empty broker. Its process stops when it sees the record.
+/// Unregisters a decommissioned broker that has no replicas left. Its process stops when it sees the removal in the
+/// metadata log.
 fn remove(draft: &mut Draft, node_id: NodeId) -> Result<(), Refusal> {
     let disk = draft.image.broker(node_id).map(|it| it.registration.raft_node_id);
     if disk.is_some() {

@@ -23,14 +23,14 @@ use crate::types::random::Seeded;
 pub(super) const TOLERANCE: u64 = 10;
 /// Differences in bytes between brokers up to this size count as balanced.
 pub(super) const BYTES_MIN: u64 = 1 << 20;
-/// The least gain in [`Spread::variance`] that is worth moving replicas.
+/// The least reduction in the variance of the brokers' loads ([`Spread::variance`]) that is worth moving replicas.
 const GAIN_MIN: u128 = MILLION * MILLION / 500;
 const MILLION: u128 = 1_000_000;
 /// The maximum number of candidate moves that one balancing search examines. The controller decides nothing else during
 /// a search.
 pub(super) const STEPS_MAX: u64 = 3_000_000;
-/// The maximum number of alternative plans that even out the topics first. Each starts from the result of the previous
-/// plan.
+/// The maximum number of attempts at a balancing plan that spreads each topic evenly before it evens out the brokers'
+/// totals. Each attempt starts from the result of the previous one.
 const ROUNDS_MAX: usize = 4;
 
 type Measure = fn(&BrokerLoad) -> u64;
@@ -204,8 +204,8 @@ impl<'a> Search<'a> {
         self.layout.brokers[broker].load
     }
 
-    /// Applies `step` from more loaded to less loaded brokers, until it fails for every pair whose loads differ by more
-    /// than `gap_max`.
+    /// Evens out the brokers' load by `measure`: applies `step` (a replica move or swap) from more loaded to less
+    /// loaded brokers, until it fails for every pair whose loads differ by more than `gap_max`.
     fn even_out(
         &mut self,
         measure: Measure,
@@ -298,7 +298,8 @@ impl<'a> Search<'a> {
         (gap / 8).min(self.mean_bytes / self.mean_replicas.max(1) / 2).max(1)
     }
 
-    /// The size and partition of the replica on `from` that is closest to `size` and may go to `to`.
+    /// Among the replicas on broker `from` that may move to broker `to`, finds the one closest to `size` bytes. Returns
+    /// its size and partition index.
     fn nearest(&mut self, from: usize, to: usize, size: u64) -> Option<(u64, usize)> {
         let (held, layout) = (&self.held[from], &self.layout);
         let neighbours =

@@ -12,7 +12,7 @@ use crate::protocol::ErrorCode;
 use crate::types::{ConfigResource, TimestampMs};
 
 pub(super) struct Draft {
-    /// The metadata image with the draft's records applied.
+    /// The metadata image as it will be once the records collected so far are committed.
     pub(super) image: MetadataImage,
     pub(super) now_ms: TimestampMs,
     records: Vec<MetadataRecord>,
@@ -38,8 +38,9 @@ impl Draft {
         self.records
     }
 
-    /// Sets Kafka's replication throttle configs for the `moves` that are copying data. If `rate` is `None`, removes
-    /// the rate limit from their brokers. `throttles::cleared` removes the configs when the moves end.
+    /// Adds records that set Kafka's replication throttle configs for those partition `moves` that copy data. If `rate`
+    /// is `None`, removes the rate limit from their brokers. `throttles::cleared` removes the configs when the moves
+    /// end.
     pub(super) fn throttle(
         &mut self,
         moves: &[PlannedMove],

@@ -12,7 +12,8 @@ use crate::types::{NodeId, TopicIdPartition};
 
 /// The cap on a partition's reported size in bytes. It keeps the sums of sizes from overflowing.
 const SIZE_MAX: u64 = 1 << 44;
-/// The sum of all [`Broker::share`]s.
+/// The value that stands for 100% in [`Broker::share`], the fraction of all replicas and bytes that a broker should
+/// hold.
 pub(super) const WHOLE_SHARE: i64 = 1 << 24;
 
 #[derive(Clone)]
@@ -24,13 +25,14 @@ pub(super) struct Broker<'a> {
     /// True if the broker is being decommissioned or is unregistered. A move that keeps or adds a replica on it may
     /// never end.
     pub(super) is_gone: bool,
-    /// The broker's replicas, preferred leaders and bytes in this layout, including `padding`.
+    /// The broker's replica count, preferred leader count and bytes under the planned assignment. Includes `padding`,
+    /// the artificial load that makes up for smaller disks.
     pub(super) load: BrokerLoad,
     /// The fraction of all replicas and bytes that the broker should hold, given the size of its disks. [`WHOLE_SHARE`]
     /// is 100%.
     pub(super) share: i64,
-    /// Artificial load for a broker with smaller disks: the amount by which its share is below the largest share. With
-    /// it, equal loads fill all disks to the same percentage.
+    /// Artificial load for a broker with smaller disks: the amount by which its fair share of the cluster's load is
+    /// below the largest broker's. With it, equal loads fill all disks to the same percentage.
     pub(super) padding: BrokerLoad,
     /// The highest `load.bytes` for which the broker has disk space.
     bytes_max: u64,
@@ -115,8 +117,9 @@ impl<'a> Layout<'a> {
         layout
     }
 
-    /// Sets the share and the padding of each broker that may receive replicas. The shares follow disk capacity if all
-    /// these brokers report it and it differs by more than a tenth; otherwise they are equal.
+    /// For each broker that may receive replicas, sets its fair share of the load, and the artificial load (padding)
+    /// that makes up for a smaller share. The shares follow disk capacity if all these brokers report it and it differs
+    /// by more than a tenth; otherwise they are equal.
     fn weigh(&mut self) {
         let total = |of: fn(&BrokerLoad) -> u64| -> u128 {
             self.brokers.iter().map(|it| u128::from(of(&it.load))).sum()

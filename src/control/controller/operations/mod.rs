@@ -131,8 +131,9 @@ fn start(draft: &mut Draft, principal: &str, new: &NewOperation) -> Result<Opera
     Ok(plan)
 }
 
-/// Changes the throttle of operation `id` for all moves that use it, including a reassignment that has replaced a
-/// planned move and a move that continues after a cancel.
+/// Changes the replication throttle of cluster operation `id` (such as a balance or a decommission) for all replica
+/// moves that use it, including a reassignment that has replaced a planned move and a move that continues after a
+/// cancel.
 fn set_throttle(draft: &mut Draft, id: u64, throttle: Option<u64>) -> Result<(), Refusal> {
     let image = draft.image.clone();
     let is_copying = |planned: &PlannedMove| {

@@ -12,7 +12,8 @@ use crate::types::{NodeId, TopicIdPartition};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperationRequest {
-    /// Plans and starts an operation. The reply is [`OperationReply::Plan`].
+    /// Plans and starts a set of replica moves, such as a balance or a decommission. The reply is
+    /// [`OperationReply::Plan`].
     Start(NewOperation),
     /// Reverts the moves in progress, unless their new replicas are needed. Finished moves stay.
     Cancel {
@@ -37,14 +38,14 @@ pub enum OperationRequest {
         node_id: NodeId,
         validate_only: bool,
     },
-    /// The active controller's own request to continue the running operation. `members` are all quorum members,
-    /// including the `voters`.
+    /// The active controller's request to itself to continue the running operation, such as a balance or a
+    /// decommission. `members` are all quorum members, including the `voters`.
     Advance {
         voters: BTreeSet<NodeId>,
         members: BTreeSet<NodeId>,
     },
-    /// Lists the operations. Like `CheckStop` and `ListUnderMinIsr`, it is answered by the receiving node, at any
-    /// format level.
+    /// Lists the cluster's operations, such as balances and decommissions. Like `CheckStop` and `ListUnderMinIsr`, it
+    /// is answered by the receiving node, whatever the cluster's format version.
     List,
     CheckStop {
         node_id: NodeId,
@@ -78,7 +79,8 @@ pub struct DiskUsage {
 pub enum OperationReply {
     Done,
     Plan(OperationPlan),
-    /// The operations, newest first. `waits_for` says what holds up the running operation.
+    /// The cluster's operations, such as balances and decommissions, newest first. `waits_for` says what holds up the
+    /// running one.
     List {
         operations: Vec<Operation>,
         waits_for: Option<String>,

@@ -12,7 +12,7 @@ use super::layout::{Layout, WHOLE_SHARE};
 
 const PASSES: usize = 16;
 
-/// The indexes of each topic's partitions.
+/// For each topic, the range of its partitions in `layout.partitions`.
 fn topics(layout: &Layout<'_>) -> Vec<Range<usize>> {
     let mut start = 0;
     let chunks = layout.partitions.chunk_by(|one, other| one.id.topic_id == other.id.topic_id);
@@ -26,12 +26,13 @@ fn topics(layout: &Layout<'_>) -> Vec<Range<usize>> {
 
 /// How each topic's replicas are spread over the brokers.
 pub(super) struct TopicCounts {
-    /// The topic of each partition.
+    /// The topic index of each partition, by partition index.
     pub(super) topic_of: Vec<usize>,
     /// Indexed by topic, then broker: how many replicas the broker holds beyond its share. One replica counts as
     /// [`WHOLE_SHARE`].
     surplus: Vec<Vec<i64>>,
-    /// For each topic, the largest difference in `surplus` between two brokers that counts as even.
+    /// For each topic, the largest difference between two brokers' `surplus` (replicas beyond their fair share) at
+    /// which the topic still counts as evenly spread.
     gap_max: Vec<i64>,
 }
 
@@ -80,15 +81,15 @@ impl TopicCounts {
 struct Exchange<'l, 'a> {
     layout: &'l mut Layout<'a>,
     counts: TopicCounts,
-    /// The movable partitions of each broker.
+    /// For each broker, the indexes of the partitions whose replica on it may be moved.
     held: Vec<BTreeSet<usize>>,
-    /// The largest difference in bytes between brokers that counts as even.
+    /// The largest difference in stored bytes between two brokers that still counts as balanced.
     bytes_tolerated: u64,
     steps: u64,
 }
 
-/// A function that moves one replica of a range of partitions from the first broker to the second. Returns false if it
-/// cannot.
+/// A balancing strategy that plans to move one replica of a topic, given as a range of partition indexes, from the
+/// first broker to the second. Returns false if it cannot.
 type Step<T> = fn(&mut T, &Range<usize>, usize, usize) -> bool;
 
 pub(super) fn even_replicas(layout: &mut Layout<'_>) {
@@ -138,8 +139,9 @@ impl<'l, 'a> Exchange<'l, 'a> {
         })
     }
 
-    /// Moves one replica of the partitions in `range` from broker `from` to broker `to`. Prefers the move that adds the
-    /// fewest copies to the plan, then the replica nearest to the topic's mean size.
+    /// Plans to move one replica of a topic (the partitions in `range`) from broker `from` to broker `to`. Prefers the
+    /// move that adds the fewest replica copies to the balancing plan, then the replica nearest to the topic's mean
+    /// size.
     fn give(&mut self, range: &Range<usize>, from: usize, to: usize) -> bool {
         self.steps += range.len() as u64;
         let mean: u64 = range.clone().map(|it| self.size(it) / range.len() as u64).sum();
@@ -150,9 +152,9 @@ impl<'l, 'a> Exchange<'l, 'a> {
         best.map(|index| self.shift(index, from, to)).is_some()
     }
 
-    /// Moves one replica of the partitions in `range` from broker `from` to broker `to`, in exchange for another
-    /// replica unless `from` has more replicas. Prefers the exchange that copies the fewest replicas, then the fewest
-    /// net bytes.
+    /// Plans to move one replica of a topic (the partitions in `range`) from broker `from` to broker `to`, and another
+    /// replica back, unless `from` has more replicas in total than `to`. Prefers the exchange that copies the fewest
+    /// replicas, then the fewest net bytes.
     fn exchange(&mut self, range: &Range<usize>, from: usize, to: usize) -> bool {
         let given = self.held[from].range(range.clone()).copied();
         let given: Vec<usize> = given.filter(|it| self.layout.may_replace(*it, from, to)).collect();
@@ -192,16 +194,16 @@ impl<'l, 'a> Exchange<'l, 'a> {
         self.layout.partitions[index].size
     }
 
-    /// By how much the number of replicas that the plan copies changes if partition `index` moves from broker `from` to
-    /// broker `to`.
+    /// The change (-1, 0 or 1) in the number of replicas that the balancing plan must copy, if the replica of partition
+    /// `index` moves from broker `from` to broker `to`.
     fn copies(&self, index: usize, from: usize, to: usize) -> i8 {
         let state = self.layout.partitions[index].state;
         let is_new = |broker: usize| !state.replicas.contains(&self.layout.brokers[broker].id);
         i8::from(is_new(to)) - i8::from(is_new(from))
     }
 
-    /// Whether the brokers' bytes stay even, or get no less even, if broker `from` gives `size` bytes to `to` and takes
-    /// `back` bytes.
+    /// Whether disk usage stays balanced, or gets no less balanced, if broker `from` gives `size` bytes of replicas to
+    /// broker `to` and takes `back` bytes in return.
     fn spares_bytes(&self, (from, to): (usize, usize), size: u64, back: u64) -> bool {
         let before = |broker: usize| self.layout.brokers[broker].load.bytes;
         let after = |broker: usize| match broker {

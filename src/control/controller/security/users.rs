@@ -36,8 +36,9 @@ pub(super) fn alter(image: &MetadataImage, changes: &[UserChange]) -> Outcome {
     })
 }
 
-/// Applies the initial users from a node's settings. Each generation of a user is applied only once in the life of a
-/// cluster, so a restart never undoes a later change.
+/// Applies the initial SCRAM users from a node's settings. Each user has a `generation` number, which is raised to
+/// reset its password. Each generation is applied only once in the life of a cluster, so a restart never undoes a later
+/// change.
 pub(super) fn seed(image: &MetadataImage, seeds: &[UserSeed]) -> Outcome {
     each(seeds, |seed| {
         seed.check()?;

@@ -8,8 +8,8 @@ use crate::metadata::tier::LastBackup;
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Message, Schema};
 
-/// Records the last scheduled backup. It replaces the stored one even if its generation is lower, because an emptied
-/// backup folder counts from 1 again.
+/// A request to record the last scheduled backup in the metadata. It replaces the stored one even if its generation
+/// (sequence number) is lower, because an emptied backup folder counts from 1 again.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct NoteBackup(pub LastBackup);
 

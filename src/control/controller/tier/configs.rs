@@ -109,8 +109,8 @@ fn check_limits(limits: [(&str, i64); 3], is_copy_disabled: bool) -> Result<(), 
 /// Returns the records that reset the tiered storage state (`Tier` rows) of the topics for which the records in `made`
 /// turn tiering off. The partition leaders then delete the objects.
 ///
-/// Every partition gets a new generation, so that an earlier upload cannot be committed after tiering is turned on
-/// again.
+/// The version (generation) of every partition's object list is raised, so that an earlier upload cannot be committed
+/// after tiering is turned on again.
 pub(in crate::controller) fn follow_configs(
     image: &MetadataImage,
     made: &[MetadataRecord],

@@ -1,7 +1,8 @@
 //! Decisions about tiered storage (`docs/decisions/0034-tiered-storage.md`).
 //!
-//! Invariant: a partition's `Tier` row changes only in the current leader epoch and on top of the generation that its
-//! writer saw. The controller thus fences stale writers, and the object store does not have to.
+//! Invariant: a partition's tiered storage metadata (`Tier`) changes only in the current leader epoch, and only if its
+//! version (`generation`) is still the one that the writer saw. The controller thus fences stale writers, and the
+//! object store does not have to.
 
 mod backups;
 mod configs;
@@ -60,8 +61,9 @@ pub enum TierChange {
         previous: u64,
         row: Tier,
     },
-    /// Like `Commit`, but for tiered records that the leader's local log lacks. Whether or not the commit applies, a
-    /// new leader epoch begins, in which the local log continues from the end of the tiered records.
+    /// Commits a new object list like `Commit`, but one with tiered records that the leader's local log lacks. Whether
+    /// or not the list is accepted, a new leader epoch begins, in which the local log continues from the end of the
+    /// tiered records.
     Restart {
         previous: u64,
         row: Tier,
@@ -207,8 +209,8 @@ fn check_unused(image: &MetadataImage) -> Result<(), Refusal> {
     refuse(ErrorCode::PolicyViolation, message)
 }
 
-/// The records that remove the tiered storage state of a deleted topic. Its objects are deleted only if `purges` is
-/// true.
+/// The metadata records that remove the tiered storage state of a deleted topic. Its objects in the bucket are deleted
+/// only if `purges` is true.
 pub(super) fn deletion(
     image: &MetadataImage,
     topic: &TopicImage,

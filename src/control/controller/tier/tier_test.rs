@@ -17,8 +17,8 @@ use crate::types::ConfigResource;
 
 const ID: TopicIdPartition = TopicIdPartition { topic_id: Uuid([1; 16]), partition: 0 };
 
-/// A cluster with the topic `t` on two brokers, of which `with_bucket` have a bucket. A third broker has none, and is
-/// fenced.
+/// A cluster at metadata format version `level`, with the topic `t` on two brokers. The first `with_bucket` of them
+/// have a tiered storage bucket. A third broker has none, and is fenced.
 fn world(level: i16, with_bucket: i32) -> World {
     let mut world = World::new(0);
     for node_id in 1..=2 {
@@ -68,7 +68,8 @@ fn send(world: &mut World, request: &ChangeTiers) -> Result<(), Refusal> {
     ChangeTiers::read_reply(&world.call(request.to_request())?)
 }
 
-/// Sends `change` for the test partition, and returns the partition's `Tier` row afterwards.
+/// Sends `change` for the test partition with a leader epoch that is `epoch_lag` behind the current one. Returns the
+/// partition's tiered storage state afterwards.
 fn change(world: &mut World, epoch_lag: i32, change: TierChange) -> Tier {
     let leader_epoch = LeaderEpoch(world.partition(1, 0).leader_epoch.0 - epoch_lag);
     send(world, &ChangeTiers::Partitions(vec![TierUpdate { partition: ID, leader_epoch, change }]))

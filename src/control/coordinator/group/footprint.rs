@@ -17,7 +17,8 @@ use crate::types::quota::Asker;
 /// response.
 pub(super) const MEMBER_SIZE: usize = 2 << 10;
 
-/// The bytes counted for strings. Each counts three times, because it is stored, copied into keys, and encoded.
+/// The estimated memory that a group's strings take. Each counts three times, because it is stored, copied into keys,
+/// and encoded.
 pub(super) fn texts_size<'a>(texts: impl IntoIterator<Item = Option<&'a str>>) -> usize {
     texts.into_iter().flatten().map(|text| 3 * text.len()).sum()
 }

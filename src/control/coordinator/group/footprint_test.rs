@@ -47,7 +47,7 @@ fn heartbeat(
     reply
 }
 
-/// Adds groups of one member until one is refused. Returns how many were admitted.
+/// Adds single-member groups until the member memory limit refuses one. Returns how many were admitted.
 fn fill(bench: &mut Bench) -> usize {
     (0..1000).find(|group| heartbeat(bench, *group, 0).is_err()).expect("one is refused")
 }

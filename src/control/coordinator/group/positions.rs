@@ -22,7 +22,7 @@ pub struct Positions {
 /// Where a share group will start in a partition that has no start offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unstarted {
-    /// At the offset that `share.auto.offset.reset` selects.
+    /// The share group will start at the offset that `share.auto.offset.reset` selects.
     AtReset,
     AtFirstRecord,
 }

@@ -22,7 +22,7 @@ pub(super) fn defaulted_by(setting: &str) -> Option<&'static ConfigDef> {
     GROUP_DEFS.iter().find(|def| def.cluster_name == Some(setting))
 }
 
-/// The format level from which a group config can be set.
+/// The cluster format level (on-disk and protocol version) from which the group config `name` can be set.
 pub(crate) fn group_config_level(name: &str) -> i16 {
     match name {
         "consumer.heartbeat.interval.ms" | "consumer.session.timeout.ms" => 1,

@@ -32,7 +32,7 @@ struct Cache {
 }
 
 impl Cache {
-    /// Drops the cached entries that depend on a config that has changed in `image`.
+    /// Drops the cached group configs that depend on a dynamic config that has changed in `image`.
     fn follow(&mut self, image: &MetadataImage) {
         if self.configs.ptr_eq(&image.configs) {
             return;

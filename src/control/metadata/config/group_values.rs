@@ -44,7 +44,8 @@ impl MetadataImage {
         Err(InvalidConfig(format!("{value:?} is not valid for {key}: {reason}")))
     }
 
-    /// Checks a value against the widest bounds that any broker sets. `key` is the name to report.
+    /// Checks the value of a group config against the widest bounds that any broker sets. `key` is the name to use in
+    /// errors.
     pub(super) fn validate_bounded(
         &self,
         def: &ConfigDef,

@@ -36,7 +36,8 @@ pub(super) const RETENTION_KEYS: [&str; 5] = [
 ];
 
 impl StaticConfig {
-    /// Adds the topic defaults, and the settings of groups and of the schema registry, to the features of a registration.
+    /// Publishes this node's static topic defaults, group settings and schema registry settings to the cluster, by
+    /// adding them to the feature map of its broker registration.
     pub fn advertise(&self, features: &mut BTreeMap<String, (i16, i16)>) {
         let names = cluster_defs().filter_map(|def| def.cluster_name);
         let defaults = names
@@ -56,7 +57,7 @@ impl RegisterBrokerRecord {
         entries.map_while(|(entry, _)| entry.strip_prefix(PREFIX)?.split_once('='))
     }
 
-    /// The advertised part of the broker's static configuration.
+    /// The part of the broker's static configuration that it publishes in its registration.
     #[doc(hidden)]
     pub fn static_config(&self) -> StaticConfig {
         let pairs = self.static_defaults().map(|(key, value)| (key.to_owned(), value.to_owned()));

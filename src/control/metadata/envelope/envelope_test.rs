@@ -14,7 +14,7 @@ fn image_at(level: i16) -> MetadataImage {
     image
 }
 
-/// Checks that a log and a snapshot with this record are both refused.
+/// Checks that `record` is refused, with an error that contains `words`, both in the metadata log and in a snapshot.
 fn assert_refused(image: &MetadataImage, record: MetadataRecord, words: &str) {
     let error = image.clone().replay(image.index + 1, &batch(image, vec![record.clone()]));
     let error = error.unwrap_err().to_string();

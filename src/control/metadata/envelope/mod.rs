@@ -26,7 +26,7 @@ use super::{FORMAT_LEVEL_MAX, MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed, malformed};
 use crate::types::ConfigResource;
 
-/// The decoders of all enveloped metadata tables, one for each version of each row type.
+/// The decoders of all metadata tables with versioned rows, one for each version of each row type.
 const TABLES: Registry<Handler> = Registry::new(&[
     table::<Link>(),
     table::<MirrorTopic>(),
@@ -55,7 +55,7 @@ const PREFIX: &str = "/table/";
 
 /// The value type of a metadata table's rows. The number in its schema identifies the table.
 pub trait Row: Message {
-    /// The type of the table's keys. It must be the same in all versions of the row.
+    /// The type of the metadata table's keys. It must be the same in all versions of the table's row type.
     type Key: Serialize + DeserializeOwned;
 
     /// Describes a change of this row for `kontiki metadata log`, without secrets. `row` is `None` for a removal.
@@ -93,13 +93,14 @@ fn number_of(resource: &ConfigResource) -> Option<u16> {
     name.strip_prefix(PREFIX)?.parse().ok()
 }
 
-/// The entries of an image's `configs` that hold enveloped metadata tables.
+/// The entries of the metadata image's `configs` that are not real configs, but store tables of versioned metadata
+/// rows.
 pub(super) fn tables_in(configs: &Configs) -> impl Iterator<Item = &ConfigResource> {
     let from = configs.range(ConfigResource::Topic(PREFIX.into())..);
     from.map(|(resource, _)| resource).take_while(|it| number_of(it).is_some())
 }
 
-/// A record that writes or removes a row, not decoded yet.
+/// A metadata record that writes or removes one row of a metadata table, with its key and value still encoded.
 pub struct RowChange<'a> {
     number: u16,
     key: &'a str,
@@ -127,13 +128,14 @@ impl MetadataRecord {
 }
 
 impl RowChange<'_> {
-    /// The format level that this row change needs. An undecodable change counts as the newest level. If the cluster is
-    /// at that level, the controller's level check passes, and replay refuses the change with the decoding error.
+    /// The cluster format version that this change of a metadata row needs. An undecodable change counts as the newest
+    /// version. If the cluster is at that version, the controller's version check passes, and applying the change fails
+    /// with the decoding error.
     pub(super) fn format_level(&self) -> i16 {
         self.look_up().map_or(FORMAT_LEVEL_MAX, |((schema, _), _)| schema.level)
     }
 
-    /// Describes this row change for `kontiki metadata log`; see [`Row::describe`].
+    /// Describes this change of a metadata table's row for `kontiki metadata log`; see [`Row::describe`].
     pub fn describe(&self, image: &MetadataImage) -> Option<String> {
         match self.look_up() {
             Ok(((_, handler), row)) => (handler.describe)(image, self.key, row.as_ref()),
@@ -183,7 +185,8 @@ impl MetadataImage {
         Ok(())
     }
 
-    /// Validates the table rows of an image that was loaded from a snapshot, with the same checks as replay.
+    /// Validates the versioned metadata rows of an image that was loaded from a snapshot, with the same checks as when
+    /// the metadata log is replayed.
     pub(super) fn check_rows(&self) -> Result<(), String> {
         let level = self.format_level();
         for (resource, rows) in &self.configs {

@@ -15,7 +15,8 @@ use crate::types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
 pub const ADDITIONS_LEVEL: i16 = 7;
 
-/// The schema for version 1 of a cluster link request or row that needs [`ADDITIONS_LEVEL`].
+/// The envelope schema (name, number and version 1) of a cluster link request or metadata row that needs the cluster's
+/// on-disk and protocol format to be at [`ADDITIONS_LEVEL`].
 pub const fn level_7_schema(name: &'static str, number: u16) -> Schema {
     Schema { name, number, version: 1, level: ADDITIONS_LEVEL }
 }
@@ -32,8 +33,8 @@ pub struct AddedOptions {
     pub replication_factor: Option<i16>,
     /// The default topic configs of new mirror topics.
     pub defaults: BTreeMap<String, String>,
-    /// The topics that were source topics before this link was created by reversing another. They keep their local
-    /// configs.
+    /// If this link reverses the direction of an earlier one: the local topics that were that link's source topics.
+    /// They keep their local configs.
     pub reversed: BTreeSet<String>,
 }
 
@@ -56,14 +57,15 @@ impl AddedOptions {
     }
 }
 
-/// The options and state that a cluster link has from format level 7 on, stored under the link's name.
+/// The options and state that a cluster link has from cluster format level (on-disk and protocol version) 7 on, stored
+/// under the link's name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkAdditions {
     pub options: AddedOptions,
     /// The topics that this link may have fenced at the source cluster.
     pub fenced: BTreeSet<String>,
-    /// The existing topics that wait to become mirrors, and whose logs are then truncated to the end offsets in their
-    /// `Start::Adopt`.
+    /// The existing local topics that are waiting to become mirrors, and whose logs must first be truncated to the end
+    /// offsets given for them in `Start::Adopt`.
     pub truncates: BTreeSet<String>,
     /// The mirror topics that were removed because their source topic was deleted, newest last. Brokers set their logs
     /// aside instead of deleting them.
@@ -89,7 +91,8 @@ impl Row for LinkAdditions {
 pub struct Truncation {
     pub offset: Offset,
     pub leader_epoch: LeaderEpoch,
-    /// The ranges of local leader epochs from which this and earlier truncations have removed records, newest first.
+    /// The ranges of local leader epochs from which this and earlier truncations of the partition have removed records,
+    /// newest first. Used to answer clients that ask where an epoch ends.
     pub shortened: Vec<RangeInclusive<LeaderEpoch>>,
 }
 
@@ -116,7 +119,8 @@ impl MetadataImage {
         Some(link)
     }
 
-    /// The `LinkAdditions` row of a link, or a default for a link without one. Format level 6 did not record fences, so
+    /// Returns the additional options and state of cluster link `name`, or a default if none are stored. Clusters at
+    /// format level (on-disk and protocol version) 6 did not record which source topics a link had fenced with ACLs, so
     /// the default counts every topic that was cut over as fenced by this link.
     #[doc(hidden)]
     pub fn link_additions(&self, name: &str) -> LinkAdditions {

@@ -12,8 +12,8 @@ use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicId, TopicI
 /// How many source leader epochs are kept below the high watermark, in case a leader with a shorter log is elected.
 const EPOCHS_KEPT: usize = 16;
 
-/// The state that the operator has requested for a mirror topic. A stopped topic follows its source again only after a
-/// resync.
+/// The state that the operator has requested for a mirror topic. A stopped topic follows its source again only after
+/// `kontiki mirror resync`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Intent {
     Follow,
@@ -29,7 +29,7 @@ impl Intent {
     }
 }
 
-/// The metadata row of a mirror topic, keyed by the local topic id.
+/// What the cluster metadata stores about a mirror topic, keyed by the local topic id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirrorTopic {
     /// The name of the topic's cluster link. `None` once the link is deleted.
@@ -43,8 +43,8 @@ pub struct MirrorTopic {
     /// True if the topic existed locally before it became a mirror, so groups may have outdated offsets up to
     /// [`Mirror::began_at`].
     pub is_adopted: bool,
-    /// The ids of earlier topics of this name that this one has replaced. Brokers set their logs aside instead of
-    /// deleting them.
+    /// The ids of earlier local topics of this name that this mirror topic has replaced. Brokers keep their logs in
+    /// `-stray` directories instead of deleting them.
     pub replaces: Vec<TopicId>,
 }
 
@@ -55,7 +55,8 @@ impl MirrorTopic {
         self.source_topic_id == topic_id || self.source_topic_id.is_zero() || topic_id.is_zero()
     }
 
-    /// The config values that override the topic's own configs in the current mirror state.
+    /// The topic config overrides that keep a mirror from deleting records by itself. Retention is off while it follows
+    /// the source's log start offset; during a rollback to the source, compaction is off too.
     pub(crate) fn overruled_configs(&self) -> &'static [(&'static str, &'static str)] {
         const UNCHANGING: [(&str, &str); 3] =
             [("retention.ms", "-1"), ("retention.bytes", "-1"), ("cleanup.policy", "delete")];
@@ -68,12 +69,14 @@ impl MirrorTopic {
     }
 }
 
-/// The metadata row of a mirror partition, keyed by the local partition.
+/// What the cluster metadata stores about a mirror partition, keyed by the local partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mirror {
-    /// Incremented with each change of the row, so that a delayed request cannot undo a newer one.
+    /// Incremented with each change of this mirror partition's metadata, so that a delayed request cannot undo a newer
+    /// one.
     pub version: u32,
-    /// The partition's first local leader epoch as a mirror. Lower epochs are taken to be the source cluster's.
+    /// The partition's first local leader epoch as a mirror. A lower epoch in a client's request is taken to be one of
+    /// the source cluster's.
     pub first_epoch: LeaderEpoch,
     /// The log end offset before the link first wrote to the partition.
     pub began_at: Offset,
@@ -97,10 +100,11 @@ pub struct CutOver {
     pub offset: Offset,
     /// The transactions that were open at the cut-over offset and are aborted, as producer id and first offset.
     pub aborted: Vec<(ProducerId, Offset)>,
-    /// The first offset for local clients' writes, just after the abort markers of the cut-over. `None` until those
-    /// markers are committed.
+    /// The first offset for local clients' writes after mirroring has ended. It follows the markers that abort the
+    /// transactions left open by the source. `None` until those markers are committed.
     pub own_from: Option<Offset>,
-    /// The epoch of the leader that recorded `offset`. Every batch from `offset` on has at least this epoch.
+    /// The epoch of the leader that recorded the cut-over at `offset`, where the mirrored records end. Every batch from
+    /// `offset` on has at least this epoch.
     pub leader_epoch: LeaderEpoch,
 }
 

@@ -29,7 +29,7 @@ use crate::types::{HostPort, NodeId, Offset, TimestampMs, TopicId};
 /// The format level that introduced cluster links.
 pub const LINK_LEVEL: i16 = 6;
 
-/// The schema for version 1 of a cluster link request or row.
+/// Builds the descriptor (name, type number and layout version 1) of a cluster link request or metadata entry type.
 pub const fn schema(name: &'static str, number: u16) -> Schema {
     Schema { name, number, version: 1, level: LINK_LEVEL }
 }
@@ -61,12 +61,13 @@ pub struct Link {
     pub source_cluster_id: String,
     pub options: LinkOptions,
     pub is_paused: bool,
-    /// True once all topics of the link were cut over. The link then creates and synchronises nothing.
+    /// True once all topics of the link were cut over, that is, turned from mirrors into writable topics. The link then
+    /// creates and synchronises nothing.
     pub is_cut_over: bool,
     /// The topics that an operator has asked to mirror and that are not mirrors yet, each with how it is to start.
     pub pending: BTreeMap<String, Start>,
-    /// The topics that were cut over. If such a topic is deleted locally, the link does not create it again as a
-    /// mirror.
+    /// The topics that were cut over from mirrors to writable topics. If such a topic is deleted locally, the link does
+    /// not create it again as a mirror.
     pub released: BTreeSet<String>,
 }
 
@@ -81,7 +82,7 @@ pub enum Start {
         ends: Vec<Offset>,
         since_ms: TimestampMs,
     },
-    /// A new topic takes the place of a local one, whose logs are set aside.
+    /// A new mirror topic replaces the local topic of the same name, whose logs are kept in `-stray` directories.
     Replace {
         topic_id: TopicId,
     },
@@ -130,7 +131,8 @@ impl Row for Link {
     }
 }
 
-/// Marks an ACL that the named link created or adopted, and may therefore remove.
+/// A metadata entry, keyed by link name and ACL, which says that the cluster link created or took over that ACL and may
+/// therefore remove it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkedAcl;
 

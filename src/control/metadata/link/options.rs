@@ -52,8 +52,8 @@ pub struct LinkOptions {
     pub follows_start: bool,
     /// The link's bandwidth limit for all brokers together. `None` if unlimited.
     pub bytes_per_second: Option<u64>,
-    /// The options added at format level 7. They are stored and sent separately, because the serialised layout of this
-    /// struct cannot change.
+    /// The link options that need level 7 of the cluster's on-disk and protocol format. They are stored and sent
+    /// separately, because the serialised layout of this struct cannot change.
     #[serde(skip)]
     pub added: AddedOptions,
 }
@@ -181,7 +181,8 @@ impl LinkOptions {
         Ok(())
     }
 
-    /// The values of [`Self::KEYS`], and the defaults for new mirrors.
+    /// The link's options as text, by setting name: each of [`Self::KEYS`], and the default configs for new mirror
+    /// topics.
     pub fn settings(&self) -> BTreeMap<String, String> {
         let values = [
             self.creates_topics.to_string(),

@@ -55,8 +55,9 @@ impl Moved {
             && self.topics.range(from..).next().is_some_and(|it| acl.applies_to(it))
     }
 
-    /// Whether a cut-over has made the ACL this cluster's own, so that the link leaves it alone: it covers a cut-over
-    /// topic, or it gives access to another resource to a principal of such a topic.
+    /// Returns true if this cluster now manages `acl`, so that the cluster link must leave it alone. That holds if it
+    /// covers a topic that was cut over to this cluster, or if it is on a non-topic resource and for a principal that
+    /// may access such a topic.
     pub fn owns(&self, acl: &AclBinding) -> bool {
         match acl.resource_type {
             ResourceType::Topic => self.is_covered_by(acl),
@@ -65,8 +66,9 @@ impl Moved {
         }
     }
 
-    /// Whether the link may copy this ACL. It may not copy one that a cut-over has made this cluster's own, except for
-    /// a new ALLOW on a resource other than a topic: the principal may have other applications that have not moved yet.
+    /// Returns true if the cluster link may copy this ACL from the source. It may not copy one that this cluster
+    /// manages since topics were cut over, except for a new ALLOW on a resource other than a topic: the principal may
+    /// have other applications that have not moved yet.
     pub fn admits(&self, acl: &AclBinding, was_copied: bool) -> bool {
         let is_new_right = !was_copied && acl.permission == AclPermission::Allow;
         !self.owns(acl) || (is_new_right && acl.resource_type != ResourceType::Topic)
@@ -102,8 +104,9 @@ impl Setting {
         }
     }
 
-    /// Whether `link` may change this setting: its local value is the one that the link wrote last. A missing value
-    /// qualifies too, unless it was removed locally and some topics have been cut over (`moved` is not empty).
+    /// Returns true if cluster link `link` may overwrite this user, quota or group config, because its local value is
+    /// the one that the link wrote last. A missing value qualifies too, unless it was removed locally and some topics
+    /// have been cut over (`moved` is not empty).
     pub fn is_owned_by(&self, link: &str, image: &MetadataImage, moved: &Moved) -> bool {
         let present = self.value_in(image).as_ref().map(LinkedSetting::of);
         (present.is_none() && moved.is_empty())
@@ -125,7 +128,8 @@ impl fmt::Display for Setting {
     }
 }
 
-/// The SHA-256 of the value that the named link wrote last.
+/// The SHA-256 of the value that a cluster link last wrote to a SCRAM user, a quota or a group's configs. A different
+/// current value means that the setting was changed locally.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkedSetting(Vec<u8>);
 

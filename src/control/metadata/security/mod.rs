@@ -1,4 +1,5 @@
-//! ACLs, SCRAM credentials, client quotas and delegation tokens: the metadata of format level 3.
+//! The cluster's security metadata: ACLs, SCRAM credentials, client quotas and delegation tokens. It needs version 3 of
+//! the cluster's formats (format level 3).
 
 mod acl;
 #[cfg(test)]
@@ -20,7 +21,8 @@ pub use scram::{ScramCredential, ScramMechanism, ScramUser};
 pub use secret::SecretBytes;
 pub use token::DelegationToken;
 
-/// The format level that introduced ACLs, SCRAM credentials, quotas and delegation tokens.
+/// The format level (version of the cluster's on-disk and protocol formats) that introduced ACLs, SCRAM credentials,
+/// quotas and delegation tokens.
 pub const SECURITY_LEVEL: i16 = 3;
 
 /// A change of the security metadata.
@@ -44,8 +46,8 @@ pub enum SecurityRecord {
     RemoveToken {
         token_id: String,
     },
-    /// Records that this generation of an initial user from a node's settings has been applied, so that it never sets
-    /// the user's credentials again.
+    /// Records that an initial SCRAM user from a node's settings has been applied, so that the same setting never sets
+    /// the user's credentials again. The operator raises `generation` in the settings to replace them once more.
     Seeded {
         user: String,
         generation: u32,

@@ -19,7 +19,7 @@ pub enum ScramMechanism {
 impl ScramMechanism {
     pub const VARIANTS: &[Self] = &[Self::Sha256, Self::Sha512];
 
-    /// The number in Kafka's protocol.
+    /// The mechanism's numeric code in Kafka's protocol.
     pub fn code(self) -> i8 {
         self as i8
     }

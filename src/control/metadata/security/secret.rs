@@ -1,4 +1,4 @@
-//! Bytes that must not be printed.
+//! A wrapper for secret bytes, such as keys and salts, that keeps them out of logs and other output.
 
 use std::fmt;
 

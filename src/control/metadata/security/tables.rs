@@ -1,4 +1,4 @@
-//! The tables of the security metadata, and how its records change them.
+//! The metadata tables of ACLs, SCRAM users, quotas and delegation tokens, and how security records change them.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,8 @@ impl MetadataImage {
         self.table(Name::TokenCounts).get(&requester.to_owned()).unwrap_or(0)
     }
 
-    /// The last applied generation of each initial user.
+    /// For each user from `sasl.scram.initial.users`, the last generation number that was applied. A higher number in
+    /// the setting resets the user's credentials.
     pub(crate) fn seeded_users(&self) -> Table<String, u32> {
         self.table(Name::Seeds)
     }

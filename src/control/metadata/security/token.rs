@@ -14,7 +14,7 @@ pub struct DelegationToken {
     pub renewers: Vec<String>,
     pub issue_ms: TimestampMs,
     pub expiry_ms: TimestampMs,
-    /// No renewal moves the expiry past this time.
+    /// The token's latest possible expiry: no renewal extends it past this time.
     pub max_ms: TimestampMs,
 }
 

@@ -65,7 +65,7 @@ impl MetadataImage {
     }
 
     /// The brokers that cannot use the bucket, and so lead a tiered partition only if no other replica can. Empty if
-    /// automatic demotion is off.
+    /// `auto.demotion.enable` is off.
     pub(crate) fn unfit_for_tiers(&self) -> BTreeSet<NodeId> {
         self.rows::<BucketFault>().keys().filter(|_| self.demotes()).gather()
     }

@@ -25,7 +25,7 @@ use super::{MetadataImage, RegisterBrokerRecord};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::{ClusterId, LeaderEpoch, Offset, TimestampMs, TopicId, TopicIdPartition, Uuid};
 
-/// The format level of tiered storage.
+/// The cluster format level (on-disk and protocol version) from which tiered storage is available.
 pub(crate) const TIER_LEVEL: i16 = 6;
 /// The entry in a registration's feature map which says that the broker has a bucket. It is never finalised as a
 /// feature.
@@ -36,7 +36,7 @@ const TAKES_BACKUPS: &str = "remote.backup";
 /// partition's first epoch.
 pub const RESTORED_EPOCH: LeaderEpoch = LeaderEpoch(0);
 
-/// The schema for version 1 of a tiered storage request or row.
+/// The envelope schema (name, number and version 1) of a tiered storage request or metadata row.
 pub const fn schema(name: &'static str, number: u16) -> Schema {
     Schema { name, number, version: 1, level: TIER_LEVEL }
 }
@@ -54,8 +54,8 @@ pub enum Kind {
 /// Identifies an object in tiered storage. Together with a partition number, it determines the object's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ObjectId {
-    /// The partition's `Tier::generation` in the commit for which the object was uploaded. If that commit does not
-    /// refer to the object, no later one does.
+    /// The version of the partition's object list (`Tier::generation`) for which the object was uploaded. If that
+    /// version does not refer to the object, no later one does.
     pub generation: u64,
     pub random: u64,
     pub kind: Kind,
@@ -72,27 +72,27 @@ pub struct ObjectId {
 pub struct Part {
     pub id: ObjectId,
     pub base: Offset,
-    /// The offset after the last batch.
+    /// The offset after the last record batch that the object holds or lists.
     pub end: Offset,
     /// The leader epochs of the first and the last batch. `NONE` if unknown.
     pub epochs: [LeaderEpoch; 2],
     /// The total size of the record batches, in bytes.
     pub size: u64,
-    /// The number of data objects that this part covers.
+    /// The number of data objects that the referenced object lists, directly or indirectly; 1 for a data object.
     pub count: u64,
     /// The largest record timestamp, or -1 if no record has a timestamp.
     pub max_timestamp_ms: TimestampMs,
     /// The time from which retention measures age: the largest record timestamp, or the upload time if there is none.
     pub age_base_ms: TimestampMs,
-    /// The size in bytes of a whole list object, or of the index at the end of a data object. `index_crc` is the
-    /// CRC-32C of these bytes.
+    /// The size in bytes of the object's index: the trailing index of a data object, or all of an object that only
+    /// lists other objects. `index_crc` is the CRC-32C of these bytes.
     pub index_size: u32,
     pub index_crc: u32,
 }
 
 impl Part {
-    /// This part as a restored partition refers to it: marked as restored, and with `RESTORED_EPOCH` as its leader
-    /// epochs.
+    /// Returns this object reference as a partition restored from a backup uses it: marked as restored, and with
+    /// `RESTORED_EPOCH` as its leader epochs.
     pub fn restored(self) -> Self {
         Self { id: ObjectId { is_restored: true, ..self.id }, epochs: [RESTORED_EPOCH; 2], ..self }
     }
@@ -113,7 +113,8 @@ pub struct Tier {
     pub root: Option<Part>,
     /// The end offset of the last committed root list, kept even after its records are deleted. The controller sets it.
     pub uploaded_end: Offset,
-    /// Below this offset, objects may belong to another cluster or topic, and have yet to be copied.
+    /// Below this offset, the partition may still read from objects of another cluster or topic, such as a backup's,
+    /// which it has yet to copy.
     pub borrowed_end: Offset,
 }
 

@@ -47,7 +47,8 @@ pub struct TopicTiering {
     pub is_copy_disabled: bool,
     /// `local.retention.ms` and `local.retention.bytes`. A value of -2 means the topic's total retention.
     pub local: Limit,
-    /// `remote.copy.lag.ms` and `remote.copy.lag.bytes`. A value of -1 means the local retention.
+    /// How long the upload of a closed segment may be delayed: `remote.copy.lag.ms` and `remote.copy.lag.bytes`. A
+    /// value of -1 means the local retention.
     pub lag: Limit,
 }
 

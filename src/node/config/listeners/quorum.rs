@@ -16,12 +16,12 @@ use crate::types::{ClusterId, HostPort, NodeId, Uuid};
 #[derive(Debug, Clone)]
 pub(crate) struct QuorumSettings {
     pub(crate) voters: Vec<(NodeId, HostPort)>,
-    /// Used only if `voters` is empty.
+    /// The controller addresses through which the node finds the quorum. Used only if `voters` is empty.
     pub(crate) bootstrap_servers: Vec<HostPort>,
     pub(crate) cluster_id: Option<ClusterId>,
     pub(crate) auto_join: bool,
-    /// True if `process.roles`, `bootstrap_servers`, `cluster_id` or `auto_join` is set, that is,
-    /// more than a static voter list.
+    /// True if the node forms or joins its quorum by discovering controllers, rather than from a static voter list
+    /// alone. That is the case if `process.roles`, `bootstrap_servers`, `cluster_id` or `auto_join` is set.
     pub(crate) needs_discovery: bool,
 }
 

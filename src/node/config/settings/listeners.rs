@@ -32,7 +32,7 @@ impl ListenerSettings {
         Ok(Self { topology, tls, sasl, peers, admin, connections })
     }
 
-    /// Warnings about valid settings.
+    /// Warnings about listener, TLS, SASL and peer settings that are valid but that the operator should review.
     pub(crate) fn notes(&self) -> impl Iterator<Item = &String> {
         let notes = [&self.topology.notes, &self.tls.notes, &self.sasl.notes, &self.peers.notes];
         notes.into_iter().flatten()

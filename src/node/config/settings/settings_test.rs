@@ -38,7 +38,8 @@ fn typed_keys(config: &Config) -> BTreeSet<&'static str> {
     own.chain(of_kafka.map(|it| it.name)).collect()
 }
 
-/// Whether loading reads the key into a public field, which then takes precedence over its text.
+/// Returns true if loading parses the setting `key` into a public field of the node's config. That field then takes
+/// precedence over the setting's original text.
 fn has_field(key: &str) -> bool {
     let mut texts = BTreeMap::from([(NODE_ID.to_owned(), "1".to_owned())]);
     texts.insert(key.to_owned(), WRONG.to_owned());

@@ -14,7 +14,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 pub use self::sampler::samples;
 
-/// The directories under `tests/golden`, oldest first.
+/// The directories under `tests/golden`, one for each version of the on-disk and protocol formats, oldest first.
 pub(crate) const LEVELS: [&str; 8] =
     ["level-1", "level-2", "level-3", "level-4", "level-5", "level-6", "level-7", "level-8"];
 /// The number of leading `LEVELS` that are released. Their golden files accept no new samples.
@@ -87,7 +87,7 @@ impl Golden {
     }
 }
 
-/// Returns the recorded samples that format level `level` added to the golden file `group`, by label.
+/// Reads the golden file `tests/golden/{level}/{group}.txt`, and returns its samples by label.
 pub fn recorded(level: &str, group: &str) -> BTreeMap<String, String> {
     let text = fs::read_to_string(file(level, group)).unwrap_or_default();
     let lines = text.lines().map(|line| line.split_once('\t').expect("a label and a tab"));

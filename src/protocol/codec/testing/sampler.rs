@@ -25,7 +25,8 @@ const ENUMERATED_ALONE: Names = &[
 ];
 
 pub struct Sample<T> {
-    /// The top-level type's name, followed by each enum variant that was chosen instead of the enum's first variant.
+    /// The sample's name: that of the top-level type, followed by each enum variant that was chosen instead of the
+    /// enum's first variant.
     pub label: String,
     /// The value as text, with the names of its types and fields.
     pub text: String,

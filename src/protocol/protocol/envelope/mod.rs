@@ -23,8 +23,9 @@ const WHAT: &str = "envelope";
 /// releases answer such a call with `WireError::Unexpected`.
 pub const FRAME_KIND: Kind = Kind::Hello;
 
-/// The lowest format level that a message kind may require, since releases up to level 5 cannot read envelopes. Test
-/// builds allow level 5, so that tests can finalise the level of their own kinds.
+/// The lowest cluster format level (version of the stored and wire formats) that a message kind may require, since
+/// releases up to level 5 cannot read envelopes. Test builds allow level 5, so that tests can finalise the level of
+/// their own kinds.
 const LEVEL_MIN: i16 = if cfg!(any(test, feature = "testing")) { 5 } else { 6 };
 
 /// Identifies one version of one kind of envelope message.
@@ -36,7 +37,8 @@ pub struct Schema {
     pub number: u16,
     /// The version of the message's layout, starting at 1.
     pub version: u16,
-    /// The format level that the cluster must have finalised before this message may be used.
+    /// The format level (version of the stored and wire formats) that the cluster must have finalised before this
+    /// message may be used.
     pub level: i16,
 }
 

@@ -1,4 +1,5 @@
-//! Calls that the leader of a share-partition makes to other brokers. They need format level 5.
+//! Calls that the leader of a share-partition makes to other brokers. They need version 5 of the cluster's on-disk and
+//! protocol formats (format level 5).
 
 use serde::{Deserialize, Serialize};
 
@@ -22,15 +23,15 @@ pub enum ShareStateAction {
     Load,
     /// Checks that this writer still owns the state, and fails if it has been fenced.
     Check,
-    /// Replaces the state, unless a write with the same or a higher sequence number was already
-    /// applied.
+    /// Replaces the share-partition's stored state, unless a write with the same or a higher sequence number was
+    /// already applied.
     Write { sequence: i64, snapshot: ShareSnapshot },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareStateReply {
-    /// The result of the request. A load returns the stored state and the leader epoch under which
-    /// it was written.
+    /// The result of a request for a share-partition's state. A load returns the stored state and the leader epoch
+    /// under which it was written.
     pub loaded: Result<Option<(ShareSnapshot, LeaderEpoch)>, ErrorCode>,
 }
 

@@ -8,7 +8,8 @@
 use super::{Kind, PROTOCOL_VERSION};
 use crate::codec::Error;
 
-/// The frame version of the kinds added after format level 1, which is also the newest version that this build reads.
+/// The frame version in the header of all frame kinds that were added after the first cluster format (level 1). It is
+/// also the newest frame version that this build reads.
 const LEVEL_2_VERSION: u16 = 3;
 
 pub(super) fn version_of(kind: Kind) -> u16 {

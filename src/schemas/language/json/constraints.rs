@@ -92,8 +92,8 @@ impl Comparison<'_> {
     }
 }
 
-/// Returns true if the writer's values all satisfy the reader's keyword `name`, whose value is
-/// `limit`.
+/// Returns true if every value that the writer schema allows satisfies the reader schema's keyword `name` (such as
+/// `minimum`), whose value is `limit`.
 fn satisfies_limit(writer: &Node, types: Types, name: &str, limit: &Value) -> bool {
     let Value::Number(limit) = limit else { return writer.get(name) == Some(limit) };
     let is = |name, orders: &[Ordering]| {

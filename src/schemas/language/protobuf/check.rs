@@ -210,7 +210,7 @@ fn stem(prefix: &str, name: &str) -> String {
 }
 
 struct Reserved<'a> {
-    /// The reserved ranges as inclusive (first, last) numbers, sorted.
+    /// The field or enum numbers in `reserved` statements, as sorted inclusive (first, last) ranges.
     ranges: Vec<(i32, i32)>,
     names: HashSet<&'a str>,
 }

@@ -89,8 +89,8 @@ impl Schema {
         self.normalized.clone()
     }
 
-    /// A text that is the same for a file's `.proto` source and for the descriptor that any client
-    /// generates from it.
+    /// A text for deciding whether two schemas are equal. It is the same for a file's `.proto` source and for the
+    /// descriptor that any client generates from it.
     pub fn identity(&self) -> String {
         self.identity.clone()
     }

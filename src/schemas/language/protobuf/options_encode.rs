@@ -85,8 +85,8 @@ impl<'a> Encoder<'a> {
         found.ok_or_else(|| Invalid::new(format!("{} has no field {name}", plain(message))))
     }
 
-    /// Appends `member` to the current path, and marks that path as set. Returns true if it was not
-    /// set before.
+    /// Descends into the option field `member`: appends its number to the current path of field numbers, and marks that
+    /// path as having a value. Returns true if it had none before.
     fn enter(&mut self, member: &Member) -> Result<bool> {
         self.pool.budget.spend(8 * deeper(self.path.len())?)?;
         self.path.push(member.number);

@@ -84,8 +84,8 @@ pub(super) struct Pool {
     /// The full names of extensions, by extendee and field number. Unrelated files may use the same
     /// number.
     pub extension_names: HashMap<(String, u32), Vec<String>>,
-    /// For each import path, the numbers of the files that importing it makes visible. `None` while
-    /// that file is being linked.
+    /// For each import path, the `.proto` files (by their number in this pool) whose definitions importing it makes
+    /// visible. `None` while the file at that path is still being linked.
     pub exports: HashMap<String, Option<BTreeSet<usize>>>,
     /// The number of the most recently linked file. `visible` holds the numbers of the files whose
     /// definitions it can use.

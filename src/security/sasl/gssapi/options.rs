@@ -133,7 +133,7 @@ impl Keytab {
     }
 }
 
-/// Loads the library, and checks that it reads the intended krb5.conf.
+/// Loads the system's GSSAPI (Kerberos) library, and checks that it reads the intended krb5.conf.
 pub(super) fn configured_library() -> Result<&'static Library, String> {
     for property in ["java.security.krb5.realm", "java.security.krb5.kdc"] {
         if java_property(property).is_some() {

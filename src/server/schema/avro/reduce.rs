@@ -37,9 +37,10 @@ pub(super) fn bundle(sources: &Sources, budget: &mut Budget) -> Result<Value> {
 }
 
 struct Reducer<'a> {
-    /// The numbered name that replaces each named type's full name.
+    /// Maps the full name of each named Avro type to the short, numbered name that replaces it in the reduced schema.
     names: HashMap<String, String>,
-    /// The number of copies that `apache-avro` will keep of the type being reduced.
+    /// How many copies of the current type the `apache-avro` parser will keep, which grows with nesting. It multiplies
+    /// the type's estimated memory.
     copies: usize,
     budget: &'a mut Budget,
 }

@@ -14,8 +14,8 @@ use crate::schema::{Error, Result};
 const MESSAGE_SIZE: usize = 700;
 const VALUE_SIZE: usize = 100;
 const UNKNOWN_SIZE: usize = 300;
-/// The budget charged for visiting one field. `prost-reflect` visits all fields of a oneof for each
-/// one that is set, and this crate visits all fields of a message.
+/// The cost of visiting one field, charged to the memory and work budget for decoding a message. `prost-reflect` visits
+/// all fields of a oneof for each one that is set, and this crate visits all fields of a message.
 pub(super) const VISIT_COST: usize = 8;
 
 pub(super) fn scan(

@@ -109,7 +109,8 @@ async fn ask_all(fixture: &mut Fixture) -> Answers {
     answers
 }
 
-/// Sends the special-case requests, whose answers are compared with Kafka's in full, and returns the answers.
+/// Sends requests for authorization edge cases, such as prefixed and per-host ACLs, and returns the answers, which are
+/// compared with Kafka's in full.
 async fn special_cases(fixture: &mut Fixture) -> Answers {
     let mut answers = Answers::new();
     let mut note = |request: &str, case: &str, answer: String| {

@@ -79,8 +79,8 @@ struct Fixture {
     service: Arc<BrokerService>,
     address: HostPort,
     peers: Peers,
-    /// If set, Kafka requests go to this broker, with its real authorizer, instead of to the listener that checks
-    /// `grants`.
+    /// If set, Kafka requests go to this separate broker, which has a real ACL authorizer, instead of to the fixture's
+    /// listener with its mock authorizer.
     site: Option<site::Site>,
     _stop: watch::Sender<bool>,
 }

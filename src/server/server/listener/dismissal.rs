@@ -16,8 +16,8 @@ use crate::types::log::debug;
 use crate::types::tasks::boxed;
 use crate::types::time;
 
-/// The minimum age of a connection before it is closed. If the address still leads to this broker, clients reconnect
-/// at most this often, and are served in between.
+/// The minimum age at which a broker that may have been replaced closes a client connection. If its address still leads
+/// to this broker, clients reconnect at most this often, and are served in between.
 const AGE_MIN: Duration = Duration::from_secs(5);
 
 /// Returns the close signal for one client connection. It turns true on `shutdown`, or when this broker may have been

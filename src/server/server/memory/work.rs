@@ -180,7 +180,8 @@ impl WorkMemory {
         (&self.intake[lane as usize][usize::from(size > LARGE_SIZE)], size)
     }
 
-    /// Waits until `size` bytes can be reserved in `lane` for building a reply. Small sizes need no reservation.
+    /// Waits until `size` bytes for building a reply can be reserved from the memory of the request class `lane`. Small
+    /// sizes need no reservation.
     pub(in crate::server) async fn reserve(&self, lane: Lane, size: usize) -> Reservation {
         if size <= FREE_SIZE {
             return Reservation::default();

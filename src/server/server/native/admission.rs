@@ -60,8 +60,8 @@ impl Admission {
         self.pauses_fetch.store(true, Relaxed);
     }
 
-    /// Returns the amount to charge: at least `least` if the connection has many calls in progress, otherwise
-    /// `amount`.
+    /// Returns the amount to count against the node's request memory: `amount`, raised to `least` if the connection has
+    /// many calls in progress.
     fn counted(&self, amount: usize, least: usize) -> usize {
         if self.is_crowded.load(Relaxed) { amount.max(least) } else { amount }
     }

@@ -143,7 +143,8 @@ impl Trail<'_> {
         admitted
     }
 
-    /// Audits the controller's result for each remaining item, and returns `reply` unchanged.
+    /// Audits the controller's result for each item of the request (such as a topic) that this node did not refuse
+    /// itself, and returns `reply` unchanged.
     pub(in crate::service) fn decided(
         &mut self,
         reply: Result<ControllerReply, Refusal>,

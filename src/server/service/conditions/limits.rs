@@ -15,12 +15,12 @@ const REMEMBERED_FOR: Duration = Duration::from_mins(1);
 /// group could otherwise be unbounded in number.
 const LIMITS_MAX: usize = 16;
 
-/// The recent refusals of one node.
+/// Tracks which limits and quotas have recently made this node refuse clients.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     /// For each limit's description: when the limit last refused a client, and the group that the description names, if any.
     last: BTreeMap<String, (Instant, Option<String>)>,
-    /// For each quota setting: the number of refusals, and when that number last rose.
+    /// For each quota setting: how often it has made this node refuse a client, and when that number last rose.
     counted: BTreeMap<&'static str, (u64, Option<Instant>)>,
 }
 

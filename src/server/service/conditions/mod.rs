@@ -182,7 +182,8 @@ fn hide_names(found: &mut Observation, is_visible: impl Fn(Resource<'_>) -> bool
     };
 }
 
-/// Replaces the cause by a generic text, because causes contain addresses, paths and the names of cluster links.
+/// Replaces an observed problem's cause by a generic text, for a caller without Describe on the cluster. Causes contain
+/// addresses, paths and the names of cluster links.
 fn hide_cause(found: &mut Observation) {
     let of = if found.nodes.is_empty() {
         String::new()

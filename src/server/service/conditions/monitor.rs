@@ -181,7 +181,7 @@ impl Monitor {
             .map_err(|error| format!("the controller's judgement of the nodes is unknown: {error}"))
     }
 
-    /// Collects the observations of this node, the unfenced brokers and the dedicated controllers that vote.
+    /// Collects the problems observed by this node, the unfenced brokers and the dedicated controllers that vote.
     async fn ask_nodes(self: &Arc<Self>) -> Vec<Observation> {
         let (image, voters) = (self.quorum.image(), self.quorum.status().voters);
         if let Err(refusal) = require_level(&image, ObserveNode::SCHEMA.level) {

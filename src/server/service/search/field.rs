@@ -11,13 +11,13 @@ const PREFILTER_SIZE_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Field {
-    /// The steps of the path: field names and array indexes. `None` is the wildcard `*`.
+    /// The steps of the path to the compared JSON value: field names and array indexes. `None` is the wildcard `*`.
     path: Vec<Option<Literal>>,
     value: Literal,
     prefilter: Option<Prefilter>,
 }
 
-/// Rules out most documents by a search for text, which is far faster than parsing.
+/// Rules out most JSON documents that cannot match `PATH=VALUE` by a text search, which is far faster than parsing.
 #[derive(Debug)]
 struct Prefilter {
     /// The text that a matching document must contain: the start of the wanted value. For a numeric
@@ -28,7 +28,7 @@ struct Prefilter {
     escape: Regex,
 }
 
-/// A path step or wanted value as the user wrote it, with its numeric value if it is a number.
+/// A path step or the value of a `PATH=VALUE` condition as the user wrote it, with its numeric value if it is a number.
 #[derive(Debug)]
 struct Literal {
     text: String,

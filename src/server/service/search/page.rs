@@ -14,7 +14,7 @@ use crate::record::{self, Batch, Record, Refusal};
 use crate::schema::{Decoded, Decoder, looks_framed};
 use crate::types::{Offset, time};
 
-/// A page ends once its records have this many bytes.
+/// A page of search results ends once its records have this many bytes.
 const SIZE_MAX: usize = 4 << 20;
 /// The limit on the headers of one record in a search. An empty header takes two bytes in a batch, but over a
 /// hundred in a response.

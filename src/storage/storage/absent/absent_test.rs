@@ -1,4 +1,5 @@
-//! The lists of deleted and of empty replicas, across crashes, clean stops and changes of the log directories.
+//! Tests the lists of deleted and of empty replicas, with which a broker tells a replica that rightly has no files from
+//! a lost one, across crashes, clean stops and changes of the log directories.
 
 use std::collections::BTreeSet;
 use std::fs;

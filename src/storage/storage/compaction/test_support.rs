@@ -28,7 +28,7 @@ pub(super) fn flush_sealed(log: &Arc<PartitionLog>) {
     log.dir().write_recovery_points().unwrap();
 }
 
-/// The dirty part of the log as [`judge`] finds it, ignoring `min.cleanable.dirty.ratio`.
+/// The part of the log that the cleaner would compact ([`judge`] decides that), ignoring `min.cleanable.dirty.ratio`.
 pub(super) fn dirt_of(log: &PartitionLog, now_ms: TimestampMs) -> Dirt {
     let config = log.config();
     let eager = TopicConfig { min_cleanable_dirty_ppm: 0, ..(*config).clone() };

@@ -33,7 +33,8 @@ impl<'a> Change<'a> {
         Self { open: Some((file, path)), ..self }
     }
 
-    /// Makes the change depend on the content of `files`. Those that exist are synced first.
+    /// Requires the content of `files` to be durable before this directory change is made. Those that exist are synced
+    /// first.
     pub(in crate::storage) fn needs(mut self, files: impl IntoIterator<Item = PathBuf>) -> Self {
         self.files.extend(files);
         self

@@ -15,7 +15,8 @@ use crate::types::Uuid;
 
 /// The size of the writes that fill the journal file with zeros. Frames can be written between two such writes.
 const ZEROS_SIZE: usize = 512 << 10;
-/// The number of journal blocks that entries may not use, so that a checkpoint can always record the new tail.
+/// The number of journal blocks that are kept free of data, so that a checkpoint can always write the frame that
+/// advances the ring buffer's tail.
 const RESERVED_BLOCKS: u64 = 3;
 
 /// The sequence number of a journal frame, and its byte position in the file.
@@ -35,7 +36,7 @@ pub(super) struct JournalFile {
     pub(super) size: u64,
     /// The sequence number and position of the next frame to write.
     pub(super) head: Cursor,
-    /// The sequence number and position of the oldest frame that a replay needs.
+    /// The sequence number and position of the oldest journal frame that crash recovery still needs to replay.
     pub(super) tail: Cursor,
     pub(super) frame: FrameBuilder,
 }
@@ -72,7 +73,7 @@ impl JournalFile {
         if head >= tail { head - tail } else { self.size - tail + head }
     }
 
-    /// Begins a frame that is limited to the free space.
+    /// Starts building the next journal frame (one synced write), limited to the free space in the ring buffer.
     pub(super) fn begin(&mut self) {
         let (head, tail) = (self.head.position, self.tail.position);
         let free = if head >= tail { tail.max(self.size - head) } else { tail - head };
@@ -80,7 +81,8 @@ impl JournalFile {
         self.frame.clear(usize::try_from(room).unwrap_or(usize::MAX));
     }
 
-    /// Writes and syncs the current frame, which records `tail` as the new tail. Returns the frame's size in bytes.
+    /// Writes and syncs the journal frame that has been built. Its header records `tail` as the oldest frame that
+    /// recovery needs. Returns the frame's size in bytes.
     pub(super) fn write(&mut self, tail: Cursor) -> Result<u64> {
         let (sequence, file_size) = (self.head.sequence, self.size);
         let header = Header { journal_id: self.id, sequence, tail: tail.sequence, file_size };

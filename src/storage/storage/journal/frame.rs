@@ -171,7 +171,7 @@ impl FrameBuilder {
     }
 }
 
-/// A frame as it was found in the file.
+/// A frame (a group of entries written together) as it was read from the journal file.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Frame<'a> {
     pub(super) header: Header,

@@ -56,7 +56,8 @@ struct Node {
     dirs: LogDirs,
     tape: Tape,
     temp: TempDir,
-    /// While this lock is held for writing, the syncer thread blocks at its next durability callback.
+    /// Lets a test pause the thread that syncs segments: while this lock is held for writing, that thread blocks when
+    /// it next reports records as durable.
     gate: Arc<RwLock<()>>,
 }
 

@@ -41,8 +41,8 @@ pub(super) fn clear(dir: &Path, lock: Option<&File>) -> Result<()> {
     lock.map_or(Ok(()), |lock| manifest::clear_journal_note(dir, lock))
 }
 
-/// Runs `clear` to remove the journal marks, once no record needs the journal. If the disk is too full even for that
-/// overwrite, removes the journal file and tries again.
+/// Runs `clear`, which removes the journal's id from the log directory's files, once no record needs the journal. If
+/// the disk is too full even for that overwrite, removes the journal file and tries again.
 pub(super) fn clear_making_room(dir: &Path, clear: impl Fn() -> Result<()>) -> Result<()> {
     match clear() {
         Err(error) if error.is_full() => {

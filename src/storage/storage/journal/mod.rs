@@ -82,7 +82,8 @@ pub(super) struct Journal {
     /// `log.journal.bytes`; 0 turns the journal off.
     size_max: u64,
     state: Mutex<State>,
-    /// The void entries that are queued for the next frame.
+    /// The void entries that are queued for the next journal write. Each cancels earlier entries of a log, so that
+    /// crash recovery does not replay them.
     voids: Mutex<VecDeque<Void>>,
     /// The sequence number of the oldest frame that a replay needs. Earlier frames are never replayed.
     tail: AtomicU64,
@@ -94,21 +95,22 @@ pub(super) struct Journal {
 #[derive(Default)]
 struct State {
     file: Option<JournalFile>,
-    /// A new journal file whose id is not yet in both `.lock` and `meta.properties`. One of them may have the id
-    /// already, so a retry reuses this file.
+    /// A new journal file whose id is not yet recorded in both the `.lock` and the `meta.properties` of the log
+    /// directory. One of them may have the id already, so a retry of the creation reuses this file.
     unmarked: Option<JournalFile>,
     /// The journal's id, set before the first attempt to create the file.
     id: Option<Uuid>,
     next_attempt: Option<Instant>,
-    /// The sequence number at which a new journal file starts. Logs remember sequence numbers, so these must never
-    /// repeat.
+    /// The sequence number of the first write to the next journal file. Logs remember these numbers, so they must never
+    /// repeat, even across files.
     first_sequence: u64,
     /// True if the journal file was removed, but its id could not be cleared from `.lock` and `meta.properties` for
     /// lack of space.
     is_mark_stale: bool,
     is_closed: bool,
     size_max: u64,
-    /// The logs that have entries in the frames from sequence number `listed_from` on.
+    /// The logs with entries in the journal writes numbered `listed_from` or higher. The next checkpoint must sync
+    /// their segments.
     logs: Vec<Arc<PartitionLog>>,
     listed_from: u64,
     is_checkpoint_requested: bool,
@@ -119,7 +121,7 @@ struct State {
 /// `head`.
 pub(super) struct Checkpoint {
     pub(super) logs: Vec<Arc<PartitionLog>>,
-    /// The journaled bytes that the checkpoint has dealt with so far.
+    /// The journaled bytes whose segment files this checkpoint has written back so far. Used to pace the checkpoint.
     pub(super) done_bytes: u64,
     /// The bytes of the journal that were in use when the checkpoint began.
     used_bytes: u64,
@@ -169,8 +171,9 @@ impl Journal {
         if is_ahead { 8 } else { 1 }
     }
 
-    /// Writes and syncs one frame with the new bytes of as many of `logs` as fit. Returns the logs that are durable as
-    /// a result. The others stay in `logs`, or are handed to the syncer thread.
+    /// Copies the newly appended bytes of as many of `logs` as fit into the journal, with one write and one sync.
+    /// Returns the logs that are durable as a result. The others stay in `logs`, or are handed to the thread that syncs
+    /// segment files.
     pub(super) fn commit(
         &self,
         dir: &LogDir,
@@ -248,8 +251,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Empties the journal with a full checkpoint on this thread. Used when a void entry does not fit: afterwards no
-    /// entry is left for it to cancel.
+    /// Empties the journal by syncing all journaled segments on this thread. Used when there is no room for a void
+    /// entry, which cancels earlier entries: afterwards none is left to cancel.
     fn empty(&self, state: &mut State, dir: &LogDir) -> Result<()> {
         let Some(file) = &mut state.file else { return Ok(()) };
         sync_journaled_files(dir)?;
@@ -437,8 +440,9 @@ impl State {
         Ok(())
     }
 
-    /// Handles the result of clearing the journal's id from `.lock` and `meta.properties`. After a power loss, an id
-    /// without its file would be taken for lost records, so the syncer retries a transient failure.
+    /// Handles the result of clearing a removed journal's id from the log directory's `.lock` and `meta.properties`.
+    /// After a power loss, an id without its journal file would be taken for lost records, so a transient failure is
+    /// retried in the background.
     fn on_mark_cleared(&mut self, dir: &LogDir, cleared: Result<()>) -> Result<()> {
         self.is_mark_stale = cleared.is_err();
         match cleared {
@@ -456,7 +460,8 @@ impl State {
         (file.size < wanted).then_some(file.size..end)
     }
 
-    /// Wakes the syncer when the file should grow, or when a checkpoint is due.
+    /// Wakes the background sync thread when the journal file should grow, or when a checkpoint is due to free journal
+    /// space.
     fn request_work(&mut self, dir: &LogDir, is_full: bool) {
         let Some(file) = &self.file else { return };
         if !self.is_checkpoint_requested && (is_full || file.used() >= file.size / 8 * 5) {
@@ -470,7 +475,7 @@ impl State {
     }
 }
 
-/// Syncs every file that a replay might write.
+/// Syncs every segment file of `dir` that a replay of the journal after a crash might write to.
 fn sync_journaled_files(dir: &LogDir) -> Result<()> {
     let logs: Vec<_> = dir.logs.lock().values().cloned().collect();
     let mut unsynced = Unsynced::default();

@@ -28,8 +28,8 @@ pub struct StoredJournal {
     frames: BTreeMap<u64, usize>,
     /// If the journal is damaged, the reason why synced entries may be missing.
     pub damage: Option<String>,
-    /// True if the directory's `.lock` or `meta.properties` names a journal, which therefore belongs to the run that
-    /// crashed.
+    /// True if the log directory's `.lock` or `meta.properties` file records a journal id. That journal then belongs to
+    /// the process that crashed, and is not a leftover.
     pub(super) is_marked: bool,
 }
 
@@ -66,8 +66,8 @@ impl StoredJournal {
         Self::load_marked(path, &[])
     }
 
-    /// Reads the journal file at `path`. Unless `marks` is empty, only frames with a journal id from `marks` are
-    /// accepted.
+    /// Reads the journal file at `path`. `marks` holds the journal ids that the log directory has recorded; unless it
+    /// is empty, only frames with one of these ids are accepted.
     pub(super) fn load_marked(path: PathBuf, marks: &[JournalNote]) -> Result<Self> {
         let (bytes, frames, damage) = Default::default();
         let mut journal = Self { path, bytes, frames, damage, is_marked: !marks.is_empty() };

@@ -25,7 +25,8 @@ use crate::types::probes::{self, mutated};
 use crate::types::time::now;
 use crate::types::{Offset, TopicId, TopicIdPartition, TopicPartition};
 
-/// The journaled batches of one log that no void entry cancels.
+/// The batches of one log that a journal replay must write back, without those that a later journal entry has
+/// cancelled.
 struct Redo<'a> {
     name: TopicPartition,
     topic_id: TopicId,
@@ -221,8 +222,8 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// Returns true if the partition directory at `path` belongs to the log of `redo`. For a new log, recreates a lost
-    /// directory and its `partition.metadata`.
+    /// Returns true if the partition directory at `path` belongs to the same topic as the journaled batches in `redo`.
+    /// For a new log, recreates a lost directory and its `partition.metadata`.
     fn restore_directory(&mut self, path: &Path, redo: &Redo<'_>, is_new: bool) -> Result<bool> {
         let topic_id = redo.topic_id;
         if path.is_symlink() && !self.expected.kept_page_cache {

@@ -24,7 +24,8 @@ use crate::types::probes::mutated;
 /// The findings from checking a log's segment files against the manifest and checkpoints.
 #[derive(Default)]
 pub(in super::super) struct Audit {
-    /// The first place where records are missing or replaced.
+    /// The first place in the log where the segment files lack the expected records or hold other ones. `None` if there
+    /// is no such place.
     pub(in super::super) damage: Option<Damage>,
     /// Base offsets of segment files that are not part of the log.
     pub(in super::super) extra: Vec<Offset>,
@@ -32,8 +33,8 @@ pub(in super::super) struct Audit {
     pub(super) epochs: Option<EpochCache>,
 }
 
-/// Checks the segment files in `dir` against what `found` expects. Also corrects the offsets in `found` that the files
-/// disprove.
+/// Checks the segment files in `dir` against `found`, the state that the log is expected to have. Also corrects the
+/// offsets in `found` that the files disprove.
 pub(in super::super) fn audit(
     dir: &Path,
     found: &mut FoundLog,
@@ -237,7 +238,8 @@ impl Auditor<'_> {
         Ok((had_earlier && !mutated!(AcceptMissingFirstSegment)).then(|| damage_at(start, reason)))
     }
 
-    /// Looks for gaps and overlaps among the segments that the manifest does not list and that recovery will not read.
+    /// Looks for gaps and overlaps among the segments that recovery will not read, and that are not in the manifest
+    /// (the stored list of expected segments).
     fn check_unlisted(&mut self) -> Result<Option<Damage>> {
         let offsets = self.found.entry.offsets;
         for index in 0..self.bases.len() {

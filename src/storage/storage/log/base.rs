@@ -19,12 +19,13 @@ use crate::metadata::tier::Tier;
 use crate::types::Offset;
 use crate::types::probes::regressed;
 
-/// The part of a partition's `Tier` row that a log keeps itself, in case the metadata is rolled back. Its layout must
-/// not change: it is stored, and sent to followers.
+/// What a log itself remembers about its offsets in tiered storage, in case the cluster metadata is rolled back. Its
+/// layout must not change: it is stored, and sent to followers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownTier {
-    /// How recent this state is: the `Tier` generation in which the partition's top-level object list was written, or
-    /// the row's current generation if no such list has undeleted records.
+    /// Orders two copies of this state; the higher is newer. It is the value that the partition's commit counter in the
+    /// metadata (`Tier::generation`) had when its top-level object list was written, or the counter's current value if
+    /// no such list has undeleted records.
     pub generation: u64,
     /// The log start offset. Records below it are deleted.
     pub start: Offset,
@@ -50,8 +51,8 @@ impl Base {
         self.state.map(|it| it.row).unwrap_or_default()
     }
 
-    /// Updates the remembered tiered state (`known`) from the partition's `Tier` row in the metadata, unless the row is
-    /// older. The log start offset never decreases, because a deletion is permanent.
+    /// Updates what the log remembers about its records in tiered storage (`known`) from the cluster metadata, unless
+    /// the metadata is older. The log start offset never decreases, because a deletion is permanent.
     fn follow_row(&mut self) {
         let row = self.row();
         let start = row.start.max(self.known.start);
@@ -90,8 +91,8 @@ impl PartitionLog {
         self.base.load().as_ref().map(|it| it.known).filter(|it| *it != KnownTier::default())
     }
 
-    /// Merges in the tiered state that the leader or an earlier run of this broker knew. A change is persisted in the
-    /// background.
+    /// Merges in what the leader or an earlier run of this broker knew about the log's offsets in tiered storage. A
+    /// change is persisted in the background.
     #[doc(hidden)]
     pub fn learn_tier(&self, other: KnownTier) {
         let before = self.known_tier();
@@ -110,8 +111,8 @@ impl PartitionLog {
         self.change_base(|it| it.known.start = it.known.start.min(start));
     }
 
-    /// The offsets that were evicted to tiered storage but that the metadata does not list, because it is older than
-    /// this log.
+    /// The offsets that were evicted to tiered storage but that the cluster metadata does not list there, because the
+    /// metadata was rolled back.
     #[doc(hidden)]
     pub fn unlisted(&self) -> Option<Range<Offset>> {
         let local = self.start_offset();

@@ -67,7 +67,8 @@ impl PartitionLog {
         self.size() == 0 && self.writer.lock().producers.first_open().is_none()
     }
 
-    /// The end offset, and for each producer the milliseconds since it last wrote.
+    /// The log end offset, and for each producer the milliseconds since it last wrote. A leader sends them to a
+    /// follower, so that both expire producers at the same time.
     #[doc(hidden)]
     pub fn idle_producers(&self) -> (Offset, Vec<(ProducerId, i64)>) {
         let writer = self.writer.lock();
@@ -82,8 +83,8 @@ impl PartitionLog {
         (below.count() > 0).then(|| below.encode())
     }
 
-    /// Adopts the result of the leader's [`PartitionLog::producers_below`], if this log is empty at `start` and knows
-    /// no producer.
+    /// On a follower, loads the leader's `snapshot` of the producer state below offset `start` (see
+    /// [`PartitionLog::producers_below`]). Does nothing unless this log is empty at `start` and knows no producer.
     #[doc(hidden)]
     pub fn inherit_producers(&self, start: Offset, snapshot: &[u8]) -> Result<(), AppendError> {
         let mut writer = self.writer.lock();
@@ -97,7 +98,7 @@ impl PartitionLog {
         Ok(self.begin_with(&mut writer, producers)?)
     }
 
-    /// Makes `producers` the state of an empty log, durably.
+    /// Sets the producer state of an empty log to `producers`, and stores it durably in a producer snapshot.
     pub(super) fn begin_with(&self, writer: &mut Writer, producers: Producers) -> Result<()> {
         if producers.count() == 0 {
             return Ok(());
@@ -148,8 +149,8 @@ impl PartitionLog {
         self.snapshot_if_expired(writer);
     }
 
-    /// Rewrites the producer snapshot if it is outdated. Call it when no more old batches are expected, so that a later
-    /// crash does not bring back their expired producers.
+    /// Rewrites the producer snapshot if it is outdated. Call it once a follower or an import has appended the last of
+    /// the old batches that it copies, so that recovery after a crash does not bring back their expired producers.
     pub(super) fn end_backdating(&self, writer: &mut Writer) {
         if writer.is_snapshot_outdated {
             // The batches are written all the same, and the housekeeper tries again.
@@ -200,8 +201,8 @@ impl PartitionLog {
         store().map_err(|error| self.on_write_failed(error))
     }
 
-    /// Writes a producer snapshot at the log end offset, replacing any that exists there, and schedules a manifest
-    /// update that lists it.
+    /// Writes a producer snapshot at the log end offset, replacing any that exists there, and schedules an update of
+    /// the on-disk list of the log's files (the manifest).
     fn replace_last_snapshot(
         &self,
         writer: &mut Writer,

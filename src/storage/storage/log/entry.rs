@@ -1,4 +1,5 @@
-//! Keeps a log's entry in the manifest accurate while the log changes.
+//! Keeps a log's entry in its log directory's manifest accurate while the log changes. The manifest is the record
+//! against which startup checks the log's files.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,7 +18,8 @@ pub(super) struct EntryState {
     pub(super) frozen: Option<Box<LogEntry>>,
     /// The end offset of a log that was closed cleanly.
     pub(super) closed_at: Option<Offset>,
-    /// While this log is a placeholder for a deleted replica: that replica's last leader epoch and end offset.
+    /// Set if this broker had deleted the replica and older metadata has brought it back: the last leader epoch and the
+    /// end offset that it had when it was deleted.
     pub(super) deleted_at: Option<(LeaderEpoch, Offset)>,
     pub(super) is_repairing: bool,
     is_compacting: bool,
@@ -34,7 +36,8 @@ pub(super) fn read_snapshot_crc(path: &Path) -> Result<u32> {
 }
 
 impl PartitionLog {
-    /// The log's offsets for the offset checkpoint files and the manifest that are about to be written.
+    /// The log's offsets, such as its recovery point and high watermark, to store in the offset checkpoint files and
+    /// the log directory's manifest. Call it just before those are written.
     pub(in super::super) fn offsets_to_write(&self) -> Offsets {
         let recovery_point = self.on_recovery_point_writing();
         Offsets {
@@ -45,8 +48,9 @@ impl PartitionLog {
         }
     }
 
-    /// Builds the log's manifest entry. `offsets` must come from [`PartitionLog::offsets_to_write`], so that a
-    /// truncation below them waits for a new manifest.
+    /// Builds the log's entry for the log directory's manifest. `offsets` must come from
+    /// [`PartitionLog::offsets_to_write`], which makes a later truncation below them wait until the manifest is
+    /// rewritten.
     pub(in super::super) fn manifest_entry(&self, offsets: Offsets) -> LogEntry {
         let state = self.entry_state.lock().clone();
         if let Some(frozen) = state.frozen {
@@ -87,7 +91,8 @@ impl PartitionLog {
         (state.frozen, state.deleted_at, state.is_repairing) = (None, None, is_repairing);
     }
 
-    /// Removes the log's segments from the manifest. Call it before compaction replaces a segment.
+    /// Stops listing the log's segments in the log directory's manifest, so that startup does not mistake replaced
+    /// segments for damage. Call it before compaction replaces a segment.
     pub(super) fn begin_swaps(&self) -> Result<()> {
         if std::mem::replace(&mut self.entry_state.lock().is_compacting, true) {
             return Ok(());
@@ -95,7 +100,8 @@ impl PartitionLog {
         self.dir().write_checkpoints(&[])
     }
 
-    /// Lists the log's segments in the manifest again. Call it when a compaction pass has ended, successfully or not.
+    /// Lists the log's segments in the log directory's manifest again, which omits them during compaction. Call it when
+    /// a compaction pass has ended, successfully or not.
     pub(in super::super) fn end_swaps(&self) {
         if std::mem::take(&mut self.entry_state.lock().is_compacting) {
             self.dir().chores.add(|chores| chores.clean_ends = true);

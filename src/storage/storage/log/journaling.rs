@@ -43,8 +43,8 @@ impl Cover {
         Self { segment: Arc::downgrade(segment), place }
     }
 
-    /// The bytes after this position, which are not durable yet: each segment from this position's on, with its
-    /// remaining byte range and its end offset. `None` if this position's segment is not in `segments`.
+    /// The log's bytes after this durable position: for its segment and each later one, the segment, its byte range
+    /// that is not durable yet, and its end offset. `None` if this position's segment is not in `segments`.
     fn rest<'a>(
         &self,
         segments: &'a [Arc<Segment>],
@@ -63,7 +63,8 @@ pub(super) struct JournalState {
     /// The position up to which the log is durable. `None` if the disk may still hold truncated bytes, so that the next
     /// flush must sync the files.
     cover: Option<Cover>,
-    /// Counts how often `cover` was cleared, so that a sync that began before a reset does not restore it.
+    /// Counts how often the log's durable position (`cover`) was cleared, so that a sync that began before it was
+    /// cleared does not restore it.
     pub(super) resets: u64,
     /// The sequence number of the last journal frame with an entry of this log.
     sequence: Option<u64>,
@@ -93,7 +94,7 @@ impl JournalState {
         (self.backlog, self.large_backlog, self.written_back) = (0, 0, 0);
     }
 
-    /// Records that all bytes before `cover` have been synced.
+    /// Advances the log's durable position to `cover`, after all segment bytes before it have been synced.
     pub(super) fn on_synced(&mut self, cover: Cover) {
         let key = |cover: &Cover| (cover.place.segment, cover.place.position);
         if self.cover.as_ref().is_none_or(|known| key(known) <= key(&cover)) {
@@ -110,9 +111,9 @@ impl JournalState {
         self.backlog.saturating_sub(self.written_back)
     }
 
-    /// Returns true if `step` new bytes should be synced in their segment instead of journaled. A segment sync also
-    /// writes all journaled bytes that are not synced yet, so many such bytes from small appends favour the journal: a
-    /// sync would delay appends that queued up during a pause.
+    /// Returns true if `step` new bytes should be made durable by syncing their segment instead of through the journal.
+    /// A segment sync also writes all journaled bytes that are not synced yet. So a large backlog from small appends
+    /// favours the journal: a sync would delay appends that queued up during a pause.
     fn prefers_sync(&self, step: u64) -> bool {
         let small_backlog = self.backlog - self.large_backlog;
         step >= STEP_MAX || (step >= LARGE_STEP && self.large_backlog + step >= small_backlog)
@@ -150,7 +151,8 @@ impl PartitionLog {
         !self.is_page_cache() && self.flush.lock().journal.choose(&self.segments.load()).is_some()
     }
 
-    /// Copies the bytes that are not durable yet into the frame with this sequence number.
+    /// Copies this log's bytes that are not durable yet into `frame`, the journal's next write, whose number is
+    /// `sequence`.
     #[inline]
     pub(in super::super) fn copy_to_journal(
         self: &Arc<Self>,
@@ -208,8 +210,9 @@ impl PartitionLog {
         self.flush.lock().journal.unwritten_backlog()
     }
 
-    /// Takes the next `size` journaled bytes of the active segment for write-back, as a file and a byte range. `None`
-    /// unless more than `size` bytes are left.
+    /// Takes the next `size` bytes of the active segment that are so far durable only in the journal, for the caller to
+    /// start their write-back to disk. Returns the file and byte range, or `None` unless more than `size` bytes are
+    /// left.
     pub(in super::super) fn next_write_back(
         &self,
         dir: &LogDir,
@@ -224,8 +227,8 @@ impl PartitionLog {
         Some((file, start..start + size))
     }
 
-    /// Like [`PartitionLog::next_write_back`], but takes up to `size_max` bytes and leaves out the last page, which
-    /// appends still change.
+    /// Takes up to `size_max` journaled bytes of the active segment, for the caller to start their write-back to disk.
+    /// Returns the file and byte range. Leaves out the last page, which appends still change.
     pub(in super::super) fn take_write_behind(
         &self,
         dir: &LogDir,
@@ -271,13 +274,15 @@ impl PartitionLog {
         true
     }
 
-    /// Like [`PartitionLog::void_soon`], but waits until the void entry is durable.
+    /// Cancels this log's journal entries for `offsets`, so that a replay does not restore them. Unlike
+    /// [`PartitionLog::void_soon`], it waits until the cancellation is durable.
     pub(super) fn void(&self, offsets: Range<Offset>) -> Result<()> {
         let dir = self.dir();
         if self.void_soon(offsets) { dir.journal.commit_voids(&dir) } else { Ok(()) }
     }
 
-    /// Syncs the records that only the journal has, before the log is set aside.
+    /// Syncs the records that are durable only in the journal to their segments. Call it before the log's directory is
+    /// renamed as stray.
     pub(in super::super) fn sync_journaled(&self) -> Result<()> {
         let _writer = self.writer.lock();
         self.leave_journal()

@@ -118,7 +118,8 @@ impl PartitionLog {
     }
 }
 
-/// Returns true if the segment file begins with a valid batch other than the one that the manifest `entry` records.
+/// Returns true if the segment file was replaced by another: it begins with a valid batch other than the one recorded
+/// in `entry`, the log's entry in the log directory's manifest.
 fn is_replaced(path: &Path, entry: &LogEntry) -> bool {
     let compare = || {
         let written = entry.find_segment(base_offset(path)?)?.first_crc?;
@@ -134,7 +135,7 @@ fn is_replaced(path: &Path, entry: &LogEntry) -> bool {
 struct Salvage<'a> {
     log: &'a PartitionLog,
     dir: &'a Path,
-    /// The last batch that is kept.
+    /// The header of the last readable batch that the salvage has kept so far.
     last: Option<BatchHeader>,
     producers: Producers,
 }

@@ -22,7 +22,8 @@ impl PartitionLog {
         epochs.entries()[count.saturating_sub(count_max)..count].to_vec()
     }
 
-    /// The last leader epoch and the end offset of a log that was closed cleanly, or deleted, and has lost records since.
+    /// For a log that has lost records: the last leader epoch and the end offset that it had before. Known only if it
+    /// had been closed cleanly, or deleted.
     #[doc(hidden)]
     pub fn end_before_damage(&self) -> Option<(LeaderEpoch, Offset)> {
         let state = self.entry_state.lock();

@@ -12,7 +12,8 @@ use crate::codec::Envelope;
 use crate::metadata::tier::{Kind, ObjectId, Part};
 use crate::types::{Offset, TimestampMs};
 
-/// The number of data objects in a full page.
+/// The number of data objects in a full page, the second-level list object that a tiered partition's root list refers
+/// to.
 pub const PAGE_PARTS: usize = if cfg!(feature = "simulation") { 3 } else { 256 };
 
 const ENVELOPE: Envelope =
@@ -39,7 +40,8 @@ pub struct Progress {
     pub compacted_end: Offset,
     /// The earliest delete horizon of the tombstones and markers that the last compaction pass kept.
     pub horizon_ms: Option<TimestampMs>,
-    /// These offsets may still be in the objects of another cluster.
+    /// The offsets whose records may still be stored in another cluster's bucket objects, as after a restore from a
+    /// backup.
     pub borrowed: Range<Offset>,
 }
 
@@ -89,7 +91,7 @@ impl List {
         })
     }
 
-    /// The index of the first part that ends after `offset`.
+    /// The index of the first listed object (part) that ends after `offset`.
     pub fn position(&self, offset: Offset) -> usize {
         self.parts.partition_point(|part| part.end <= offset)
     }
@@ -104,8 +106,8 @@ impl List {
             && self.parts.windows(2).all(|pair| pair[0].end == pair[1].base)
     }
 
-    /// The index range of the next data objects to combine into a page: `full` adjacent ones, or any run between two
-    /// pages.
+    /// The index range of the next data objects to move from this root list into a second-level list (a page): `full`
+    /// adjacent ones, or any run between two pages.
     pub fn next_page(&self, full: usize) -> Option<Range<usize>> {
         let mut from = 0;
         for run in self.parts.chunk_by(|a, b| a.id.kind == b.id.kind) {

@@ -5,11 +5,11 @@ use std::fmt;
 use crate::metadata::tier::{Kind, ObjectId};
 use crate::types::{ClusterId, TopicId};
 
-/// The folder of a partition's root lists. They have their own folder, so that a new leader can list them with one
-/// request.
+/// The folder of a partition's root objects, which list its data objects. They have their own folder, so that a new
+/// leader can find them with one request.
 pub const ROOTS: &str = "roots";
-/// The folder with the bucket's identity marker. Like `BACKUPS`, it lies in the cluster's folder, beside the folders of
-/// topics.
+/// The folder with the marker object by which a cluster recognizes its bucket. Like `BACKUPS`, it lies in the cluster's
+/// folder, beside the folders of topics.
 pub const IDENTITY: &str = "identity";
 pub const BACKUPS: &str = "backups";
 
@@ -30,7 +30,7 @@ pub fn object_name(id: &ObjectId, partition: i32) -> String {
     format!("{}/{}", Folder::of(id, partition), relative_name(id))
 }
 
-/// Where a cluster writes the objects of a partition.
+/// The folder in the tiered storage bucket to which a cluster writes the objects of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Folder {
     pub cluster_id: ClusterId,

@@ -74,7 +74,8 @@ pub struct BlockEntry {
     pub max_timestamp_ms: TimestampMs,
     /// The aborted transactions that have batches in this block, even if their markers are elsewhere.
     pub aborted: AbortedRanges,
-    /// A copy of `ObjectId::is_restored` from the id by which the index was read.
+    /// True if the block's object belongs to a backup that a restored partition reads in place. Its batches then get
+    /// new leader epochs and producer ids when read. Copied from `ObjectId::is_restored`.
     #[serde(skip)]
     is_restored: bool,
 }
@@ -112,7 +113,7 @@ pub struct Index {
 }
 
 impl Index {
-    /// The byte range of the index within the data object that `part` refers to.
+    /// The byte range of the block index at the end of the data object that `part` refers to.
     pub fn range(part: &Part) -> Range<u64> {
         part.size..part.size + u64::from(part.index_size)
     }
@@ -163,7 +164,7 @@ impl Index {
         })
     }
 
-    /// The number of the first block that ends after `offset`.
+    /// The position, in this data object's index, of the first block of batches that ends after `offset`.
     pub fn position(&self, offset: Offset) -> usize {
         self.blocks.partition_point(|block| block.end <= offset)
     }

@@ -23,7 +23,8 @@ const ENVELOPE: Envelope = Envelope { what: "pin", magic: *b"KTtp", version: 1, 
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pins {
-    /// The pinned tiered state of each partition. Each row has a root list with records that are not deleted.
+    /// The tiered storage state of each partition when the backup read it. The objects that it refers to must not be
+    /// deleted. Only partitions that have undeleted records in the bucket are included.
     pub rows: BTreeMap<TopicIdPartition, Tier>,
 }
 
@@ -36,18 +37,19 @@ impl Pins {
         ENVELOPE.open(bytes).map_err(Corrupt::because)
     }
 
-    /// Returns true if the pinned partitions may refer to objects of this topic. A partition that still uses objects of
-    /// another topic or cluster counts for every topic, because its `Tier` row does not say whose they are.
+    /// Returns true if the backup that these pins protect may need bucket objects of this topic. A partition that still
+    /// uses objects of another topic or cluster counts for every topic, because its metadata does not say whose they
+    /// are.
     pub fn may_need(&self, topic_id: TopicId) -> bool {
         self.rows.iter().any(|(id, row)| id.topic_id == topic_id || row.is_borrowing())
     }
 }
 
-/// The name of a backup's pin. The random part keeps a late write of a failed backup from replacing the pin of the next
-/// backup.
+/// The name of a pin, the pair of files that keeps a backup's tiered objects from being deleted. The random part keeps
+/// a late write of a failed backup from replacing the pin of the next backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PinName {
-    /// The generation of the backup that wrote the pin.
+    /// The sequence number of the scheduled backup run that wrote this pin to keep its objects from being deleted.
     pub generation: u32,
     pub random: u64,
 }
@@ -61,7 +63,7 @@ impl PinName {
         format!("{}-{:016x}.rows", self.generation, self.random)
     }
 
-    /// Parses the name of a pin's `.begun` or `.rows` file.
+    /// Parses the name of either file of a backup's pin: `GENERATION-RANDOM.begun` or `GENERATION-RANDOM.rows`.
     pub fn of(name: &str) -> Option<Self> {
         let (generation, rest) = name.split_once('-')?;
         let random = u64::from_str_radix(rest.split_once('.')?.0, 16).ok()?;

@@ -16,7 +16,7 @@ use crate::types::Offset;
 /// time grow with the log. Retention relies on the last time entry, and each offset entry is verified when it is used.
 const INDEX_TAIL: u64 = 4096;
 
-/// Cached parts of a [`SegmentEntry`].
+/// The checksums that identify a segment's files, cached for its [`SegmentEntry`] in the log directory's manifest.
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct Fingerprint {
     pub(super) first_crc: Option<u32>,
@@ -52,8 +52,8 @@ impl Segment {
         }
     }
 
-    /// Returns true if the segment's index files match the digest in `entry`. If so, the digest is cached for the next
-    /// manifest.
+    /// Returns true if the segment's index files match the digest in `entry`, which is from the log directory's
+    /// manifest. If so, the digest is cached for the next write of the manifest.
     pub(in super::super) fn verify_indexes(&self, entry: &SegmentEntry) -> bool {
         let indexes = index_digest(&self.path).map(|(digest, _)| digest);
         let matches = indexes.is_some() && indexes == entry.indexes;

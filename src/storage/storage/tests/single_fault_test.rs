@@ -341,7 +341,8 @@ fn any_one_wrong_file_is_corrected_or_marks_the_log_damaged() {
     assert!(failed.is_empty(), "seeds {failed:?}");
 }
 
-/// A release without manifests has emptied `.lock`, and left an outdated manifest behind.
+/// Simulates a run of an older release that knows no manifest (the file that describes a directory's logs): it empties
+/// `.lock` and leaves the manifest outdated.
 #[test]
 fn a_directory_of_an_older_release_opens_whole_and_its_missing_segments_are_found() {
     for seed in 0..6_u64 {

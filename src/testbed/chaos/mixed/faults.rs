@@ -32,7 +32,7 @@ const SMALL_SLACK: u64 = 512 << 10;
 const FILLER: &str = "../squeeze";
 const METADATA_COPY: &str = "metadata-copy";
 
-/// Tracks the expected disk usage of a broker during a small-disk fault.
+/// Tracks the expected disk usage of a broker during a small-disk fault, which leaves it little free space.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Squeeze {
     /// The bytes that the broker's logs may hold without a reassignment: their size when the fault began,

@@ -12,7 +12,7 @@ use crate::metadata::InternalTopic;
 use crate::model::{Anomaly, Finding, StoredTransaction};
 use crate::types::time;
 
-/// Records per page; small, so that pages end inside batches and transactions.
+/// The records per HTTP request when reading an internal topic; few, so that pages end inside batches and transactions.
 const PAGE_RECORDS: usize = 29;
 
 /// The latest value of each key of a compacted topic, without the keys whose latest value is a tombstone.

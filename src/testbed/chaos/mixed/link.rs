@@ -29,10 +29,12 @@ const TARGET_PORT_OFFSET: u16 = 10;
 const TARGET_SHAPE: Shape = Shape { brokers: 3, dedicated_controllers: 0 };
 /// The average number of workload steps between two random operations or faults on the link or the mirror cluster.
 const STEPS_BETWEEN: usize = 2;
-/// The first number for the link's own records and transactions, above the generator's record ids and keys.
+/// The first id for the records and transactions that the cluster link checks write themselves. It lies above the
+/// record ids and keys of the random workload.
 const FIRST_NUMBER: u32 = 1_000_000;
 const DAY_MS: i64 = 86_400_000;
-/// How often a topic's mirror may fail on missed tombstones before the source's `delete.retention.ms` is raised.
+/// How often a topic's mirror may fail because the source removed tombstones before they were copied. After that, the
+/// test raises the source's `delete.retention.ms`.
 const RESYNCS_MAX: u32 = 3;
 const LOOK_MAX: Duration = Duration::from_millis(500);
 
@@ -44,11 +46,12 @@ pub(super) struct Link {
     keeps_tombstones: bool,
     /// The topics that the source may have deleted since the mirrors last caught up.
     pub(super) deleted: BTreeSet<String>,
-    /// How often each topic's mirror has failed on missed tombstones since the mirrors last caught up.
+    /// For each topic, how often its mirror has failed since the mirrors last caught up because the source removed
+    /// tombstones before they were copied.
     pub(super) misses: BTreeMap<String, u32>,
     /// The groups' committed offsets in the mirror cluster when they were last compared with the source.
     pub(super) synced: BTreeMap<(String, Partition), Option<Offset>>,
-    /// The last number that was assigned to a record or a transaction.
+    /// The last id given to a record or a transaction that the cluster link checks write themselves.
     number: u32,
 }
 
@@ -83,8 +86,8 @@ impl Link {
         Ok(link)
     }
 
-    /// Notes topic deletions and adjusts the tombstone retention of new topics. Call it before each generator step
-    /// runs.
+    /// Notes topic deletions and adjusts the tombstone retention of new topics. Call it before each step of the random
+    /// workload runs in the source cluster.
     pub(super) fn prepare(&mut self, step: &mut Step) {
         match step {
             Step::Do(Op::CreateTopic(spec)) if self.keeps_tombstones => {
@@ -95,8 +98,8 @@ impl Link {
         }
     }
 
-    /// Sometimes runs a random step on the link or the mirror cluster. The step may fail; the end of the round
-    /// repairs any effects.
+    /// Sometimes runs a random operation or fault on the cluster link or the mirror cluster. It may fail; any effects
+    /// are repaired when the current round of faults ends.
     pub(super) async fn interleave(&mut self, source: &mut Trial) {
         if !self.one_in(STEPS_BETWEEN) {
             return;
@@ -193,8 +196,8 @@ impl Link {
         }
     }
 
-    /// Returns the topics whose mirrors have failed for a reason that the history explains. Reports any other
-    /// failure as a finding.
+    /// Returns the topics whose mirrors have failed for a reason that earlier operations or faults explain, such as a
+    /// deleted source topic. Reports any other mirror failure as a violation.
     pub(super) fn failed_topics(&mut self, source: &Trial, view: &Value) -> BTreeSet<String> {
         let mut topics = BTreeSet::new();
         for mirror in items(&view["mirrors"]).filter(|it| it["state"] == "FAILED") {
@@ -234,8 +237,9 @@ impl Link {
         }
     }
 
-    /// Counts a mirror failure on missed tombstones, and raises the source's `delete.retention.ms` if there are too
-    /// many. A copy that takes longer than that retention would fail after every resync.
+    /// Counts a failure of `topic`'s mirror because the source removed tombstones before they were copied. After too
+    /// many, raises the source's `delete.retention.ms`: a copy that takes longer than that would fail each time it is
+    /// started over.
     async fn note_missed_tombstones(&mut self, source: &mut Trial, topic: &str) {
         let misses = self.misses.entry(topic.to_owned()).or_default();
         *misses += 1;
@@ -314,7 +318,8 @@ impl Link {
         self.target.findings.push(Finding::new(anomaly, partition, text));
     }
 
-    /// Moves the mirror cluster's findings to the source. Returns true if neither cluster has any.
+    /// Moves the violations found in the mirror cluster to the source cluster's list of findings. Returns true if
+    /// neither cluster has any.
     pub(super) async fn collect(&mut self, source: &mut Trial) -> bool {
         self.target.tend().await;
         source.reads += std::mem::take(&mut self.target.reads);

@@ -19,7 +19,8 @@ use crate::protocol::kafka::{LeaveGroupRequest, LeavingMember};
 use crate::types::Offset;
 
 pub(super) const GROUP: &str = "members";
-/// The most records that the consumer reads between steps; few, so that it commits inside batches and transactions.
+/// The most records that the group consumer reads between two steps of the chaos test; few, so that it commits offsets
+/// inside batches and transactions.
 const RECORDS_MAX: usize = 5;
 /// The fetch size per partition; small, so that the group consumer needs several fetches.
 const FETCH_BYTES_MAX: u32 = 512;
@@ -31,8 +32,8 @@ impl From<Error> for Miss {
 }
 
 impl Trial {
-    /// Returns true if the run may use group and transaction coordinators. The `OldMetadata` fault would lose their
-    /// topics.
+    /// Returns true if this chaos test may use group and transaction coordinators. It may not if it restores old
+    /// cluster metadata (the `OldMetadata` fault), which would lose their internal topics.
     pub(super) fn has_coordinators(&self) -> bool {
         !self.setup.faults.contains(&FaultKind::OldMetadata)
     }

@@ -33,7 +33,8 @@ impl Trial {
 }
 
 impl Link {
-    /// Checks the mirrors at the end of a round. The source cluster must be healed and must already match its model.
+    /// Checks the mirror topics against their source after a round of the workload. The source cluster's faults must be
+    /// healed, and it must already match its reference model.
     pub(super) async fn judge(&mut self, source: &mut Trial) {
         self.heal(source).await;
         if !self.catch_up(source).await {

@@ -50,7 +50,8 @@ use crate::types::time;
 
 /// The cluster shapes to draw from, as numbers of brokers and of dedicated controllers. The usual shape is listed twice.
 const SHAPES: [(usize, usize); 5] = [(3, 0), (3, 0), (5, 0), (3, 1), (4, 1)];
-/// The pause between two seeds, because a cluster's proxies release their ports shortly after it has stopped.
+/// The pause between the test clusters of two consecutive random seeds, because a cluster's proxies release their ports
+/// shortly after it has stopped.
 const BETWEEN_SEEDS: Duration = Duration::from_millis(50);
 
 pub(super) async fn run(args: &ChaosArgs, first_seed: u64, out: &Path) -> Result<(), Failure> {
@@ -148,7 +149,7 @@ pub(super) async fn run(args: &ChaosArgs, first_seed: u64, out: &Path) -> Result
     if verdict == "clean" { Ok(()) } else { Err(Failure::unhealthy()) }
 }
 
-/// Removes the data of a seed without findings, keeping only the history and the log files.
+/// Removes the node data of one seed's test run in which no check failed, keeping only the history and the log files.
 fn remove_data(directory: &Path) -> std::io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;

@@ -61,8 +61,8 @@ impl Trial {
         }
     }
 
-    /// Checks that every broker lists the model's schemas. With `may_lag`, as for a mirror cluster, a
-    /// mismatch is retried.
+    /// Checks that every broker's schema registry lists the schemas that the test's reference model expects. With
+    /// `may_lag`, as for a mirror cluster, a mismatch is retried.
     pub(super) async fn judge_schemas(&mut self, may_lag: bool) {
         for node in self.site.sound_brokers() {
             self.allow(self.options.heal_timeout);

@@ -24,16 +24,16 @@ use crate::protocol::ErrorCode;
 use crate::types::{NodeId, time};
 
 const ROUNDS: usize = 2;
-/// A round ends after `ROUND_STEPS` steps or after `ROUND_MAX`. Bursts of short-lived producers do not count as
-/// steps.
+/// A round of the workload, after which the cluster is healed and checked, ends after `ROUND_STEPS` steps or after
+/// `ROUND_MAX`. Bursts of short-lived producers do not count as steps.
 const ROUND_STEPS: usize = 70;
 const ROUND_MAX: Duration = Duration::from_secs(15);
-/// How long a step is retried while faults are active.
+/// How long a workload step, such as a write, is retried while injected faults are active.
 const STEP_MAX: Duration = Duration::from_millis(1500);
 /// The shorter retry time of a step once the cluster has had time to react to a fault, when more attempts
 /// rarely succeed.
 const FUTILE_STEP_MAX: Duration = Duration::from_millis(200);
-/// The number of writes after which a group consumer reads.
+/// The workload runs a consumer group member after this many write steps.
 const WRITES_PER_MEMBER: usize = 5;
 const FACTS_AGE_MAX: Duration = Duration::from_secs(1);
 const SETTLE_MAX: Duration = Duration::from_secs(3);
@@ -71,23 +71,24 @@ pub(super) struct Trial {
     pub(super) connections: BTreeMap<NodeId, KafkaConnection>,
     pub(super) producers: Producers,
     pub(super) tiering: Option<Tiering>,
-    /// The faults that are active.
+    /// The injected faults that are not healed yet.
     pub(super) faults: Vec<Fault>,
     pub(super) squeezes: BTreeMap<NodeId, Squeeze>,
-    /// A copy of the model from the time of the last backup; `None` if that backup failed.
+    /// The reference model (the cluster's expected content) at the time of the last backup; `None` if that backup
+    /// failed.
     pub(super) backed_up: Option<Model>,
-    /// The deadline of the current step.
+    /// The time until which the requests of the current workload step are retried.
     pub(super) deadline: Instant,
     /// A request counter that selects the nodes in round-robin order.
     pub(super) turn: usize,
     pub(super) steps: usize,
     pub(super) reads: usize,
     began: Instant,
-    /// When a fault last began or ended.
+    /// When an injected fault last began or ended.
     disturbed: Instant,
 }
 
-/// A failed step or request: the error, and whether it was refused or its outcome is unknown.
+/// A failed workload step or request: the error, and whether it was refused or its outcome is unknown.
 #[derive(Debug)]
 pub(super) struct Miss {
     pub(super) outcome: Outcome,
@@ -273,7 +274,8 @@ impl Trial {
         }
     }
 
-    /// Executes a step and records it, with its outcome, in the model.
+    /// Executes a workload step (an operation, a fault, a heal or a wait), and records it and its outcome in the
+    /// reference model.
     pub(super) async fn take(&mut self, step: &Step) -> Done {
         self.begin(step);
         if matches!(step, Step::Break(_) | Step::Heal(_)) {
@@ -326,7 +328,7 @@ impl Trial {
         self.model.begin(step);
     }
 
-    /// Adds a line to the history.
+    /// Adds a free-text line to the test run's history of steps.
     pub(super) fn remark(&mut self, text: &str) {
         self.tell_time();
         self.model.note(None, text);
@@ -380,7 +382,7 @@ impl Trial {
         Ok(())
     }
 
-    /// Sets the deadline of the requests that follow.
+    /// Sets the deadline for the requests that the test sends next, including their retries, to `time` from now.
     pub(super) fn allow(&mut self, time: Duration) {
         self.deadline = time::now() + time;
     }

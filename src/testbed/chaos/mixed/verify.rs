@@ -137,8 +137,8 @@ impl Trial {
         topics.windows(2).all(|pair| pair[0] == pair[1])
     }
 
-    /// Makes the first broker of each replica list the leader. Partitions for which that fails are removed from
-    /// `orders`.
+    /// Waits for each partition in `orders` to be led by the first broker of its replica list, requesting that as
+    /// needed. Partitions for which that fails are removed from `orders`.
     async fn make_leaders(&mut self, orders: &mut BTreeMap<Partition, Vec<NodeId>>) {
         let (deadline, mut nudge_at) = (time::now() + self.options.heal_timeout, time::now());
         loop {

@@ -1,5 +1,5 @@
-//! After the replicas have passed their checks: compares searches, record counts, group consumers and the decoded
-//! internal topics with the model.
+//! Checks in a chaos run that searches, record counts, group consumers and the decoded internal topics agree with the
+//! reference model. Runs after the replicas have passed their own checks.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The last phase of a `--link` seed, after the cut-over: a rollback interrupted by a kill, or a reversal of the link.
+//! The last phase of a chaos test with a cluster link (`--link`), after the clients have moved to the destination
+//! cluster: either a rollback to the source, interrupted by a kill, or a reversal of the link's direction.
 
 use tokio::time::sleep;
 
@@ -10,7 +11,7 @@ use crate::model::{Anomaly, Model, Op, Partition, Record, Served, Step};
 use crate::types::{Offset, time};
 
 impl Trial {
-    /// Reads the whole partition from its leader, with retries, without checking it against the model.
+    /// Reads the whole partition from its leader, with retries, without checking it against the test's reference model.
     async fn read_leader(&mut self, partition: &Partition) -> Done<Served> {
         let deadline = time::now() + self.options.heal_timeout;
         loop {
@@ -59,8 +60,8 @@ impl Link {
         }
     }
 
-    /// After a rollback, checks that the source has each record committed since the cut-over exactly once and in order,
-    /// and that the group's offset is the end offset.
+    /// After a migration was rolled back, checks that the source cluster has each record committed on the destination
+    /// since offset `cut_over`, exactly once and in order, and that the consumer group's offset is the end offset.
     async fn judge_return(&mut self, source: &mut Trial, of: &Partition, cut_over: Offset) -> Done {
         let (here, there) = (self.target.read_leader(of).await?, source.read_leader(of).await?);
         let (due, found) = (committed_from(&here, cut_over), committed_from(&there, cut_over));
@@ -79,7 +80,8 @@ impl Link {
         }
     }
 
-    /// Reverses the link, and checks the original source, which becomes the mirror, against the other cluster's model.
+    /// Reverses the direction of the cluster link, so that the original source becomes the mirror. Then checks its
+    /// records against the reference model of the other cluster.
     pub(super) async fn reverse(&mut self, source: &mut Trial, sets_aside: bool) {
         let line =
             ["link", "reverse", "chaos", if self.one_in(4) { "--set-aside" } else { "--truncate" }];

@@ -10,7 +10,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{FindCoordinatorRequest, Request, Text};
 use crate::types::{NodeId, Uuid};
 
-/// The timeout that a request passes to the broker. The client waits a little longer.
+/// The timeout that the chaos test puts into its Kafka requests. The client waits a little longer for the response.
 pub(super) const BROKER_WAIT_MS: i32 = 700;
 const ATTEMPT_MAX: Duration = Duration::from_millis(1000);
 

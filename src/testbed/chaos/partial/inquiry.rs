@@ -30,7 +30,7 @@ const CREATION_MAX: Duration = Duration::from_secs(3);
 /// If writes are disturbed for longer than this, a condition in the cluster status must name the
 /// faulty node.
 const UNEXPLAINED_MAX: Duration = Duration::from_secs(3);
-/// The minimum duration of the stalls fault, enough for four stalls.
+/// The minimum duration of the fault that repeatedly pauses a node's process; enough for four pauses.
 const STALLS_MIN: Duration = Duration::from_secs(14);
 
 #[derive(Debug)]
@@ -97,8 +97,8 @@ impl<'a> Inquiry<'a> {
         Ok(())
     }
 
-    /// Defines a probe topic with one partition per broker, in which node N is the preferred leader of
-    /// partition N - 1.
+    /// Defines a topic for probe writes with one partition per broker, in which node N is the preferred leader of
+    /// partition N - 1. `age` is the suffix of its name.
     fn probe_topic(&self, age: &str) -> NewTopic {
         let name = format!("probe-{}-{age}", self.load.recorder.now_us() / 1_000_000);
         let ring = self.brokers.keys().copied().map(NodeId).cycle();

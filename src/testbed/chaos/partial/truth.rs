@@ -1,5 +1,5 @@
-//! The Truth check: the cluster status names the faulty node and blames no healthy node, and `kontiki explain` does not
-//! advise keeping the faulty node running.
+//! The Truth check of `kontiki chaos`, made while one node works only partly: the cluster status names the faulty node
+//! and blames no healthy node, and `kontiki explain` does not advise keeping the faulty node running.
 
 use std::time::Duration;
 

@@ -28,7 +28,7 @@ pub(in crate::dev) enum Port {
     Registry,
 }
 
-/// What the supervisor knows of a node.
+/// A node's ports and process state, as known to the `kontiki dev` supervisor that runs it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::dev) struct NodeState {
     pub(in crate::dev) id: u16,

@@ -18,7 +18,8 @@ use crate::dev::faults::Chaos;
 use crate::dev::guest::Guest;
 use crate::types::time;
 
-/// The file that `kontiki dev --apply` names. The command line implements this with `kontiki apply`.
+/// The declarative cluster description that `kontiki dev --apply` names. The CLI implements this trait with the code of
+/// `kontiki apply`.
 pub trait Manifest {
     /// Changes the cluster to match the file. Prints no plan, because standard output belongs to the user's command.
     fn converge<'a>(&'a self, client: &'a Client) -> LocalBoxFuture<'a, Result<(), Failure>>;

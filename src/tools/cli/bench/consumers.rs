@@ -115,7 +115,7 @@ pub(super) struct Receipts {
     run: u64,
     /// The sequence numbers received so far, indexed by consumer set and then by producer.
     ledgers: Vec<Vec<Ledger>>,
-    /// The next offset to read, by consumer set and partition.
+    /// The next offset to read, by consumer set (each set reads every record once) and partition.
     positions: Vec<BTreeMap<i32, Offset>>,
     /// The number of duplicates: second and later copies of a record that a consumer set received.
     pub(super) duplicated: u64,
@@ -155,7 +155,7 @@ impl Receipts {
         self.positions[set].insert(chunk.partition, chunk.next_offset);
     }
 
-    /// How many offsets before `ends` are still unread.
+    /// The consumer lag behind the end offsets `ends`, summed over all partitions and over all sets of consumers.
     pub(super) fn lag(&self, ends: &BTreeMap<i32, Offset>) -> u64 {
         let lag = |(partition, position): (&i32, &Offset)| {
             u64::try_from(ends.get(partition)? - position).ok()

@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 
-/// A sliding bitmap that begins at the oldest sequence number not yet received.
+/// The set of one producer's sequence numbers that a benchmark has received, for detecting duplicates. It is a sliding
+/// bitmap that begins at the oldest number not yet received.
 #[derive(Debug)]
 pub(super) struct Ledger {
     /// The position of `words[0]` in the whole bitmap: its first sequence number divided by 64.

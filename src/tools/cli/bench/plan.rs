@@ -14,7 +14,7 @@ const DURATION_DEFAULT: Duration = Duration::from_secs(10);
 /// The default rate of an end-to-end run. An unthrottled run would measure mostly the time in the
 /// producer's buffer.
 const E2E_RATE_DEFAULT: Rate = Rate::RecordsPerSecond(1000);
-/// The highest rate, in records per second, because schedules have a resolution of one nanosecond.
+/// The highest benchmark rate, in records per second, because send times have a resolution of one nanosecond.
 const RATE_MAX: u64 = 1_000_000_000;
 /// The size limit of one transaction, because it is held in memory and sent in one request per
 /// leader.

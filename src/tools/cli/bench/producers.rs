@@ -98,7 +98,8 @@ struct Generator {
     topic: String,
     schedule: Schedule,
     payload: Payload,
-    /// The stamp for the next record, with its sequence number. `None` unless this is an end-to-end run.
+    /// The header for the next record's value, with its sequence number and due time. `None` unless the benchmark
+    /// measures end-to-end latency.
     stamp: Option<Stamp>,
     tally: Arc<Tally>,
 }

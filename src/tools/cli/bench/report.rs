@@ -1,4 +1,4 @@
-//! The result of a run as JSON and as text, with its warnings and exit code.
+//! The result of a `kontiki bench` run as JSON and as text, with its warnings and exit code.
 
 use std::collections::VecDeque;
 

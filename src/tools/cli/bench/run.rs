@@ -1,4 +1,4 @@
-//! Runs a plan: connects, starts producers and consumers, prints progress and collects the report.
+//! Runs a `kontiki bench` benchmark: connects, starts producers and consumers, prints progress and collects the report.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
@@ -51,7 +51,7 @@ impl Target {
     }
 }
 
-/// Everything that is set up before the clock starts.
+/// The topic, producers and consumers of a benchmark, which are set up before the measurement starts.
 struct Prepared {
     layout: TopicLayout,
     sources: Vec<Source>,
@@ -233,7 +233,8 @@ async fn drain(
     }
 }
 
-/// Prints progress until `work` ends. Returns its result, or false if it was abandoned, and whether a signal came.
+/// Prints the benchmark's progress until `work` ends. Returns the result of `work` (false if it was abandoned after a
+/// stop signal), and whether a stop signal arrived.
 async fn watch(
     work: impl Future<Output = bool>,
     plan: &Plan,

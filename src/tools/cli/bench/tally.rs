@@ -18,7 +18,7 @@ pub(super) struct Tally {
     /// Records that were due before the end of the run but never sent.
     pub(super) unsent: AtomicU64,
     pub(super) produced: Mutex<Meter>,
-    /// Measures the committed transactions, counting each transaction as one record.
+    /// The rate and latency of committed transactions. The meter counts each transaction as one record.
     pub(super) committed: Mutex<Meter>,
     pub(super) consumed: Mutex<Meter>,
     pub(super) errors: Mutex<Errors>,

@@ -72,7 +72,7 @@ struct Pending {
     partition_count: usize,
     keyless_partition: i32,
     batches: BTreeMap<i32, Vec<Record>>,
-    /// Due time and value size of each record.
+    /// The scheduled send time and the value size of each record in the transaction.
     records: Vec<(Duration, u64)>,
 }
 

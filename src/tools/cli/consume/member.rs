@@ -105,8 +105,8 @@ impl<S: Subscriber> Session<S> {
         self.write(printer, piece, (partition, polled.next_offset)).await.map(drop)
     }
 
-    /// Writes `piece`, the lines of the records before `next_offset`, and then advances the member's
-    /// position. Returns true if printing may continue with later records.
+    /// Writes `piece`, the formatted records before `next_offset`, to standard output, and then advances this group
+    /// member's position in the partition. Returns true if printing may continue with later records.
     async fn write(
         &mut self,
         printer: &Printer,

@@ -57,10 +57,11 @@ pub(super) struct Printer {
     pub(super) hints: Vec<&'static str>,
     pub(super) filter: Filter,
     pub(super) decoder: Option<Decoder>,
-    /// Lines still to print.
+    /// The number of records still to print before the command stops.
     pub(super) left: u64,
     pub(super) undecoded: usize,
-    /// Whether a `--field` search has seen any value that is a JSON object or array. `None` until it has seen a value.
+    /// Whether a `--field` filter has seen any record value that is a JSON object or array, so that the command can
+    /// tell the user if none was. `None` until it has seen a value.
     pub(super) has_json: Option<bool>,
 }
 

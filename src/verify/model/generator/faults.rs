@@ -220,9 +220,9 @@ impl Generator {
         self.queue.extend([Step::Break(fault), Step::WaitMs(FENCING_MS)]);
     }
 
-    /// Returns true if `node` can lose its data safely: `facts` are current, no fault or cluster operation is active,
-    /// and each partition on it is not moving and has another in-sync replica on a node that was not killed
-    /// permanently.
+    /// Returns true if `node` can lose its data safely: the observed cluster state `facts` is current, no fault or
+    /// cluster operation is active, and each partition on the node is not moving and has another in-sync replica on a
+    /// node that was not killed permanently.
     fn is_backed(&self, node: NodeId, facts: &Facts) -> bool {
         let has_other = |it: &PartitionFacts| {
             !it.is_moving && it.isr.iter().any(|other| *other != node && !self.gone.contains(other))

@@ -24,12 +24,12 @@ use crate::types::random::Seeded;
 pub struct Generator {
     setup: Setup,
     random: Seeded,
-    /// Steps that are already drawn, but not yet returned.
+    /// Test steps that are already randomly chosen, but not yet returned by `next`.
     queue: VecDeque<Step>,
-    /// The active faults, each with the number of draws left until it is healed.
+    /// The injected faults, each with the number of random actions still to be generated before it is healed.
     active: Vec<(Fault, usize)>,
     focus: Option<Partition>,
-    /// The last number that was given to a record, a transaction or a committed offset.
+    /// The last unique number that was given to a generated record, transaction or committed offset.
     counter: u64,
     /// The lowest key that is still written. Lower keys are retired, so that their last record or tombstone stays final.
     key_floor: u32,
@@ -39,13 +39,14 @@ pub struct Generator {
     removed_voters: BTreeSet<NodeId>,
     /// Brokers that were killed permanently, or whose decommission was requested.
     leaving: BTreeSet<NodeId>,
-    /// Permanently killed brokers that `wind_down` still has to decommission.
+    /// Permanently killed brokers that are still to be decommissioned when the round of random steps ends
+    /// (`wind_down`).
     lost: BTreeSet<NodeId>,
     /// All brokers that were killed permanently during the run.
     gone: BTreeSet<NodeId>,
     has_backup: bool,
-    /// True if a voter's disks were wiped since the last `wind_down`. [`Facts`] do not show when such a node votes
-    /// again.
+    /// True if a quorum voter's disks were wiped in the current round of random steps. It is tracked here because the
+    /// observed cluster state ([`Facts`]) does not show when such a node votes again.
     has_wiped_voter: bool,
     has_throttled: bool,
     /// The number of draws so far.
@@ -59,7 +60,7 @@ const WARM_UP: usize = 6;
 const EMPTY_DRAWS_MAX: usize = 100;
 
 impl Generator {
-    /// Creates a generator for a new run.
+    /// Creates the step generator for a randomized test run, seeded from `setup`.
     pub fn new(setup: &Setup) -> Self {
         Self {
             setup: setup.clone(),
@@ -82,7 +83,7 @@ impl Generator {
         }
     }
 
-    /// Returns the next step. The previous step must already have ended in `model`.
+    /// Returns the next step of the test run. The outcome of the previous step must already be recorded in `model`.
     pub fn next(&mut self, model: &Model, facts: &Facts) -> Step {
         for _ in 0..EMPTY_DRAWS_MAX {
             if let Some(step) = self.queue.pop_front() {
@@ -93,7 +94,8 @@ impl Generator {
         self.queue.pop_front().unwrap_or(Step::WaitMs(100))
     }
 
-    /// Returns true if the next step should follow without delay. That step is already drawn, so it needs no new facts.
+    /// Returns true if the test driver should run the next step without delay. That step is already chosen, so the
+    /// driver need not observe the cluster first.
     pub fn is_urgent(&self) -> bool {
         match self.queue.front() {
             Some(Step::Do(Op::Write(write))) => write.is_in_flight,

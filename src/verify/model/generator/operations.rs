@@ -1,4 +1,5 @@
-//! Draws what operators do: topics, configs, trims, moves, and changes of brokers and voters.
+//! Generates the random operator actions of a test run: changes to topics and configs, record deletions, replica moves,
+//! and changes of brokers and quorum voters.
 
 use super::Generator;
 use crate::model::facts::Facts;

@@ -38,7 +38,8 @@ impl Generator {
         }
     }
 
-    /// Queues a write that coincides with a fault. The step may instead end a transaction, and is then never left in flight.
+    /// Queues a write, or a step of a transaction, that coincides with a fault. If `is_in_flight`, the test driver does
+    /// not wait for the write's response. It always waits for the end of a transaction.
     pub(super) fn draw_caught(&mut self, is_in_flight: bool, model: &Model, partition: &Partition) {
         let is_transactional = self.setup.ops.contains(&OpKind::Transact) && self.one_in(2);
         let kind = if is_transactional { OpKind::Transact } else { OpKind::Write };

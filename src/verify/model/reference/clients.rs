@@ -7,8 +7,8 @@ use crate::model::step::{FaultKind, Op, Outcome, Partition, Step};
 
 /// The time allowed for a broker to recount its producers. It does so every second; the rest is margin for a slow machine.
 const RECOUNT_MS: u64 = 2000;
-/// How many producer entries may outlive their expiry time because of an open transaction. A run has two transactional
-/// producers, each writing to a few partitions.
+/// How many producer ids a broker may keep past their expiry time because of an open transaction. A test run has two
+/// transactional producers, each writing to a few partitions.
 const OPEN_PRODUCERS_MAX: usize = 8;
 
 impl Model {

@@ -73,9 +73,9 @@ impl Model {
         findings
     }
 
-    /// Returns the leaderless partitions that wait for a permanently killed broker, because no other replica can prove
-    /// that it is complete. An operator must recover them. The generator always leaves another copy, so they must still
-    /// have all records that the model expects.
+    /// Returns the leaderless partitions that wait for a permanently killed broker, because no other replica is known
+    /// to be complete. An operator must recover them. The test's fault generator always leaves another copy, so they
+    /// must still have all records that the reference model expects.
     pub fn stranded(&self, facts: &Facts) -> Vec<Partition> {
         let is_lost = |node| {
             self.active.iter().any(|it| it.kind == FaultKind::Lose && it.nodes.contains(node))
@@ -102,7 +102,8 @@ impl Model {
         offsets
     }
 
-    /// Checks the stable offset `found` that the coordinator returned for the group. All transactions must have ended.
+    /// Checks that the committed offset `found`, which the coordinator returned for the group, is one that the recorded
+    /// offset commits allow. All transactions must have ended.
     pub fn judge_offset(
         &self,
         group: &str,

@@ -19,7 +19,7 @@ struct Period<T> {
     value: T,
     from_ms: u64,
     until_ms: u64,
-    /// True if no delayed attempt of the request can set this value again.
+    /// True if no delayed duplicate of the request that set this config value can set it again after a later change.
     is_final: bool,
 }
 
@@ -36,8 +36,9 @@ impl<T: Copy> Timeline<T> {
         self.0.iter().map(|it| it.value)
     }
 
-    /// Records that the last value is committed. That ends the period of each earlier value that no delayed request can
-    /// set again; `is_final` says whether this holds for the last value too.
+    /// Records that the most recently requested config value is committed. Each earlier value then stops being possibly
+    /// in force, unless a delayed request can set it again. `is_final` is true if no delayed request can set the new
+    /// value again.
     fn settle(&mut self, now_ms: u64, is_final: bool) {
         let Some((last, earlier)) = self.0.split_last_mut() else { return };
         last.is_final = is_final;
@@ -59,8 +60,9 @@ fn expires(retention: Retention, entry: &Entry, until_ms: u64) -> bool {
 }
 
 impl Model {
-    /// Records that `op`, a change of retention or cleanup policy, was acknowledged. Call it between `begin` and `end`.
-    /// If `attempts` is 1, no delayed request can bring the value back after a later change.
+    /// Records that `op`, a change of retention or cleanup policy, was acknowledged. Call it between the model's
+    /// `begin` and `end` calls for that step. If `attempts` is 1, no delayed request can bring the value back after a
+    /// later change.
     pub fn settle_configs(&mut self, op: &Op, attempts: usize) {
         // Older metadata brings earlier configs back.
         if self.setup.faults.contains(&FaultKind::OldMetadata) {

@@ -18,9 +18,9 @@ pub(super) struct History {
 #[derive(Debug, Clone)]
 struct Line {
     at_ms: u64,
-    /// The step, or `None` if the line is only a remark.
+    /// The test step that this line of the history records, or `None` if the line is only a free-text remark.
     step: Option<Step>,
-    /// The partition that a remark concerns.
+    /// The partition that this line of the history is about, if the line is a free-text remark and not a test step.
     partition: Option<Partition>,
     remarks: String,
     outcome: Option<Outcome>,

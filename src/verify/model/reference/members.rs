@@ -8,7 +8,7 @@ use crate::model::finding::{Anomaly, Finding};
 use crate::model::step::Partition;
 use crate::types::Offset;
 
-/// The consumer group's progress in one partition.
+/// The tested consumer group's progress in one partition: what its members have processed and committed.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Reading {
     processed: Vec<Seen>,

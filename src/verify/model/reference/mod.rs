@@ -47,11 +47,11 @@ pub struct Model {
     /// Brokers whose decommission was requested.
     leaving: BTreeSet<NodeId>,
     drained: BTreeSet<NodeId>,
-    /// The topics whose tiering a late request may turn off at any time.
+    /// The topics whose tiered storage may be turned off at any time, by a delayed config request.
     may_lose_tier: BTreeSet<String>,
     active: Vec<Fault>,
     last_op: Option<OpKind>,
-    /// True if older metadata was restored.
+    /// True if a fault has replaced the cluster's metadata by an older copy.
     is_rolled_back: bool,
     /// The anomalies found while steps were recorded.
     findings: Vec<Finding>,
@@ -67,9 +67,9 @@ struct Log {
     entries: BTreeMap<u64, Entry>,
     /// The id of the record that each offset is known to hold.
     owners: BTreeMap<Offset, u64>,
-    /// The highest offset to which a trim was acknowledged.
+    /// The highest offset below which a deletion of records (a trim) was acknowledged.
     trimmed: Offset,
-    /// The highest offset to which the log may have been trimmed.
+    /// The highest offset below which records may have been deleted, on request or by turning tiered storage off.
     trimmed_max: Offset,
     /// The offset commits of each group, in the order of the steps.
     commits: BTreeMap<String, Vec<Commit>>,
@@ -102,7 +102,7 @@ struct Commit {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
-    /// No commit was requested, or the commit was refused.
+    /// The transaction is not committed: no commit was requested, or the commit was refused.
     NotCommitted,
     /// The outcome of the commit is unknown, and no replica has shown it yet.
     Undecided,
@@ -112,7 +112,8 @@ enum Fate {
 #[derive(Debug, Clone)]
 struct TransactionState {
     fate: Fate,
-    /// True if one of the transaction's steps did not end with `Ok`.
+    /// True if an operation of the transaction did not end with `Ok`. The generator then ends the transaction by
+    /// fencing its producer.
     is_spoiled: bool,
     /// True if the coordinator has confirmed the end of the transaction.
     has_ended: bool,
@@ -381,7 +382,8 @@ impl Model {
         state.map_or(Fate::Committed, |it| it.fate)
     }
 
-    /// If a fault of this kind drops unsynced data, marks the unsynced writes and the trims of `page-cache` topics as unknown.
+    /// If a fault of this kind drops unsynced data, marks the outcome of unsynced writes and of record deletions as
+    /// unknown, in topics with `page-cache` durability (which acknowledge writes before an fsync).
     fn forget_page_cache(&mut self, kind: FaultKind) {
         use FaultKind::{FailSync, FullDisk, PowerLoss, PowerLossAll};
         if !matches!(kind, PowerLoss | PowerLossAll | FailSync | FullDisk) {

@@ -1,4 +1,5 @@
-//! Tests each anomaly with a history that shows it, and with the most similar history that is allowed.
+//! Tests that the reference model detects each kind of anomaly (a violated guarantee) in a history of operations that
+//! shows it, and accepts the most similar history that is allowed.
 
 use crate::model::Anomaly::{self, *};
 use crate::model::Outcome::{Ok as Done, Refused, Unknown};

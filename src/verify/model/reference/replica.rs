@@ -61,7 +61,8 @@ impl Model {
         findings
     }
 
-    /// Checks only a log start offset and a high watermark, given as `offsets`.
+    /// Checks a partition's reported log start offset and high watermark, given as `offsets`, against the model,
+    /// without checking records.
     pub(super) fn judge_bounds(
         &self,
         partition: &Partition,

@@ -20,17 +20,19 @@ pub(super) enum Presence {
 pub(super) struct Topic {
     pub(super) spec: TopicSpec,
     pub(super) presence: Presence,
-    /// The number of partitions that was confirmed.
+    /// The topic's partition count, as far as the cluster has confirmed it.
     pub(super) partitions: i32,
-    /// Every replication factor that a partition may have.
+    /// Every replication factor that a partition of this topic may have at present, as far as the model can tell.
     pub(super) factors: BTreeSet<usize>,
-    /// The replication factor that was last requested and not refused.
+    /// The topic's replication factor that was last requested and not refused. Generated reassignments keep it.
     factor: usize,
     /// The history of the cleanup policy and the retention, which one request sets together.
     pub(super) cleanups: Timeline<(Policy, Retention)>,
-    /// True if a config change had an unknown outcome, and so may still reach the next topic of this name.
+    /// True if a config change had an unknown outcome, and so may still be applied late, even to a recreated topic of
+    /// this name.
     has_late_change: bool,
-    /// True if the topic was created, deleted or given partitions since the `OldMetadata` fault copied the metadata.
+    /// True if the topic was created, deleted or given partitions since the `OldMetadata` fault copied the cluster
+    /// metadata, which it later restores.
     pub(super) is_newer_than_copy: bool,
 }
 
@@ -65,7 +67,8 @@ impl Model {
         self.topics.get(topic).map_or(1, |it| it.factor)
     }
 
-    /// The operations that complete unconfirmed deletions and creations, so that every topic exists.
+    /// Returns the operations that repeat each topic deletion or creation whose outcome is unknown, so that afterwards
+    /// every topic certainly exists.
     pub(in crate::model) fn unsettled_topics(&self) -> Vec<Op> {
         let mut ops = Vec::new();
         for (name, topic) in &self.topics {
@@ -80,7 +83,8 @@ impl Model {
         ops
     }
 
-    /// The range that the default replication factor may be in. A broker that is down or drained still counts.
+    /// The replication factors that the cluster may give a topic that is created without one. They depend on the number
+    /// of brokers, including those that are down or drained.
     pub(super) fn default_factors(&self) -> std::ops::RangeInclusive<usize> {
         let brokers = self.setup.shape.brokers;
         brokers.saturating_sub(self.leaving.len()).min(3)..=brokers.min(3)
@@ -100,7 +104,8 @@ impl Model {
             .is_some_and(|it| it.cleanups.values().any(|it| it.0 != Policy::Delete))
     }
 
-    /// Records the outcome of a tiering change. Turning tiering off counts as a possible trim of the records that exist.
+    /// Records the outcome of a change to a topic's tiered storage configs. After tiering is turned off, the model
+    /// allows all records written so far to be deleted.
     pub fn end_tier_change(&mut self, change: &TierChange, outcome: Outcome) {
         self.note(None, &format!("{}: {:?}: {outcome:?}", change.topic, change.configs));
         if change.turns_off && outcome == Outcome::Unknown {

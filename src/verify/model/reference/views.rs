@@ -1,4 +1,5 @@
-//! Checks what the healed cluster reports about its logs: the contents of a partition, and the stored transactions.
+//! Checks a test cluster, once all injected faults have ended, against the reference model: the described contents of
+//! each partition, and the stored transaction states.
 
 use std::collections::BTreeMap;
 

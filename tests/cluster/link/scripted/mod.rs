@@ -39,8 +39,8 @@ pub(super) enum Fault {
     Bytes(&'static [u8]),
 }
 
-/// The requests to the source at which a test can block a link command. With long sync intervals,
-/// only a command sends them.
+/// A kind of request to the mock source broker that a test can hold back, to pause a `kontiki link` command there. With
+/// long sync intervals, only such a command sends these requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     Fence,
@@ -65,9 +65,10 @@ pub(super) struct Script {
     pub(super) delayed_max: usize,
     delayed: usize,
     port: u16,
-    /// The step whose requests are blocked, and whether such a request has arrived.
+    /// The kind of request that the mock broker holds back for the test, and whether such a request has arrived.
     gate: Option<(Step, bool)>,
-    /// Counts the changes of `gate`, so that a blocked request resumes at the next change.
+    /// Counts how often the test has changed which requests are held back (`gate`). A held request resumes at the next
+    /// change.
     gates: usize,
     is_closed: bool,
 }

@@ -26,7 +26,7 @@ pub(super) enum Act {
     Trim,
     Compact,
     Trouble,
-    /// Waits for the topic's `delete.retention.ms`, so that delete horizons pass.
+    /// Waits for the topic's `delete.retention.ms`, so that compaction may remove its tombstones.
     Wait,
     // At the mirror.
     Pause,

@@ -1,4 +1,5 @@
-//! The clients of a mirror topic. Their producer ids deliberately collide with ids that the source has assigned.
+//! Simulated clients that write to a cluster link's mirror topic. Their producer ids deliberately collide with ids that
+//! the source cluster has assigned.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,8 @@ use super::truth::{LOCAL_IDS, Objection};
 use super::{GROUPS, IDEMPOTENT, Link, find_mirror, tell};
 use crate::nemesis::pick;
 
-/// The transaction of the mirror's clients. Its producer is distinct from those of the generator.
+/// The transaction that clients use on the mirror topic. Its producer is distinct from those of the randomly generated
+/// workload.
 pub(super) const TRANSACTION: Transaction = Transaction { producer: 99, number: 0 };
 /// The offset that clients of the mirror commit. The source never commits this value.
 pub(super) const LOCAL_COMMIT: Offset = 1_000_000;
@@ -32,7 +34,7 @@ pub(super) struct Clients {
     written: Vec<Written>,
     /// True if the transactional producer may have left a transaction open.
     pub(super) is_unended: bool,
-    /// For each partition that a commit was sent for, whether one was acknowledged.
+    /// For each partition for which the mirror's clients have sent an offset commit, whether one was acknowledged.
     pub(super) commits: BTreeMap<TopicIdPartition, bool>,
 }
 
@@ -74,7 +76,8 @@ impl Clients {
         self.written.last_mut().expect("a record was made")
     }
 
-    /// Checks the clients' records in `served`. Clients may write only from offset `own_from` on.
+    /// Checks the records that the mirror's own clients wrote against what the partition serves (`served`). These
+    /// clients may write only from `own_from` on, the offset at which the mirror became writable.
     pub(super) fn judge(
         &self,
         id: TopicIdPartition,

@@ -75,26 +75,29 @@ pub(super) struct Link {
     acts: Vec<Act>,
     /// Actions that are already chosen, and run before any new random ones.
     queue: VecDeque<(Act, Partition)>,
-    /// The source's transactional producers. The first has the id of a client of the mirror.
+    /// The producer ids of the source cluster's transactions. The first is also the id of a client of the mirror
+    /// cluster.
     transactional: [ProducerId; 2],
     /// True if the run has no clock faults. A link compares the times of several brokers, and a clock fault skews them
     /// by more than the retention times used here.
     has_true_clocks: bool,
-    /// The number of generator steps so far.
+    /// The number of steps that the main workload has run so far, which times the cut-overs.
     steps: usize,
-    /// The step from which each topic is due for its cut-over.
+    /// For each topic, the workload step from which its cut-over (the switch from mirroring to local writes) is due.
     due: BTreeMap<String, usize>,
-    /// The topics whose cut-over was sent.
+    /// The topics for which a cut-over command, which ends their mirroring, was sent.
     stopping: BTreeSet<String>,
-    /// The topics in `stopping` that are to become mirrors again.
+    /// The topics that were told to stop mirroring, and are to become mirrors again.
     rejoining: BTreeSet<String>,
-    /// True if a cut-over got no answer in this round, so that a paused broker may still carry it out.
+    /// True if a command to end mirroring got no answer in this round of faults, so that a paused broker may still
+    /// carry it out.
     has_late_cut_over: bool,
     /// The highest high watermark that any replica of each mirror has had.
     reached: BTreeMap<TopicIdPartition, Offset>,
-    /// When each failed mirror was replaced by a resync. An entry is removed once the new mirror is checked.
+    /// When each failed mirror partition was set aside to be copied again from the source. An entry is removed once the
+    /// new copy is checked.
     resynced: BTreeMap<Partition, Duration>,
-    /// The id of the source's last record.
+    /// The unique id of the last record that the test wrote to the source cluster.
     record_id: u64,
     clients: Clients,
 }
@@ -164,7 +167,7 @@ impl Link {
         self.source.state().topics[&partition.topic].policy.contains("compact")
     }
 
-    /// Notes the high watermark of each replica.
+    /// Updates the highest high watermark that any replica of each mirror partition has reached.
     fn observe(&mut self, cluster: &Cluster) {
         for (id, facts) in self.partitions.iter().filter_map(|it| find_mirror(cluster, it)) {
             let brokers = cluster.broker_ids().into_iter().filter_map(|it| cluster.broker(it));

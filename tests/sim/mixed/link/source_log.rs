@@ -110,8 +110,8 @@ impl SourceLog {
         self.batches.push(stored);
     }
 
-    /// Appends a batch from producer `id`. A transactional producer starts at an epoch above any that the mirror's
-    /// producer with the same id reaches.
+    /// Appends a batch from producer `id` to the simulated source cluster's log. A transactional producer starts at a
+    /// higher epoch than the producer with the same id on the destination cluster ever reaches.
     pub(super) fn write(&mut self, id: ProducerId, is_transactional: bool, records: &[Record]) {
         let epoch = if is_transactional { 500 } else { 0 };
         let known =

@@ -30,7 +30,7 @@ pub(super) struct Entry {
 #[derive(Clone, Default)]
 pub(super) struct Lineage(pub(super) Vec<Entry>);
 
-/// The mirrored part of what one replica serves.
+/// The records copied from the source cluster, and the offset bounds, that one replica of a mirror partition serves.
 struct Copy {
     /// The source's log start offset. The mirror may be about to delete the records below it.
     start: Offset,

@@ -64,7 +64,7 @@ fn unavailable<T>(text: String) -> Result<T, Objection> {
     Err((Anomaly::Unavailable, text))
 }
 
-/// Counts the logs of a partition that a broker has set aside.
+/// Counts the `-stray` directories on `node` that hold old logs of `partition`, set aside instead of deleted.
 fn stray_count(cluster: &Cluster, node: NodeId, partition: &Partition) -> usize {
     let dirs = cluster.dirs_in(&cluster.host(node, |host| host.logs.clone()));
     let entries = dirs.iter().flat_map(|dir| fs::read_dir(dir).expect("a directory"));
@@ -73,7 +73,8 @@ fn stray_count(cluster: &Cluster, node: NodeId, partition: &Partition) -> usize 
 }
 
 impl Link {
-    /// Heals the source, ends all transactions, and sends the commands that are due until every mirror is stable.
+    /// Ends the source cluster's faults and open transactions, and sends the pending link commands until every mirror
+    /// has caught up, stopped or failed.
     pub(in super::super) async fn wind_down(&mut self, driver: &mut Driver<'_>) {
         self.queue.clear();
         self.source.state().trouble = None;
@@ -115,7 +116,8 @@ impl Link {
         }
     }
 
-    /// Resyncs most of the failed mirrors. The others stay failed for the next round's faults, and perhaps a cut-over.
+    /// Copies most of the failed mirrors again from the source. The others stay failed, so that the next round's
+    /// faults, and perhaps a cut-over, meet a failed mirror.
     pub(in super::super) async fn repair(&mut self, driver: &mut Driver<'_>) {
         for partition in self.partitions.clone() {
             let mirror = find_mirror(driver.cluster, &partition);
@@ -168,8 +170,8 @@ impl Link {
         eventually(async || self.try_rest(driver, partition).await).await
     }
 
-    /// Returns the mirror if it is stable: it has failed, has stopped, or has the source's start and end offsets.
-    /// Otherwise sends any command that is due, and fails.
+    /// Returns the mirror partition's state if it is stable: it has failed, has stopped, or has the source's start and
+    /// end offsets. Otherwise sends any pending link command, and returns an error.
     async fn try_rest(
         &mut self,
         driver: &mut Driver<'_>,

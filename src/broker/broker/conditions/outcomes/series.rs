@@ -14,7 +14,8 @@ use crate::types::TopicIdPartition;
 const FAILING_MIN: Duration = Duration::from_secs(1);
 /// If two failures of a partition are further apart than this, the second starts a new failure series.
 const GAP_MAX: Duration = Duration::from_secs(10);
-/// How long a failure series stays reported after its last failure, even if leadership has moved.
+/// How long a partition's consecutive read or write failures stay reported after the last one, even if leadership has
+/// moved.
 const REPORTED_FOR: Duration = Duration::from_secs(15);
 /// The most runs of consecutive failures that are tracked, which bounds the size of this node's periodic report to the
 /// controller. Further partitions are tracked once earlier runs have expired.
@@ -68,7 +69,7 @@ impl Access {
 pub(in crate::broker) struct Series {
     first: Instant,
     last: Instant,
-    /// The error message of the last failure.
+    /// The error message of the partition's last failed read or write.
     pub(super) message: String,
     /// True if a log directory was full at the last failure. A full disk is reported as a separate condition.
     pub(super) is_of_full_disk: bool,
@@ -76,7 +77,7 @@ pub(in crate::broker) struct Series {
 
 #[derive(Debug, Default)]
 pub(super) struct Failures {
-    /// If false, `series` is empty, and a successful request need not take its lock.
+    /// If false, no partition has recorded failures in `series`, so a successful request need not take that lock.
     has_failures: AtomicBool,
     series: Mutex<BTreeMap<(TopicIdPartition, Access), Series>>,
 }

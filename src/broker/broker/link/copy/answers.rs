@@ -20,9 +20,9 @@ const RETRY: Duration = Duration::from_millis(200);
 const EMPTY_PAUSE: Duration = Duration::from_millis(2);
 /// The longest pause between fetches that the source's quota throttling can impose.
 const THROTTLE_MAX: Duration = Duration::from_secs(30);
-/// The mirror fails once the source has reported an older leader epoch for this many times the cursor's
-/// `SUSPICION_MIN`. The wait is longer than for a deleted topic, because a deposed leader can serve stale metadata for
-/// that long.
+/// A mirror partition fails once the source cluster has kept reporting an older leader epoch than before for this many
+/// times `SUSPICION_MIN`, the wait before a topic's deletion is believed. This wait is longer, because a deposed leader
+/// can serve stale metadata for that long.
 const EPOCH_PATIENCE: u32 = 6;
 
 impl Copier {
@@ -108,8 +108,8 @@ impl Copier {
         self.lanes.retain(|broker, lane| lane.is_busy || used.contains(broker));
     }
 
-    /// Returns the cursor of a partition in a response. `None` if the cursor was removed or reset
-    /// since the request was sent.
+    /// Returns the cursor (the copy state) of a partition that a response from the source cluster names. `None` if the
+    /// cursor was removed or reset since the request was sent.
     fn cursor(
         &mut self,
         asked: &Asked,

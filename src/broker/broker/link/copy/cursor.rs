@@ -30,10 +30,12 @@ const SUSPICION_MIN: Duration = Duration::from_secs(5);
 /// The time and the number of empty fetch responses after which an offset gap at the end of the source's log is
 /// accepted as real. A source may return nothing for a moment.
 const GAP_PROOF: (Duration, u32) = (Duration::from_secs(2), 3);
-/// The least time between two updates of a mirror's metadata row that only refresh its timestamp and counters.
+/// The least time between two updates of a mirror partition's entry in the cluster metadata that only refresh its
+/// timestamp and counters.
 const BOOKKEEPING_MS: TimestampMs = 10_000;
 
-/// Identifies the state of a cursor. It changes whenever a response in flight would no longer apply to the cursor.
+/// Identifies the state of a mirror partition's copy position (its cursor). It changes whenever a response in flight
+/// from the source cluster would no longer apply.
 pub(super) type Ticket = u64;
 
 fn new_ticket() -> Ticket {
@@ -57,8 +59,8 @@ pub(super) enum Stage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Compaction {
     Unknown,
-    /// The source's `cleanup.policy` is being requested, because the mirror's configs may
-    /// be as outdated as its records.
+    /// The source topic's `cleanup.policy` is being requested, to learn whether compaction explains a gap in its
+    /// offsets. The mirror topic's own configs may be as outdated as its records.
     Asked,
     Known(bool),
 }
@@ -85,14 +87,15 @@ pub(super) struct Cursor {
     /// The partition's leader and the topic's id in the source cluster. `None` until they are known.
     pub(super) route: Option<(Leader, TopicId)>,
     pub(super) stage: Stage,
-    /// The copier's `turn` counter at this partition's last append. Partitions with lower values are fetched first.
+    /// The value of the copy task's `turn` counter at this partition's last append. Partitions with lower values are
+    /// fetched from the source first, so that none is starved.
     pub(super) served: u64,
     /// When the partition was last checked against the source or fetched.
     pub(super) heard_at: Instant,
     pub(super) compaction: Compaction,
     row: Mirror,
-    /// The source's log start offset, up to which local records are deleted. Advances only if the mirror
-    /// follows that offset or is empty.
+    /// The source partition's log start offset, up to which the mirror's records are deleted. Advances only if the
+    /// mirror is configured to follow that offset, or is empty.
     start: Offset,
     /// The lowest offset to fetch, because the source has deleted all records before it.
     resume_at: Offset,
@@ -166,7 +169,8 @@ impl Cursor {
         self.row.source_epochs.at(last, local).filter(|epoch| epoch.0 >= 0)
     }
 
-    /// Restarts the check of the local log against the source, and invalidates the responses in flight.
+    /// Restarts the check that the mirror's log has not diverged from the source partition, and invalidates the
+    /// responses in flight.
     pub(super) fn recheck(&mut self) {
         (self.ticket, self.stage, self.resume_at, self.gap) = (new_ticket(), Stage::Epoch, 0, None);
     }
@@ -216,8 +220,8 @@ impl Cursor {
         self.doubt_since = None;
     }
 
-    /// Adopts the partition's metadata row from the image or from a controller reply, unless the
-    /// known row is at least as new.
+    /// Updates the cached copy of this mirror partition's entry (row) in the cluster metadata, unless the copy is at
+    /// least as new. `row` comes from the metadata image or from a controller reply.
     pub(super) fn on_row(&mut self, row: &Mirror) {
         if row.version > self.row.version {
             self.row = row.clone();
@@ -226,7 +230,8 @@ impl Cursor {
         }
     }
 
-    /// Returns the updated metadata row to send to the controller, or `None` if no update is due.
+    /// Returns this mirror partition's updated entry for the cluster metadata (source leader epochs, failure,
+    /// counters), to be sent to the controller. `None` if no update is due.
     pub(super) fn update(&self) -> Option<Mirror> {
         let settings = self.partition.log().settings();
         let age_ms = self.current_ms - self.row.current_ms;

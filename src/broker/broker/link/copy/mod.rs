@@ -43,7 +43,8 @@ struct Copier {
     /// This broker's share of the link's bandwidth limit. `None` if the link has no limit.
     bytes_per_second: Option<u64>,
     fetch_at: Instant,
-    /// A counter that increases with each fetched partition, used to order partitions by their last append.
+    /// A counter that increases with each fetched partition. A partition records it at each append, and those with the
+    /// lowest values are fetched first.
     turn: u64,
 }
 
@@ -59,8 +60,8 @@ struct Lane {
 /// The partitions in one request to the source, kept to match the response to their cursors.
 #[derive(Default)]
 struct Asked {
-    /// Each cursor's ticket when the request was sent. The response is ignored for a cursor whose
-    /// ticket has changed since.
+    /// The version (ticket) of each partition's copy state when the request was sent. The response is ignored for a
+    /// partition whose ticket has changed since.
     tickets: BTreeMap<TopicIdPartition, cursor::Ticket>,
     by_name: BTreeMap<Arc<str>, TopicId>,
     by_source_id: BTreeMap<TopicId, TopicId>,
@@ -117,7 +118,7 @@ pub(super) async fn run(broker: Arc<Broker>, running: Arc<Running>) {
 }
 
 impl Copier {
-    /// Keeps a cursor for each active mirror partition that this broker leads.
+    /// Keeps a cursor (the state of copying from the source) for each active mirror partition that this broker leads.
     fn follow(&mut self, view: &View) {
         let (running, me) = (self.running.clone(), self.broker.node_id());
         let (mut before, mut active) = (std::mem::take(&mut self.cursors), 0_u64);

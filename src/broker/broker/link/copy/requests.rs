@@ -16,8 +16,8 @@ use crate::protocol::kafka::{
 use crate::types::gather::Gather;
 use crate::types::{TopicId, TopicIdPartition, time};
 
-/// The copier's polling interval. `WAITING_TICK` applies instead while a partition waits for its
-/// followers or the controller.
+/// The polling interval of the task that copies a link's mirror partitions. `WAITING_TICK` applies instead while a
+/// partition waits for its followers or the controller.
 const TICK: Duration = Duration::from_millis(100);
 const WAITING_TICK: Duration = Duration::from_millis(5);
 /// The interval at which the source's metadata is refreshed even without an error.
@@ -32,8 +32,8 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// A larger batch is still delivered.
 const RESPONSES_SIZE: u64 = 32 << 20;
 const RESPONSE_SIZES: (u64, u64) = (1 << 20, 8 << 20);
-/// The budget for bytes above the high watermark in all of a copier's partitions; `UNCOMMITTED_SIZES`
-/// bounds each partition's share.
+/// The budget for bytes above the high watermark in all mirror partitions that this broker copies for one link;
+/// `UNCOMMITTED_SIZES` bounds each partition's share.
 const UNCOMMITTED_SIZE: usize = 64 << 20;
 const UNCOMMITTED_SIZES: (usize, usize) = (256 << 10, 16 << 20);
 /// The first version of Fetch with topic ids.
@@ -53,7 +53,8 @@ struct Candidates {
 }
 
 impl Copier {
-    /// Sends all requests that are due. Returns how long to wait before the next call.
+    /// Sends the requests that are due for copying this link's mirror partitions. Returns how long to wait before the
+    /// next call.
     pub(super) fn launch(&mut self) -> Duration {
         let now = time::now();
         let uncommitted_max = (UNCOMMITTED_SIZE / self.cursors.len().max(1))
@@ -165,8 +166,9 @@ impl Copier {
         true
     }
 
-    /// Restarts the log check of the `ready` partitions that are fetched by name and have been idle for longer than
-    /// [`UNSEEN_MAX`]. Returns true if there were any.
+    /// Restarts the comparison of the local log with the source for those `ready` partitions that are fetched by topic
+    /// name and have been idle for longer than [`UNSEEN_MAX`], since the topic may have been re-created. Returns true
+    /// if there were any.
     fn recheck_unseen(
         &mut self,
         channel: &Channel,

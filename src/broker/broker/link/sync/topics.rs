@@ -77,8 +77,8 @@ pub(super) async fn sync(
     notes
 }
 
-/// Reports mirror topics that the source has deleted or re-created to the controller, once a mirror's leader has
-/// confirmed the deletion and this pass sees it too.
+/// Tells the controller which mirrored topics were deleted or re-created in the source cluster. A topic is reported
+/// once a mirror partition's leader has seen the deletion, and the source metadata in `pass` confirms it.
 async fn follow_deletions(pass: &Pass<'_>, view: &View, notes: &mut Vec<Note>) {
     let causes = [Failure::Deleted, Failure::Recreated].map(|it| it.to_string());
     for (topic_id, row) in Vec::from_iter(view.mirrors.topics_of(pass.name)) {

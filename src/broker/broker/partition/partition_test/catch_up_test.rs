@@ -1,4 +1,5 @@
-//! Followers that catch up with a leader which has compacted, trimmed or forgotten something meanwhile.
+//! Tests followers that catch up with a leader which has meanwhile compacted or trimmed its log, or otherwise dropped
+//! state that they lack.
 
 use super::*;
 use crate::broker::partition::producer_state;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::replication::FollowerRefusal;
 
-/// The stream from a leader to a follower.
+/// A replication stream from a leader to a follower, whose messages the test delivers one by one.
 pub(super) struct Stream<'a> {
     pub(super) leader: &'a Broker,
     pub(super) follower: &'a Broker,
@@ -29,8 +29,8 @@ pub(super) fn stream<'a>(leader: &'a Broker, follower: &'a Broker) -> Stream<'a>
 }
 
 impl Stream<'_> {
-    /// Delivers one push to the follower, and its ack to the leader if that is immediate. Returns false if
-    /// there was nothing to push.
+    /// Delivers one replication message to the follower, and its ack to the leader if that is immediate. Returns false
+    /// if the leader had nothing to send.
     pub(super) fn push(&self) -> bool {
         self.try_push().unwrap()
     }
@@ -39,8 +39,8 @@ impl Stream<'_> {
         self.try_push_vouching(Offset::MAX)
     }
 
-    /// Delivers one push, and caps the durable offset in the follower's ack at `durable_max`,
-    /// as if its fsync were behind.
+    /// Delivers one replication message from the leader to the follower. Caps the durable offset in the follower's ack
+    /// at `durable_max`, as if its fsync were behind.
     pub(super) fn try_push_vouching(&self, durable_max: Offset) -> Result<bool, FollowerError> {
         let read = self.leader.partition.read_for_follower(self.follower.id, self.slot, 1 << 20);
         for frame in self.outbox.take_posted() {
@@ -71,7 +71,7 @@ impl Stream<'_> {
         Ok(true)
     }
 
-    /// Pushes until the follower has every record, and waits for its fsync if it is about to join the ISR.
+    /// Replicates until the follower has every record, and waits for its fsync if it is about to join the ISR.
     pub(super) fn catch_up(&self) {
         while self.push() {}
         let (follower, deadline) = (&self.follower.partition, time::now() + SOON);

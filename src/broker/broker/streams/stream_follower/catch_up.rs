@@ -17,7 +17,8 @@ use crate::types::probes::mark;
 use crate::types::simulation::tokio;
 use crate::types::{Offset, TopicIdPartition};
 
-/// The estimated lag in bytes at which a replica moves to the catch-up stream. Low in the simulator, whose logs are small.
+/// The estimated lag in bytes at which a follower replica moves to a separate replication connection, the catch-up
+/// stream. Low in the simulator, whose logs are small.
 const LAG_MIN: u64 = if cfg!(feature = "simulation") { 300 } else { 512 << 10 };
 /// How long a replica stays on the regular stream after returning from the catch-up stream. Each move
 /// discards the batches in flight.

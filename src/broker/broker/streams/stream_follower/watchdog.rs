@@ -12,7 +12,8 @@ use crate::controller::judge::StreamFailure;
 /// replaced. A broker session lasts three ticks.
 const FAILING: u32 = 6;
 const RESET: u32 = 24;
-/// The leader answers no ping while it processes subscriptions, so it gets one extra tick per this many subscriptions.
+/// The leader answers no ping while it adds partitions to the replica stream or drops them. So the stream may be silent
+/// for one extra watchdog tick per this many such partitions.
 const SUBSCRIPTIONS_PER_TICK: usize = 500;
 /// The most bytes of an error message that are kept, so that a stream failure report fits into one packet.
 const ERROR_SIZE_MAX: usize = 160;
@@ -20,10 +21,10 @@ const ERROR_SIZE_MAX: usize = 160;
 #[derive(Debug, Default)]
 pub(super) struct Watchdog {
     connection: Option<Connection>,
-    /// Ticks since the stream last worked, on any connection.
+    /// The number of watchdog ticks since the replica stream last made progress, counted across reconnections.
     failing: u32,
-    /// True after a connection fell silent, perhaps at a large packet. Small packets then do not count as progress
-    /// until a padded ping returns.
+    /// True after a connection fell silent, perhaps because the network drops large packets. Received bytes then do not
+    /// count as progress until the leader has answered a ping with a large, padded reply.
     has_stalled: bool,
     last_error: Option<String>,
 }
@@ -33,7 +34,8 @@ struct Connection {
     has_received: bool,
     is_pinging: bool,
     silent: u32,
-    /// Subscriptions that the leader may still be working on.
+    /// An estimate of the partitions that the leader has yet to add to the replica stream or drop from it. Silence is
+    /// not counted while any remain.
     subscriptions: usize,
 }
 
@@ -71,7 +73,8 @@ impl Watchdog {
         Some(Ping { wants_padding: self.has_stalled })
     }
 
-    /// Counts one tick. Returns true if the connection has been silent for so long that it must be replaced.
+    /// Advances the watchdog by one timer tick. Returns true if the connection to the leader has been silent for so
+    /// long that it must be replaced.
     pub(super) fn on_tick(&mut self) -> bool {
         let Some(connection) = &mut self.connection else {
             self.failing = self.failing.saturating_add(1);

@@ -47,7 +47,8 @@ pub(super) struct Overflow {
     directory: PathBuf,
     /// The overflow file. `None` until there was room to allocate it.
     file: Option<File>,
-    /// The series id of the current frames. `None` while the file has no frame.
+    /// The random id in every frame written since the overflow file was last cleared, which tells them from stale
+    /// frames. `None` while the file has no frame.
     series: Option<Uuid>,
     end: u64,
     has_warned: bool,
@@ -107,7 +108,7 @@ impl Overflow {
         });
     }
 
-    /// Adds a frame durably. False if the file cannot take it.
+    /// Durably appends `writes` to the overflow file as one frame. Returns false if the file cannot take them.
     pub(super) fn append(&mut self, writes: Vec<StoredWrite>) -> io::Result<bool> {
         let is_allowed =
             || self.directory.parent().is_some_and(|it| required_format_level(it) >= LEVEL);
@@ -137,8 +138,8 @@ impl Overflow {
         Ok(true)
     }
 
-    /// Durably drops all frames; call it once sled has synced their writes. Returns false if the disk
-    /// has no room even for that.
+    /// Durably empties the overflow file; call it once the sled database has synced the writes that the file holds.
+    /// Returns false if the disk has no room even for that.
     pub(super) fn clear(&mut self) -> io::Result<bool> {
         let Some(file) = self.file.as_ref().filter(|_| self.has_frames()) else { return Ok(true) };
         match file.write_all_at(&[0; ENVELOPE_SIZE], 0) {

@@ -11,7 +11,7 @@ use crate::codec::testing::Golden;
 use crate::quorum::store::directory::{LOG_DIRECTORY, MetaDirectory, require_format_level};
 use crate::types::NodeId;
 
-/// A metadata directory at this format level, and the path of its log.
+/// Creates a metadata directory with the on-disk format version `level`. Returns it and the path of its Raft log.
 fn directory(level: i16) -> (TempDir, PathBuf) {
     let temp = tempfile::tempdir().unwrap();
     drop(MetaDirectory::open_or_format(temp.path(), NodeId(1)).unwrap());

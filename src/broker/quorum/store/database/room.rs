@@ -20,9 +20,9 @@ const KEY_COST: u64 = 1 << 10;
 /// The disk space that must be available before sled may write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Need {
-    /// Preallocated blocks for the write, and the same amount of free disk space in addition.
+    /// sled may write only if blocks are preallocated for the write, and the disk has the same amount free in addition.
     FreeSpace,
-    /// Only preallocated blocks for the write.
+    /// sled may write if blocks are preallocated for the write, even if the disk has no other free space.
     Allocation,
 }
 

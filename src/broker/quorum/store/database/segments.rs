@@ -33,14 +33,15 @@ pub(super) fn write_buffer(database: &sled::Db) -> sled::Result<i64> {
     Ok(written_end(database))
 }
 
-/// A valid segment header.
+/// A valid header of a segment in sled's data file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Header {
     /// The byte position of the header in the data file.
     pub(super) position: u64,
-    /// Segments are numbered in the order in which they were written.
+    /// The segment's sequence number. sled's segments are numbered in the order in which they were written.
     pub(super) number: u64,
-    /// The number of the segment in which sled's written bytes ended when this one was begun.
+    /// The number of the segment up to which sled had written its log when this segment was begun. sled's recovery may
+    /// start there, so that segment must exist.
     pub(super) relies_on: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Power loss that keeps the header of one segment, and loses the header of the segment that it relies on.
+//! Tests a power loss in sled, the database that stores the Raft log: the header of one segment of sled's file
+//! survives, but the header of an earlier segment, which recovery needs with it, is lost.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -16,7 +17,7 @@ fn data_file(path: &Path) -> File {
     File::options().read(true).write(true).open(path.join("db")).unwrap()
 }
 
-/// Finds two segment headers that are not in `synced`, of which the second relies on the first.
+/// Finds two sled segment headers that are written but not synced, where recovery of the second needs the first.
 fn unsynced_pair(synced: &[Header], written: &[Header]) -> Option<(Header, Header)> {
     let new = || written.iter().filter(|header| !synced.contains(header));
     new().find_map(|later| {
@@ -25,8 +26,9 @@ fn unsynced_pair(synced: &[Header], written: &[Header]) -> Option<(Header, Heade
     })
 }
 
-/// With small segments and no cache, node splits often cross into a new segment and re-read an evicted page, and
-/// rounds often end exactly with their segment. Each transaction is larger than a segment.
+/// Provokes unsynced sled segment headers that depend on each other. With small segments and no cache, sled's tree node
+/// splits often cross into a new segment and re-read an evicted page, and rounds of writes often end exactly with their
+/// segment. Each transaction is larger than a segment.
 #[test]
 fn no_header_relies_on_another_that_is_not_synced() {
     const SIZE: usize = 16 << 10;
@@ -64,8 +66,8 @@ fn no_header_relies_on_another_that_is_not_synced() {
     assert_eq!(pairs, [], "a power loss can keep the second header of a pair without the first");
 }
 
-/// Writes one durable key, and then two unsynced segment headers of which one relies on the other,
-/// as earlier releases could.
+/// Writes one durable key to sled, and then two unsynced segment headers where recovery of one needs the other, as
+/// earlier releases could.
 fn write_pair(path: &Path) -> (Header, Header) {
     let database = open_sled(path).unwrap();
     let (tree, file) = (database.open_tree("test").unwrap(), data_file(path));

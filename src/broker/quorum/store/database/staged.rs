@@ -29,8 +29,8 @@ use crate::types::log::error;
 /// A round (the writes of one sled transaction) takes no further write once it has this many keys, because sled keeps their
 /// old values in memory until it ends.
 const ROUND_KEYS_MAX: usize = 2000;
-/// The bytes per round in which the overflow file is copied into sled. They fit into the one free segment that sled keeps
-/// when it shortens its file.
+/// The bytes per transaction when writes that a full disk diverted to the overflow file are copied into sled. They fit
+/// into the one free segment that sled keeps when it shortens its file.
 const BACKLOG_STEP: usize = 128 << 10;
 const ROOM_POLL: Duration = Duration::from_millis(100);
 
@@ -47,7 +47,7 @@ type Item = (IVec, IVec);
 pub(crate) struct Db {
     sled: sled::Db,
     stage: Arc<Mutex<Stage>>,
-    /// The files that the sync thread writes. Lock this before `stage`.
+    /// The database files, which the sync thread writes. Take this lock before that of `stage`.
     disk: Arc<Mutex<Disk>>,
     flags: Arc<Flags>,
 }
@@ -71,7 +71,7 @@ struct Disk {
     /// sled's data file.
     data: File,
     overflow: Overflow,
-    /// Writes that are durable in the overflow file, and not in sled yet.
+    /// Writes that a full disk diverted to the overflow file. They are durable there, but not in sled yet.
     backlog: Writes,
 }
 
@@ -129,12 +129,13 @@ impl Db {
         self.flags.is_closing.store(true, Ordering::Relaxed);
     }
 
-    /// Whether some writes are only in the overflow file. [`Db::write_out`] copies them when there is room.
+    /// Whether a full disk has diverted writes to the overflow file that are not in sled yet. [`Db::write_out`] copies
+    /// them when there is room.
     pub(crate) fn is_overflowing(&self) -> bool {
         self.flags.is_overflowing.load(Ordering::Relaxed)
     }
 
-    /// Makes everything staged so far durable; `sync` must sync sled's file. For one thread only.
+    /// Makes all writes that are queued in memory durable; `sync` must sync sled's file. Only one thread may call this.
     ///
     /// Waits for room if neither sled nor the overflow file has any.
     pub(crate) fn write_out(&self, mut sync: impl FnMut() -> io::Result<()>) -> io::Result<()> {
@@ -167,7 +168,8 @@ impl Db {
         Ok(())
     }
 
-    /// Makes the writes in `round` durable, in sled or else in the overflow file. Returns false if neither has room.
+    /// Makes the writes in `round` durable: in sled or, on a full disk, in the preallocated overflow file. Returns
+    /// false if neither has room.
     fn try_round(
         &self,
         disk: &mut Disk,
@@ -188,8 +190,8 @@ impl Db {
         Ok(false)
     }
 
-    /// Copies the writes in the overflow file into sled, and clears the file. Returns true if that is complete, so
-    /// sled may take later writes.
+    /// Copies the writes that a full disk diverted to the overflow file into sled, and clears the file. Returns true if
+    /// that is complete, so sled may take later writes.
     fn store_backlog(
         &self,
         disk: &mut Disk,
@@ -228,8 +230,9 @@ impl Db {
         sync()
     }
 
-    /// Reads every key of `round`, and syncs after each read that made sled split or merge a node. Returns true if any did,
-    /// because earlier keys must then be read again.
+    /// Reads every key that the writes in `round` change, so that sled splits or merges its tree nodes before their
+    /// transaction. Syncs after each read that caused this. Returns true if any did, because earlier keys must then be
+    /// read again.
     fn read_keys(
         &self,
         trees: &[sled::Tree],
@@ -273,8 +276,8 @@ fn values_size((_, changes): &Write) -> usize {
     changes.values().flatten().map(|value| value.len()).sum()
 }
 
-/// Returns how many of the oldest `writes` go into one sled transaction. The last one is the write that reaches `size_max`
-/// bytes or [`ROUND_KEYS_MAX`] keys.
+/// Returns how many of the oldest `writes` go into one sled transaction. The transaction ends with the write that
+/// brings its total to `size_max` bytes or [`ROUND_KEYS_MAX`] keys.
 fn round_length(writes: &Writes, size_max: usize) -> usize {
     let (mut keys, mut size) = (0, 0);
     let takes = |write: &&Write| {

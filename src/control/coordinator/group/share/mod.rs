@@ -45,7 +45,7 @@ const OFFSET_MAX: Offset = Offset::MAX / 2;
 /// The bytes counted for each topic that a member subscribes to, in addition to its name. Every subscriber is assigned
 /// at least one partition of each of its topics.
 const SUBSCRIBED_SIZE: usize = 256;
-/// Bytes for each partition in an assignment.
+/// The bytes that each assigned partition adds to the estimate of a share group's memory use.
 const ASSIGNED_SIZE: usize = 16;
 
 /// The share groups of one shard.
@@ -65,9 +65,10 @@ struct ShareGroup {
     partitions: BTreeMap<TopicIdPartition, SharePartitionValue>,
     /// The latest computed assignment. This field and those below are not persisted.
     assignment: Option<Assignment>,
-    /// The sum of [`member_size`] over all members.
+    /// The estimated memory use of all members in bytes: the sum of [`member_size`].
     members_size: usize,
-    /// The batch index of the metadata image against which `metadata.metadata_hash` was last checked.
+    /// The version (batch index) of the cluster metadata at the last check for changes of the subscribed topics, which
+    /// compares `metadata.metadata_hash`.
     seen: Option<MetadataIndex>,
 }
 
@@ -90,7 +91,8 @@ fn member_size(id: &str, member: &ShareGroupMemberMetadataValue) -> usize {
         + SUBSCRIBED_SIZE * member.subscribed_topic_names.len()
 }
 
-/// Refuses share group requests until every node can read their records.
+/// Refuses share group requests until the cluster's format version guarantees that every node can read the records that
+/// share groups store.
 pub fn check_enabled(image: &MetadataImage) -> Result<(), Refusal> {
     if image.has_all_group_types() {
         return Ok(());
@@ -116,8 +118,8 @@ impl ShareGroups {
         self.groups.get_key_value(name).map_or_else(|| name.into(), |(name, _)| name.clone())
     }
 
-    /// Applies `record` immediately, so that the rest of the decision can build on it, and returns it encoded for the
-    /// log. Replaying it later changes nothing.
+    /// Applies `record` to the share group immediately, so that the rest of the request's handling can build on it, and
+    /// returns it encoded for `__consumer_offsets`. Replaying it later changes nothing.
     fn decide(&mut self, name: &Arc<str>, record: ShareRecord) -> CoordinatorRecord {
         let encoded = record.encode(name);
         self.apply(name, record);
@@ -167,7 +169,7 @@ impl ShareGroups {
         self.groups.entry(name.clone()).or_default()
     }
 
-    /// Tombstones for the state of deleted topics.
+    /// Returns tombstones for the share-partition state that groups still hold for deleted topics.
     pub(super) fn of_gone_topics(&self, context: &Context<'_>) -> Vec<CoordinatorRecord> {
         let gone = self.groups.iter().flat_map(|(name, group)| {
             let ids = group.partitions.keys().filter(|id| context.image.partition(**id).is_none());

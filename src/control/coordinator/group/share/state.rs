@@ -104,8 +104,8 @@ impl GroupShard {
         (Changes::of(records), ShareStateReply { loaded })
     }
 
-    /// Decides a leader's share state request. Returns the new value to store after `records`, and for a load also the
-    /// loaded state.
+    /// Decides a partition leader's request to load or write the state of a share-partition. Returns its new value, if
+    /// any, to write to the log after `records`, and for a load also the loaded state.
     #[expect(clippy::type_complexity, reason = "private, with one caller")]
     fn try_share_state(
         &mut self,

@@ -28,7 +28,7 @@ pub(super) const ACKNOWLEDGED: i8 = 2;
 pub(super) const ARCHIVING: i8 = 3;
 pub(super) const ARCHIVED: i8 = 4;
 
-/// The group configs that govern delivery.
+/// The configs of a share group that govern the delivery of records, such as the lock duration and the delivery limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     pub lock_ms: i32,
@@ -75,7 +75,8 @@ pub struct Demand<'a> {
     pub records_max: i64,
     /// True in `record_limit` acquire mode, in which a batch may be split to stay within `records_max`.
     pub is_strict: bool,
-    /// True if the fetch has not acquired records from another partition yet.
+    /// True if the share fetch has not acquired records from another partition yet. Only then may it take records that
+    /// have failed repeatedly, because those must be delivered alone.
     pub is_first: bool,
 }
 
@@ -95,7 +96,7 @@ pub struct DeadLetters {
     pub deliveries: i16,
 }
 
-/// Counts of records by what an operation did to them.
+/// How many records of a share-partition one operation affected, by outcome, such as accepted or released.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct Tally {
     pub accepted: u64,
@@ -123,7 +124,8 @@ impl Run {
         matches!(self.state, State::Acknowledged | State::Archived)
     }
 
-    /// Puts the run into a final state. The delivery count is reset, so that adjacent runs can merge.
+    /// Puts this range of offsets into a final delivery state. The delivery count is reset, so that adjacent ranges can
+    /// merge.
     fn finish(&mut self, state: State) {
         (self.state, self.deliveries) = (state, 0);
     }
@@ -159,7 +161,8 @@ impl Limits {
 }
 
 impl Window {
-    /// Restores the window from a snapshot. Where runs of the snapshot overlap, the later one wins.
+    /// Restores a share-partition's in-flight records from a snapshot. Where offset ranges of the snapshot overlap, the
+    /// later one wins.
     pub fn load(snapshot: &ShareSnapshot, deliveries_max: i16) -> Self {
         let start = snapshot.start_offset;
         let mut window = Self { start, end: start, runs: BTreeMap::new() };
@@ -483,8 +486,8 @@ impl Window {
         }
     }
 
-    /// Advances the start offset past finished records, merges equal adjacent runs, and drops never-delivered offsets
-    /// from the end.
+    /// Advances the share-partition's start offset past finished records, merges adjacent offset ranges with the same
+    /// state and delivery count, and drops never-delivered offsets from the end.
     fn settle(&mut self) {
         self.advance();
         let mut merged: Vec<(Offset, Run)> = Vec::with_capacity(self.runs.len());

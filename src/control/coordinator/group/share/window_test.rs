@@ -1,4 +1,5 @@
-//! Tests of the in-flight window, with example cases and against a model that has one entry for each offset.
+//! Tests of a share-partition's window of in-flight records, with example cases and against a model that has one entry
+//! for each offset.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,7 +18,7 @@ fn empty() -> Window {
     Window::load(&ShareSnapshot { start_offset: 0, runs: Vec::new() }, 5)
 }
 
-/// Batches of `size` records each.
+/// Builds a log of `count` consecutive batches with `size` records each.
 fn log(size: i64, count: i64) -> Vec<BatchSpan> {
     (0..count)
         .map(|at| BatchSpan { offsets: at * size..(at + 1) * size, is_deliverable: true })

@@ -167,8 +167,8 @@ impl<'a> Placement<'a> {
         })
     }
 
-    /// The least busy member that has room for another active task. There always is one, because the quota has room for
-    /// exactly all tasks.
+    /// The least busy member that has room for another active task. There always is one, because the members' task
+    /// limits (`quota`) add up to exactly the number of tasks.
     fn idlest_member(&self, _: &Task, quota: &Quota) -> Option<usize> {
         let with_room = (0..self.members.len()).filter(|member| self.has_room(*member, quota));
         with_room.min_by_key(|member| self.busyness(*member))

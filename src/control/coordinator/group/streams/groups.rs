@@ -30,7 +30,8 @@ pub(in crate::coordinator::group) struct StreamsGroups {
 #[derive(Debug, Default)]
 pub(super) struct Live {
     pub(super) sessions: BTreeMap<Arc<str>, Session>,
-    /// The cached layout of the topology, with the batch index of the metadata image that it was computed from.
+    /// The group's Streams topology resolved against the cluster's topics, cached with the metadata log index of the
+    /// image that it was computed from.
     pub(super) layout: Option<(MetadataIndex, Arc<Layout>)>,
     /// The end of the initial rebalance delay.
     pub(super) delayed_until_ms: TimestampMs,
@@ -160,7 +161,8 @@ impl StreamsGroups {
 /// Members, each with the timeout that it exceeded.
 pub(super) type Expired = Vec<(Arc<str>, Cause)>;
 
-/// Encodes a group's records. All their strings must have been stored before; it panics if one is too long.
+/// Encodes changes to a streams group (`facts`) as `__consumer_offsets` records. Panics if a string is too long for a
+/// record, so pass only strings that have been stored before.
 pub(super) fn records_of_stored(name: &Arc<str>, facts: &[Fact]) -> Vec<CoordinatorRecord> {
     facts.iter().map(|fact| fact.encode(name).expect("stored strings fit into records")).collect()
 }

@@ -30,7 +30,7 @@ pub(super) struct Heartbeat<'a> {
     pub(super) caller: &'a Caller,
     pub(super) settings: &'a StreamsValues,
     pub(super) context: &'a Context<'a>,
-    /// The group's in-memory state. `None` if the group has no members.
+    /// The group's state that is not persisted, such as member sessions. `None` if the group has no members.
     pub(super) live: Option<&'a Live>,
 }
 

@@ -62,14 +62,15 @@ pub(super) struct StreamsGroup {
     members: OrdMap<Arc<str>, Arc<Member>>,
     targets: OrdMap<Arc<str>, Arc<Tasks>>,
     currents: OrdMap<Arc<str>, Arc<Current>>,
-    /// Derived: the member ids of static members, by instance id.
+    /// The member ids of static members, by instance id. Derived from the stored fields.
     instances: OrdMap<Arc<str>, Arc<str>>,
-    /// Derived: each task with the members that hold it.
+    /// Each task with the members that hold it. Derived from the stored fields.
     holders: OrdSet<(Task, Arc<str>)>,
-    /// Derived: the sum of [`Self::endpoint_hash`] over all members.
+    /// The sum of [`Self::endpoint_hash`] over all members, which changes when a member's interactive query endpoint or
+    /// its tasks change. Derived from the stored fields.
     endpoints_hash: u64,
-    /// Derived, for `footprint`: the bytes counted for the members and the topology. `targeted` counts the tasks in all
-    /// target assignments.
+    /// The estimated memory use of the members and the topology, in bytes. `targeted` counts the tasks in all target
+    /// assignments. Both are derived from the stored fields, to estimate the group's size.
     counted: usize,
     targeted: usize,
 }
@@ -120,7 +121,7 @@ impl StreamsGroup {
             self.endpoints_hash.wrapping_sub(old).wrapping_add(self.endpoint_hash(id));
     }
 
-    /// A hash of a member's endpoint and tasks; 0 if it has no endpoint.
+    /// A hash of a member's interactive query endpoint and tasks; 0 if it has no endpoint.
     fn endpoint_hash(&self, id: &str) -> u64 {
         let endpoint = self.members.get(id).and_then(|member| member.user_endpoint.0.as_ref());
         let Some(endpoint) = endpoint else { return 0 };

@@ -26,7 +26,7 @@ pub(in crate::coordinator::group) fn has_key_version(version: i16) -> bool {
     matches!(version, METADATA | MEMBER..=TOPOLOGY)
 }
 
-/// One record of a group. `None` is a tombstone.
+/// One `__consumer_offsets` record of a streams group. A value of `None` in a variant is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Fact {
     Metadata(Option<Arc<StreamsGroupMetadataValue>>),

@@ -4,7 +4,7 @@ use crate::metadata::config::StreamsValues;
 use crate::protocol::kafka::StreamsKeyValue;
 
 impl StreamsValues {
-    /// The configs that assignments depend on, as the group's record has them.
+    /// The streams group configs that task assignment depends on, in the form in which the group's record stores them.
     pub(super) fn assignment_configs(&self) -> Vec<StreamsKeyValue> {
         let tags = self.rack_aware_tags.join(",");
         let configs = [

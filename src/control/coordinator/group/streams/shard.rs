@@ -20,7 +20,7 @@ use crate::protocol::kafka::{
 };
 use crate::types::quota::Asker;
 
-/// A response, and the internal topics that the caller should create.
+/// A streams group heartbeat response, and the application's internal topics that the caller should create.
 type Answer = (Response, Vec<StreamsTopicInfo>);
 
 impl GroupShard {

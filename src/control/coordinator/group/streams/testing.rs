@@ -34,7 +34,7 @@ pub(super) fn subtopology(
     }
 }
 
-/// Reads `t`, repartitions through `r`, and keeps state in `log`.
+/// A word-count topology that reads topic `t`, repartitions through topic `r`, and has the state changelog topic `log`.
 pub(super) fn word_count() -> StreamsTopology {
     let subtopologies =
         vec![subtopology("0", &["t"], &["r"], &[]), subtopology("1", &["r"], &[], &["log"])];

@@ -38,10 +38,11 @@ const MEMBERS_MAX: u32 = 200;
 /// The request timeout, which is longer than any injected pause of a node.
 const CALL_MAX: Duration = Duration::from_secs(12);
 const RETRY: Duration = Duration::from_millis(100);
-/// Shorter than the heartbeat interval that coordinators request, so that a short run gets its
-/// assignments early.
+/// How often the share group's members send heartbeats. Shorter than the interval that coordinators request, so that a
+/// short run gets its assignments early.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// The final drain fails if no new record is delivered for this long.
+/// At the end of a run, the wait for the share group to consume the remaining records fails if no new record is
+/// delivered for this long.
 const STALL_MAX: Duration = Duration::from_secs(180);
 
 /// The members of the workload's share group. Dropping this value stops them.

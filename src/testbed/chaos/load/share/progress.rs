@@ -20,7 +20,7 @@ pub(super) struct Progress {
 
 #[derive(Debug, Default)]
 struct Received {
-    /// Every offset before this one was delivered.
+    /// Every offset of the partition before this one was delivered to a member of the share group.
     end: i64,
     beyond: BTreeSet<i64>,
     /// The times of the first and the last empty fetch since the last delivery or error.
@@ -54,8 +54,8 @@ impl Progress {
         self.keys.values_mut().for_each(|received| received.idle_us = None);
     }
 
-    /// Returns true if the fetches of every partition have been empty for long enough. A missing record adds two
-    /// lock durations to the wait, because a fetch whose response was lost may have locked it.
+    /// Returns true if the share fetches of every partition have been empty for long enough. An undelivered record adds
+    /// twice the record lock duration to the wait, because a fetch whose response was lost may have locked it.
     pub(super) fn is_drained(&self, ends: &[KeyEnd]) -> bool {
         ends.iter().all(|end| {
             let Some(received) = self.keys.get(&end.key) else { return false };

@@ -36,7 +36,7 @@ struct Entry {
     /// latest.
     least: Stage,
     most: Stage,
-    /// True if a delayed request about this schema may still arrive.
+    /// True if a registry request about this schema had an unknown outcome, and so may still take effect.
     is_doubtful: bool,
     /// True if records carry the schema's id. Such a schema is never deleted.
     is_in_use: bool,
@@ -61,7 +61,7 @@ pub struct SchemaStep {
 #[derive(Debug, Clone)]
 enum Effect {
     Register(Entry),
-    /// Moves the entries at these indexes to the given stage.
+    /// Soft-deletes or permanently deletes (as the `Stage` says) the model's schemas at these indexes.
     Delete(Vec<usize>, Stage),
     List,
 }
@@ -200,14 +200,15 @@ impl Model {
         self.note(None, &remark);
     }
 
-    /// The id of the newest schema of [`Registrar::for_producers`] that is known to be registered.
+    /// The id for test producers to put in their records: that of the newest schema made by
+    /// [`Registrar::for_producers`] that is known to be registered.
     pub fn schema_of_producers(&self) -> Option<i32> {
         let is_usable = |it: &&Entry| it.is_in_use && it.least == Stage::Live;
         self.schemas.entries.iter().rfind(is_usable)?.place?.0.try_into().ok()
     }
 
-    /// Checks a response to [`Registrar::list`]. Only a response without findings updates the model, so that a mirror
-    /// can be polled until it has caught up.
+    /// Checks the registry's list of schemas (the response to [`Registrar::list`]) against the model. Only a response
+    /// without anomalies updates the model, so that a mirrored registry can be polled until it has caught up.
     pub fn judge_schemas(&mut self, body: &str) -> Vec<Finding> {
         let Ok(rows) = serde_json::from_str::<Vec<Value>>(body) else {
             return vec![finding(Anomaly::Phantom, format!("this is no list: {body}"))];

@@ -1,4 +1,5 @@
-//! Draws schema registry requests between the generator's steps, from a separate random stream.
+//! Generates random schema registry requests for the model-based tests. They run between the steps of the main
+//! workload, and come from a separate random stream.
 
 use kontiki_schemas::registry::Call;
 use serde_json::json;
@@ -12,8 +13,8 @@ use crate::types::random::Seeded;
 #[non_exhaustive]
 pub struct Registrar {
     random: Seeded,
-    /// The subjects that get new versions. A subject is replaced once its deletion is drawn, because the deletion may
-    /// arrive late.
+    /// The schema subjects under which the test registers new versions. A subject is replaced once a request to delete
+    /// it is generated, because that request may arrive late.
     subjects: [String; 3],
 }
 
@@ -31,7 +32,7 @@ impl Registrar {
         setup.seed % 13 < 5 && !setup.faults.contains(&FaultKind::OldMetadata)
     }
 
-    /// Creates the registrar for a new run.
+    /// Creates the generator of schema registry requests for the test run with this seed.
     pub fn new(seed: u64) -> Self {
         Self { random: Seeded(seed ^ 0x7363_6865), subjects: ["a", "b", "c"].map(str::to_owned) }
     }
@@ -46,7 +47,8 @@ impl Registrar {
         register(model, &format!("new{}", model.schemas.entries.len()), "int", None)
     }
 
-    /// Like [`Registrar::new_subject`], but for a schema that is never deleted. Its subject equals its record name.
+    /// A request that registers a schema for the test's producers, which is never deleted. Its subject is new, and
+    /// equals its record name.
     pub fn for_producers(model: &Model) -> SchemaStep {
         let mut step = Self::new_subject(model);
         if let Effect::Register(entry) = &mut step.effect {
@@ -55,7 +57,8 @@ impl Registrar {
         step
     }
 
-    /// Draws the next registry request, if any. The previous request must already have ended in `model`.
+    /// Generates the next random schema registry request, if any. The outcome of the previous request must already be
+    /// recorded in `model`.
     pub fn draw(&mut self, model: &Model) -> Option<SchemaStep> {
         let entries = &model.schemas.entries;
         let is_there = |it: &Entry| it.most != Stage::Absent && it.least != Stage::Gone;

@@ -1,4 +1,5 @@
-//! Tests the model against the real registry's decisions, and against responses that violate each guarantee.
+//! Tests the reference model of the schema registry: it must accept the real registry's responses, and reject responses
+//! that violate each guarantee.
 
 use kontiki_schemas::registry::{Context, Request, State};
 use serde_json::json;

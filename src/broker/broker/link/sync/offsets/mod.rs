@@ -31,13 +31,14 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::types::tasks::sleep;
 use crate::types::{NodeId, Offset, TimestampMs, TopicIdPartition, TopicPartition, time};
 
-/// How long one sync pass waits for the mirrors to catch up before it postpones the group offsets. It checks every `POLL`.
+/// How long one pass of a cluster link's offset sync waits for the mirror partitions to catch up with the source,
+/// before it postpones committing the copied group offsets. It checks every `POLL`.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 const POLL: Duration = Duration::from_millis(50);
 /// Unchanged group offsets are copied again at this interval, because the local copies can expire or be deleted.
 const RESEND_INTERVAL: Duration = Duration::from_secs(60);
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(6);
-/// The most groups in one [`CopyOffsets`] call.
+/// The most consumer groups whose copied offsets are sent to a group coordinator in one [`CopyOffsets`] call.
 const GROUPS_MAX: usize = 200;
 
 type Ends = BTreeMap<TopicIdPartition, Result<Offset, Refusal>>;
@@ -96,7 +97,8 @@ struct Held {
 pub(super) struct OffsetSync {
     held: Option<Held>,
     read_at: Option<Instant>,
-    /// The offsets that the local coordinators are known to have, by group. Cleared periodically, last at `copied_since`.
+    /// The copied offsets that this cluster's group coordinators are known to have, by group, so that they are not sent
+    /// again. Cleared periodically, last at `copied_since`.
     copied: BTreeMap<String, LinkedGroup>,
     copied_since: Option<Instant>,
     removal: Removal,
@@ -155,8 +157,8 @@ impl OffsetSync {
         ends
     }
 
-    /// Keeps only the offsets of active or paused mirrors, capped at their reported high watermarks. Drops groups
-    /// that are already up to date.
+    /// Reduces the source's group offsets to those to commit here: the offsets in active or paused mirror partitions,
+    /// capped at the high watermarks that their leaders reported. Drops groups that are already up to date.
     fn select(&self, groups: &mut Vec<LinkedGroup>, view: &View, reports: &Reports) {
         for group in groups.iter_mut() {
             group.offsets.retain_mut(|it| {
@@ -292,8 +294,8 @@ async fn read(pass: &Pass<'_>, view: &View) -> Held {
     held
 }
 
-/// Returns the mirror of source partition `name` and, if it was adopted, the offset at which mirroring began. `None` if
-/// this pass copies no group offsets for it.
+/// Returns the mirror of source partition `name` and, if its topic existed here before it became a mirror, the offset
+/// at which mirroring began. `None` if this sync pass copies no group offsets for it.
 fn mirror_of(
     pass: &Pass<'_>,
     view: &View,
@@ -309,7 +311,8 @@ fn mirror_of(
 }
 
 impl Held {
-    /// Adds the offsets that `group` has in mirror partitions. Returns false if it has none.
+    /// Adds to the offsets that await copying those that the source's `group` has committed in mirrored partitions.
+    /// Returns false if it has none.
     fn add(
         &mut self,
         pass: &Pass<'_>,
@@ -348,6 +351,7 @@ impl Held {
     }
 }
 
-/// The remark that a full sync pass makes about a group that still has consumers at the source.
+/// The remark in a cluster link's sync status about a group that still has consumers at the source cluster. Only a full
+/// sync pass makes it.
 pub const HAS_MEMBERS: &str =
     "it still has members at the source; what they commit after a cut-over is not copied";
