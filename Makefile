@@ -7,11 +7,14 @@ MEMORY_MB ?= $(shell { cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memor
   awk '/^MemTotal/ { printf "%.0f\n", $$2 * 1024 }' /proc/meminfo; } 2>/dev/null | \
   awk '/^[0-9]+$$/ && (!least || $$1 < least) { least = $$1 } END { printf "%d", least ? least / 1048576 : 8192 }')
 CORES ?= $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2)
-# $(call jobs,WANTED,MB): how many of the wanted jobs fit, if each takes MB and 1 GB stays free.
-jobs = $(shell fit=$$((($(MEMORY_MB) - 1024) / $(2))); echo $$((fit < 1 ? 1 : fit < $(1) ? fit : $(1))))
-export CARGO_BUILD_JOBS := $(or $(CARGO_BUILD_JOBS),$(call jobs,$(CORES),2048))
+# $(call jobs,WANTED,MB,BASE_MB): how many of the wanted jobs fit, if each takes MB on top of BASE_MB.
+jobs = $(shell fit=$$((($(MEMORY_MB) - $(3)) / $(2))); echo $$((fit < 1 ? 1 : fit < $(1) ? fit : $(1))))
+# The binary's crates form a chain, so further jobs are mostly threads of one compiler. Test programs compile side by side.
+BINARY_JOBS := $(or $(CARGO_BUILD_JOBS),$(call jobs,$(CORES),512,3072))
+export CARGO_BUILD_JOBS := $(or $(CARGO_BUILD_JOBS),$(call jobs,$(CORES),2048,1024))
+run chaos: CARGO_BUILD_JOBS := $(BINARY_JOBS)
 # Many tests wait for a disk or a time-out, so two more run at a time than there are cores.
-export RUST_TEST_THREADS := $(or $(RUST_TEST_THREADS),$(call jobs,$(CORES) + 2,768))
+export RUST_TEST_THREADS := $(or $(RUST_TEST_THREADS),$(call jobs,$(CORES) + 2,768,1024))
 
 # Three nodes on localhost, in the foreground. Ctrl-C stops them. `make run ARGS="--ephemeral"`.
 run: toolchain

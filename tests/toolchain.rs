@@ -92,9 +92,14 @@ fn make_run_checks_the_toolchain_and_announces_a_first_build() {
     }
 
     let machine = Machine::with_rust("1.200.0");
-    for (cores, memory, jobs) in [(16, 7800, "3 8"), (2, 24000, "2 4"), (4, 1000, "1 1")] {
+    for (target, cores, memory, jobs) in [
+        ("run", 16, 7800, "9 8"),
+        ("unit", 16, 7800, "3 8"),
+        ("run", 2, 24000, "2 4"),
+        ("run", 4, 1000, "1 1"),
+    ] {
         let output =
-            machine.make(&["run", &format!("CORES={cores}"), &format!("MEMORY_MB={memory}")]);
+            machine.make(&[target, &format!("CORES={cores}"), &format!("MEMORY_MB={memory}")]);
         assert!(
             String::from_utf8_lossy(&output.stdout).ends_with(&format!("jobs {jobs}\n")),
             "{output:?}"
