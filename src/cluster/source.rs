@@ -100,7 +100,7 @@ impl Source {
     }
 
     /// Counts the topics that the caller may not describe. `None` if some may be hidden but the brokers cannot count
-    /// them, as below format level 6.
+    /// them, which they cannot until the cluster is upgraded to format level 6.
     pub(super) async fn hidden_topics(&self, context: &RequestContext) -> Option<HiddenTopics> {
         let admin = match self {
             Self::Remote(admin) => admin,

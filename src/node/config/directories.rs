@@ -152,8 +152,8 @@ impl Config {
     }
 
     /// Finds a directory, other than the configured one, that holds this node's metadata. The default `data.dir` counts
-    /// only if its owner is `logs`, the owner of the log directories, because the working directory may hold an
-    /// unrelated node's metadata.
+    /// only if its cluster id and node id equal `logs`, the ids stored in the log directories, because the working
+    /// directory may hold an unrelated node's metadata.
     fn find_other_home(&self, logs: Option<Owner>) -> Option<&Path> {
         let default = Some(Path::new(DEFAULT_HOME));
         let default = default.filter(|home| logs.is_some() && metadata_owner(home) == logs);

@@ -42,7 +42,8 @@ impl Default for ClusterClock {
 }
 
 impl ClusterClock {
-    /// Creates a clock that follows the wall clock and always permits expiry, for programs without a quorum.
+    /// Creates a clock that always gives the wall time, so that retention never waits for a controller to confirm it.
+    /// For programs without a quorum.
     pub const fn unchecked() -> Self {
         Self::permitting_until(i64::MAX)
     }

@@ -1,5 +1,5 @@
-//! Tests `kontiki schema`, subjects in `apply` and `export`, decoding without configuration, and dry
-//! runs.
+//! Tests `kontiki schema`, schema subjects in `apply` and `export`, and dry runs. Also tests that commands decode
+//! records with the cluster's own schema registry when no registry URL is given.
 
 use serde_json::json;
 

@@ -51,7 +51,7 @@ pub(super) async fn watch(tiering: Arc<Tiering>) {
 }
 
 impl Tiering {
-    /// Lists the partitions that have a top-level object list in the bucket but no tiered storage state in the
+    /// Lists the partitions that have a manifest (root object) in the bucket but no tiered storage state in the
     /// metadata. A topic may be created or purged during the listing, so it must be unknown both in `before` and
     /// afterwards.
     async fn find_unknown(&self, before: &MetadataImage) -> Result<BTreeSet<TopicIdPartition>> {

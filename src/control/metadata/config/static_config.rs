@@ -14,8 +14,8 @@ pub struct StaticConfig {
 }
 
 impl StaticConfig {
-    /// Builds the static config from the map that `Config::texts` returns. If the map does not list the keys that the
-    /// operator set, all keys count as set.
+    /// Builds the static config from the map that `Config::texts` returns. That map includes defaults, so its entry
+    /// `EXPLICIT` names the keys that the operator set. Without that entry, all keys count as set.
     pub fn new(texts: &BTreeMap<String, String>) -> Self {
         let mut values = texts.clone();
         let explicit = match values.remove(EXPLICIT) {

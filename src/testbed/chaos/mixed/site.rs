@@ -52,8 +52,8 @@ pub(super) struct Node {
     roles: &'static str,
     /// The names of the node's log directories; empty for a dedicated controller.
     pub(super) log_dirs: Vec<String>,
-    /// The node's process, while it runs. Its standard input is the control pipe of
-    /// `cli::lifeline`.
+    /// The node's process, while it runs. Closing its standard input stops it, and a line written there injects a
+    /// wrong clock or slow syncs (`cli::lifeline`).
     process: Option<Child>,
     pub(super) stalls: Option<Stalls>,
     pub(super) fault: Option<FaultKind>,
