@@ -1,6 +1,6 @@
 # Needs Rust (see rust-version in Cargo.toml) and a C compiler, nothing else. ARGS goes to the command that a target runs.
 
-.PHONY: run toolchain help test test-all test-slow unit portable-test lint check fix raft-test cluster chaos docs doc clean
+.PHONY: run toolchain help test test-all test-features test-slow unit portable-test lint check fix raft-test cluster chaos docs doc clean
 
 # The memory of this machine, or the limit of its container. `make run MEMORY_MB=4096` uses less.
 MEMORY_MB ?= $(shell { cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes; sysctl -n hw.memsize; \
@@ -45,6 +45,15 @@ test: toolchain
 # `make test`, and then `make test-slow`.
 test-all: test
 	$(MAKE) test-slow
+
+FEATURE_SCENARIOS = readme:: chaos_mixed:: chaos::the_command_breaks chaos_partial::writes_go_on safe_to_stop:: users:: \
+  dev_secure::the_printed_commands lost_files::a_replica_that_lost_files tools::a_directory_of_kafka
+# The part of `make test-slow` that CI runs. It has the README's commands, examples, doc tests, the model test on a real
+# cluster, and one scenario for each feature that is too slow for `make test`. Needs curl.
+test-features: toolchain
+	tests/run only $(FEATURE_SCENARIOS)
+	cargo test --locked --examples
+	cargo test --locked --doc
 
 # The other cluster scenarios, the README's commands, examples, doc tests, and some seeds of the simulator. Needs curl.
 test-slow: toolchain

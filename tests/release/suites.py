@@ -92,6 +92,8 @@ SUITES = [
         [*CARGO, VENV, *JAVA, NODE, Need("go", conda="go")],
         download='TOOLS="$CACHE/security" tests/snippets/run --install',
     ),
+    Suite("slow", "make test-slow", [*CARGO, *debian("curl", "jq")], seconds_max=3 * 3600),
+    Suite("portable", "make portable-test", CARGO),
     Suite("namespaces", "make test-namespaces", [*CARGO, *NAMESPACES]),
     Suite("upgrade", "make upgrade-test", CARGO),
     Suite(

@@ -141,10 +141,11 @@ class Runner(unittest.TestCase):
 class Catalogue(unittest.TestCase):
     def test_every_suite_names_a_script_or_target_and_is_documented(self):
         root = Path(__file__).resolve().parents[2]
+        makefiles = "".join(it.read_text() for it in [root / "Makefile", *root.glob("*/*.mk")])
         for suite in suites.SUITES:
             target, script = re.search(r"make ([\w-]+)|(\S+/run)\b", suite.command).groups()
             if target:
-                self.assertIn(f"\n{target}:", "".join(it.read_text() for it in root.glob("*/*.mk")))
+                self.assertIn(f"\n{target}:", makefiles)
             else:
                 self.assertTrue(os.access(root / script, os.X_OK), script)
             self.assertIn(f"`{suite.name}`", (root / "docs/testing.md").read_text())
