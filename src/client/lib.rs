@@ -27,9 +27,11 @@
 pub mod client;
 
 use kontiki_control::{controller, metadata};
-use kontiki_net::{self as net, properties};
+#[doc(hidden)]
+pub use kontiki_net::{self as net, properties};
 use kontiki_protocol::{codec, protocol, record, types};
-use kontiki_security as security;
+#[doc(hidden)]
+pub use kontiki_security as security;
 
 pub use self::protocol::{ErrorCode, Refusal};
 pub use self::types::{ConfigResource, HostPort, NodeId, Offset, TimestampMs, TopicPartition};
