@@ -68,7 +68,7 @@ unit:
 
 # The unit tests, with the code for systems other than Linux.
 portable-test:
-	cargo test --locked --lib --features portable -- $(ARGS)
+	cargo test --locked --lib --no-fail-fast --features portable -- $(ARGS)
 
 # rustfmt and clippy on the files added since 57761fd, tests included. Any warning fails.
 lint:

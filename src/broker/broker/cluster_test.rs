@@ -561,6 +561,13 @@ async fn a_replica_that_does_not_say_whose_it_is_any_more_leaves_no_empty_leader
     let dir = home(&nodes, node);
     std::fs::write(dir.join("recovery-point-offset-checkpoint"), "0\n1\nt 0 1\n").expect("written");
     std::fs::write(dir.join("t-0/partition.metadata"), "?").expect("written");
+    if !super::membership::previous_life::kept_page_cache(std::slice::from_ref(&dir)) {
+        // This system cannot rule out a power loss, so the journal of the new log restores the file.
+        nodes.restart(node).await;
+        until("it is ready", || nodes.broker(node).readiness().is_ok()).await;
+        assert_eq!(nodes.values(id).await, ["value"]);
+        return;
+    }
     for _ in 0..2 {
         nodes.restart(node).await;
         until("it serves what it can", || nodes.broker(node).readiness().is_ok()).await;
