@@ -21,8 +21,8 @@ struct Counts {
 
 impl Counts {
     fn of(image: &MetadataImage) -> Self {
-        let mut counts = Self { topics: image.topics.len(), ..Self::default() };
-        for topic in image.topics.values() {
+        let mut counts = Self { topics: image.topic_ids.len(), ..Self::default() };
+        for topic in image.live_topics() {
             let min_isr = image.min_isr(&topic.name);
             counts.partitions += topic.partitions.len();
             for partition in &topic.partitions {

@@ -1,5 +1,5 @@
 //! Metadata changes that the reconciler (which applies metadata to local replicas) postpones because a replica's log
-//! directory hangs.
+//! directory hangs, or because a log that has or needs its name is being renamed.
 //!
 //! Such a replica skips the intermediate metadata images, which is allowed at any time.
 
@@ -21,6 +21,11 @@ pub(super) struct Deferred {
 impl Deferred {
     pub(super) fn is_empty(&self) -> bool {
         self.partitions.is_empty() && self.configs.is_empty()
+    }
+
+    /// Makes the next image open the replica of this partition, as if the partition had changed.
+    pub(super) fn revisit(&mut self, id: TopicIdPartition, image: &MetadataImage) {
+        self.partitions.entry(id).or_insert_with(|| image.partition(id).cloned());
     }
 
     /// Adds the metadata changes postponed earlier to `delta`, the changes that lead to `image`. Then removes from

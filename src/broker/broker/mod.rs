@@ -23,6 +23,7 @@ pub mod contents;
 mod control_plane;
 mod coordinator;
 mod deferred;
+mod deleted;
 mod deletions;
 mod describe;
 pub mod disk_watch;

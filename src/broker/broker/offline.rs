@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::control_plane::ControlPlane;
+use super::deleted::Unrenamed;
 use super::publication::Publication;
 use super::salvage::Closed;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, ReportOfflineRequest};
@@ -38,13 +39,14 @@ pub(super) struct Offline {
     missing: Mutex<BTreeSet<TopicIdPartition>>,
     /// Replicas that have been closed for too long; see [`super::salvage`].
     closed: Mutex<Closed>,
+    unrenamed: Mutex<Unrenamed>,
     pub(super) news: Arc<watch::Sender<()>>,
 }
 
 impl Offline {
     /// `news` is sent when the logs say something else.
     pub(super) fn new(logs: LogDirs, news: Arc<watch::Sender<()>>) -> Self {
-        Self { logs, missing: Mutex::default(), closed: Mutex::default(), news }
+        Self { logs, missing: Mutex::default(), closed: Mutex::default(), unrenamed: Mutex::default(), news }
     }
 
     /// The replica has no place here.
@@ -61,6 +63,18 @@ impl Offline {
         let mut closed = self.closed.lock();
         if *closed != replicas {
             *closed = replicas;
+            self.news.send_replace(());
+        }
+    }
+
+    pub(super) fn unrenamed(&self) -> Unrenamed {
+        self.unrenamed.lock().clone()
+    }
+
+    pub(super) fn set_unrenamed(&self, replicas: Unrenamed) {
+        let mut unrenamed = self.unrenamed.lock();
+        if *unrenamed != replicas {
+            *unrenamed = replicas;
             self.news.send_replace(());
         }
     }
@@ -87,7 +101,7 @@ impl Offline {
         };
         let logs: Vec<_> =
             self.logs.offline_logs().into_iter().filter(|log| is_held(&log.id)).collect();
-        let (missing, closed) = (self.missing.lock(), self.closed.lock());
+        let (missing, closed, unrenamed) = (self.missing.lock(), self.closed.lock(), self.unrenamed.lock());
         let directories = self.logs.offline().into_iter().map(|(path, error)| {
             let mut reason = error.to_string();
             reason.truncate(reason.floor_char_boundary(REASON_SIZE_MAX));
@@ -98,6 +112,7 @@ impl Offline {
             replicas: missing
                 .iter()
                 .chain(closed.keys())
+                .chain(unrenamed.keys())
                 .copied()
                 .filter(is_held)
                 .chain(logs.iter().map(|log| log.id))

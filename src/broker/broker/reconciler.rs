@@ -17,6 +17,7 @@ use tokio::sync::watch;
 
 use super::coordinator::Coordinators;
 use super::deferred::Deferred;
+use super::deleted::Renames;
 use super::deletions::{Deletions, Removal};
 use super::disk_watch;
 use super::link::{Links, role_of};
@@ -78,6 +79,7 @@ pub(super) struct Reconciler {
     /// The repair of some damaged replica found no room or no free descriptor.
     pub(super) puts_off_repair: bool,
     pub(super) salvages: Salvages,
+    pub(super) renames: Renames,
     pub(super) deferred: Deferred,
     pub(super) deletions: Deletions,
     pub(super) settings: SettingsFollower,
@@ -103,7 +105,7 @@ impl Reconciler {
                 changed = images.changed() => if changed.is_err() { return },
                 _ = troubles.changed() => {}
                 () = tokio::time::sleep(RETRY), if retries => {}
-                () = tokio::time::sleep(disk_watch::TICK), if !self.deferred.is_empty() => {}
+                () = tokio::time::sleep(disk_watch::TICK), if !self.deferred.is_empty() || !self.renames.is_empty() => {}
             }
         }
     }
@@ -124,6 +126,7 @@ impl Reconciler {
         self.departures.evictions.follow_demotions(&image);
         log_isr_changes(&delta, &image, self.me(), &self.metrics);
         self.deferred.exchange(&mut delta, &image, &self.registry);
+        self.close_renamed(&delta.partitions, &image);
         self.settings.follow(&image);
         self.settings.report_overruled(&image, &self.publication.statics);
         self.follow_mirrors(&image);
@@ -132,7 +135,9 @@ impl Reconciler {
         self.follow_brokers(&delta.brokers);
         self.remove(&delta.partitions);
         self.part_with_strays(&image);
-        self.deferred.postpone(&mut delta, &image, &self.registry, &self.deletions.unfinished());
+        let mut blocked = self.deletions.unfinished();
+        blocked.extend(self.follow_renames(&delta.partitions, &image));
+        self.deferred.postpone(&mut delta, &image, &self.registry, &blocked);
         let held: Vec<Held<'_>> =
             delta.partitions.iter().filter_map(|change| self.held(change)).collect();
         self.create(&held, &image);
@@ -158,7 +163,9 @@ impl Reconciler {
             );
         }
         self.links.publish(&image, &self.mirrors);
-        self.publication.set_applied(image.index);
+        if !self.renames.holds_back(&image) {
+            self.publication.set_applied(image.index);
+        }
         if !delta.brokers.is_empty() {
             // Registrations and controlled shutdowns wait until brokers say that they know.
             self.signals.heartbeat_soon();
@@ -251,6 +258,57 @@ impl Reconciler {
         };
         self.deletions.run(removed.iter().map(removal).collect());
         info!(count = removed.len(), first = %removed[0].name(), "replicas deleted");
+    }
+
+    /// Takes the replicas of deleted and undeleted topics out of service, until their logs have the new names.
+    fn close_renamed(&mut self, changes: &[PartitionDelta], image: &MetadataImage) {
+        let held = changes.iter().filter_map(|change| self.registry.get(change.partition));
+        let renamed = Vec::from_iter(held.filter(|it| Renames::is_needed(it.id(), it.name(), image, self.me())));
+        if !renamed.is_empty() {
+            self.registry.update(|partitions| renamed.iter().for_each(|it| _ = partitions.remove(&it.id())));
+        }
+        for partition in renamed {
+            self.streams.unfollow(partition.id());
+            partition.close();
+            self.renames.add(partition.log().clone());
+        }
+    }
+
+    /// Hands over the logs that are not in service and have an old name, and takes back those that are done. Returns
+    /// the names that cannot be used yet.
+    fn follow_renames(&mut self, changes: &[PartitionDelta], image: &MetadataImage) -> Vec<TopicPartition> {
+        let me = self.me();
+        let is_renamed = |id: &TopicIdPartition, name: &TopicPartition| Renames::is_needed(*id, name, image, me);
+        let mut renamed = Vec::from_iter(self.recovered.extract_if(|id, log| is_renamed(id, log.name())));
+        renamed.sort_unstable_by_key(|(id, _)| *id);
+        for (_, log) in renamed {
+            self.renames.add(log);
+        }
+        let mut removals = Vec::new();
+        for log in self.renames.advance(image, me) {
+            if image.partition(log.id()).is_none_or(|state| !state.replicas.contains(&me)) {
+                let is_kept = self.mirrors.replaced().contains(&log.topic_id());
+                removals.push(if is_kept { Removal::SetAside(log) } else { Removal::Delete(log) });
+            } else if is_renamed(&log.id(), log.name()) {
+                // Its log directory is offline, and no empty log may take its place.
+                self.offline.add_missing(log.id());
+            } else {
+                self.recovered.insert(log.id(), log);
+            }
+        }
+        self.deletions.run(removals);
+        self.offline.set_unrenamed(self.renames.overdue(image));
+        let mut blocked = self.renames.blocked(image);
+        if self.followed.brokers.is_empty() && !blocked.is_empty() {
+            // Once postponed, a replica would pass for one that is new since the start.
+            let assigned = changes.iter().filter_map(|change| self.held(change));
+            for (id, _) in assigned.filter(|(id, _)| !self.recovered.contains_key(id) && !self.renames.has(*id)) {
+                self.offline.is_missing(id, true);
+            }
+        }
+        let salvaged = self.salvages.running().iter().filter(|(id, name)| is_renamed(id, name));
+        blocked.extend(salvaged.map(|(_, name)| name.clone()));
+        blocked
     }
 
     /// Makes what is not there yet, over recovered logs or new ones, and shows all of it at once.
@@ -367,6 +425,11 @@ impl Reconciler {
                 }
             }
             let held: Held<'_> = (log.id(), state);
+            if Renames::is_needed(log.id(), log.name(), image, me) {
+                self.deferred.revisit(log.id(), image);
+                self.renames.add(log);
+                continue;
+            }
             self.recovered.insert(log.id(), log);
             self.create(&[held], image);
             self.apply(&[&held], image);

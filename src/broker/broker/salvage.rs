@@ -5,7 +5,7 @@
 //! registry meanwhile. If a truncation takes long or fails, the replica is reported as offline, so that it leaves the
 //! ISR and another one leads.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -49,7 +49,7 @@ type Ended = (Arc<PartitionLog>, Instant);
 
 #[derive(Debug, Default)]
 pub(super) struct Salvages {
-    running: BTreeSet<TopicIdPartition>,
+    running: BTreeMap<TopicIdPartition, TopicPartition>,
     ended: Arc<Mutex<Vec<Ended>>>,
     truncations: BTreeMap<TopicIdPartition, Attempts>,
 }
@@ -66,7 +66,7 @@ impl Salvages {
     /// Starts to recover a damaged `log` on a blocking thread, accepting its loss. Signals `news` when
     /// [`Salvages::take_ended`] can return the log.
     pub(super) fn begin(&mut self, log: Arc<PartitionLog>, news: Arc<watch::Sender<()>>) {
-        self.running.insert(log.id());
+        self.running.insert(log.id(), log.name().clone());
         let ended = Arc::clone(&self.ended);
         tokio::task::spawn_blocking(move || {
             if let Err(error) = log.accept_loss() {
@@ -88,7 +88,7 @@ impl Salvages {
         to: Arc<Truncation>,
         news: Arc<watch::Sender<()>>,
     ) {
-        self.running.insert(partition.id());
+        self.running.insert(partition.id(), partition.name().clone());
         let attempts = self.truncations.entry(partition.id()).or_insert_with(|| Attempts {
             name: partition.name().clone(),
             closed_since: time::now(),
@@ -127,14 +127,19 @@ impl Salvages {
     /// Returns the replicas that have been closed for truncation for at least [`CLOSED_MAX`]. Call it after failed
     /// truncations were restarted.
     pub(super) fn overdue(&mut self) -> Closed {
-        self.truncations.retain(|id, _| self.running.contains(id));
+        self.truncations.retain(|id, _| self.running.contains_key(id));
         let overdue =
             self.truncations.iter().filter(|(_, it)| time::now() >= it.closed_since + CLOSED_MAX);
         overdue.map(|(id, it)| (*id, (it.name.clone(), it.last_failure.lock().clone()))).gather()
     }
 
     pub(super) fn is_running(&self, id: TopicIdPartition) -> bool {
-        self.running.contains(&id)
+        self.running.contains_key(&id)
+    }
+
+    /// The replicas that are being recovered or truncated, with the names of their logs.
+    pub(super) fn running(&self) -> &BTreeMap<TopicIdPartition, TopicPartition> {
+        &self.running
     }
 
     pub(super) fn take_ended(&mut self) -> Vec<Arc<PartitionLog>> {

@@ -17,6 +17,7 @@ use super::tier::Waiting;
 use super::{Broker, Enlisting, FetchQuery, cold_read, disk_watch, producer_limit};
 use crate::coordinator::InternalTopic;
 use crate::metadata::BrokerImage;
+use crate::metadata::deleted::is_hidden;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{ListedOffset, OffsetQuery, PartitionError, Produced, ReplicaState};
 use crate::record::schema_ids::{IdCheck, SchemaIds};
@@ -408,11 +409,11 @@ impl Broker {
         &self,
         id: TopicIdPartition,
     ) -> Result<Arc<Partition>, PartitionError> {
-        if let Some(partition) = self.partition(id) {
+        if let Some(partition) = self.partition(id).filter(|it| !is_hidden(&it.name().topic)) {
             return check_disk(&partition).map(|()| partition);
         }
         let image = self.image();
-        if image.topic_by_id(id.topic_id).is_none() {
+        if image.live_topic(id.topic_id).is_none() {
             let message = format!("unknown topic id {}", id.topic_id);
             return Err(PartitionError::new(ErrorCode::UnknownTopicId, message));
         }

@@ -75,6 +75,7 @@ impl Broker {
             spawn_on(&broker.data, boxed(wiring.markers.run(Arc::downgrade(&broker))));
             spawn_on(&broker.data, boxed(link::supervise(Arc::downgrade(&broker))));
             spawn_on(&broker.data, boxed(schemas::follow(Arc::downgrade(&broker))));
+            spawn_on(&broker.data, boxed(super::deleted::keep_purging(Arc::downgrade(&broker))));
             spawn_on(control, boxed(keep_replicated(Arc::downgrade(&broker))));
             if let Some(quotas) = broker.quotas.clone() {
                 let (registry, metrics) = (Arc::downgrade(&broker.registry), broker.metrics.clone());

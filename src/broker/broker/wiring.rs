@@ -235,6 +235,7 @@ impl<'a> Wiring<'a> {
             followed: Arc::default(),
             puts_off_repair: false,
             salvages: Salvages::default(),
+            renames: super::deleted::Renames::new(self.logs.clone(), self.offline.news.clone()),
             deferred: Default::default(),
             deletions: Deletions::new(
                 self.logs.clone(),

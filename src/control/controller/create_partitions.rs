@@ -37,6 +37,7 @@ pub(super) fn create(
         Ok(())
     });
     let results = results.collect();
+    records.extend(budget.purges());
     if validate_only {
         records.clear();
     }
@@ -52,8 +53,9 @@ pub(super) fn add(
     asked: &MorePartitions,
     seed: u64,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
-    let made = grow(image, asked, RECORDS_MAX, seed)?;
-    PartitionBudget::of(image).take(&asked.name, made.len())?;
+    let (mut made, mut budget) = (grow(image, asked, RECORDS_MAX, seed)?, PartitionBudget::of(image));
+    budget.take(&asked.name, made.len())?;
+    made.extend(budget.purges());
     Ok(made)
 }
 

@@ -30,7 +30,7 @@ pub(super) fn drain(
 fn harm(image: &MetadataImage, node_id: NodeId, records: &[MetadataRecord]) -> Option<String> {
     let stopped = records.iter().find_map(|record| match record {
         MetadataRecord::PartitionChange(change) if is_leaderless(record) => {
-            let topic = image.topic_by_id(change.topic_id)?;
+            let topic = image.live_topic(change.topic_id)?;
             Some(format!("{}-{}", topic.name, change.partition))
         }
         _ => None,

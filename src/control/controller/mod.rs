@@ -11,6 +11,7 @@ mod comparison;
 pub mod config_limit;
 mod configs;
 mod create_partitions;
+pub mod deleted;
 mod drain;
 pub mod envelope;
 pub mod formats;
@@ -236,7 +237,9 @@ fn decide_call(
         ControllerRequest::CreatePartitions { topics, validate_only } => {
             Ok(create_partitions::create(image, context, topics, *validate_only))
         }
-        ControllerRequest::DeleteTopics { topics } => Ok(topics::delete(image, topics)),
+        ControllerRequest::DeleteTopics { topics } => {
+            Ok(topics::delete(image, context.now_ms, &call.principal, topics))
+        }
         ControllerRequest::AlterConfigs { changes, validate_only } => {
             configs::alter(image, changes, *validate_only)
         }

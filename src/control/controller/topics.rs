@@ -22,7 +22,7 @@ use crate::types::probes::regressed;
 use crate::types::random::Seeded;
 use crate::types::repeats::repeated;
 use crate::types::text::nodes;
-use crate::types::{ConfigResource, LeaderEpoch, NodeId, PartitionEpoch, TopicId};
+use crate::types::{ConfigResource, LeaderEpoch, NodeId, PartitionEpoch, TimestampMs, TopicId};
 
 /// Replicas that a topic gets where nobody said how many, if there are as many brokers.
 pub const DEFAULT_REPLICATION_FACTOR: usize = 3;
@@ -38,6 +38,7 @@ pub(super) fn create(
     let mut creation = Creation::new(image, context, topics);
     let results = topics.iter().map(|topic| creation.topic(topic, random.number())).collect();
     super::config_limit::check(image, &creation.records)?;
+    creation.records.extend(creation.budget.purges());
     let records = if validate_only { Vec::new() } else { creation.records };
     let reply = Ok(ControllerReply::CreateTopics { results, index: image.index });
     Ok(Decision { records, reply })
@@ -83,11 +84,11 @@ struct Creation<'a> {
     /// Names that exist or are being created, with '.' as '_', because metrics cannot tell the two apart.
     taken: BTreeMap<String, Arc<str>>,
     ids: BTreeSet<TopicId>,
-    budget: PartitionBudget,
+    budget: PartitionBudget<'a>,
     records: Vec<MetadataRecord>,
 }
 
-fn collision_key(name: &str) -> String {
+pub(super) fn collision_key(name: &str) -> String {
     name.replace('.', "_")
 }
 
@@ -354,7 +355,12 @@ pub(super) fn new_partition(image: &MetadataImage, replicas: Vec<NodeId>) -> Par
     }
 }
 
-pub(super) fn delete(image: &MetadataImage, selectors: &[TopicSelector]) -> Decision {
+pub(super) fn delete(
+    image: &MetadataImage,
+    now_ms: TimestampMs,
+    principal: &str,
+    selectors: &[TopicSelector],
+) -> Decision {
     let mut records = Vec::new();
     let twice = repeated(selectors.iter().filter_map(|it| Some(find(image, it).ok()?.topic_id)));
     let mut results = Vec::with_capacity(selectors.len());
@@ -366,10 +372,7 @@ pub(super) fn delete(image: &MetadataImage, selectors: &[TopicSelector]) -> Deci
                     format!("topic {} appears twice", topic.name),
                 );
             }
-            records.extend(super::link::deletion(image, topic)?);
-            records.extend(super::tier::deletion(image, topic, true));
-            records.extend(WantedFactor::replace(image, topic.topic_id, None));
-            records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });
+            records.extend(super::deleted::deletion(image, now_ms, principal, topic)?);
             Ok(DeletedTopic { name: topic.name.clone(), topic_id: topic.topic_id })
         }));
     }
@@ -379,7 +382,7 @@ pub(super) fn delete(image: &MetadataImage, selectors: &[TopicSelector]) -> Deci
 fn find<'a>(image: &'a MetadataImage, selector: &TopicSelector) -> Result<&'a TopicImage, Refusal> {
     let (found, code) = match selector {
         TopicSelector::Name(name) => (image.topic(name), ErrorCode::UnknownTopicOrPartition),
-        TopicSelector::Id(id) => (image.topic_by_id(*id), ErrorCode::UnknownTopicId),
+        TopicSelector::Id(id) => (image.live_topic(*id), ErrorCode::UnknownTopicId),
     };
     let found = found.map(|topic| &**topic);
     found.ok_or_else(|| match selector {

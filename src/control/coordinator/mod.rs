@@ -58,6 +58,18 @@ pub trait StateMachine: Send + Sized + 'static {
     /// Topics or partitions have come or gone. Also called once after [`StateMachine::on_loaded`].
     fn on_image(&mut self, context: &Context<'_>) -> Changes<Self>;
 
+    /// Topic names have changed. Called before any other operation sees that image, and again until it returns nothing.
+    #[doc(hidden)]
+    fn on_names(&mut self, _context: &Context<'_>) -> Vec<Changes<Self>> {
+        Vec::new()
+    }
+
+    /// When the work began that `effect` completes, by the wall clock.
+    #[doc(hidden)]
+    fn began_ms(&self, _effect: &Self::Effect) -> TimestampMs {
+        0
+    }
+
     /// When [`StateMachine::on_time`] is due, on the clock of [`Context::now_ms`].
     fn next_deadline_ms(&self) -> Option<TimestampMs>;
 

@@ -88,7 +88,7 @@ impl MetadataDelta {
             };
             match resource {
                 ConfigResource::Topic(name) => {
-                    let id = new.topic_ids.get(name).copied().filter(survives);
+                    let id = new.any_topic(name).map(|topic| topic.topic_id).filter(survives);
                     self.topics_reconfigured.extend(id);
                 }
                 ConfigResource::Group(_) => {}

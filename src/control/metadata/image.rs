@@ -26,6 +26,7 @@ pub struct MetadataImage {
     pub time_ms: TimestampMs,
     pub brokers: OrdMap<NodeId, Arc<BrokerImage>>,
     pub topics: OrdMap<TopicId, Arc<TopicImage>>,
+    /// Lacks the deleted topics that `topics` keeps for an undelete.
     pub topic_ids: OrdMap<Arc<str>, TopicId>,
     /// On a node this also holds the security metadata, under names that no topic can have.
     #[serde(serialize_with = "serialize_configs")]

@@ -7,6 +7,7 @@
 //! Invariant: no tokio, no clock, no randomness, no `HashMap` iteration, no I/O.
 
 pub mod config;
+pub mod deleted;
 mod delta;
 pub mod demotion;
 pub mod incomplete;

@@ -35,10 +35,10 @@ impl MetadataImage {
         brokers.filter_map(|(id, it)| Some((advertised(&it.registration.features)?, *id))).min()
     }
 
-    /// The partitions that count against the limit: all but those of internal topics.
+    /// The partitions that count against the limit: all but those of internal and deleted topics.
     #[doc(hidden)]
     pub fn user_partition_count(&self) -> usize {
-        let topics = self.topics.values().filter(|it| InternalTopic::of_name(&it.name).is_none());
+        let topics = self.live_topics().filter(|it| InternalTopic::of_name(&it.name).is_none());
         topics.map(|topic| topic.partitions.len()).sum()
     }
 }

@@ -349,7 +349,7 @@ impl MetadataImage {
         value: Option<&str>,
     ) -> Result<(), ReplayError> {
         if let ConfigResource::Topic(name) = resource
-            && !self.topic_ids.contains_key(name)
+            && self.any_topic(name).is_none_or(|topic| topic.name != *name)
             && !resource.is_reserved()
         {
             return contradiction(format!("config {key} of topic {name}, which does not exist"));

@@ -19,10 +19,10 @@ pub struct StopImpact {
 }
 
 impl MetadataImage {
-    /// Iterates over all partitions, each with its state and the number of in-sync replicas that `acks=all` needs.
+    /// Iterates over the partitions of live topics, each with its state and the number of in-sync replicas that `acks=all` needs.
     #[doc(hidden)]
     pub fn with_min_isr(&self) -> impl Iterator<Item = (TopicIdPartition, &PartitionImage, usize)> {
-        self.topics.values().flat_map(|topic| {
+        self.live_topics().flat_map(|topic| {
             let min_isr = self.min_isr(&topic.name);
             (0..).zip(&topic.partitions).map(move |(partition, state)| {
                 let id = TopicIdPartition { topic_id: topic.topic_id, partition };
@@ -60,7 +60,7 @@ impl MetadataImage {
     /// reassignment is adding do not count.
     #[doc(hidden)]
     pub fn lagging_replicas(&self, node: NodeId) -> usize {
-        let partitions = self.topics.values().flat_map(|topic| &topic.partitions);
+        let partitions = self.live_topics().flat_map(|topic| &topic.partitions);
         partitions
             .filter(|it| it.leader != NodeId::NONE && it.replicas.contains(&node))
             .filter(|it| !it.isr.contains(&node) && !it.adding.contains(&node))

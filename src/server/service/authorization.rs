@@ -1,11 +1,12 @@
 //! The authorization point, with Kafka's ACL operations and resources.
 //!
-//! Invariant: [`Policy::allows`] is the only caller of the [`Authorizer`].
+//! Invariant: `Policy::acls_allow` is the only caller of the [`Authorizer`].
 
 use std::fmt;
 
 use super::{Policy, RequestContext, Service};
 use crate::controller::Refusal;
+use crate::metadata::deleted::is_hidden;
 pub use crate::metadata::security::AclOperation;
 use crate::metadata::security::{AclBinding, ResourceType};
 use crate::protocol::ErrorCode;
@@ -89,8 +90,19 @@ pub trait Authorizer: fmt::Debug + Send + Sync {
 }
 
 impl Policy {
-    /// Whether the operation is allowed. Call it directly only where a denial is no error, as in a listing.
+    /// Whether the operation is allowed. Call it directly only where a denial is no error, as in a listing. Nobody is
+    /// allowed anything under the hidden name of a deleted topic, so no listing shows one.
     pub fn allows(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> bool {
+        !matches!(resource, Resource::Topic(name) if is_hidden(name))
+            && self.acls_allow(context, operation, resource)
+    }
+
+    fn acls_allow(
         &self,
         context: &RequestContext,
         operation: AclOperation,
@@ -113,7 +125,7 @@ impl Policy {
         operation: AclOperation,
         resource: Resource<'_>,
     ) -> Result<(), ErrorCode> {
-        if self.allows(context, operation, resource) {
+        if self.acls_allow(context, operation, resource) {
             return Ok(());
         }
         debug!(

@@ -28,7 +28,9 @@ impl Policy {
             return None;
         }
         let call: ControllerCall = frame.body().ok()?;
-        matches!(call.request, ControllerRequest::DeleteTopics { .. }).then(deletion_disabled)
+        let opened = call.request.enveloped().and_then(Result::ok);
+        let deletes = matches!(call.request, ControllerRequest::DeleteTopics { .. });
+        (deletes || opened.is_some_and(|it| it.access.deletes_topic())).then(deletion_disabled)
     }
 }
 
@@ -116,7 +118,11 @@ impl Service {
             self.authorize(context, operation, Resource::Cluster).map(|()| Denied::none())
         };
         if let Some(opened) = request.enveloped() {
-            return self.require_access(context, &opened?.access).map(|()| Denied::none());
+            let access = opened?.access;
+            if access.deletes_topic() {
+                self.policy.require_deletion_enabled()?;
+            }
+            return self.require_access(context, &access).map(|()| Denied::none());
         }
         match request {
             ControllerRequest::CreateTopics { topics, .. } => {
@@ -208,7 +214,7 @@ impl Service {
         let image = self.node.image();
         match topic {
             // An id that is unknown here is not forwarded: the controller may know it, and would delete it unchecked.
-            TopicSelector::Id(id) => match image.topic_by_id(*id) {
+            TopicSelector::Id(id) => match image.live_topic(*id) {
                 Some(topic) => self.authorize(context, Delete, Resource::Topic(&topic.name)),
                 None => Err(Refusal::new(
                     ErrorCode::UnknownTopicId,

@@ -23,7 +23,7 @@ use super::schemas::CallRegistry;
 use super::share_lag::MeasureShareLag;
 use super::streams_readiness::ExplainStreamsGroup;
 use super::tier_calls::{CheckTier, FindRoot, RepairTier, ReportTiers, RestoreTier};
-use super::{BrokerService, RequestContext, Resource, Service};
+use super::{AclOperation, BrokerService, RequestContext, Resource, Service};
 use crate::broker::link::inspect::{InspectSource, InspectSourceV2};
 use crate::broker::link::sync::AwaitSync;
 use crate::client::coordinators::ListCoordinators;
@@ -116,6 +116,15 @@ impl Service {
             Access::Group(operation, name) => {
                 self.authorize(context, *operation, Resource::Group(name))
             }
+            Access::All { all, .. } => {
+                all.iter().try_for_each(|it| self.require_access(context, it))
+            }
+            // As for CreateTopics and DeleteTopics, the permission on the cluster covers all topics.
+            Access::Topic(operation @ (AclOperation::Create | AclOperation::Delete), _)
+                if self.allows(context, *operation, Resource::Cluster) =>
+            {
+                Ok(())
+            }
             Access::Topic(operation, name) => {
                 self.authorize(context, *operation, Resource::Topic(name))
             }
@@ -142,7 +151,6 @@ pub(crate) mod testing {
 
     use super::*;
     use crate::protocol::envelope::testing::schema;
-    use crate::service::AclOperation;
 
     /// A test call that returns the partition count of the named topic.
     #[derive(Serialize, Deserialize)]

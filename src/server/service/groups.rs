@@ -133,7 +133,7 @@ impl BrokerService {
         if let Some(assignment) = &response.assignment.0 {
             let view = self.view(context);
             let mut topics = (assignment.topic_partitions.iter())
-                .filter_map(|assigned| view.image.topic_by_id(assigned.topic_id));
+                .filter_map(|assigned| view.image.live_topic(assigned.topic_id));
             if topics.any(|topic| !view.is_visible(&topic.name)) {
                 let message = "the member was assigned a topic that it may not describe; give members with the \
                     same subscription the same topic ACLs";

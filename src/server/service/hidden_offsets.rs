@@ -49,7 +49,7 @@ impl ClientCall for CountHiddenOffsets {
         let committed = committed.topics.iter().map(|it| (it.name.as_str(), it.partitions.len()));
         // Partitions without a start offset count too, because they have a lag.
         let shared =
-            shared.keys().filter_map(|id| Some((&*image.topic_by_id(id.topic_id)?.name, 1)));
+            shared.keys().filter_map(|id| Some((&*image.live_topic(id.topic_id)?.name, 1)));
         let is_hidden = |topic: &str| !service.allows(context, Describe, Resource::Topic(topic));
         Ok(committed
             .chain(shared)

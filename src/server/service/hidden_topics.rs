@@ -60,7 +60,7 @@ impl Service {
     /// permission on the cluster.
     pub fn hidden_topics(&self, context: &RequestContext) -> HiddenTopics {
         let (image, mut hidden) = (self.node.image(), HiddenTopics::default());
-        for topic in image.topics.values() {
+        for topic in image.live_topics() {
             if self.allows(context, AclOperation::Describe, Resource::Topic(&topic.name)) {
                 continue;
             }

@@ -89,7 +89,7 @@ fn entries_of(
 
 /// Describes a metadata record in one line. `None` for internal bookkeeping records.
 fn describe(image: &MetadataImage, record: &MetadataRecord) -> Option<String> {
-    let name = |id: &TopicId| match image.topic_by_id(*id) {
+    let name = |id: &TopicId| match image.live_topic(*id) {
         Some(topic) => topic.name.to_string(),
         None => format!("(deleted topic {id})"),
     };

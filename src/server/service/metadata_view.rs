@@ -101,7 +101,7 @@ impl<'a> MetadataView<'a> {
         operation: AclOperation,
         id: TopicId,
     ) -> Result<&Arc<TopicImage>, ErrorCode> {
-        let topic = self.image.topic_by_id(id).ok_or(ErrorCode::UnknownTopicId)?;
+        let topic = self.image.live_topic(id).ok_or(ErrorCode::UnknownTopicId)?;
         self.require(operation, &topic.name).map(|()| topic)
     }
 

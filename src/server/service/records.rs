@@ -255,7 +255,7 @@ impl BrokerService {
             return Ok(());
         }
         let image = self.broker.image();
-        let Some(topic) = image.topic_by_id(id.topic_id) else {
+        let Some(topic) = image.live_topic(id.topic_id) else {
             let message = format!("no topic has the id {}", id.topic_id);
             return Err(PartitionError::new(ErrorCode::UnknownTopicId, message));
         };

@@ -11,7 +11,7 @@ use crate::types::{ConfigResource, TopicIdPartition};
 /// The one config that stays visible without DescribeConfigs, because partition health depends on it.
 const MIN_ISR: &str = "min.insync.replicas";
 
-/// An image without the security metadata, and without the topics and configs that the caller may not describe.
+/// An image without the security metadata, and without deleted topics and the topics and configs that the caller may not describe.
 #[derive(Debug, Clone)]
 pub(crate) struct VisibleImage(Arc<MetadataImage>);
 
@@ -28,7 +28,7 @@ impl Service {
     /// per topic, so do not use it on the data path.
     pub(crate) fn visible_image(&self, context: &RequestContext) -> VisibleImage {
         let full = Arc::new(self.node.image().without_security());
-        if self.policy.allows_all() {
+        if self.policy.allows_all() && full.topics.len() == full.topic_ids.len() {
             return VisibleImage(full);
         }
         // Stored replies name topics.
@@ -46,7 +46,8 @@ impl Service {
                 }
             }
         }
-        for (name, id) in &full.topic_ids {
+        for (id, topic) in &full.topics {
+            let name = &topic.name;
             if !self.allows(context, Describe, Resource::Topic(name)) {
                 image.topics.remove(id);
                 image.topic_ids.remove(name);

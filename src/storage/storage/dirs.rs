@@ -1,5 +1,6 @@
 //! The log directories of a broker: what is found at start, what is made, what goes, and the end.
 
+mod rename;
 #[cfg(feature = "simulation")]
 mod simulated;
 
@@ -13,6 +14,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+pub use self::rename::Renamed;
 use super::absent::{DeletedReplicas, EmptyAtStop, Evicted};
 use super::compaction::{self, Compaction, CompactionFigures};
 use super::describe::DescribedDir;
@@ -128,7 +130,7 @@ impl LogDirs {
             *highest = (*highest).max(*generation);
         }
         let mut strays = Vec::from_iter(listings.iter().flat_map(|it| &it.set_aside).copied());
-        let found = start::take_over(&dirs, listings)?;
+        let found = start::take_over(&dirs, listings, opener)?;
         let logs = start::recover(found, config, opener)?;
         dirs.iter().for_each(|opened| Evicted::load(&opened.dir, &logs));
         for (opened, expected) in dirs.iter().zip(expectations) {
@@ -211,8 +213,11 @@ impl LogDirs {
                 if log.topic_id() == topic_id {
                     return Ok(Arc::clone(log));
                 }
-                let reason = format!("belongs to topic id {}", log.topic_id());
-                return Err(Error::malformed(&log.path(), reason));
+                // In an offline directory, the log of a deleted topic keeps its old name.
+                if dir.offline().is_none() {
+                    let reason = format!("belongs to topic id {}", log.topic_id());
+                    return Err(Error::malformed(&log.path(), reason));
+                }
             }
             // Even looking up a name can hang there.
             if has_choice && !responds(dir) {
@@ -246,6 +251,7 @@ impl LogDirs {
     pub fn delete(&self, log: &Arc<PartitionLog>) {
         let Some(path) = self.put_away(log, "delete") else { return };
         let due = log.removal_due();
+        log.dir().lacking_bytes.store(0, Ordering::Relaxed);
         log.dir().chores.add(|chores| chores.doom(due, [path]));
     }
 
@@ -504,6 +510,24 @@ impl LogDirs {
         let online = self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none());
         let (full, others): (Vec<_>, Vec<_>) = online.partition(|it| it.is_out_of_space.load(Ordering::Relaxed));
         (full.iter().map(|it| &*it.path).collect(), others.is_empty())
+    }
+
+    /// For each online directory that was short of space a moment ago and has no deleted files left to remove: the
+    /// bytes that it lacks, and the bytes of each topic in it. Asks no disk.
+    #[doc(hidden)]
+    pub fn short_of_space(&self) -> Vec<(u64, BTreeMap<TopicId, u64>)> {
+        let mut found = Vec::new();
+        for dir in self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none()) {
+            let lacking = dir.lacking_bytes.load(Ordering::Relaxed);
+            if lacking > 0 && dir.blocked_ms.load(Ordering::Relaxed) == 0 {
+                let (logs, mut sizes) = (Vec::from_iter(dir.logs.lock().values().cloned()), BTreeMap::new());
+                for log in logs {
+                    *sizes.entry(log.topic_id()).or_default() += log.size();
+                }
+                found.push((lacking, sizes));
+            }
+        }
+        found
     }
 
     /// Whether an online directory had no room even for followers when the housekeeper last checked.

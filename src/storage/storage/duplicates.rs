@@ -12,7 +12,7 @@ use super::segment::{file_name, last_batch};
 use super::start::Opener;
 use super::{Error, Result, fs, listing};
 use crate::types::log::warn;
-use crate::types::{LeaderEpoch, Offset};
+use crate::types::{LeaderEpoch, Offset, TopicId};
 
 type Located = (Arc<LogDir>, FoundLog);
 
@@ -21,7 +21,7 @@ type Located = (Arc<LogDir>, FoundLog);
 pub(super) fn resolve(found: Vec<Located>, opener: Opener) -> Result<Vec<Located>> {
     let mut chosen = BTreeMap::new();
     for copy in found {
-        match chosen.entry((copy.1.name.clone(), copy.1.entry.topic_id)) {
+        match chosen.entry(identity(&copy.1, opener)) {
             Entry::Vacant(entry) => {
                 entry.insert(copy);
             }
@@ -29,6 +29,13 @@ pub(super) fn resolve(found: Vec<Located>, opener: Opener) -> Result<Vec<Located
         }
     }
     Ok(chosen.into_values().collect())
+}
+
+/// What the copies of one replica have in common. On a broker, their topic names can differ: a copy in a directory that
+/// was offline has missed a rename.
+pub(super) fn identity(log: &FoundLog, opener: Opener) -> (Option<Arc<str>>, i32, TopicId) {
+    let name = (opener == Opener::Embedded).then(|| log.name.topic.clone());
+    (name, log.name.partition, log.entry.topic_id)
 }
 
 fn choose(kept: &mut Located, mut other: Located, opener: Opener) -> Result<()> {

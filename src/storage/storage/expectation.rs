@@ -10,8 +10,9 @@ use super::log::MOVE_MARK;
 use super::log_dir::{
     CLEAN_ENDS, CLEAN_SHUTDOWN, HIGH_WATERMARKS, LOG_STARTS, RECOVERY_POINTS, partition_dir,
 };
-use super::manifest::{LogEntry, Manifest, Offsets};
+use super::manifest::{LogEntries, LogEntry, Manifest, Offsets};
 use super::{Result, fs};
+use crate::metadata::deleted::{hidden_name, is_hidden};
 use crate::types::{BrokerEpoch, Offset, TopicId, TopicPartition};
 
 /// One of Kafka's offset checkpoint files in a log directory.
@@ -124,9 +125,12 @@ pub(super) struct Expectation {
 impl Expectation {
     pub(super) fn read(
         dir: &Path,
-        manifest: Option<Manifest>,
+        mut manifest: Option<Manifest>,
         kept_page_cache: bool,
     ) -> Result<Self> {
+        if let Some(manifest) = &mut manifest {
+            Self::forget_unused_names(dir, &mut manifest.logs);
+        }
         let mark = fs::read_lossy(&dir.join(CLEAN_SHUTDOWN))?
             .and_then(|content| serde_json::from_slice::<CleanShutdown>(&content).ok())
             .filter(|mark| mark.version == 0)
@@ -148,6 +152,23 @@ impl Expectation {
             lost_manifest: false,
             kept_page_cache,
         })
+    }
+
+    /// A log that was being renamed is listed under its topic's hidden name and under another. Keeps the entry whose
+    /// directory holds the log.
+    fn forget_unused_names(dir: &Path, logs: &mut LogEntries) {
+        let twins =
+            logs.iter().filter(|(name, _)| !is_hidden(&name.topic)).filter_map(|(name, it)| {
+                let hidden = TopicPartition { topic: hidden_name(it.topic_id), ..*name };
+                let is_hidden_on_disk = || partition_dir(dir, &hidden).symlink_metadata().is_ok();
+                logs.contains_key(&hidden)
+                    .then(|| if is_hidden_on_disk() { name.clone() } else { hidden.clone() })
+            });
+        if logs.keys().next_back().is_some_and(|last| is_hidden(&last.topic)) {
+            for unused in Vec::from_iter(twins) {
+                logs.remove(&unused);
+            }
+        }
     }
 
     /// The broker epoch of the node's previous run, if that ended with a clean shutdown.

@@ -284,6 +284,10 @@ fn watch(dir: &LogDir, due: &mut Timetable) {
     dir.is_out_of_space.store(shortage.is_some(), Ordering::Relaxed);
     let refuses_brokers = shortage.is_some_and(|it| dir.room.refuses_brokers(it));
     dir.refuses_replication.store(refuses_brokers, Ordering::Relaxed);
+    // Files that are about to be removed may end the shortage.
+    let is_settled = dir.chores.work.lock().next_removal().is_none();
+    let lacking = if is_settled { dir.room.lacking(&dir.path) } else { 0 };
+    dir.lacking_bytes.store(lacking, Ordering::Relaxed);
     if dir.expiry.take_step() {
         let logs = Vec::from_iter(dir.logs.lock().values().cloned());
         logs.iter().for_each(|log| log.on_time_step());

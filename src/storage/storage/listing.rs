@@ -19,6 +19,7 @@ use super::ownership::{self, Contents, find_topic_id, parse_generation, parse_pu
 use super::segment::{file_name, first_batch};
 use super::start::Opener;
 use super::{Result, StorageConfig};
+use crate::metadata::deleted::hidden_id;
 use crate::types::gather::Gather;
 use crate::types::log::warn;
 use crate::types::time::now;
@@ -188,10 +189,20 @@ impl Lister<'_> {
         // The manifest leaves out a log without segments.
         let has_records = || Contents::list(path).is_ok_and(|contents| contents.has_records());
         let topic = self.config.metadata.topic_by_id(topic_id);
+        // The node stopped before it had renamed the log of a deleted or undeleted topic.
+        let has_old_name = hidden_id(&name.topic) == Some(topic_id)
+            || self.config.metadata.has_had_name(topic_id, &name.topic);
+        if has_old_name && !was_copy && !self.expected.is_complete() {
+            return false;
+        }
         was_copy
             || (self.expected.is_complete() && has_records())
             || topic.is_some_and(|topic| topic.name != name.topic)
-            || entries.any(|(other, entry)| entry.topic_id == topic_id && other.topic != name.topic)
+            || entries.any(|(other, entry)| {
+                entry.topic_id == topic_id
+                    && other.topic != name.topic
+                    && hidden_id(&other.topic).is_none()
+            })
     }
 
     fn found_log(&self, name: &TopicPartition, topic_id: TopicId) -> FoundLog {

@@ -92,6 +92,8 @@ pub(super) struct LogDir {
     /// Partitions that are gone, while checkpoints still say something of them. Before one of the same name is made,
     /// they are written anew.
     pub(super) outdated: Mutex<BTreeSet<TopicPartition>>,
+    /// The new names of logs that are being renamed. Checkpoints list such a log under both names.
+    pub(super) second_names: Mutex<BTreeMap<TopicIdPartition, TopicPartition>>,
     /// Of the whole broker.
     pub(super) deleted: Arc<DeletedReplicas>,
     /// Of the copy of that list in this directory. Held while it is written.
@@ -113,6 +115,8 @@ pub(super) struct LogDir {
     pub(super) is_out_of_space: AtomicBool,
     /// Whether followers are refused too.
     pub(super) refuses_replication: AtomicBool,
+    /// How far the free space was below twice the floor when no deleted files were left to remove; else 0.
+    pub(super) lacking_bytes: AtomicU64,
 }
 
 /// Of one directory.
@@ -240,6 +244,8 @@ impl LogDir {
             chores: Queue::default(),
             compaction: Arc::clone(compaction),
             outdated: Mutex::default(),
+            second_names: Mutex::default(),
+            lacking_bytes: AtomicU64::new(0),
             deleted: Arc::default(),
             deleted_generation: Mutex::default(),
             evicted: Evicted::default(),
@@ -407,16 +413,22 @@ impl LogDir {
         let logs: Vec<Arc<PartitionLog>> = self.logs.lock().values().cloned().collect();
         let logs: Vec<_> = logs.into_iter().map(|log| (log.offsets_to_write(), log)).collect();
         Evicted::write(self, logs.iter().map(|(_, log)| &**log))?;
+        let second_names = self.second_names.lock().clone();
+        let named = || {
+            logs.iter().flat_map(|(offsets, log)| {
+                let names = std::iter::once(log.name()).chain(second_names.get(&log.id()));
+                names.map(move |name| (name, offsets, log))
+            })
+        };
         if let Some(manifest) = &mut *manifest {
-            let entries = logs
-                .iter()
-                .filter(|(_, log)| log.is_in_checkpoints())
-                .map(|(offsets, log)| (log.name().clone(), log.manifest_entry(*offsets)));
+            let entries = named()
+                .filter(|(_, _, log)| log.is_in_checkpoints())
+                .map(|(name, offsets, log)| (name.clone(), log.manifest_entry(*offsets)));
             manifest.on_journal_synced(self.journal.synced_sequence());
             manifest.write(&self.path, entries.collect()).map_err(|error| self.fail(error))?;
         }
         for &checkpoint in checkpoints {
-            let offsets = logs.iter().map(|(it, log)| (log.name().clone(), checkpoint.of(it)));
+            let offsets = named().map(|(name, it, _)| (name.clone(), checkpoint.of(it)));
             let offsets: OffsetMap = offsets.filter(|(_, offset)| *offset > 0).collect();
             self.write_offsets(checkpoint, &offsets).map_err(|error| self.fail_unless_full(error))?;
             for (offsets, log) in &logs {

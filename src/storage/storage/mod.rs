@@ -65,6 +65,7 @@ pub use compaction::{CompactionConfig, CompactionFigures};
 pub use config::{OnTrouble, StorageConfig};
 pub use copied_dir::CopiedLogDir;
 pub use describe::{DescribedDir, DescribedLog};
+pub use dirs::Renamed;
 pub use dirs::{LogDirs, OnDurable, RecoveredLogs};
 pub use error::{AppendError, Error, ReadError};
 #[cfg(any(test, feature = "testing", feature = "simulation"))]

@@ -156,6 +156,14 @@ impl Room {
         }
     }
 
+    /// How many bytes less than twice the floor are free; at least 1 if no file can be made. Asks the disk.
+    pub(super) fn lacking(&self, dir: &Path) -> u64 {
+        let Some(Space { free, total }) = Space::of(dir) else { return 0 };
+        let lacking = self.floor(total).saturating_mul(2).saturating_sub(free).max(is_exhausted(dir).into());
+        self.is_short.fetch_or(lacking > 0, Ordering::Relaxed);
+        lacking
+    }
+
     fn floor(&self, total: u64) -> u64 {
         Space::floor(total, self.min_free)
     }

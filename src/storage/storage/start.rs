@@ -204,9 +204,10 @@ pub(super) fn sync_recovered(dir: &LogDir) {
 pub(super) fn take_over(
     dirs: &[OpenedDir],
     listings: Vec<Listing>,
+    opener: Opener,
 ) -> Result<Vec<(Arc<LogDir>, FoundLog)>> {
     let has_unread = dirs.iter().any(|opened| opened.dir.offline().is_some());
-    let id = |log: &FoundLog| (log.name.clone(), log.entry.topic_id);
+    let id = |log: &FoundLog| duplicates::identity(log, opener);
     let mut held: BTreeSet<_> = listings.iter().flat_map(|it| &it.logs).map(id).gather();
     let mut found = Vec::new();
     for (OpenedDir { dir, .. }, Listing { mut logs, lost, .. }) in dirs.iter().zip(listings) {

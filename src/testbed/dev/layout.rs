@@ -26,11 +26,12 @@ const REGISTRY_FILE: &str = "dev.registry";
 const BUCKET: &str = "bucket";
 
 /// What differs from a server's defaults: mistakes are cheap here, and waiting is not.
-const CONFIGS: [(&str, &str); 5] = [
+const CONFIGS: [(&str, &str); 6] = [
     ("auto.create.topics.enable", "true"),
     ("controlled.shutdown.timeout.ms", "2000"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("offsets.topic.num.partitions", "16"),
+    ("topic.undelete.window.ms", "0"),
     ("transaction.state.log.num.partitions", "16"),
 ];
 

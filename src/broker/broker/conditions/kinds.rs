@@ -165,6 +165,12 @@ kinds! {
         "check the source and the link's credentials; if the source is lost, run `kontiki link failover NAME`";
     LINK_INCOMPLETE = warning "link-incomplete",
         "`kontiki link describe NAME` lists all that is not copied";
+    RENAME_PENDING = warning "rename-pending",
+        "the broker's log names the error; remove the cause, and the broker retries by itself";
+    DELETED_TOPIC_DEGRADED = warning "deleted-topic-degraded",
+        "an undelete may not work until the cause is removed; `kontiki topic purge --id ID` gives the topic up";
+    DELETED_TOPICS_PURGED = warning "deleted-topics-purged",
+        "these topics cannot be undeleted; `kontiki metadata log` names them; add room to keep others for their whole window";
     SCHEMAS_NOT_LOADED = error "schemas-not-loaded",
         "remove the cause; `kontiki explain partition _schemas 0` shows the state of the registry's topic";
     SCHEMAS_UNAVAILABLE = warning "schemas-unavailable",

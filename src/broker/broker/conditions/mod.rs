@@ -7,14 +7,16 @@
 pub mod kinds;
 pub(super) mod outcomes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::kinds::ConditionKind;
 use super::Broker;
-use crate::types::NodeId;
+use crate::metadata::deleted::hidden_id;
+use crate::types::text::count;
+use crate::types::{NodeId, TopicId};
 
 /// A suspension of retention and other expiry is reported once it lasts this long. Shorter ones are normal
 /// during a start or failover.
@@ -128,7 +130,22 @@ impl Observations {
         }
     }
 
-    pub fn into_vec(self) -> Vec<Observation> {
+    /// The problems of deleted topics become one warning for each kind, so that they never block a stop.
+    pub fn into_vec(mut self) -> Vec<Observation> {
+        let mut of_deleted = BTreeMap::<_, BTreeSet<TopicId>>::new();
+        self.all.retain(|it| {
+            let id = it.topic().and_then(hidden_id);
+            id.inspect(|id| _ = of_deleted.entry(it.kind.code.clone()).or_default().insert(*id))
+                .is_none()
+        });
+        for (code, ids) in of_deleted {
+            let first = ids.first().copied().unwrap_or(TopicId::ZERO);
+            let cause = format!(
+                "{code} affects {}, such as the one with id {first}",
+                count(ids.len(), "deleted topic")
+            );
+            self.all.push(Observation::new(&kinds::DELETED_TOPIC_DEGRADED, cause));
+        }
         self.all
     }
 }
@@ -159,6 +176,13 @@ impl Broker {
                 |error| format!("broker {node} cannot save the records that it cuts off: {error}"),
             );
             found.add_partition(&kinds::TRUNCATION_PENDING, &name.topic, name.partition, &cause);
+        }
+        for (name, failure) in self.offline.unrenamed().into_values() {
+            // The error's path can name another topic than this one.
+            let state = if failure.is_some() { "cannot rename" } else { "is still renaming" };
+            let cause =
+                format!("broker {node} {state} the directory of a deleted or undeleted topic");
+            found.add_partition(&kinds::RENAME_PENDING, &name.topic, name.partition, &cause);
         }
         self.coordinators.groups.observe(found);
         self.coordinators.transactions.observe(found);

@@ -184,7 +184,15 @@ impl<M: StateMachine> Shard<M> {
             (Operation::Read(look), Some(machine), Err(error))
                 if error.code == ErrorCode::NotEnoughReplicas =>
             {
-                let looked = self.with_context(|context| look(Ok((machine, context))));
+                let looked = self.with_context(|context| {
+                    // Nothing can be written, so offsets follow the names of their topics in this copy only.
+                    while let Some(steps) = Some(machine.on_names(context)).filter(|it| !it.is_empty()) {
+                        for Changes { records, transaction, .. } in steps {
+                            records.iter().try_for_each(|it| machine.replay(&it.view(transaction))).ok()?;
+                        }
+                    }
+                    look(Ok((machine, context)))
+                });
                 if let Some((_, answer)) = looked {
                     answer(Ok(()));
                 }
@@ -203,11 +211,14 @@ impl<M: StateMachine> Shard<M> {
     }
 
     fn with_context<R>(&self, run: impl FnOnce(&Context<'_>) -> R) -> R {
-        let image: Arc<MetadataImage> = self.surroundings.publication.image();
+        self.with_image(&self.surroundings.publication.image(), run)
+    }
+
+    fn with_image<R>(&self, image: &MetadataImage, run: impl FnOnce(&Context<'_>) -> R) -> R {
         run(&Context {
             now_ms: self.now_ms(),
             wall_ms: self.wall_ms(),
-            image: &image,
+            image,
             seed: random::seed(),
             leader_epoch: self.epoch(),
             batch_size_max: self.batch_size_max(),
@@ -262,6 +273,8 @@ struct Serving<'a, M: StateMachine> {
     in_flight: VecDeque<InFlight>,
     parked: BTreeMap<Ticket, Reply<M::Late>>,
     last_ticket: u64,
+    /// The topic names that the machine has followed.
+    names: Option<crate::metadata::deleted::TopicNames>,
 }
 
 impl<'a, M: StateMachine> Serving<'a, M> {
@@ -274,6 +287,7 @@ impl<'a, M: StateMachine> Serving<'a, M> {
             in_flight: VecDeque::new(),
             parked: BTreeMap::new(),
             last_ticket: 0,
+            names: None,
         }
     }
 
@@ -343,9 +357,18 @@ impl<'a, M: StateMachine> Serving<'a, M> {
         })
     }
 
-    fn with_context<R>(&mut self, run: impl FnOnce(&mut M, &Context<'_>) -> R) -> R {
-        let Self { shard, machine, .. } = self;
-        shard.with_context(|context| run(machine, context))
+    /// Runs an operation on the published image, after the machine has followed the topic names in it.
+    fn with_context<R>(&mut self, run: impl FnOnce(&mut M, &Context<'_>) -> R) -> Result<R, PartitionError> {
+        let image = self.shard.surroundings.publication.image();
+        while !self.names.as_ref().is_some_and(|it| it.ptr_eq(&image.topic_ids)) {
+            let steps = self.shard.with_image(&image, |context| self.machine.on_names(context));
+            if steps.is_empty() {
+                self.names = Some(image.topic_ids.clone());
+                break;
+            }
+            steps.into_iter().try_for_each(|changes| self.stage(changes, None, None))?;
+        }
+        Ok(self.shard.with_image(&image, |context| run(&mut self.machine, context)))
     }
 
     /// Something that nobody asked for.
@@ -353,7 +376,7 @@ impl<'a, M: StateMachine> Serving<'a, M> {
         &mut self,
         decide: impl FnOnce(&mut M, &Context<'_>) -> Changes<M>,
     ) -> Result<(), PartitionError> {
-        let changes = self.with_context(decide);
+        let changes = self.with_context(decide)?;
         self.stage(changes, None, None)?;
         self.append()
     }
@@ -368,9 +391,8 @@ impl<'a, M: StateMachine> Serving<'a, M> {
                     self.last_ticket += 1;
                     let ticket = Ticket(self.last_ticket);
                     self.parked.insert(ticket, reply);
-                    let changes =
-                        self.with_context(|machine, context| decide(machine, ticket, context));
-                    self.stage(changes, None, None)
+                    self.with_context(|machine, context| decide(machine, ticket, context))
+                        .and_then(|changes| self.stage(changes, None, None))
                 }
                 Operation::End(marker, demand, reply) => self.end(&marker, &demand, reply),
             };
@@ -387,7 +409,7 @@ impl<'a, M: StateMachine> Serving<'a, M> {
         run: Box<Now<M>>,
         guard: Option<VerificationGuard>,
     ) -> Result<(), PartitionError> {
-        let decided = self.with_context(|machine, context| run(Ok((machine, context))));
+        let decided = self.with_context(|machine, context| run(Ok((machine, context))))?;
         let Some((changes, answer)) = decided else { return Ok(()) };
         self.stage(changes, Some(answer), guard)
     }
@@ -499,9 +521,10 @@ impl<'a, M: StateMachine> Serving<'a, M> {
     fn effect(&self, what: M::Effect) -> Answer {
         let (on_effect, leader_epoch) = (self.shard.on_effect.clone(), self.shard.epoch());
         let partition = self.shard.partition.id().partition;
+        let began_ms = self.machine.began_ms(&what);
         Box::new(move |committed| {
             if committed.is_ok() {
-                on_effect(DueEffect { partition, leader_epoch, what });
+                on_effect(DueEffect { partition, leader_epoch, began_ms, what });
             }
         })
     }

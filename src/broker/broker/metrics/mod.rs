@@ -145,7 +145,7 @@ impl Observed {
             counted.offline = offline.replicas.len() as u64;
             counted.offline_directories = offline.directories.len() as u64;
         }
-        for topic in image.topics.values() {
+        for topic in image.live_topics() {
             let min_isr = image.min_isr(&topic.name);
             for partition in &topic.partitions {
                 if !partition.replicas.contains(&self.node_id) {

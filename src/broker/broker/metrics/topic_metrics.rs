@@ -117,7 +117,9 @@ impl TopicMetrics {
             async move {
                 let partitions = partitions?;
                 let measure = move || {
-                    let responsive = partitions.values().filter(|it| !it.is_blocked());
+                    let responsive = partitions.values().filter(|it| {
+                        !it.is_blocked() && !crate::metadata::deleted::is_hidden(&it.name().topic)
+                    });
                     largest(responsive.map(|it| (&it.name().topic, it.log().size())), series_max)
                 };
                 tokio::task::spawn_blocking(measure).await.ok()

@@ -25,7 +25,7 @@ async fn additions_that_still_wait_share_one_append_with_the_completion() {
     let ended = shards.run("id", move |shard, context| {
         let (mut changes, next) = shard.end("id", last, true, version, &|| None, context);
         let (what, leader_epoch) = (changes.effects.remove(0), context.leader_epoch);
-        (changes, (next.unwrap(), DueEffect { partition, leader_epoch, what }))
+        (changes, (next.unwrap(), DueEffect { partition, leader_epoch, began_ms: 0, what }))
     });
     let (producer, due) = ended.await.unwrap();
     let only = |partition| vec![TopicPartition { topic: "t".into(), partition }];

@@ -19,6 +19,8 @@ use crate::broker::{Broker, Partition};
 use crate::controller::Refusal;
 use crate::coordinator::transaction::{TransactionShard, Transactions};
 use crate::coordinator::{Changes, InternalTopic};
+use crate::metadata::MetadataImage;
+use crate::metadata::deleted::is_hidden;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::protocol::native::Marker;
@@ -117,10 +119,18 @@ struct Owners {
 }
 
 impl Owners {
-    /// Returns the `open` transaction of partition `name` as hanging, if it is certain that no coordinator will end it.
-    fn disowned(&self, name: &TopicPartition, open: &ProducerEntry) -> Option<HangingTransaction> {
-        let owner = self.by_producer.get(&open.producer_id);
-        let may_end = owner.map_or(self.lacks_shards, |it| it.partitions.contains(name));
+    /// Returns the `open` transaction of `partition` as hanging, if it is certain that no coordinator will end it.
+    fn disowned(
+        &self,
+        image: &MetadataImage,
+        partition: &Partition,
+        open: &ProducerEntry,
+    ) -> Option<HangingTransaction> {
+        let (name, owner) = (partition.name(), self.by_producer.get(&open.producer_id));
+        let is_this = |it: &TopicPartition| {
+            it.partition == name.partition && image.has_had_name(partition.id().topic_id, &it.topic)
+        };
+        let may_end = owner.map_or(self.lacks_shards, |it| it.partitions.iter().any(is_this));
         (!may_end).then(|| HangingTransaction {
             topic: name.topic.to_string(),
             partition: name.partition,
@@ -139,7 +149,7 @@ impl Broker {
     #[doc(hidden)]
     pub async fn hanging_transactions(&self) -> HangingSearch {
         let mut open: Vec<(Arc<Partition>, ProducerEntry)> = Vec::new();
-        for partition in self.registry.all().values() {
+        for partition in self.registry.all().values().filter(|it| !is_hidden(&it.name().topic)) {
             open.extend(
                 partition.local_transactions().into_iter().map(|it| (partition.clone(), it)),
             );
@@ -150,7 +160,7 @@ impl Broker {
         let producers = open.iter().map(|(_, it)| it.producer_id).gather();
         let owners = self.find_owners(producers, false).await;
         let hanging = open.iter().filter_map(|(partition, entry)| {
-            let disowned = owners.disowned(partition.name(), entry)?;
+            let disowned = owners.disowned(&self.image(), partition, entry)?;
             partition.local_transactions().contains(entry).then_some(disowned)
         });
         let is_unsure = owners.lacks_shards
@@ -178,7 +188,7 @@ impl Broker {
             return Err(refusal(ErrorCode::InvalidTxnState, "it has ended, or the leader changed"));
         };
         let owners = self.find_owners([entry.producer_id].into(), true).await;
-        if owners.disowned(partition.name(), &entry).as_ref() != Some(hanging) {
+        if owners.disowned(&self.image(), &partition, &entry).as_ref() != Some(hanging) {
             let why = "its coordinator does not confirm that it hangs";
             return Err(refusal(ErrorCode::InvalidTxnState, why));
         }

@@ -7,7 +7,7 @@
 //! A job is tried until it is done, or until its shard is led by somebody else or under another epoch: whoever loads the
 //! shard finds the transaction in its log and begins anew.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use crate::broker::coordinator::DueEffect;
 use crate::coordinator::transaction::{EPOCH_BUMP_FROM, Ending};
 use crate::coordinator::{InternalTopic, Producer};
 use crate::metadata::MetadataImage;
+use crate::metadata::deleted::hidden_name;
 use crate::net;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{Kind, Marker, WriteMarkersReply, WriteMarkersRequest};
@@ -28,7 +29,7 @@ use crate::types::log::{debug, info};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::tasks::boxed;
-use crate::types::{LeaderEpoch, NodeId, TopicIdPartition, TopicPartition};
+use crate::types::{LeaderEpoch, NodeId, TimestampMs, TopicIdPartition, TopicPartition};
 
 /// Markers in one request.
 const MARKERS_MAX: usize = 2000;
@@ -37,6 +38,9 @@ const IN_FLIGHT_MAX: usize = 16;
 /// Longer than a leader waits.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY: Duration = Duration::from_millis(50);
+/// A topic that was deleted up to this long before a transaction began may still have records of it, because clocks
+/// differ and metadata arrives late.
+const SKEW_MAX_MS: TimestampMs = 60_000;
 
 /// What shards hand over to the task.
 #[derive(Debug, Default)]
@@ -72,6 +76,29 @@ struct Job {
     shard: i32,
     coordinator_epoch: LeaderEpoch,
     left: usize,
+    began_ms: TimestampMs,
+    /// The partitions that had one of the transaction's names, and have an item of their own.
+    former: BTreeSet<TopicIdPartition>,
+}
+
+impl Job {
+    /// A transaction knows its partitions by name, and a deleted topic has given up its name. Returns an item for each
+    /// such topic that the transaction may have written to, and that has none yet.
+    fn add_former(&mut self, image: &MetadataImage, item: &Item) -> Vec<Item> {
+        let TopicPartition { topic: name, partition } = &item.partition;
+        let mut items = Vec::new();
+        for (topic_id, deleted_ms) in image.former_topics(name) {
+            if deleted_ms.saturating_add(SKEW_MAX_MS) >= self.began_ms
+                && image.topic_ids.get(name) != Some(&topic_id)
+                && self.former.insert(TopicIdPartition { topic_id, partition: *partition })
+            {
+                let partition = TopicPartition { topic: hidden_name(topic_id), partition: *partition };
+                items.push(Item { partition, is_awaited: deleted_ms >= self.began_ms, ..item.clone() });
+            }
+        }
+        self.left += items.len();
+        items
+    }
 }
 
 type JobId = (Arc<str>, Producer);
@@ -81,6 +108,8 @@ struct Item {
     job: JobId,
     coordinator_epoch: LeaderEpoch,
     partition: TopicPartition,
+    /// False for a topic that was probably deleted before the transaction began. It is skipped while it takes no writes.
+    is_awaited: bool,
 }
 
 /// One request and what came of it.
@@ -130,7 +159,7 @@ impl Sender {
     }
 
     fn begin(&mut self, due: DueEffect<Ending>, broker: &Arc<Broker>) {
-        let DueEffect { partition: shard, leader_epoch: coordinator_epoch, what: ending } = due;
+        let DueEffect { partition: shard, leader_epoch: coordinator_epoch, began_ms, what: ending } = due;
         let id = (ending.id.clone(), ending.producer);
         match self.jobs.get_mut(&id) {
             Some(job) if job.coordinator_epoch > coordinator_epoch => return,
@@ -142,10 +171,10 @@ impl Sender {
             _ => {}
         }
         let partitions = ending.partitions.iter().cloned();
-        let item = |partition| Item { job: id.clone(), coordinator_epoch, partition };
+        let item = |partition| Item { job: id.clone(), coordinator_epoch, partition, is_awaited: true };
         self.ready.extend(partitions.map(item));
         let left = ending.partitions.len();
-        let job = Job { ending, shard, coordinator_epoch, left };
+        let job = Job { ending, shard, coordinator_epoch, left, began_ms, former: BTreeSet::new() };
         if left == 0 {
             complete(job, broker);
         } else {
@@ -198,12 +227,14 @@ impl Sender {
         let published = broker.image();
         // The one that `while_led` goes by: it gives up a request at once if one of its partitions has moved.
         let image = broker.control.images().borrow().clone();
-        for item in std::mem::take(&mut self.ready) {
+        let mut ready = VecDeque::from(std::mem::take(&mut self.ready));
+        while let Some(item) = ready.pop_front() {
             let Some(job) = self.current(&item) else { continue };
             if !is_led(&published, job, broker.node_id()) {
                 self.jobs.remove(&item.job);
                 continue;
             }
+            ready.extend(job.add_former(&image, &item));
             let marker = |partition| Marker {
                 partition,
                 producer_id: job.ending.producer.id,
@@ -212,7 +243,7 @@ impl Sender {
                 coordinator_epoch: job.coordinator_epoch.0,
                 is_epoch_bumped: job.ending.version >= EPOCH_BUMP_FROM,
             };
-            match find(&image, &item.partition) {
+            match find(&image, &item.partition).filter(|(id, _)| item.is_awaited || takes_writes(&image, *id)) {
                 None => self.on_written(&item, broker),
                 Some((_, None)) => self.later.push(item),
                 Some((id, Some(leader))) => {
@@ -262,9 +293,15 @@ fn find(
     image: &MetadataImage,
     partition: &TopicPartition,
 ) -> Option<(TopicIdPartition, Option<NodeId>)> {
-    let topic_id = image.topic(&partition.topic)?.topic_id;
+    let topic_id = image.any_topic(&partition.topic)?.topic_id;
     let id = TopicIdPartition { topic_id, partition: partition.partition };
     Some((id, image.partition(id)?.leader.known()))
+}
+
+fn takes_writes(image: &MetadataImage, id: TopicIdPartition) -> bool {
+    image.topic_and_partition(id).is_some_and(|(topic, state)| {
+        state.leader.known().is_some() && state.isr.len() >= image.min_isr(&topic.name).of(state.settled_count())
+    })
 }
 
 async fn call(
@@ -333,7 +370,7 @@ mod tests {
     fn item() -> Item {
         let job = ("id".into(), Producer { id: 1, epoch: 0 });
         let partition = TopicPartition { topic: "t".into(), partition: 0 };
-        Item { job, coordinator_epoch: LeaderEpoch(1), partition }
+        Item { job, coordinator_epoch: LeaderEpoch(1), partition, is_awaited: true }
     }
 
     /// A marker that waits for its turn at a leader.

@@ -181,7 +181,9 @@ impl Broker {
                 let groups = &self.coordinators.groups;
                 Begun::Offsets(groups.write_marker(id.partition, marker, demand.clone()))
             } else {
-                Begun::Partition(match self.find_partition(id) {
+                // Clients do not find the replica of a deleted topic, but its transactions must end too.
+                let deleted = self.partition(id).filter(|it| crate::metadata::deleted::is_hidden(&it.name().topic));
+                Begun::Partition(match deleted.map_or_else(|| self.find_partition(id), Ok) {
                     // The coordinator retries; waiting would hold up the markers of other partitions.
                     Ok(partition) if partition.is_blocked() => {
                         ProduceOutcome::Done(Err(unresponsive(&partition)))

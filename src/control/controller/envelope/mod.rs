@@ -19,6 +19,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::deleted::{PurgeTopic, PurgeTopics, UndeleteTopic};
 use super::judge::Ruling;
 use super::link::{
     ChangeLink, ChangeLinkV2, KeepLink, SyncAcls, SyncSettings, SyncTopics, UpdateMirrors,
@@ -38,6 +39,9 @@ use crate::types::{BrokerEpoch, NodeId};
 
 /// The decoders of all enveloped controller requests, one for each version of each request.
 const REQUESTS: Registry<Handler> = Registry::new(&[
+    request::<UndeleteTopic>(),
+    request::<PurgeTopic>(),
+    request::<PurgeTopics>(),
     request::<ChangeLink>(),
     request::<UpdateMirrors>(),
     request::<SyncTopics>(),
@@ -66,11 +70,28 @@ pub enum Access {
     Cluster(AclOperation),
     Topic(AclOperation, String),
     Group(AclOperation, String),
+    /// Every one of these permissions. The audit event names `topic`.
+    All {
+        topic: String,
+        all: Vec<Self>,
+    },
+}
+
+impl Access {
+    /// Whether the request deletes a topic, which `delete.topic.enable` can forbid.
+    pub fn deletes_topic(&self) -> bool {
+        match self {
+            Self::All { all, .. } => all.iter().any(Self::deletes_topic),
+            _ => matches!(self, Self::Topic(AclOperation::Delete, _)),
+        }
+    }
 }
 
 pub trait Request: Message {
     /// The reply type. Its serialised form must not change within a version of the request.
     type Reply: Serialize + DeserializeOwned;
+    /// True for a request that cannot be split, and may therefore exceed the limit on records. It must only remove rows.
+    const IS_UNBOUNDED: bool = false;
 
     fn access(&self) -> Access;
 
@@ -122,6 +143,12 @@ const fn request<R: Request>() -> (Schema, Handler) {
             summary: request.summary(),
             decide: Box::new(move |image, context, principal| {
                 let (records, reply) = request.decide(image, context, principal)?;
+                if records.len() > RECORDS_MAX && !R::IS_UNBOUNDED {
+                    let message = format!(
+                        "the request would create more than {RECORDS_MAX} metadata records; split it"
+                    );
+                    return refuse(ErrorCode::PolicyViolation, message);
+                }
                 Ok((records, Sealed::under(R::SCHEMA, &reply)))
             }),
         })
@@ -136,12 +163,6 @@ impl Opened {
         principal: &str,
     ) -> Result<Decision, Refusal> {
         let (records, reply) = (self.decide)(image, context, principal)?;
-        if records.len() > RECORDS_MAX {
-            let message = format!(
-                "the request would create more than {RECORDS_MAX} metadata records; split it"
-            );
-            return refuse(ErrorCode::PolicyViolation, message);
-        }
         let carrier =
             StopCheck { safe: false, reasons: vec![reply.to_text()], warnings: Vec::new() };
         let reply = OperationReply::Stop(carrier);

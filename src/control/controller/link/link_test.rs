@@ -127,7 +127,7 @@ fn a_mirror_is_guarded_until_it_is_cut_over() {
             check_growth(image, "t").is_ok(),
             check_config(image, "t", "retention.ms").is_ok(),
             check_config(image, "t", "min.insync.replicas").is_ok(),
-            deletion(image, image.topic("t").unwrap()).is_ok(),
+            check_deletion(image, image.topic("t").unwrap()).is_ok(),
         ]
     };
     assert_eq!(allowed(&world.image), [false, false, true, false]);

@@ -47,13 +47,9 @@ pub(super) fn check_config(image: &MetadataImage, topic: &str, key: &str) -> Res
     }
 }
 
-/// The records that remove the mirror state of a topic that is being deleted. Refuses to delete a working mirror topic
-/// that its link would create again.
-pub(super) fn deletion(
-    image: &MetadataImage,
-    topic: &TopicImage,
-) -> Result<Vec<MetadataRecord>, Refusal> {
-    let Some(row) = image.rows::<MirrorTopic>().get(&topic.topic_id) else { return Ok(Vec::new()) };
+/// Refuses to delete a mirror topic that its link would create again.
+pub(super) fn check_deletion(image: &MetadataImage, topic: &TopicImage) -> Result<(), Refusal> {
+    let Some(row) = image.rows::<MirrorTopic>().get(&topic.topic_id) else { return Ok(()) };
     let (mirrors, name) = (image.rows::<Mirror>(), &topic.name);
     let has_failed = |id| mirrors.get(&id).is_some_and(|it| it.failure.is_some());
     if let Some(link) = row.link.filter(|_| row.intent.follows())
@@ -66,10 +62,14 @@ pub(super) fn deletion(
         );
         return refuse(ErrorCode::PolicyViolation, message);
     }
-    Ok(removed_rows(image, topic))
+    Ok(())
 }
 
-fn removed_rows(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
+/// The metadata records that remove the rows of a topic that is or was a mirror.
+pub(super) fn removed_rows(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
+    if image.rows::<MirrorTopic>().get(&topic.topic_id).is_none() {
+        return Vec::new();
+    }
     let mirrors = image.rows::<Mirror>();
     let ids = topic.partition_ids().filter(|id| mirrors.get(id).is_some());
     let mut records: Vec<_> = ids.map(|id| MetadataRecord::remove_row::<Mirror>(&id)).collect();

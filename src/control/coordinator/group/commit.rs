@@ -7,6 +7,7 @@ use super::record::offset_record;
 use super::{GroupConfig, GroupShard};
 use crate::coordinator::{Changes, Context, Producer};
 use crate::metadata::TopicImage;
+use crate::metadata::deleted::is_hidden;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitTopic,
@@ -24,7 +25,7 @@ fn topic<'a>(context: &Context<'a>, name: &str, id: TopicId) -> Result<&'a Topic
     let (found, code) = if id.is_zero() {
         (context.image.topic(name), ErrorCode::UnknownTopicOrPartition)
     } else {
-        (context.image.topic_by_id(id), ErrorCode::UnknownTopicId)
+        (context.image.live_topic(id), ErrorCode::UnknownTopicId)
     };
     found.map(|topic| &**topic).ok_or(code)
 }
@@ -253,6 +254,7 @@ impl GroupShard {
         let (name, refused) = match topic(context, &asked.name, asked.topic_id) {
             Ok(topic) => (&*topic.name, None),
             Err(code) if !asked.topic_id.is_zero() => ("", Some(code)),
+            Err(_) if is_hidden(&asked.name) => ("", None),
             Err(_) => (&*asked.name, None),
         };
         let partitions = asked.partition_indexes.iter().map(|partition| match refused {
@@ -267,7 +269,8 @@ impl GroupShard {
     }
 
     fn fetch_all(&self, group: &str, require_stable: bool) -> Vec<OffsetFetchTopicsResponse> {
-        let topics = self.offsets.of(group).into_iter().flatten().map(|(name, of_topic)| {
+        let topics = self.offsets.of(group).into_iter().flatten().filter(|(name, _)| !is_hidden(name));
+        let topics = topics.map(|(name, of_topic)| {
             let partitions = of_topic
                 .partitions
                 .keys()

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use super::GroupShard;
 use super::classic::Phase;
 use super::record::group_record;
+use super::renames::owner;
 use super::typed::TypedGroups;
 use crate::coordinator::{Changes, Context, CoordinatorRecord, EXPIRY_RETRY_MS};
+use crate::metadata::deleted::is_hidden;
 use crate::types::gather::Gather;
 
 /// Records that one look writes. More are left to the next, a moment later.
@@ -50,7 +52,7 @@ impl GroupShard {
         let unused = |empty_since_ms: Option<i64>, subscribes_to: &dyn Fn(&str) -> bool| {
             let mut records = self.offsets.tombstones(id, |topic, _, _, committed| {
                 let used_ms = empty_since_ms.unwrap_or_default().max(committed.commit_ms);
-                committed.is_expired(used_ms, now_ms, retention_ms) && !subscribes_to(topic)
+                committed.is_expired(used_ms, now_ms, retention_ms) && !subscribes_to(topic) && !is_hidden(topic)
             });
             if records.len() == self.offsets.count(id) {
                 records.extend(self.end_of_empty(id));
@@ -83,7 +85,7 @@ impl GroupShard {
         let mut records = self.offsets.tombstones(id, |topic, _, _, committed| {
             let is_used = subscribed.as_ref().is_some_and(|topics| topics.contains(topic));
             let used_ms = empty_since_ms.max(committed.commit_ms);
-            !is_used && committed.is_expired(used_ms, now_ms, retention_ms)
+            !is_used && !is_hidden(topic) && committed.is_expired(used_ms, now_ms, retention_ms)
         });
         let is_vacant = group.is_some_and(|group| group.is_vacant());
         if is_vacant && records.len() == self.offsets.count(id) {
@@ -95,7 +97,7 @@ impl GroupShard {
     /// Tombstones for offsets of topics that are not there any more, or not as they were.
     pub(super) fn of_gone_topics(&self, context: &Context<'_>) -> Vec<CoordinatorRecord> {
         let is_gone = |topic: &str, id: crate::types::TopicId| {
-            context.image.topic(topic).is_none_or(|topic| !id.is_zero() && topic.topic_id != id)
+            owner(context.image, topic, id).is_none()
         };
         // Topics first: there are far fewer of them than partitions.
         let concerned = self.offsets.groups_of(is_gone).into_iter();

@@ -45,7 +45,7 @@ impl GroupShard {
         let (mut outcome, mut topics) = (Linked::Copied, Vec::new());
         for it in offsets {
             let TopicIdPartition { topic_id, partition } = it.partition;
-            let Some(topic) = context.image.topic_by_id(topic_id) else { continue };
+            let Some(topic) = context.image.live_topic(topic_id) else { continue };
             // Those of a topic that a resync has replaced may not be deleted yet.
             let known = self.offsets.of(group).and_then(|all| all.get(&*topic.name));
             let known = known.filter(|known| known.topic_id == topic_id);
@@ -145,7 +145,7 @@ impl GroupShard {
             );
         }
         let own = ids.iter().filter_map(|&partition| {
-            let topic = context.image.topic_by_id(partition.topic_id)?;
+            let topic = context.image.live_topic(partition.topic_id)?;
             let it = self.offsets.find(group, &topic.name, partition.partition)?;
             Some(LinkedOffset {
                 partition,

@@ -16,6 +16,9 @@ mod offsets;
 pub mod positions;
 pub mod rebalance;
 mod record;
+mod renames;
+#[cfg(test)]
+mod renames_test;
 pub mod share;
 #[cfg(test)]
 mod simulation_test;
@@ -352,6 +355,10 @@ impl StateMachine for GroupShard {
 
     fn on_image(&mut self, context: &Context<'_>) -> Changes<Self> {
         Changes::of(self.of_gone_topics(context)).and(Changes::of(self.share.of_gone_topics(context)))
+    }
+
+    fn on_names(&mut self, context: &Context<'_>) -> Vec<Changes<Self>> {
+        self.move_offsets(context)
     }
 
     fn next_deadline_ms(&self) -> Option<TimestampMs> {

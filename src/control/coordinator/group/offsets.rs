@@ -46,7 +46,7 @@ impl TopicOffsets {
     }
 
     fn commit(&mut self, partition: i32, written: Written) {
-        let Written { topic_id, write, committed } = written;
+        let Written { topic_id, write, committed, .. } = written;
         if !topic_id.is_zero() && topic_id != self.topic_id {
             if !self.topic_id.is_zero() {
                 if write < self.since {
@@ -69,6 +69,8 @@ pub(super) type GroupOffsets = BTreeMap<Arc<str>, TopicOffsets>;
 struct Written {
     topic_id: TopicId,
     write: Write,
+    /// Of the producer, if a transaction wrote it.
+    epoch: i16,
     committed: Committed,
 }
 
@@ -76,6 +78,17 @@ impl Written {
     fn size(&self) -> usize {
         pending_offset_size(&self.committed.metadata)
     }
+}
+
+/// One committed or pending offset, with its key.
+pub(super) struct Stored<'a> {
+    pub(super) group: &'a str,
+    pub(super) topic: &'a str,
+    pub(super) partition: i32,
+    pub(super) topic_id: TopicId,
+    pub(super) committed: &'a Committed,
+    /// If its transaction is open: its place in the log, and the producer.
+    pub(super) pending: Option<(Write, Producer)>,
 }
 
 /// What a transaction will commit, by group.
@@ -132,6 +145,24 @@ impl Offsets {
         committed.map(|(group, _)| &**group).chain(pending.map(|(group, _)| &**group)).gather()
     }
 
+    /// The group's committed and pending offsets of the topics that are `wanted`.
+    pub(super) fn stored<'a>(&'a self, group: &'a str, wanted: impl Fn(&str, TopicId) -> bool) -> Vec<Stored<'a>> {
+        let mut all = Vec::new();
+        for (topic, it) in self.of(group).into_iter().flatten().filter(|(topic, it)| wanted(topic, it.topic_id)) {
+            for (&partition, committed) in &it.partitions {
+                all.push(Stored { group, topic, partition, topic_id: it.topic_id, committed, pending: None });
+            }
+        }
+        for (&id, of_producer) in &self.pending {
+            let offsets = of_producer.get(group).into_iter().flatten();
+            for ((topic, partition), it) in offsets.filter(|((topic, _), it)| wanted(topic, it.topic_id)) {
+                let (partition, pending) = (*partition, Some((it.write, Producer { id, epoch: it.epoch })));
+                all.push(Stored { group, topic, partition, topic_id: it.topic_id, committed: &it.committed, pending });
+            }
+        }
+        all
+    }
+
     /// The metadata of every committed offset, and of every pending one that will add to them.
     pub(super) fn metadata(&self) -> impl Iterator<Item = &str> {
         let topics = self.groups.values().flat_map(BTreeMap::values);
@@ -183,7 +214,7 @@ impl Offsets {
                 tagged => value.expire_timestamp.max(tagged),
             },
         };
-        let written = Written { topic_id, write, committed };
+        let written = Written { topic_id, write, epoch: transaction.map_or(-1, |it| it.epoch), committed };
         if let Some(producer) = transaction {
             let (group, topic) = (shared(&self.groups, group), self.topic(topic));
             let of_producer = self.pending.entry(producer.id).or_default();
@@ -294,6 +325,18 @@ impl Offsets {
 }
 
 impl Committed {
+    pub(super) fn to_value(&self, topic_id: TopicId) -> OffsetCommitValue {
+        OffsetCommitValue {
+            offset: self.offset,
+            leader_epoch: self.leader_epoch,
+            metadata: Text::from(self.metadata.to_string()),
+            commit_timestamp: self.commit_ms,
+            topic_id,
+            expire_timestamp_tagged: self.expire_ms,
+            ..Default::default()
+        }
+    }
+
     pub(super) fn is_copied(&self) -> bool {
         self.expire_ms == COPIED
     }

@@ -12,7 +12,7 @@ const ONE: Producer = Producer { id: 1, epoch: 0 };
 const TWO: Producer = Producer { id: 2, epoch: 0 };
 
 impl Bench {
-    fn commit_at(&mut self, partition: i32, offset: i64, transaction: Option<Producer>) {
+    pub(super) fn commit_at(&mut self, partition: i32, offset: i64, transaction: Option<Producer>) {
         let partition = OffsetCommitPartition {
             partition_index: partition,
             committed_offset: offset,
@@ -32,14 +32,14 @@ impl Bench {
     }
 
     /// Partitions and offsets of all topics.
-    fn committed(&mut self) -> Vec<(i32, i64)> {
+    pub(super) fn committed(&mut self) -> Vec<(i32, i64)> {
         let request = OffsetFetchGroup { group_id: GROUP.into(), ..Default::default() };
         let fetched = self.run(|shard, context| shard.fetch_offsets(&request, false, context));
         let rows = fetched.topics.iter().flat_map(|topic| &topic.partitions);
         rows.map(|row| (row.partition_index, row.committed_offset)).collect()
     }
 
-    fn look_at_topics(&mut self) {
+    pub(super) fn look_at_topics(&mut self) {
         let changes = self.run(|shard, context| shard.on_image(context));
         self.take(changes);
     }

@@ -261,6 +261,10 @@ impl StateMachine for TransactionShard {
         Changes::none()
     }
 
+    fn began_ms(&self, ending: &Ending) -> TimestampMs {
+        self.transactions.find(&ending.id).map_or(0, |it| it.started_ms)
+    }
+
     fn next_deadline_ms(&self) -> Option<TimestampMs> {
         let has_open = !self.transactions.open.is_empty();
         Some(if has_open {

@@ -5,6 +5,7 @@ use std::fmt;
 use self::ConfigKind::{Boolean, Choice, Int, List, Long, Ratio, Replicas};
 use super::schemas::{self, STRATEGIES};
 use super::throttle::MOVE_RATE;
+use crate::metadata::deleted::{UNDELETE_WINDOW, UNDELETE_WINDOW_DEFAULT};
 use crate::metadata::demotion::AUTO_DEMOTION;
 use crate::metadata::recovery::{RECOVERY_TIMEOUT, RECOVERY_TIMEOUT_DEFAULT};
 
@@ -111,6 +112,10 @@ const BROKER_DEFS: &[ConfigDef] = &[
     config(MOVE_RATE, Long { min: 1 }, "9223372036854775807").on_brokers(MOVE_RATE).doc(
         "Maximum bytes per second that the broker copies to move replicas between its log \
              directories.",
+    ),
+    config(UNDELETE_WINDOW, Long { min: 0 }, UNDELETE_WINDOW_DEFAULT).on_brokers(UNDELETE_WINDOW).doc(
+        "How long a deleted topic keeps its records, so that it can be undeleted. With 0, a deletion \
+             removes them at once.",
     ),
     config(RECOVERY_TIMEOUT, Long { min: -1 }, RECOVERY_TIMEOUT_DEFAULT)
         .on_brokers(RECOVERY_TIMEOUT)

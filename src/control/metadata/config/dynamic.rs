@@ -6,6 +6,7 @@
 use super::static_defaults::ELECTION_KEYS;
 use super::{InvalidConfig, cluster_def, in_milliseconds, validate_cluster};
 use crate::metadata::MetadataImage;
+use crate::metadata::deleted::UNDELETE_WINDOW;
 use crate::protocol::kafka::STRING_SIZE_MAX;
 use crate::types::settings::{self, Kind, Setting, Support, Update, Verdict};
 use crate::types::{ConfigResource, java_double};
@@ -84,11 +85,16 @@ pub fn read_only(key: &str) -> InvalidConfig {
     InvalidConfig(format!("Cannot update these configs dynamically: [{key}]. {advice}"))
 }
 
-/// Refuses a per-broker value of a setting that elections depend on.
+/// Refuses a per-broker value of a setting that the controller applies to the whole cluster.
 pub(crate) fn check_scope(resource: &ConfigResource, key: &str) -> Result<(), InvalidConfig> {
-    if ELECTION_KEYS.contains(&key) && matches!(resource, ConfigResource::Broker(_)) {
+    let reason = match key {
+        UNDELETE_WINDOW => "it applies to whole topics",
+        _ if ELECTION_KEYS.contains(&key) => "leader elections depend on it",
+        _ => return Ok(()),
+    };
+    if matches!(resource, ConfigResource::Broker(_)) {
         return Err(InvalidConfig(format!(
-            "{key} cannot be set for one broker, because leader elections depend on it; \
+            "{key} cannot be set for one broker, because {reason}; \
              set it for the cluster with `kontiki broker config --set {key}=VALUE`"
         )));
     }

@@ -11,6 +11,7 @@ use std::ops::Bound;
 
 use super::defs::{ConfigDef, cluster_defs};
 use super::{StaticConfig, list_items, validate_cluster};
+use crate::metadata::deleted::UNDELETE_WINDOW;
 use crate::metadata::demotion::AUTO_DEMOTION;
 use crate::metadata::{InternalTopic, MetadataImage, RECOVERY_TIMEOUT, RegisterBrokerRecord};
 use crate::types::gather::Gather;
@@ -27,7 +28,8 @@ pub(crate) const ELECTION_KEYS: [&str; 4] =
 const CLEANUP_POLICY: &str = "log.cleanup.policy";
 /// The broker settings that delete records. Followers copy their leader's deletions, so brokers must agree on these
 /// settings: a mistake in one broker's file must not empty every replica.
-pub(super) const RETENTION_KEYS: [&str; 5] = [
+pub(super) const RETENTION_KEYS: [&str; 6] = [
+    UNDELETE_WINDOW,
     "log.retention.ms",
     "log.retention.bytes",
     "log.cleaner.delete.retention.ms",

@@ -307,7 +307,7 @@ impl MetadataImage {
 
     /// What was set for the topic itself.
     pub fn topic_configs(&self, topic: &str) -> Option<&OrdMap<String, String>> {
-        let (name, _) = self.topic_ids.get_key_value(topic)?;
+        let name = &self.any_topic(topic)?.name;
         self.configs.get(&ConfigResource::Topic(name.clone()))
     }
 }

@@ -14,6 +14,7 @@ pub mod testing;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::deleted::{EarlyPurges, FormerTopics, SoftDeletion, Undeletion};
 use super::demotion::Demotion;
 use super::incomplete::IncompleteReplicas;
 use super::link::{Link, LinkAdditions, LinkedAcl, LinkedSetting, Mirror, MirrorTopic, Truncation};
@@ -28,6 +29,10 @@ use crate::types::ConfigResource;
 
 /// The decoders of all metadata tables with versioned rows, one for each version of each row type.
 const TABLES: Registry<Handler> = Registry::new(&[
+    table::<SoftDeletion>(),
+    table::<Undeletion>(),
+    table::<FormerTopics>(),
+    table::<EarlyPurges>(),
     table::<Link>(),
     table::<MirrorTopic>(),
     table::<Mirror>(),
@@ -143,6 +148,13 @@ impl RowChange<'_> {
         }
     }
 
+    /// The key and the row, if this change writes a row of type `R`.
+    pub(super) fn written<R: Row>(&self) -> Option<(R::Key, R)> {
+        let row =
+            Sealed::from_text(self.value.filter(|_| self.number == R::SCHEMA.number)?).ok()?;
+        Some((tables::try_decode(self.key)?, row.open().ok()?))
+    }
+
     fn look_up(&self) -> Result<(&'static (Schema, Handler), Option<Sealed>), Error> {
         let first_version = TABLES.first_version(self.number)?;
         let Some(value) = self.value else { return Ok((first_version, None)) };
@@ -180,6 +192,9 @@ impl MetadataImage {
 
     pub(super) fn replay_row(&mut self, change: &RowChange<'_>) -> Result<(), String> {
         change.check(self.format_level())?;
+        if self.replay_rename(change)? {
+            return Ok(());
+        }
         let value = change.value.map(str::to_owned);
         self.set_encoded_row(&resource_of(change.number), change.key.to_owned(), value);
         Ok(())

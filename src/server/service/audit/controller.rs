@@ -191,7 +191,9 @@ fn enveloped_change(opened: Result<Opened, Refusal>) -> Change {
         Access::NodesOnly => Change::new("NodeRequest", "Cluster", CLUSTER),
         Access::AnyClient | Access::Cluster(_) => Change::new(schema.name, "Cluster", CLUSTER),
         Access::Group(_, name) => Change::new(schema.name, "Group", name),
-        Access::Topic(_, name) => Change::new(schema.name, "Topic", name),
+        Access::Topic(_, name) | Access::All { topic: name, .. } => {
+            Change::new(schema.name, "Topic", name)
+        }
     };
     change.with(json!({ "request": summary }))
 }

@@ -23,11 +23,12 @@ use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::controller::judge::Finding;
 use crate::metadata::MetadataImage;
+use crate::metadata::deleted::EarlyPurges;
 use crate::metadata::demotion::Symptom;
 use crate::metadata::wanted_factor::WantedFactor;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::NodeId;
-use crate::types::text::nodes;
+use crate::types::text::{count, nodes};
 
 /// The text appended to the description of a broker's fault if the controller has demoted the broker, that is, lets it
 /// lead only the partitions that no other broker can.
@@ -105,6 +106,13 @@ pub fn observe_metadata(image: &MetadataImage) -> Vec<Observation> {
             }
         }
     }
+    if let Some(EarlyPurges { count: purged, cause, .. }) = image.rows().get(&()) {
+        let topics = count(usize::try_from(purged).unwrap_or(usize::MAX), "deleted topic");
+        let cause = format!(
+            "{topics} had to be purged before the end of the undelete window, last because {cause}"
+        );
+        found.add(Observation::new(&kinds::DELETED_TOPICS_PURGED, cause));
+    }
     observe_low_factors(image, &mut found);
     limits::observe_cluster(image, &mut found);
     found.into_vec()
@@ -122,7 +130,7 @@ pub fn unresponsive_voter(voter: NodeId) -> Observation {
 fn observe_low_factors(image: &MetadataImage, found: &mut Observations) {
     let brokers = image.placeable_brokers().count();
     for (topic_id, WantedFactor(wanted)) in image.rows::<WantedFactor>().iter() {
-        let Some(topic) = image.topic_by_id(topic_id) else { continue };
+        let Some(topic) = image.live_topic(topic_id) else { continue };
         let wanted = brokers.min(wanted.into());
         let cause = format!(
             "its topic was created during a decommission, and should have a replication factor of {wanted}"

@@ -177,7 +177,7 @@ impl Service {
 
 fn cluster(image: &MetadataImage, status: &QuorumStatus, stale: bool) -> ClusterView {
     let counts = PartitionCounts::of(partitions(image));
-    let under_min_isr = image.topics.values().map(|topic| {
+    let under_min_isr = image.live_topics().map(|topic| {
         let min_isr = image.min_isr(&topic.name);
         topic.partitions.iter().filter(|it| it.isr.len() < min_isr.of(it.settled_count())).count()
     });
@@ -191,7 +191,7 @@ fn cluster(image: &MetadataImage, status: &QuorumStatus, stale: bool) -> Cluster
             registered: image.brokers.len(),
             active: image.brokers.values().filter(|broker| broker.is_active()).count(),
         },
-        topics: image.topics.len(),
+        topics: image.topic_ids.len(),
         internal_topics: InternalTopic::ALL.iter().filter_map(|it| image.topic(it.name())).count(),
         partitions: counts.total,
         leaderless_partitions: counts.leaderless,
@@ -201,7 +201,7 @@ fn cluster(image: &MetadataImage, status: &QuorumStatus, stale: bool) -> Cluster
 }
 
 fn partitions(image: &MetadataImage) -> impl Iterator<Item = &Arc<PartitionImage>> {
-    image.topics.values().flat_map(|topic| &topic.partitions)
+    image.live_topics().flat_map(|topic| &topic.partitions)
 }
 
 fn quorum(status: &QuorumStatus) -> QuorumView {

@@ -24,6 +24,7 @@ mod prepare;
 mod read;
 mod reclaim;
 mod relocate;
+mod rename;
 mod replace;
 mod replay;
 mod retention;
@@ -356,6 +357,10 @@ impl PartitionLog {
     }
     pub(super) fn dir(&self) -> Arc<LogDir> {
         self.dir.load_full()
+    }
+    #[doc(hidden)]
+    pub fn is_dir_offline(&self) -> bool {
+        self.dir.load().offline().is_some()
     }
     fn lies_in(&self, dir: &LogDir) -> bool {
         std::ptr::eq(&raw const **self.dir.load(), dir)

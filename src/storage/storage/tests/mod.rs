@@ -11,6 +11,7 @@ mod move_test;
 mod ownership_test;
 mod producers_test;
 mod recovery_test;
+mod rename_test;
 mod retention_test;
 mod roll_test;
 mod segments_test;

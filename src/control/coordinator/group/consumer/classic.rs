@@ -50,7 +50,7 @@ pub(in crate::coordinator::group) fn read_subscription(
 /// What a member is told to have.
 pub(super) fn assignment(current: &Current, image: &MetadataImage) -> Bytes {
     let of_topic = |topic_id, partitions| {
-        let topic = image.topic_by_id(topic_id)?.name.clone().into();
+        let topic = image.live_topic(topic_id)?.name.clone().into();
         Some(TopicPartitions { topic, partitions })
     };
     let assigned_partitions = by_topic(current.assigned.keys().map(parts), of_topic);

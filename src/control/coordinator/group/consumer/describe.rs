@@ -67,7 +67,7 @@ fn described<'a>(
     image: &MetadataImage,
 ) -> DescribedAssignment {
     let of_topic = |topic_id, partitions| {
-        let topic_name = image.topic_by_id(topic_id)?.name.clone().into();
+        let topic_name = image.live_topic(topic_id)?.name.clone().into();
         Some(DescribedAssignedTopic { topic_id, topic_name, partitions })
     };
     DescribedAssignment { topic_partitions: by_topic(partitions.map(parts), of_topic) }

@@ -277,7 +277,7 @@ impl GroupShard {
         let assignment = group.assignment.as_ref().or(computed.as_ref());
         let assignment_epoch = assignment.map_or(0, |it| it.epoch);
         let named = |it: &TopicIdPartitions| {
-            let topic_name = context.image.topic_by_id(it.topic_id)?.name.clone().into();
+            let topic_name = context.image.live_topic(it.topic_id)?.name.clone().into();
             let (topic_id, partitions) = (it.topic_id, it.partitions.clone());
             Some(DescribedAssignedTopic { topic_id, topic_name, partitions })
         };

@@ -55,7 +55,7 @@ impl ShareGroup {
         let mut ids: Vec<_> = self.partitions.keys().map(|id| id.topic_id).collect();
         ids.dedup();
         let topics = ids.into_iter().filter(|id| is_wanted(*id));
-        let all = topics.filter_map(|id| image.topic_by_id(id)).map(|topic| {
+        let all = topics.filter_map(|id| image.live_topic(id)).map(|topic| {
             let (topic_id, mut offsets, mut unstarted) = (topic.topic_id, Vec::new(), Vec::new());
             for partition in (0..).take(topic.partitions.len()) {
                 let stored = self.partitions.get(&TopicIdPartition { topic_id, partition });

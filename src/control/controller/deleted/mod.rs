@@ -1,0 +1,82 @@
+//! Decides the deletion, undeletion and purge of topics. `metadata::deleted` describes the state in between.
+
+#[cfg(test)]
+mod deleted_test;
+mod purge;
+mod undelete;
+
+pub(super) use purge::Purges;
+pub use purge::{PurgeCause, PurgeTopic, PurgeTopics};
+pub use undelete::UndeleteTopic;
+
+use super::Refusal;
+use crate::metadata::config::schemas::SCHEMAS_TOPIC;
+use crate::metadata::deleted::{FormerTopics, SoftDeletion};
+use crate::metadata::link::{Intent, MirrorTopic};
+use crate::metadata::wanted_factor::WantedFactor;
+use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, TopicImage};
+use crate::protocol::ErrorCode;
+use crate::types::{TimestampMs, TopicId};
+
+/// The most former topics that are remembered for one name.
+const FORMER_MAX: usize = 100;
+
+/// Whether the cluster itself reads and writes the topic of this name. Such a topic cannot be renamed.
+fn is_system_topic(name: &str) -> bool {
+    InternalTopic::of_name(name).is_some() || name == SCHEMAS_TOPIC
+}
+
+/// Whether a deletion of the topic `name` can be undone.
+pub fn is_kept(image: &MetadataImage, name: &str) -> bool {
+    image.undelete_window_ms() > 0 && !is_system_topic(name)
+}
+
+/// The records that delete a live topic: they hide it for the undelete window, or remove it if there is none.
+pub(super) fn deletion(
+    image: &MetadataImage,
+    now_ms: TimestampMs,
+    principal: &str,
+    topic: &TopicImage,
+) -> Result<Vec<MetadataRecord>, Refusal> {
+    super::link::check_deletion(image, topic)?;
+    if !is_kept(image, &topic.name) {
+        return Ok(removal(image, topic));
+    }
+    let (id, name) = (topic.topic_id, topic.name.to_string());
+    let mut former = image.former_topics(&name);
+    former.retain(|(known, _)| *known != id);
+    former.drain(..former.len().saturating_sub(FORMER_MAX - 1));
+    former.push((id, now_ms));
+    let mut records = vec![MetadataRecord::put_row(&name, &FormerTopics(former))];
+    if let Some(row) = image.rows::<MirrorTopic>().get(&id) {
+        // A mirror is cut over, so that it returns as an ordinary topic without open transactions of its source.
+        let detached = MirrorTopic { link: None, intent: Intent::Stop, ..row };
+        records.push(MetadataRecord::put_row(&id, &detached));
+    }
+    let purge_ms = now_ms.saturating_add(image.undelete_window_ms());
+    let row = SoftDeletion { name, principal: principal.to_owned(), deleted_ms: now_ms, purge_ms };
+    records.push(MetadataRecord::put_row(&id, &row));
+    Ok(records)
+}
+
+/// The records that remove a topic for good, with its replicas, offsets and objects.
+fn removal(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
+    let mut records = super::link::removed_rows(image, topic);
+    records.extend(super::tier::deletion(image, topic, true));
+    records.extend(WantedFactor::replace(image, topic.topic_id, None));
+    records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });
+    records
+}
+
+/// Finds a deleted topic. Permissions were checked for `former_name`, so the topic must have had that name.
+fn find<'a>(
+    image: &'a MetadataImage,
+    id: TopicId,
+    former_name: &str,
+) -> Result<(&'a TopicImage, SoftDeletion), Refusal> {
+    let row = image.rows::<SoftDeletion>().get(&id).filter(|row| row.name == former_name);
+    image.topic_by_id(id).map(|topic| &**topic).zip(row).ok_or_else(|| {
+        let message = format!("no deleted topic has the id {id}; it was undeleted or purged");
+        Refusal::new(ErrorCode::UnknownTopicId, message)
+    })
+}

@@ -1,0 +1,153 @@
+//! Removes deleted topics for good: by command, at their deadline, or early to make room.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{find, removal};
+use crate::controller::envelope::{Access, Request};
+use crate::controller::{DecisionContext, Refusal};
+use crate::metadata::deleted::{EarlyPurges, FormerTopics, SoftDeletion, schema};
+use crate::metadata::security::AclOperation;
+use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::protocol::envelope::{Message, Schema};
+use crate::types::{NodeId, TopicId};
+
+/// The deleted topics that one decision purges.
+#[derive(Debug, Default)]
+pub(in crate::controller) struct Purges(pub(in crate::controller) BTreeSet<TopicId>);
+
+impl Purges {
+    /// The records of these purges. `early_cause` says what lacked room, if the topics go before their time.
+    pub(in crate::controller) fn records(
+        &self,
+        image: &MetadataImage,
+        early_cause: Option<&str>,
+    ) -> Vec<MetadataRecord> {
+        let rows = image.rows::<SoftDeletion>();
+        let (mut records, mut names) = (Vec::new(), BTreeMap::new());
+        let (mut count, mut until_ms) = (0, 0);
+        for id in &self.0 {
+            let Some((topic, row)) = image.topic_by_id(*id).zip(rows.get(id)) else { continue };
+            records.push(MetadataRecord::remove_row::<SoftDeletion>(id));
+            records.extend(removal(image, topic));
+            (count, until_ms) = (count + 1, row.purge_ms.max(until_ms));
+            names.entry(row.name).or_insert_with_key(|name| image.former_topics(name));
+        }
+        for (name, mut former) in names {
+            former.retain(|(id, _)| !self.0.contains(id));
+            records.push(if former.is_empty() {
+                MetadataRecord::remove_row::<FormerTopics>(&name)
+            } else {
+                MetadataRecord::put_row(&name, &FormerTopics(former))
+            });
+        }
+        if let Some(cause) = early_cause.filter(|_| count > 0) {
+            if let Some(earlier) = image.rows::<EarlyPurges>().get(&()) {
+                (count, until_ms) = (count + earlier.count, until_ms.max(earlier.until_ms));
+            }
+            let row = EarlyPurges { count, cause: cause.to_owned(), until_ms };
+            records.push(MetadataRecord::put_row(&(), &row));
+        }
+        records
+    }
+}
+
+/// A client's request to purge one deleted topic now.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct PurgeTopic {
+    pub topic_id: TopicId,
+    pub former_name: String,
+    pub is_dry_run: bool,
+}
+
+impl Message for PurgeTopic {
+    const SCHEMA: Schema = schema("PurgeTopic", 101);
+}
+
+impl Request for PurgeTopic {
+    type Reply = ();
+    const IS_UNBOUNDED: bool = true;
+
+    fn access(&self) -> Access {
+        Access::Topic(AclOperation::Delete, self.former_name.clone())
+    }
+
+    fn is_change(&self) -> bool {
+        !self.is_dry_run
+    }
+
+    fn summary(&self) -> String {
+        format!("purge deleted topic {} with id {}", self.former_name, self.topic_id)
+    }
+
+    fn decide(
+        &self,
+        image: &MetadataImage,
+        _: &DecisionContext<'_>,
+        _: &str,
+    ) -> Result<(Vec<MetadataRecord>, ()), Refusal> {
+        find(image, self.topic_id, &self.former_name)?;
+        Ok((Purges([self.topic_id].into()).records(image, None), ()))
+    }
+}
+
+/// Why a broker asks for a purge.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub enum PurgeCause {
+    /// The deadline has passed by the broker's clock. The controller's clock must agree.
+    Deadline,
+    /// A log directory of this broker is short of space.
+    Space(NodeId),
+}
+
+/// A broker's request to purge deleted topics. Topics that are no longer deleted are skipped.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct PurgeTopics {
+    pub topics: BTreeSet<TopicId>,
+    pub cause: PurgeCause,
+}
+
+impl Message for PurgeTopics {
+    const SCHEMA: Schema = schema("PurgeTopics", 102);
+}
+
+impl Request for PurgeTopics {
+    type Reply = ();
+    const IS_UNBOUNDED: bool = true;
+
+    fn access(&self) -> Access {
+        Access::NodesOnly
+    }
+
+    fn is_change(&self) -> bool {
+        true
+    }
+
+    fn summary(&self) -> String {
+        match self.cause {
+            PurgeCause::Deadline => "purge deleted topics at the end of their window".to_owned(),
+            PurgeCause::Space(node) => format!("purge deleted topics for space on broker {node}"),
+        }
+    }
+
+    fn decide(
+        &self,
+        image: &MetadataImage,
+        context: &DecisionContext<'_>,
+        _: &str,
+    ) -> Result<(Vec<MetadataRecord>, ()), Refusal> {
+        let mut purges = Purges(self.topics.clone());
+        if let PurgeCause::Space(node) = self.cause {
+            let cause = format!("broker {node} was short of disk space");
+            return Ok((purges.records(image, Some(&cause)), ()));
+        }
+        let rows = image.rows::<SoftDeletion>();
+        purges.0.retain(|id| rows.get(id).is_some_and(|row| row.purge_ms <= context.now_ms));
+        let mut records = purges.records(image, None);
+        if image.rows::<EarlyPurges>().get(&()).is_some_and(|it| it.until_ms <= context.now_ms) {
+            records.push(MetadataRecord::remove_row::<EarlyPurges>(&()));
+        }
+        Ok((records, ()))
+    }
+}

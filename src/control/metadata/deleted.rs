@@ -1,0 +1,239 @@
+//! Deleted topics that can still be undeleted.
+//!
+//! A deletion renames the topic to its *hidden name*, `~TOPIC_ID`, and takes it out of `MetadataImage::topic_ids`. No
+//! look-up by name finds it, but it keeps its id, partitions and configs, so replication, elections and tiered storage
+//! go on. An undelete renames it back. A purge is the `RemoveTopic` record.
+//!
+//! Invariant: a topic has its hidden name exactly while it has a [`SoftDeletion`] row, and every rename raises the
+//! leader epoch of each partition.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::envelope::{Row, RowChange};
+use super::{MetadataImage, PartitionImage, TopicImage};
+use crate::protocol::envelope::{Message, Schema};
+use crate::types::{ConfigResource, LeaderEpoch, TimestampMs, TopicId};
+
+/// The broker setting for how long a deleted topic is kept.
+pub const UNDELETE_WINDOW: &str = "topic.undelete.window.ms";
+pub(super) const UNDELETE_WINDOW_DEFAULT: &str = "86400000";
+/// The format level from which deleted topics are kept.
+pub const UNDELETE_LEVEL: i16 = 8;
+
+/// The type of `MetadataImage::topic_ids`.
+pub type TopicNames = imbl::OrdMap<Arc<str>, TopicId>;
+
+/// The envelope schema of a row or request about deleted topics.
+pub const fn schema(name: &'static str, number: u16) -> Schema {
+    Schema { name, number, version: 1, level: UNDELETE_LEVEL }
+}
+
+/// The name that a topic has while it is deleted. No client can create a topic of such a name.
+pub fn hidden_name(topic_id: TopicId) -> Arc<str> {
+    format!("~{topic_id}").into()
+}
+
+/// The topic id in `name`, if it is a [`hidden_name`].
+#[inline]
+pub fn hidden_id(name: &str) -> Option<TopicId> {
+    name.strip_prefix('~')?.parse().ok()
+}
+
+/// Whether `name` is the [`hidden_name`] of a topic.
+#[inline]
+pub fn is_hidden(name: &str) -> bool {
+    hidden_id(name).is_some()
+}
+
+/// The row of a deleted topic, by topic id. Writing it hides the topic.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SoftDeletion {
+    /// The topic's name before the deletion.
+    pub name: String,
+    pub principal: String,
+    pub deleted_ms: TimestampMs,
+    /// When the topic is purged. A later change of the window does not move it.
+    pub purge_ms: TimestampMs,
+}
+
+impl Message for SoftDeletion {
+    const SCHEMA: Schema = schema("SoftDeletion", 100);
+}
+
+impl Row for SoftDeletion {
+    type Key = TopicId;
+
+    fn describe(_: &MetadataImage, id: &TopicId, row: Option<&Self>) -> Option<String> {
+        Some(format!("topic {} with id {id} deleted, and kept for an undelete", row?.name))
+    }
+}
+
+/// The record that undeletes a topic, by topic id. It has the form of a row, but is applied and not stored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Undeletion {
+    pub name: String,
+    /// Every leader epoch rises above this one. Clients ignore metadata whose epoch is lower than one that they have
+    /// seen for the name (KAFKA-12257).
+    pub epoch_floor: LeaderEpoch,
+}
+
+impl Message for Undeletion {
+    const SCHEMA: Schema = schema("Undeletion", 101);
+}
+
+impl Row for Undeletion {
+    type Key = TopicId;
+
+    fn describe(_: &MetadataImage, id: &TopicId, row: Option<&Self>) -> Option<String> {
+        Some(format!("topic with id {id} undeleted as {}", row?.name))
+    }
+}
+
+/// The topics that were deleted under one name and are not purged, oldest first, each with the time of that deletion.
+/// They stay listed after an undelete, because open transactions refer to their partitions by the former name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerTopics(pub Vec<(TopicId, TimestampMs)>);
+
+impl Message for FormerTopics {
+    const SCHEMA: Schema = schema("FormerTopics", 102);
+}
+
+impl Row for FormerTopics {
+    type Key = String;
+
+    fn describe(_: &MetadataImage, _: &String, _: Option<&Self>) -> Option<String> {
+        None
+    }
+}
+
+/// The deleted topics that were purged before their time to make room. The table has at most one row.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EarlyPurges {
+    pub count: u64,
+    /// What lacked room at the latest of these purges. It names no topic.
+    pub cause: String,
+    /// When the last of these topics would have been purged anyway. The row is removed then.
+    pub until_ms: TimestampMs,
+}
+
+impl Message for EarlyPurges {
+    const SCHEMA: Schema = schema("EarlyPurges", 103);
+}
+
+impl Row for EarlyPurges {
+    type Key = ();
+
+    fn describe(_: &MetadataImage, (): &(), row: Option<&Self>) -> Option<String> {
+        Some(format!("deleted topics purged early, because {}", row?.cause))
+    }
+}
+
+impl TopicImage {
+    /// Whether the topic is deleted, and only kept for an undelete.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_deleted(&self) -> bool {
+        self.name.starts_with('~')
+    }
+}
+
+impl MetadataImage {
+    /// How long a topic that is deleted now is kept. With 0, a deletion removes it at once.
+    #[doc(hidden)]
+    pub fn undelete_window_ms(&self) -> TimestampMs {
+        let dynamic =
+            self.configs.get(&ConfigResource::Cluster).and_then(|it| it.get(UNDELETE_WINDOW));
+        let value = dynamic.map(String::as_str).or_else(|| self.agreed_default(UNDELETE_WINDOW));
+        let window = value.unwrap_or(UNDELETE_WINDOW_DEFAULT).parse().unwrap_or(0);
+        if self.format_level() >= UNDELETE_LEVEL { window } else { 0 }
+    }
+
+    /// The topics that clients see: all but the deleted ones.
+    #[doc(hidden)]
+    pub fn live_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+        self.topics.values().filter(|topic| !topic.is_deleted())
+    }
+
+    /// The topic with this id, unless it is deleted. Look up an id from a client with this method.
+    #[doc(hidden)]
+    #[inline]
+    pub fn live_topic(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
+        self.topic_by_id(id).filter(|topic| !topic.is_deleted())
+    }
+
+    /// The topic of this name, which may be a hidden name. A hidden name also finds a topic that was undeleted since.
+    #[doc(hidden)]
+    pub fn any_topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
+        hidden_id(name).map_or_else(|| self.topic(name), |id| self.topic_by_id(id))
+    }
+
+    /// All deleted topics, the earliest deletion first.
+    #[doc(hidden)]
+    pub fn deleted_topics(&self) -> Vec<(&Arc<TopicImage>, SoftDeletion)> {
+        let rows = self.rows::<SoftDeletion>();
+        let mut all =
+            Vec::from_iter(rows.iter().filter_map(|(id, row)| Some((self.topic_by_id(id)?, row))));
+        all.sort_by_key(|(topic, row)| (row.deleted_ms, topic.topic_id));
+        all
+    }
+
+    /// The topics that were deleted under `name` and still exist; see [`FormerTopics`].
+    #[doc(hidden)]
+    pub fn former_topics(&self, name: &str) -> Vec<(TopicId, TimestampMs)> {
+        let rows = self.rows::<FormerTopics>();
+        let row = (!rows.is_empty()).then(|| rows.get(&name.to_owned())).flatten();
+        let mut former = row.unwrap_or_default().0;
+        former.retain(|(id, _)| self.topics.contains_key(id));
+        former
+    }
+
+    /// Whether the topic with this id has `name` now, or has had it, or has it as its hidden name.
+    #[doc(hidden)]
+    pub fn has_had_name(&self, id: TopicId, name: &str) -> bool {
+        self.any_topic(name).is_some_and(|topic| topic.topic_id == id)
+            || self.former_topics(name).iter().any(|(former, _)| *former == id)
+    }
+
+    /// Applies `change` if it deletes or undeletes a topic. Returns true if it must not be stored as a row.
+    pub(super) fn replay_rename(&mut self, change: &RowChange<'_>) -> Result<bool, String> {
+        if let Some((id, _)) = change.written::<SoftDeletion>() {
+            self.live_topic(id).ok_or_else(|| format!("topic {id} cannot be deleted"))?;
+            self.rename_topic(id, hidden_name(id), LeaderEpoch::NONE);
+        } else if let Some((id, Undeletion { name, epoch_floor })) = change.written::<Undeletion>()
+        {
+            let is_deleted = self.topic_by_id(id).is_some_and(|topic| topic.is_deleted());
+            if !is_deleted || self.topic(&name).is_some() || name.starts_with('~') {
+                return Err(format!("topic {id} cannot be undeleted as {name}"));
+            }
+            self.rename_topic(id, name.into(), epoch_floor);
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    /// Brokers close and reopen a renamed replica, so it loses its state as a leader. The new epochs fence what it had
+    /// under way.
+    fn rename_topic(&mut self, id: TopicId, name: Arc<str>, epoch_floor: LeaderEpoch) {
+        let Some(topic) = self.topics.get_mut(&id).map(Arc::make_mut) else { return };
+        let former = std::mem::replace(&mut topic.name, name.clone());
+        for state in &mut topic.partitions {
+            let PartitionImage { leader_epoch, partition_epoch, .. } = Arc::make_mut(state);
+            *leader_epoch = epoch_floor.max(*leader_epoch).next();
+            *partition_epoch = partition_epoch.next();
+        }
+        self.topic_ids.remove(&former);
+        if !topic.is_deleted() {
+            self.topic_ids.insert(name.clone(), id);
+        }
+        if let Some(throttles) = self.configs.get_mut(&ConfigResource::kept_throttles())
+            && let Some(kept) = throttles.remove(&*former)
+        {
+            throttles.insert(name.to_string(), kept);
+        }
+        if let Some(configs) = self.configs.remove(&ConfigResource::Topic(former)) {
+            self.configs.insert(ConfigResource::Topic(name), configs);
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Renames logs, for topics that are deleted or undeleted.
+//!
+//! ```text
+//! close and sync --> cancel journal entries --> list both names --> rename and reopen --> sync --> list the new name
+//! ```
+//! The manifest and the checkpoints know logs by name. While a directory is renamed, they list its log under both
+//! names, so a start finds the same offsets whichever name survived. See `Expectation::forget_unused_names`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::super::expectation::{Checkpoint, FoundLog};
+use super::super::fs::{Change, Unsynced};
+use super::super::log_dir::{LogDir, partition_dir};
+use super::super::{Error, PartitionLog, Result};
+use super::LogDirs;
+use crate::types::TopicPartition;
+
+/// A log, and the result of its rename: the log that has taken over from it.
+pub type Renamed = (Arc<PartitionLog>, Result<Arc<PartitionLog>>);
+
+type Rename = (Arc<PartitionLog>, TopicPartition);
+
+impl LogDirs {
+    /// Gives each log another topic name, durably. One of its two names must be the topic's hidden name. A log that
+    /// cannot be renamed stays usable under its old name. Waits for the disk, and must not overlap a shutdown.
+    #[doc(hidden)]
+    pub fn rename(&self, renames: Vec<(Arc<PartitionLog>, Arc<str>)>) -> Vec<Renamed> {
+        let mut results = Vec::with_capacity(renames.len());
+        let mut by_dir = BTreeMap::<usize, (Vec<Rename>, Unsynced)>::new();
+        for (log, topic) in renames {
+            let name = TopicPartition { topic, partition: log.name().partition };
+            let mut unsynced = Unsynced::default();
+            if let Err(error) = log.begin_rename(&mut unsynced) {
+                results.push((log, Err(error)));
+                continue;
+            }
+            // A closed log stays in its log directory. Moves are kept by name, so one that waits is cancelled.
+            self.inner.mover.want(&log, &log.dir());
+            if let Err(error) = check_free(&log.dir(), &name) {
+                log.cancel_rename();
+                results.push((log, Err(error)));
+                continue;
+            }
+            let (renames, all) = by_dir.entry(log.dir_key()).or_default();
+            all.paths.append(&mut unsynced.paths);
+            all.dirs.append(&mut unsynced.dirs);
+            renames.push((log, name));
+        }
+        for (renames, mut unsynced) in by_dir.into_values() {
+            unsynced.dirs.sort_unstable();
+            unsynced.dirs.dedup();
+            results.extend(rename_in(&renames[0].0.dir(), renames, &unsynced));
+        }
+        results
+    }
+}
+
+fn check_free(dir: &LogDir, name: &TopicPartition) -> Result<()> {
+    dir.check_online()?;
+    let path = partition_dir(&dir.path, name);
+    let is_empty = || path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+    let is_used = path.symlink_metadata().is_ok_and(|found| !found.is_dir() || !is_empty());
+    if dir.logs.lock().contains_key(name) {
+        Err(Error::malformed(&path, "still belongs to another topic"))
+    } else if is_used {
+        Err(Error::malformed(&path, "is in the way; move it elsewhere"))
+    } else {
+        Ok(())
+    }
+}
+
+fn rename_in(dir: &LogDir, renames: Vec<Rename>, unsynced: &Unsynced) -> Vec<Renamed> {
+    let has_files = renames.iter().any(|(log, _)| log.has_directory());
+    let logs = renames.iter().map(|(log, _)| Arc::clone(log));
+    let mut results: Vec<Renamed> = match prepare(dir, &renames, unsynced, has_files) {
+        Err(error) => logs.map(|log| (log, Err(error.clone()))).collect(),
+        Ok(found) => {
+            let reopen = |(log, found): (Arc<PartitionLog>, FoundLog)| {
+                let _under_way = dir.writes.begin();
+                let reopened = log.reopen_as(found);
+                (log, reopened)
+            };
+            logs.zip(found).map(reopen).collect()
+        }
+    };
+    // Only now may the old names leave the manifest.
+    while let Some(Err(error)) = has_files.then(|| Change::of(&dir.path).sync()) {
+        if !dir.fail(error).is_resource_limit() {
+            break;
+        }
+        std::thread::sleep(std::time::Duration::from_millis(50));
+    }
+    let no_checkpoint = dir.manifest.lock();
+    let (mut logs, mut second_names) = (dir.logs.lock(), dir.second_names.lock());
+    for (old, result) in &mut results {
+        second_names.remove(&old.id());
+        if let Ok(new) = result {
+            logs.remove(old.name());
+            logs.insert(new.name().clone(), Arc::clone(new));
+        }
+    }
+    drop((logs, second_names, no_checkpoint));
+    for ((old, result), (_, name)) in results.iter().zip(renames) {
+        if result.is_err() {
+            old.cancel_rename();
+        }
+        if has_files {
+            dir.outdated.lock().insert(if result.is_ok() { old.name().clone() } else { name });
+        }
+    }
+    dir.chores.add(|chores| {
+        chores.recovery_points |= has_files;
+        chores.high_watermarks |= has_files;
+        chores.log_starts |= has_files;
+        chores.clean_ends |= has_files;
+    });
+    results
+}
+
+/// Makes the closed logs durable without the journal, and lists each under both names.
+fn prepare(
+    dir: &LogDir,
+    renames: &[Rename],
+    unsynced: &Unsynced,
+    has_files: bool,
+) -> Result<Vec<FoundLog>> {
+    unsynced.sync(dir).map_err(|error| dir.fail(error))?;
+    let found = renames.iter().map(|(log, name)| log.describe_closed(name)).collect();
+    if has_files {
+        dir.journal.commit_voids(dir)?;
+        dir.second_names.lock().extend(renames.iter().map(|(log, name)| (log.id(), name.clone())));
+        dir.write_checkpoints(&Checkpoint::ALL)?;
+    }
+    Ok(found)
+}

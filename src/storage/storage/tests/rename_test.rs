@@ -1,0 +1,186 @@
+//! Renaming logs, and what a crash at any point of it leaves.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use rustix::io::Errno;
+
+use super::test_support::{append, idempotent_batch, name, read_all, small_config, wait_until};
+use crate::metadata::config::Durability;
+use crate::metadata::deleted::hidden_name;
+use crate::storage::fs::tape::{Crash, Fault, Kind, Tape};
+use crate::storage::start::Opener;
+use crate::storage::{LogDirs, OnDurable, PartitionLog, RecoveredLogs, StorageConfig};
+use crate::types::{BrokerEpoch, TopicId, Uuid};
+
+const OLD: TopicId = Uuid([1; 16]);
+const NEW: TopicId = Uuid([2; 16]);
+const JOURNAL: u64 = 512 << 10;
+
+fn temp() -> tempfile::TempDir {
+    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
+}
+
+fn open(root: &Path, durability: Durability, kept_page_cache: bool) -> (LogDirs, RecoveredLogs) {
+    let on_durable: OnDurable = Arc::new(|_| {});
+    let config = StorageConfig::test_min(root, durability);
+    let opened =
+        LogDirs::open_as(Opener::Broker { kept_page_cache }, &config, &on_durable, JOURNAL)
+            .unwrap();
+    assert_eq!(opened.0.offline().len(), 0);
+    opened
+}
+
+/// Appends `batches` batches of three records, and waits until they count as stored.
+fn write(log: &PartitionLog, batches: i32) {
+    for _ in 0..batches {
+        let sequence = i32::try_from(log.end_offset()).unwrap();
+        append(log, 3, idempotent_batch(9, sequence, 3)).unwrap();
+    }
+    wait_until(|| log.durable_end_offset() == log.end_offset());
+    log.set_high_watermark_checkpoint(log.end_offset());
+}
+
+fn create(dirs: &LogDirs, id: TopicId, batches: i32) -> Arc<PartitionLog> {
+    let log = dirs.create(&name("t", 0), id, Arc::new(small_config())).unwrap();
+    write(&log, batches);
+    log
+}
+
+fn rename(dirs: &LogDirs, log: &Arc<PartitionLog>, topic: Arc<str>) -> Arc<PartitionLog> {
+    let (_, renamed) = dirs.rename(vec![(log.clone(), topic)]).pop().unwrap();
+    let renamed = renamed.unwrap();
+    renamed.update_config(Arc::new(small_config()));
+    renamed
+}
+
+#[test]
+fn a_renamed_log_keeps_its_records_offsets_and_producers() {
+    let root = temp();
+    let (dirs, _) = open(root.path(), Durability::Fsync, false);
+    let log = create(&dirs, OLD, 30);
+    log.raise_start_offset(4).unwrap();
+    let records = read_all(&log, 4);
+    let hidden = rename(&dirs, &log, hidden_name(OLD));
+    assert!(append(&log, 3, idempotent_batch(9, 90, 3)).is_err());
+    assert!(!root.path().join("t-0").exists());
+    let back = rename(&dirs, &hidden, "u".into());
+    assert_eq!((back.start_offset(), back.high_watermark_checkpoint()), (4, 90));
+    assert_eq!((read_all(&back, 4), back.latest_epoch().0), (records, 3));
+    assert!(append(&back, 3, idempotent_batch(9, 87, 3)).unwrap().duplicate);
+    write(&back, 1);
+    dirs.shut_down(BrokerEpoch(1));
+    drop((dirs, log, hidden, back));
+    let (_dirs, logs) = open(root.path(), Durability::Fsync, false);
+    let found = Vec::from_iter(logs.iter().map(|it| (it.name().to_string(), it.end_offset())));
+    assert_eq!(found, [("u-0".to_owned(), 93)]);
+}
+
+#[test]
+fn a_log_without_files_is_renamed_without_a_write() {
+    let root = temp();
+    let (dirs, _) = open(root.path(), Durability::Fsync, false);
+    let (log, tape) = (create(&dirs, OLD, 0), Tape::record(root.path()));
+    let before = tape.len();
+    assert_eq!(rename(&dirs, &log, hidden_name(OLD)).name().topic, hidden_name(OLD));
+    assert_eq!(tape.len(), before);
+    assert_eq!(create(&dirs, NEW, 1).topic_id(), NEW);
+}
+
+/// A deletion, a new topic of the name, and an undelete that replaces it.
+#[test]
+fn every_crash_during_a_swap_of_names_leaves_each_log_once_and_whole() {
+    for durability in [Durability::Fsync, Durability::PageCache] {
+        let root = temp();
+        let tape = Tape::record(root.path());
+        let (dirs, _) = open(root.path(), durability, false);
+        let old = create(&dirs, OLD, 20);
+        old.raise_start_offset(4).unwrap();
+        old.flush_soon();
+        wait_until(|| old.durable_start_offset() == 4 && old.flushed_offset() == 60);
+        let (from, records) = (tape.len(), read_all(&old, 4));
+        let old = rename(&dirs, &old, hidden_name(OLD));
+        let new = create(&dirs, NEW, 2);
+        rename(&dirs, &new, hidden_name(NEW));
+        let new_is_synced = tape.len();
+        let old = rename(&dirs, &old, "t".into());
+        write(&old, 1);
+        let end = tape.len();
+        for len in from..=end {
+            for crash in [Crash::PowerLost].into_iter().chain((0..4).map(Crash::Reordered)) {
+                let after = temp();
+                tape.restore(len, crash, after.path());
+                let (_dirs, logs) = open(after.path(), durability, false);
+                let at = format!("{durability:?}, {crash:?} at {len} of {from}..{end}: {logs:?}");
+                assert!(logs.iter().all(|log| !log.is_damaged()), "{at}");
+                let of = |id| Vec::from_iter(logs.iter().filter(|log| log.topic_id() == id));
+                let [old] = of(OLD)[..] else { panic!("{at}") };
+                assert_eq!(old.start_offset(), 4, "{at}");
+                assert!(read_all(old, 4).starts_with(&records), "{at}");
+                let is_acknowledged = len == end && durability == Durability::Fsync;
+                assert!(!is_acknowledged || old.end_offset() == 63, "{at}");
+                let ends =
+                    Vec::from_iter(of(NEW).iter().map(|it| (it.start_offset(), it.end_offset())));
+                assert!(ends == [(0, 6)] || (len < new_is_synced && ends.len() < 2), "{at}");
+                assert!(ends.iter().all(|(start, _)| *start == 0), "{at}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_rename_that_finds_no_room_leaves_the_log_usable_and_can_be_repeated() {
+    for kind in [Kind::Create, Kind::Rename] {
+        for after in 0..8 {
+            let root = temp();
+            let (dirs, _) = open(root.path(), Durability::Fsync, false);
+            let (log, tape) = (create(&dirs, OLD, 5), Tape::record(root.path()));
+            tape.fail(Fault { kind, after, errno: Errno::NOSPC, is_partial: false });
+            let (_, result) = dirs.rename(vec![(log.clone(), hidden_name(OLD))]).pop().unwrap();
+            tape.mend();
+            assert_eq!(dirs.offline().len(), 0, "{kind:?} after {after}");
+            let log = result.unwrap_or_else(|_| {
+                write(&log, 1);
+                rename(&dirs, &log, hidden_name(OLD))
+            });
+            let (name, records) = (log.name().clone(), read_all(&log, 0));
+            drop((dirs, log));
+            let (_dirs, logs) = open(root.path(), Durability::Fsync, true);
+            let found = Vec::from_iter(logs.iter().map(|it| (it.name().clone(), read_all(it, 0))));
+            assert!(found == [(name, records)], "{kind:?} after {after}: {logs:?}");
+        }
+    }
+}
+
+#[test]
+fn a_name_that_is_in_use_is_refused_and_nothing_changes() {
+    let root = temp();
+    let (dirs, _) = open(root.path(), Durability::Fsync, false);
+    let hidden = rename(&dirs, &create(&dirs, OLD, 2), hidden_name(OLD));
+    let successor = create(&dirs, NEW, 1);
+    std::fs::create_dir(root.path().join("u-0")).unwrap();
+    std::fs::write(root.path().join("u-0/notes"), "mine").unwrap();
+    for (topic, reason) in [("t", "belongs to another topic"), ("u", "is in the way")] {
+        let (_, result) = dirs.rename(vec![(hidden.clone(), topic.into())]).pop().unwrap();
+        assert!(result.unwrap_err().to_string().contains(reason), "{topic}");
+    }
+    write(&hidden, 1);
+    assert_eq!((hidden.end_offset(), successor.end_offset()), (9, 3));
+}
+
+#[test]
+fn a_damaged_log_stays_damaged_under_its_new_name() {
+    let root = temp();
+    let (dirs, _) = open(root.path(), Durability::Fsync, false);
+    create(&dirs, OLD, 30);
+    dirs.shut_down(BrokerEpoch(1));
+    drop(dirs);
+    std::fs::remove_file(root.path().join("t-0/00000000000000000000.log")).unwrap();
+    let (dirs, logs) = open(root.path(), Durability::Fsync, false);
+    assert!(logs[0].is_damaged());
+    assert!(rename(&dirs, &logs[0], hidden_name(OLD)).is_damaged());
+    assert_eq!(dirs.offline_logs().len(), 1);
+    drop((dirs, logs));
+    let (_dirs, logs) = open(root.path(), Durability::Fsync, false);
+    assert!(logs.len() == 1 && logs[0].is_damaged(), "{logs:?}");
+}
