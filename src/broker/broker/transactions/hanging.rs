@@ -19,7 +19,6 @@ use crate::broker::{Broker, Partition};
 use crate::controller::Refusal;
 use crate::coordinator::transaction::{TransactionShard, Transactions};
 use crate::coordinator::{Changes, InternalTopic};
-use crate::metadata::MetadataImage;
 use crate::metadata::deleted::is_hidden;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
@@ -119,18 +118,10 @@ struct Owners {
 }
 
 impl Owners {
-    /// Returns the `open` transaction of `partition` as hanging, if it is certain that no coordinator will end it.
-    fn disowned(
-        &self,
-        image: &MetadataImage,
-        partition: &Partition,
-        open: &ProducerEntry,
-    ) -> Option<HangingTransaction> {
-        let (name, owner) = (partition.name(), self.by_producer.get(&open.producer_id));
-        let is_this = |it: &TopicPartition| {
-            it.partition == name.partition && image.has_had_name(partition.id().topic_id, &it.topic)
-        };
-        let may_end = owner.map_or(self.lacks_shards, |it| it.partitions.iter().any(is_this));
+    /// Returns the `open` transaction of partition `name` as hanging, if it is certain that no coordinator will end it.
+    fn disowned(&self, name: &TopicPartition, open: &ProducerEntry) -> Option<HangingTransaction> {
+        let owner = self.by_producer.get(&open.producer_id);
+        let may_end = owner.map_or(self.lacks_shards, |it| it.partitions.contains(name));
         (!may_end).then(|| HangingTransaction {
             topic: name.topic.to_string(),
             partition: name.partition,
@@ -160,7 +151,7 @@ impl Broker {
         let producers = open.iter().map(|(_, it)| it.producer_id).gather();
         let owners = self.find_owners(producers, false).await;
         let hanging = open.iter().filter_map(|(partition, entry)| {
-            let disowned = owners.disowned(&self.image(), partition, entry)?;
+            let disowned = owners.disowned(partition.name(), entry)?;
             partition.local_transactions().contains(entry).then_some(disowned)
         });
         let is_unsure = owners.lacks_shards
@@ -188,7 +179,7 @@ impl Broker {
             return Err(refusal(ErrorCode::InvalidTxnState, "it has ended, or the leader changed"));
         };
         let owners = self.find_owners([entry.producer_id].into(), true).await;
-        if owners.disowned(&self.image(), &partition, &entry).as_ref() != Some(hanging) {
+        if owners.disowned(partition.name(), &entry).as_ref() != Some(hanging) {
             let why = "its coordinator does not confirm that it hangs";
             return Err(refusal(ErrorCode::InvalidTxnState, why));
         }
@@ -224,6 +215,14 @@ impl Broker {
         for shard in answers.into_iter().flat_map(|it| it.unwrap_or_else(|| vec![None])) {
             owners.lacks_shards |= shard.is_none();
             owners.by_producer.extend(shard.into_iter().flatten().map(|it| (it.producer_id, it)));
+        }
+        // A topic that was undeleted under another name still gets the markers for its former name.
+        for owner in owners.by_producer.values_mut() {
+            for TopicPartition { topic, partition } in owner.partitions.clone() {
+                let former = image.former_topics(&topic).into_iter();
+                let names = former.filter_map(|(id, _)| Some(image.live_topic(id)?.name.clone()));
+                owner.partitions.extend(names.map(|topic| TopicPartition { topic, partition }));
+            }
         }
         owners
     }
