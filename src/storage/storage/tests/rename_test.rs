@@ -37,7 +37,7 @@ fn write(log: &PartitionLog, batches: i32) {
         let sequence = i32::try_from(log.end_offset()).unwrap();
         append(log, 3, idempotent_batch(9, sequence, 3)).unwrap();
     }
-    wait_until(|| log.durable_end_offset() == log.end_offset());
+    wait_until("the sync", || log.durable_end_offset() == log.end_offset());
     log.set_high_watermark_checkpoint(log.end_offset());
 }
 
@@ -97,7 +97,7 @@ fn every_crash_during_a_swap_of_names_leaves_each_log_once_and_whole() {
         let old = create(&dirs, OLD, 20);
         old.raise_start_offset(4).unwrap();
         old.flush_soon();
-        wait_until(|| old.durable_start_offset() == 4 && old.flushed_offset() == 60);
+        wait_until("the sync", || old.durable_start_offset() == 4 && old.flushed_offset() == 60);
         let (from, records) = (tape.len(), read_all(&old, 4));
         let old = rename(&dirs, &old, hidden_name(OLD));
         let new = create(&dirs, NEW, 2);
