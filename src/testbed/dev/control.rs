@@ -1,7 +1,10 @@
 //! How the other `dev` commands reach the one that runs the cluster: one line of JSON there, one back.
 
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::fs::{self, DirBuilder};
 use std::io;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,6 +22,8 @@ use crate::types::text::shell_quote;
 
 /// Longest line.
 const LINE_MAX: u64 = 1 << 20;
+/// The file in the data directory that holds the socket's path, which depends on the supervisor's environment.
+const SOCKET_FILE: &str = "socket-path";
 /// Names the data directory for commands without `--data`.
 pub(super) const DATA_VARIABLE: &str = "KONTIKI_DEV_DATA";
 
@@ -114,8 +119,9 @@ fn socket_directory() -> io::Result<PathBuf> {
         Some(root) if Path::new(&root).is_dir() => PathBuf::from(root).join("kontiki"),
         _ => std::env::temp_dir().join(format!("kontiki-{uid}")),
     };
+    let directory = std::path::absolute(directory)?;
     let fits = directory.as_os_str().len() <= LENGTH_MAX;
-    let directory = if fits { directory } else { format!("/tmp/kontiki-{uid}").into() };
+    let directory = if fits { directory } else { short_directory() };
     DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
     if fs::symlink_metadata(&directory)?.uid() != uid {
         let refused = format!("{} belongs to another user", directory.display());
@@ -124,8 +130,13 @@ fn socket_directory() -> io::Result<PathBuf> {
     Ok(directory)
 }
 
-/// Listens for other commands. Takes over the socket of a supervisor that is gone.
-pub(super) async fn listen(base_port: u16) -> Result<(UnixListener, PathBuf), Failure> {
+/// The socket directory for environments whose temporary directory has too long a path.
+fn short_directory() -> PathBuf {
+    format!("/tmp/kontiki-{}", getuid().as_raw()).into()
+}
+
+/// Listens for other commands, and records the socket's path in `data`. Takes over the socket of a supervisor that is gone.
+pub(super) async fn listen(data: &Path, base_port: u16) -> Result<(UnixListener, PathBuf), Failure> {
     let cannot = |error| Failure::refused(format!("cannot open the control socket: {error}"));
     let path = socket_path(base_port).map_err(cannot)?;
     if UnixStream::connect(&path).await.is_ok() {
@@ -135,17 +146,26 @@ pub(super) async fn listen(base_port: u16) -> Result<(UnixListener, PathBuf), Fa
     }
     let _ = fs::remove_file(&path);
     let listener = UnixListener::bind(&path).map_err(cannot)?;
+    fs::write(data.join(SOCKET_FILE), path.as_os_str().as_bytes()).map_err(cannot)?;
     Ok((listener, path))
+}
+
+/// Connects to the socket that `data` records, or else to where a supervisor of an earlier release listens.
+async fn connect(data: &Path) -> Option<UnixStream> {
+    let memory = Memory::read(data)?;
+    if let Ok(path) = fs::read(data.join(SOCKET_FILE))
+        && let Ok(stream) = UnixStream::connect(OsStr::from_bytes(&path)).await
+    {
+        return Some(stream);
+    }
+    UnixStream::connect(socket_path(memory.base_port).ok()?).await.ok()
 }
 
 /// The supervisor of the cluster in this directory, and never that of another: it may be asked to kill.
 pub(crate) async fn find(data: Option<&Path>) -> Result<Connection, Failure> {
     let inherited = std::env::var_os(DATA_VARIABLE).filter(|it| !it.is_empty()).map(PathBuf::from);
     let data = data.or(inherited.as_deref()).unwrap_or(Path::new(DATA_DEFAULT));
-    if let Some(memory) = Memory::read(data)
-        && let Ok(path) = socket_path(memory.base_port)
-        && let Ok(stream) = UnixStream::connect(path).await
-    {
+    if let Some(stream) = connect(data).await {
         let mut supervisor = Connection::new(stream);
         // Another cluster may have these ports now.
         let runs_in = supervisor.data().await?;
@@ -167,13 +187,20 @@ pub(crate) async fn find(data: Option<&Path>) -> Result<Connection, Failure> {
     }))
 }
 
+/// The control sockets of this user that can be found without a data directory.
+fn sockets() -> BTreeSet<PathBuf> {
+    let is_own = |it: &PathBuf| fs::symlink_metadata(it).is_ok_and(|it| it.uid() == getuid().as_raw());
+    let directories = socket_directory().into_iter().chain([short_directory()]).filter(is_own);
+    directories.flat_map(fs::read_dir).flatten().flatten().map(|it| it.path()).collect()
+}
+
 /// Where clusters of this user run.
 async fn running() -> Vec<String> {
     /// One that is frozen does not answer.
     const ANSWER_MAX: Duration = Duration::from_secs(1);
     let mut running = Vec::new();
-    for entry in socket_directory().and_then(fs::read_dir).into_iter().flatten().flatten() {
-        if let Ok(stream) = UnixStream::connect(entry.path()).await
+    for socket in sockets() {
+        if let Ok(stream) = UnixStream::connect(socket).await
             && let Ok(Ok(data)) = timeout(ANSWER_MAX, Connection::new(stream).data()).await
         {
             running.push(data);
@@ -200,7 +227,7 @@ mod tests {
             fs::write(root.join(name).join("dev.json"), memory).expect("written");
         }
         let runs = root.join("runs");
-        let (listener, socket) = listen(base_port).await.expect("nobody else has it");
+        let (listener, socket) = listen(&runs, base_port).await.expect("nobody else has it");
         let status = json!({ "data": runs.display().to_string() });
         let serving = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {

@@ -74,7 +74,7 @@ pub(super) async fn run(
     let program = std::env::current_exe().map_err(cannot)?;
     let tls = layout.secrets().map(|it| it.anonymous_connector()).transpose().map_err(cannot)?;
     let console = format!("http://{}/", local(web.local_addr().map_err(cannot)?.port()));
-    let (listener, socket) = control::listen(layout.base_port).await?;
+    let (listener, socket) = control::listen(&layout.data, layout.base_port).await?;
     let (news, events) = mpsc::channel(64);
     let children = layout.ids().map(Child::new).collect();
     let states = watch::Sender::default();

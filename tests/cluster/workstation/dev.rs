@@ -51,3 +51,17 @@ fn a_command_raises_its_limit_of_open_files() {
     let program = dev.get_program().to_owned();
     printed(dev.arg(script).arg(program), 0);
 }
+
+#[test]
+fn a_cluster_is_found_from_a_shell_with_another_temporary_directory() {
+    let root = tempfile::tempdir_in("/tmp").expect("a temporary directory");
+    let [long, short] = ["a".repeat(90), "b".to_owned()].map(|name| root.path().join(name));
+    [&long, &short].map(std::fs::create_dir).into_iter().for_each(|it| it.expect("it is new"));
+    for (own, other) in [(&long, &short), (&short, &long)] {
+        let script = r#"export TMPDIR=$1; "$0" dev status; "$0" dev fault lose-ack"#;
+        let mut dev = command("dev --nodes 1 -- sh -ec");
+        let program = dev.get_program().to_owned();
+        dev.arg(script).arg(program).arg(other).env("TMPDIR", own).env_remove("XDG_RUNTIME_DIR");
+        assert!(printed(&mut dev, 0).contains("lose-ack"));
+    }
+}
