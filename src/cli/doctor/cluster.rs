@@ -37,7 +37,7 @@ pub(super) async fn check(
     let (config, security) =
         connect.settings_or(&|protocol| Some(node?.client_address(protocol)?.to_string()))?;
     let mut findings = Vec::new();
-    let examined = match Client::connect_secured(config, &security).await {
+    let examined = match connect.reach(config, &security).await {
         Ok(client) => examine(&client, connect, &mut findings).await,
         Err(error) => Err(error),
     };

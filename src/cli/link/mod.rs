@@ -16,7 +16,7 @@ use super::connect::{Connect, read_command_config};
 use super::error::Failure;
 use super::output::{Progress, count, escape, say, warn};
 use super::session::Session;
-use crate::client::{Client, ClientConfig};
+use crate::client::ClientConfig;
 use crate::cluster::links::create::{LinkPlan, LinkSettings, NewLink, OnDivergence};
 use crate::cluster::links::cut_over::CutOverRequest;
 use crate::cluster::links::views::LinkView;
@@ -329,8 +329,7 @@ pub(super) async fn run(LinkArgs { connect, command }: LinkArgs) -> Result<(), F
             dry_run,
         } => {
             let link = service.describe_link(context, &name).await?;
-            let other =
-                Box::pin(connect_to_source(&link, source_config, connect.timeout())).await?;
+            let other = Box::pin(connect_to_source(&link, source_config, &connect)).await?;
             let brokers = client
                 .admin()
                 .describe_cluster()
@@ -397,14 +396,14 @@ fn print_plan(session: &Session, plan: &LinkPlan, place: &str) -> Result<(), Fai
 async fn connect_to_source(
     link: &LinkView,
     config: Option<PathBuf>,
-    deadline: Duration,
+    connect: &Connect,
 ) -> Result<Session, Failure> {
     let read = config.map(|path| read_command_config(&path)).transpose();
     let (security, servers) =
         read.map_err(|it| Failure::usage(format!("--source-config: {it}")))?.unwrap_or_default();
     let servers = servers.unwrap_or_else(|| link.source.clone());
-    let config = ClientConfig { deadline, ..ClientConfig::new(&[&servers])? };
-    let client = Client::connect_secured(config, &security).await.map_err(|error| {
+    let config = ClientConfig { deadline: connect.timeout(), ..ClientConfig::new(&[&servers])? };
+    let client = connect.reach(config, &security).await.map_err(|error| {
         let hint =
             "only a Kontiki cluster can become a mirror; `kontiki link rollback` returns to Kafka";
         Failure::unreachable(escape(&format!(

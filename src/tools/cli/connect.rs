@@ -150,13 +150,18 @@ impl Connect {
         Ok((config, security, properties))
     }
 
-    /// Without `--timeout`, a wrong address or a stopped cluster is reported after one attempt.
     async fn connect(&self, config: ClientConfig, security: &Security) -> Result<Client, Failure> {
+        self.reach(config, security).await.map_err(Failure::of_first_contact)
+    }
+
+    /// Makes a command's first connection to a cluster, and waits for one that is unreachable if `--timeout` is given.
+    /// Otherwise a wrong address or a stopped cluster is reported after one attempt.
+    pub async fn reach(&self, config: ClientConfig, security: &Security) -> Result<Client, Error> {
         let (start, wait) = (time::now(), Duration::from_secs(self.timeout.unwrap_or(0)));
         loop {
             match Client::connect_secured(config.clone(), security).await {
                 Err(Error::Unreachable { .. }) if time::now() - start + CONNECT_RETRY < wait => sleep(CONNECT_RETRY).await,
-                connected => return connected.map_err(Failure::of_first_contact),
+                connected => return connected,
             }
         }
     }

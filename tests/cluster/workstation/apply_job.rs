@@ -1,4 +1,4 @@
-//! Tests `kontiki apply` as the Helm chart's job runs it: before the cluster has started.
+//! Tests commands that run before the cluster has started, as `kontiki apply` does in the Helm chart's job.
 
 use std::process::{Child, Stdio};
 
@@ -25,5 +25,24 @@ async fn the_job_waits_for_the_cluster_and_for_all_brokers() {
     assert!(text.contains("only 3 of 4 brokers are active"), "{text}");
     let topic = cluster.client().await.admin().describe_topic("t").await.expect("it exists");
     assert_eq!(topic.partitions[0].replicas.len(), 3);
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_with_their_own_client_wait_for_the_cluster_too() {
+    let mut cluster = Cluster::prepare(&[], |_| Vec::new()).await;
+    let bootstrap = cluster.bootstrap().join(",");
+    let waiting = |line: &str, seconds: u32| {
+        command(&format!("{line} --timeout {seconds} --bootstrap {bootstrap}"))
+    };
+    let jobs = ["bench produce --records 1", "doctor --only cluster"].map(|line| {
+        waiting(line, 120).stdout(Stdio::piped()).spawn().expect("the built binary starts")
+    });
+    // Outlasts a single attempt to connect.
+    printed(&mut waiting("topic list", 5), 3);
+    cluster.ids().into_iter().for_each(|id| cluster.launch(id));
+    let [bench, doctor] = jobs.map(|it| it.wait_with_output().expect("it ends"));
+    assert!(bench.status.success(), "{bench:?}");
+    assert!(String::from_utf8_lossy(&doctor.stdout).contains("quorum"), "{doctor:?}");
     cluster.finish();
 }

@@ -44,7 +44,7 @@ pub fn run(args: &BenchArgs) -> Result<(), Failure> {
 async fn bench(args: &BenchArgs, plan: &Plan) -> Result<(), Failure> {
     let (mut config, security) = args.connect.settings()?;
     config.protocol = Protocol::Kafka;
-    let client = Client::connect_secured(config.clone(), &security).await?;
+    let client = args.connect.reach(config.clone(), &security).await?;
     let target = Target { client, config, security };
     let mut signals = StopSignals::new()
         .map_err(|error| Failure::refused(format!("cannot handle signals: {error}")))?;
