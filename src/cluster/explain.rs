@@ -9,6 +9,7 @@ use tokio::time::timeout;
 
 use super::conditions::{Condition, diagnosis};
 use super::{ClusterService, Result, refused};
+use crate::broker::NOT_CREATED;
 use crate::client::{Admin, ReadReplicaRequest};
 use crate::metadata::{Explanation, PartitionState};
 use crate::protocol::ErrorCode;
@@ -46,11 +47,26 @@ impl ClusterService {
         if warning.is_some() {
             explanation.distrust();
         } else if explanation.state != PartitionState::Healthy {
+            let mut not_created = 0;
             for replica in &mut explanation.replicas {
                 if !replica.in_sync && replica.away_since_ms.is_none() {
                     let damage = self.damage(topic, partition, replica.node_id);
-                    replica.reasons.extend(timeout(ANSWER_TIMEOUT, damage).await.ok().flatten());
+                    let damage = timeout(ANSWER_TIMEOUT, damage).await.ok().flatten();
+                    // The metadata only says that the replica is offline, and its explanation assumes damage.
+                    if damage.as_ref().is_some_and(|it| it.contains(NOT_CREATED)) {
+                        replica.reasons.retain(|it| !it.starts_with("its log is damaged"));
+                        not_created += 1;
+                    }
+                    replica.reasons.extend(damage);
                 }
+            }
+            if not_created > 0 {
+                let advice = "remove the cause that is named for each log that cannot be created";
+                if not_created == explanation.replicas.len() {
+                    explanation.waits_for = vec!["an operator".to_owned()];
+                    explanation.advice.clear();
+                }
+                explanation.advice.insert(0, advice.to_owned());
             }
         }
         let mut conditions = Vec::new();

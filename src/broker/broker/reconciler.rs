@@ -371,9 +371,13 @@ impl Reconciler {
                     self.metrics.reconcile_failures.inc();
                     warn!(partition = %name, %error, "cannot create or update replica");
                     self.offline.add_missing(*id);
+                    self.registry.not_created.lock().insert(*id, error.to_string());
                 }
             }
         }
+        self.registry.not_created.lock().retain(|id, _| {
+            image.partition(*id).is_some_and(|it| it.replicas.contains(&self.me()))
+        });
         if missing > 0 {
             warn!(missing, "replicas that may be in an offline log directory stay offline");
         }

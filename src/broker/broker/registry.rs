@@ -14,9 +14,15 @@ use imbl::OrdMap as HashMap;
 use super::partition::Partition;
 use crate::types::{TopicId, TopicIdPartition};
 
+/// The beginning of the error for a replica that its broker could not create. The cause follows.
+#[doc(hidden)]
+pub const NOT_CREATED: &str = "its log cannot be created";
+
 #[derive(Debug, Default)]
 pub(super) struct Registry {
     partitions: ArcSwap<Partitions>,
+    /// For each assigned replica that could not be created, the storage error.
+    pub(super) not_created: parking_lot::Mutex<std::collections::BTreeMap<TopicIdPartition, String>>,
 }
 
 /// A persistent map. A topic's replicas are indexed by partition number, so passes in that order stay in the CPU cache.

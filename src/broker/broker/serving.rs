@@ -140,7 +140,13 @@ impl Broker {
         upper: Offset,
         bytes_max: usize,
     ) -> Result<FetchedSlice, PartitionError> {
-        let partition = self.find_partition(id)?;
+        let partition = self.find_partition(id).map_err(|error| {
+            let is_absent = error.code == ErrorCode::NotLeaderOrFollower;
+            let cause = self.registry.not_created.lock().get(&id).filter(|_| is_absent).cloned();
+            cause.map_or(error, |cause| {
+                PartitionError::new(ErrorCode::KafkaStorageError, format!("{}: {cause}", super::NOT_CREATED))
+            })
+        })?;
         disk_watch::on_log(partition.log(), || partition.read_replica(from, upper, bytes_max))
     }
 

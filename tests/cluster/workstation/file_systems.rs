@@ -1,6 +1,7 @@
 //! Tests file systems that differ from those of Linux, such as case-insensitive ones and Windows drives.
 
 use super::{command, printed};
+use crate::applications::scenario;
 use crate::shim::Shim;
 
 #[test]
@@ -32,4 +33,20 @@ fn a_topic_that_differs_only_in_case_names_the_owner_of_its_directory() {
     let program = dev.get_program().to_owned();
     let text = printed(dev.arg(script).arg(program), 0);
     assert!(text.contains("is the directory of Orders-0") && text.contains("kept\n"), "{text}");
+}
+
+#[test]
+fn a_replica_that_is_offline_for_the_case_of_its_name_is_not_called_damaged() {
+    scenario(
+        "--nodes 1",
+        r#"
+kontiki topic create Orders
+kontiki produce Orders <<<kept
+ln -s Orders-0 "$KONTIKI_DEV_DATA/node-1/logs/orders-0"
+kontiki topic create orders
+await ends 10 'no leader' kontiki explain partition orders 0
+said=$(kontiki explain partition orders 0) || true
+[[ $said == *'is the directory of Orders-0'* && $said != *damaged* && $said != *'restore the files'* ]]
+"#,
+    );
 }
