@@ -6,7 +6,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{self, ExitStatus, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use super::layout::Layout;
 use super::registry::NodePort;
@@ -101,6 +101,15 @@ impl Child {
     pub(super) fn pause(&mut self) {
         self.signal(Signal::STOP);
         self.state = State::Paused;
+    }
+
+    /// True from [`Child::pause`] until all threads of the process have stopped. Until then it can still answer requests.
+    pub(super) fn is_pausing(&self) -> bool {
+        let Some(process) = self.process.as_ref().filter(|_| self.state == State::Paused) else {
+            return false;
+        };
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        matches!(waitid(WaitId::Pid(Pid::from_child(process)), options), Ok(None))
     }
 
     pub(super) fn resume(&mut self) {

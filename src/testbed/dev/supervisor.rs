@@ -145,7 +145,7 @@ pub(super) enum Event {
     Asked { request: Request, reply: oneshot::Sender<Reply> },
 }
 
-/// Somebody who waits until a node is ready, or has ended.
+/// Somebody who waits until a node is ready, paused, or has ended.
 struct Waiting {
     id: u16,
     until: Until,
@@ -155,6 +155,7 @@ struct Waiting {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Until {
     Ready,
+    Paused,
     Ended,
 }
 
@@ -185,6 +186,7 @@ impl Supervisor {
         let mut signalled_at = None;
         loop {
             self.publish_states();
+            self.answer_paused();
             tokio::select! {
                 signal = signals.stop.recv() => match &self.guest {
                     Some(guest) if signalled_at.replace(time::now()).is_none_or(|at| time::now() > at + INSISTING) => {
@@ -299,6 +301,15 @@ impl Supervisor {
         Ok(())
     }
 
+    /// Answers the `pause` commands whose node has stopped. A stop raises SIGCHLD, which wakes the supervisor.
+    fn answer_paused(&mut self) {
+        let is_waited_for = |id| self.waiting.iter().any(|it| it.id == id && it.until == Until::Paused);
+        let paused = self.children.iter().filter(|it| is_waited_for(it.id) && !it.is_pausing());
+        for id in Vec::from_iter(paused.map(|it| it.id)) {
+            self.answer_waiting(id, Until::Paused, None);
+        }
+    }
+
     fn answer_waiting(&mut self, id: u16, until: Until, refused: Option<String>) {
         let status = self.status();
         let answered =
@@ -360,6 +371,7 @@ impl Supervisor {
         say(format_args!("node {id}: {}", self.children[index].state.name()));
         Ok(match request.command {
             Command::Start => self.may_form_quorum().then_some((id, Until::Ready)),
+            Command::Pause => Some((id, Until::Paused)),
             Command::Kill | Command::Stop => Some((id, Until::Ended)),
             _ => None,
         })

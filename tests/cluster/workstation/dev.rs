@@ -65,3 +65,19 @@ fn a_cluster_is_found_from_a_shell_with_another_temporary_directory() {
         assert!(printed(&mut dev, 0).contains("lose-ack"));
     }
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn pause_returns_when_all_threads_of_the_node_have_stopped() {
+    crate::applications::scenario(
+        "--nodes 1",
+        r#"
+pid=$(kontiki dev status --output json | grep -o '"pid":[0-9]*' | cut -d: -f2)
+for _ in $(seq 20); do
+  kontiki dev pause 1
+  same "$(grep -h ^State /proc/$pid/task/*/status | cut -f2 | sort -u)" 'T (stopped)'
+  kontiki dev resume 1
+done
+"#,
+    );
+}
