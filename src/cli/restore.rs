@@ -11,10 +11,10 @@ use super::session::Session;
 use crate::backup::{RestoreReport, RestoreRequest};
 use crate::types::units::Size;
 
-/// Restore a backup into a new cluster, with every record at its offset
+/// Restore a backup into a new cluster, or single topics into any, with every record at its offset
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  kontiki restore /backups/prod --bootstrap new1:9092 --dry-run\n  kontiki restore /backups/prod --bootstrap new1:9092\n  kontiki restore /backups/prod --generation 12 --topic orders\n  kontiki restore s3://logs/prod --bucket-credentials environment   # remote.storage.url, with scheduled backups\n\nWith --topic, only topics and their group offsets are restored."
+    after_help = "Examples:\n  kontiki restore /backups/prod --bootstrap new1:9092 --dry-run\n  kontiki restore /backups/prod --bootstrap new1:9092\n  kontiki restore /backups/prod --generation 12 --topic orders\n  kontiki restore /backups/prod --topic orders --as orders-restored\n  kontiki restore s3://logs/prod --bucket-credentials environment   # remote.storage.url, with scheduled backups\n\nWith --topic, only topics and their group offsets are restored."
 )]
 pub(super) struct RestoreArgs {
     #[command(flatten)]
@@ -24,6 +24,9 @@ pub(super) struct RestoreArgs {
     generation: Option<u32>,
     #[command(flatten)]
     selection: SelectionArgs,
+    /// Restore the topic of --topic under this name, beside its original, without group offsets or ACLs
+    #[arg(long = "as", value_name = "NAME")]
+    new_name: Option<String>,
     /// Replicas of every topic that is created [default: as in the backup]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
@@ -48,6 +51,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
         location,
         generation,
         selection,
+        new_name,
         replication_factor,
         configs,
         resume,
@@ -59,6 +63,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
         location,
         generation,
         selection,
+        new_name,
         replication_factor,
         configs,
         resume,
@@ -91,7 +96,10 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
 fn to_text(report: &RestoreReport) -> String {
     let rows = report.topic_details.iter().map(|topic| {
         [
-            topic.name.clone(),
+            match &topic.original {
+                Some(original) => format!("{} (copy of {original})", topic.name),
+                None => topic.name.clone(),
+            },
             topic.partitions.to_string(),
             topic.replication_factor.to_string(),
             Size(topic.size).to_string(),

@@ -1,7 +1,7 @@
 //! Restores the records that a scheduled backup references in tiered storage.
 //!
 //! A topic that stays tiered in the same bucket *borrows* the objects: it serves them at once, and copies them in
-//! the background. For any other topic, and for a damaged partition, the batches in the objects are imported.
+//! the background. For any other topic, a renamed one, and a damaged partition, the batches in the objects are imported.
 
 use std::collections::BTreeSet;
 

@@ -23,6 +23,8 @@ pub(super) struct Check<'a> {
     pub(super) limit: RequestLimit,
     pub(super) observer: &'a dyn Observer,
     pub(super) is_partial: bool,
+    /// False if all tiered objects must be imported, and none read in place.
+    pub(super) may_borrow: bool,
 }
 
 /// For each topic, the largest record timestamp in its oldest tiered object.
@@ -41,6 +43,7 @@ impl Check<'_> {
         let found =
             if roots.is_empty() { Vec::new() } else { self.store.objects()?.find(roots)? };
         let sound = manifest.roots().zip(&found).find(|it| it.1.is_ok()).map(|it| it.0);
+        let sound = sound.filter(|_| self.may_borrow);
         let mut borrowing = Box::pin(Borrowing::decide(admin, manifest, sound)).await?;
         let size = manifest
             .topics

@@ -14,7 +14,7 @@ use super::gaps::Gap;
 use super::rollback::Forgotten;
 use super::salvage::Salvage;
 use super::{Error, Part, Result};
-use crate::metadata::security::AclBinding;
+use crate::metadata::security::{AclBinding, ResourceType};
 use crate::metadata::tier;
 use crate::record::BatchHeader;
 use crate::types::xxh3::xxh3_64;
@@ -213,6 +213,10 @@ impl Partition {
         self.root.map_or(0, |root| root.end)
     }
 
+    pub(super) fn size(&self) -> u64 {
+        self.files.iter().map(|file| file.size).sum::<u64>() + self.tiered_size()
+    }
+
     fn tiered_size(&self) -> u64 {
         match &self.salvage {
             Some(salvage) => salvage.objects.iter().map(|it| it.size).sum(),
@@ -233,7 +237,13 @@ impl Topic {
     }
 
     pub(super) fn size(&self) -> u64 {
-        self.files().map(|file| file.size).sum::<u64>() + self.tiered_size()
+        self.partitions.iter().map(Partition::size).sum()
+    }
+
+    /// The effective value of the retention config `key`, or `None` if the cleanup policy ignores retention.
+    pub(super) fn deleting_config(&self, key: &str) -> Option<&String> {
+        let value = |key: &str| self.configs.get(key).or_else(|| self.retention.get(key));
+        value("cleanup.policy").filter(|it| it.contains("delete")).and(value(key))
     }
 
     pub(super) fn is_tiered(&self) -> bool {
@@ -242,6 +252,12 @@ impl Topic {
 
     pub(super) fn files(&self) -> impl Iterator<Item = &DataFile> {
         self.partitions.iter().flat_map(|partition| &partition.files)
+    }
+}
+
+impl Settings {
+    pub(super) fn topic_acls(&self) -> impl Iterator<Item = &AclBinding> {
+        self.acls.iter().filter(|it| it.resource_type == ResourceType::Topic)
     }
 }
 

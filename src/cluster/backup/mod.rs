@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! create --> job --> copy (one partition), cut (which transactions count), offsets (groups), settings --> store, manifest --> prune
-//! plan   --> check --> verify, salvage;  import (one partition), settings, defaults (inherited configs), groups, limits --> restore
+//! plan   --> rename, check --> verify, salvage;  import (one partition), settings, defaults (inherited configs), groups, limits --> restore
 //! scheduled --> create --> gaps, rollback;  plan, restore --> borrow --> objects (of tiered storage) <-- verify, import, purge
 //! ```
 //! Backup and restore are ordinary clients of the cluster. They use blocking I/O, so run them in a separate process or
@@ -30,6 +30,7 @@ mod offsets;
 mod plan;
 mod prune;
 pub mod purge;
+mod rename;
 mod restore;
 mod rollback;
 mod salvage;

@@ -13,13 +13,15 @@ use super::import::{Batches, restored_end};
 use super::limits::{self, NEW_PARTITIONS_MAX, RequestLimit};
 use super::manifest::{Configs, Manifest, Settings, Summary, Topic};
 use super::medium::Location;
+use super::rename::{rename, warn_of_acls};
 use super::store::{PATIENCE, Store};
 use super::{Error, Observer, Part, Result, Selection, concurrently, schemas, settings, some_of};
 use crate::ClusterService;
 use crate::client::{Admin, ClusterView, LogReader, NewTopic, OffsetQuery};
 use crate::metadata::config::group_def;
 use crate::metadata::config::schemas::{KEY_VALIDATION, SCHEMAS_TOPIC, VALUE_VALIDATION};
-use crate::metadata::tier;
+use crate::metadata::security::{AclBinding, AclFilter};
+use crate::metadata::{InternalTopic, tier};
 use crate::protocol::native::TopicView;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
@@ -31,6 +33,8 @@ pub struct RestoreRequest {
     /// The backup generation to restore, or `None` for the newest.
     pub generation: Option<u32>,
     pub selection: Selection,
+    /// Restore the one selected topic under this name.
+    pub new_name: Option<String>,
     pub replication_factor: Option<i16>,
     /// Topic configs to set on every restored topic. They override the values in the backup.
     pub configs: Vec<(String, String)>,
@@ -39,6 +43,18 @@ pub struct RestoreRequest {
     pub resume: bool,
     /// Accept an incomplete or damaged generation, and restore what is readable.
     pub partial: bool,
+}
+
+impl RestoreRequest {
+    /// The advice for a topic whose name is taken in the target cluster.
+    fn advice_if_taken(&self) -> &'static str {
+        match self.new_name {
+            Some(_) => "choose another name with --as",
+            None => {
+                "delete the topic, pass --exclude-topic, or restore a copy with --topic TOPIC --as NAME"
+            }
+        }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -55,6 +71,9 @@ pub struct RestoreReport {
 #[derive(Debug, Serialize)]
 pub struct RestoredTopic {
     pub name: String,
+    /// The topic's name in the backup, if it is restored under another.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub original: Option<String>,
     pub partitions: usize,
     pub replication_factor: i16,
     pub size: u64,
@@ -86,22 +105,30 @@ impl ClusterService {
     ) -> Result<RestorePlan> {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
         // Single topics may be those of the target itself.
-        let target_id =
-            admin.refresh().await?.cluster_id.filter(|_| request.selection.topics.is_empty());
+        let is_whole = request.selection.topics.is_empty() && request.new_name.is_none();
+        let target_id = admin.refresh().await?.cluster_id.map(|id| id.to_string());
         let store = Store::open_for(
             &request.location,
-            target_id.map(|id| id.to_string()).as_deref(),
+            target_id.as_deref().filter(|_| is_whole),
             PATIENCE,
         )?;
         let mut manifest = read_manifest(&store, request)?;
         let origin = Origin::of(&manifest);
-        let mut warnings =
-            narrow(&mut manifest, request).map_err(|it| suggest_generation(it, &store, request))?;
+        let is_origin = target_id.as_ref() == Some(&manifest.cluster_id);
+        let settings = manifest.settings.clone();
+        let mut warnings = narrow(&mut manifest, request, is_origin)
+            .map_err(|it| suggest_generation(it, &store, request))?;
         refuse_omission(&manifest, &store, request)?;
+        let mut original = None;
+        if let Some(name) = &request.new_name {
+            let original = original.insert(rename(&mut manifest, request, name, &mut warnings)?);
+            warnings.extend(warn_of_acls(&settings, original, name));
+        } else if is_origin && request.selection.has(Part::Acls) {
+            warnings.extend(Box::pin(warn_of_lost_acls(admin, &settings, &manifest)).await);
+        }
         let reader = LogReader::new(admin);
         let view = reader.refresh().await?;
         let brokers = view.brokers.values().filter(|broker| !broker.fenced).count();
-        let is_origin = view.cluster_id.is_some_and(|id| id.to_string() == manifest.cluster_id);
         if !request.resume && !is_origin {
             Box::pin(schemas::check_unused(admin, &manifest, &view)).await?;
         }
@@ -125,7 +152,8 @@ impl ClusterService {
         let validated = manifest.topics.iter().map(|topic| validate(admin, topic, &view));
         concurrently(validated).await?;
 
-        let check = Check { store: &store, limit, observer, is_partial: request.partial };
+        let (is_partial, may_borrow) = (request.partial, original.is_none());
+        let check = Check { store: &store, limit, observer, is_partial, may_borrow };
         let (borrowing, ages) = Box::pin(check.run(admin, &mut manifest)).await?;
         manifest.problem = manifest.incomplete(&manifest.left_out);
         warnings.extend(manifest.left_out.iter().map(|gap| format!("incomplete: {gap}")));
@@ -135,7 +163,8 @@ impl ClusterService {
         for topic in &manifest.topics {
             if let Some(found) = view.topics.get(&topic.name) {
                 let ranges =
-                    compare(&reader, limit, &store, &manifest, topic, found, observer).await?;
+                    compare(&reader, limit, (&store, &manifest), request, topic, found, observer)
+                        .await?;
                 existing.insert(topic.name.clone(), ranges);
             }
         }
@@ -175,8 +204,10 @@ impl ClusterService {
             request.replication_factor.is_some(),
         ));
         warnings.extend(warn_of_expiry(&manifest, &ages));
+        warnings.extend(warn_of_size(&manifest));
         let details = manifest.topics.iter().map(|topic| RestoredTopic {
             name: topic.name.clone(),
+            original: original.clone(),
             partitions: topic.partitions.len(),
             replication_factor: view.topics.get(&topic.name).map_or(
                 topic.replication_factor,
@@ -237,7 +268,7 @@ fn refuse_omission(manifest: &Manifest, store: &Store, request: &RestoreRequest)
     let is_complete = |generation: &&u32| {
         store.manifest(**generation).is_ok_and(|mut it| {
             !it.left_out.iter().any(|gap| gap.is_selected(&request.selection))
-                && narrow(&mut it, request).is_ok()
+                && narrow(&mut it, request, false).is_ok()
         })
     };
     let complete = store.generations().iter().rfind(is_complete);
@@ -249,7 +280,7 @@ fn refuse_omission(manifest: &Manifest, store: &Store, request: &RestoreRequest)
 /// topics, if there is one.
 fn suggest_generation(error: Error, store: &Store, request: &RestoreRequest) -> Error {
     let has_topics = |generation: &&u32| {
-        store.manifest(**generation).is_ok_and(|mut it| narrow(&mut it, request).is_ok())
+        store.manifest(**generation).is_ok_and(|mut it| narrow(&mut it, request, false).is_ok())
     };
     match store.generations().iter().rfind(has_topics) {
         Some(generation) => Error::Refused(format!(
@@ -259,17 +290,29 @@ fn suggest_generation(error: Error, store: &Store, request: &RestoreRequest) -> 
     }
 }
 
-/// Reduces `manifest` to the request's selection, and applies the request's overrides. Returns warnings.
-fn narrow(manifest: &mut Manifest, request: &RestoreRequest) -> Result<Vec<String>> {
+/// Reduces `manifest` to the request's selection, and applies the request's overrides. Returns warnings. They do not
+/// name the schemas and settings that are left out if `is_origin`, because the cluster that was backed up still has its own.
+fn narrow(
+    manifest: &mut Manifest,
+    request: &RestoreRequest,
+    is_origin: bool,
+) -> Result<Vec<String>> {
     let selection = &request.selection;
     let names: Vec<_> = manifest.topics.iter().map(|topic| topic.name.as_str()).collect();
     let mut warnings = selection.check(&names, "the backup")?;
-    warnings.extend(schemas::warn_if_left_out(selection, &names));
-    let absent = manifest.skipped.iter().filter(|part| selection.has(**part));
+    warnings.extend(schemas::warn_if_left_out(selection, &names).filter(|_| !is_origin));
+    let has_groups = request.new_name.is_none();
+    let is_wanted = |part: &&Part| match part {
+        Part::Groups => has_groups && selection.has(**part),
+        _ => selection.topics.is_empty() && selection.has(**part),
+    };
+    let absent = manifest.skipped.iter().filter(is_wanted);
     warnings.extend(absent.map(|part| format!("the backup was taken with --skip {}", part.name())));
     manifest.topics.retain(|topic| selection.has_topic(&topic.name));
     // Damage is looked for afresh.
     manifest.left_out.retain(|gap| !gap.damaged && gap.is_selected(selection));
+    let offsets_topic = InternalTopic::ConsumerOffsets.name();
+    manifest.left_out.retain(|gap| has_groups || gap.topic != offsets_topic);
     manifest.forgotten.retain(|it| {
         it.topics.is_empty() || it.topics.iter().any(|name| selection.has_topic(name))
     });
@@ -299,7 +342,8 @@ fn narrow(manifest: &mut Manifest, request: &RestoreRequest) -> Result<Vec<Strin
         let inherited = defaults
             .any(|(key, value)| group_def(key).is_some_and(|def| def.default != value.as_str()));
         let had_configs = manifest.groups.values().any(|it| inherited || !it.configs.is_empty());
-        if std::mem::take(settings) != Settings::default() || had_configs {
+        let had_settings = std::mem::take(settings) != Settings::default();
+        if (had_settings || (had_configs && has_groups)) && !is_origin {
             warnings.push(
                 "with --topic, broker and group configs, ACLs and quotas are not restored"
                     .to_owned(),
@@ -309,6 +353,26 @@ fn narrow(manifest: &mut Manifest, request: &RestoreRequest) -> Result<Vec<Strin
         manifest.group_defaults.clear();
     }
     Ok(warnings)
+}
+
+/// Warns if the backup's `settings` have ACLs on the restored topics that the cluster no longer has. It is silent
+/// if the user may not read the ACLs.
+async fn warn_of_lost_acls(
+    admin: &Admin,
+    settings: &Settings,
+    manifest: &Manifest,
+) -> Option<String> {
+    let is_restored = |acl: &&AclBinding| manifest.topics.iter().any(|it| acl.applies_to(&it.name));
+    let mut acls = settings.topic_acls().filter(is_restored).peekable();
+    acls.peek()?;
+    let present = BTreeSet::from_iter(admin.describe_acls(AclFilter::ANY).await.ok()?);
+    let lost = acls.filter(|it| !present.contains(*it)).count();
+    (lost > 0).then(|| {
+        format!(
+            "with --topic, ACLs are not restored; the backup has {} for these topics that the cluster lacks",
+            count(lost, "ACL")
+        )
+    })
 }
 
 /// Warns if the replicas of the topics to be created exceed the free disk space `room`. It is only a warning,
@@ -333,6 +397,7 @@ fn check_topics(
     request: &RestoreRequest,
 ) -> Result<()> {
     let refuse = |message: String| Err(Error::Refused(message));
+    let advice = request.advice_if_taken();
     let names = |test: &dyn Fn(&Topic, Option<&TopicView>) -> bool| {
         let found = |topic: &&Topic| test(topic, view.topics.get(&topic.name).map(|it| &**it));
         let names: Vec<_> =
@@ -349,12 +414,12 @@ fn check_topics(
         names(&|topic, found| found.is_some_and(|it| it.topic_id.to_string() == topic.id))
     {
         return refuse(format!(
-            "these topics are the originals of the backup, and still exist: {names}"
+            "these topics are the originals of the backup, and still exist: {names}; restore a copy beside one with --topic TOPIC --as NAME"
         ));
     }
     if let Some(names) = names(&|_, found| found.is_some() && !request.resume) {
         return refuse(format!(
-            "these topics already exist: {names}. Pass --resume if they are empty or from an interrupted restore; otherwise delete them, or pass --exclude-topic"
+            "these topics already exist: {names}. Pass --resume if they are empty or from an interrupted restore; otherwise {advice}"
         ));
     }
     // A restore creates a large topic in steps, and may have been interrupted between them.
@@ -364,7 +429,7 @@ fn check_topics(
     };
     if let Some(names) = names(&|topic, found| found.is_some_and(|it| !fits(topic, it))) {
         return refuse(format!(
-            "these topics exist with another number of partitions than in the backup: {names}"
+            "these topics exist with another number of partitions than in the backup: {names}; {advice}"
         ));
     }
     let is_too_wide =
@@ -460,8 +525,8 @@ async fn validate(admin: &Admin, topic: &Topic, view: &ClusterView) -> Result<()
 async fn compare(
     reader: &LogReader,
     limit: RequestLimit,
-    store: &Store,
-    manifest: &Manifest,
+    (store, manifest): (&Store, &Manifest),
+    request: &RestoreRequest,
     topic: &Topic,
     found: &TopicView,
     observer: &dyn Observer,
@@ -485,14 +550,15 @@ async fn compare(
             return Ok(());
         }
         Err(Error::Refused(format!(
-            "{}-{} holds other records than generation {}, or has lost some (offsets {} to {} here, {} to {} in the backup); delete the topic, or pass --exclude-topic",
+            "{}-{} holds other records than generation {}, or has lost some (offsets {} to {} here, {} to {} in the backup); {}",
             topic.name,
             id.partition,
             manifest.generation,
             range.0,
             range.1,
             partition.start_offset,
-            restored_end(partition)
+            restored_end(partition),
+            request.advice_if_taken()
         )))
     });
     concurrently(compared).await?;
@@ -533,14 +599,11 @@ fn warn_of_own_configs(topic: &Topic, found: &TopicView) -> Option<String> {
 fn warn_of_expiry(manifest: &Manifest, ages: &Ages) -> Option<String> {
     let now_ms = time::wall_ms();
     let expires = |topic: &&Topic| {
-        let value = |key: &str| topic.configs.get(key).or_else(|| topic.retention.get(key));
-        let retention_ms = value("retention.ms").and_then(|it| it.parse::<i64>().ok());
+        let retention_ms =
+            topic.deleting_config("retention.ms").and_then(|it| it.parse::<i64>().ok());
         let tiered_ms = ages.get(&topic.name).copied();
         let oldest_ms = topic.files().filter_map(|file| file.oldest_ms).chain(tiered_ms).min();
-        value("cleanup.policy").is_some_and(|policy| policy.contains("delete"))
-            && retention_ms
-                .zip(oldest_ms)
-                .is_some_and(|(ms, oldest)| ms >= 0 && now_ms - oldest > ms)
+        retention_ms.zip(oldest_ms).is_some_and(|(ms, oldest)| ms >= 0 && now_ms - oldest > ms)
     };
     let names: BTreeSet<_> =
         manifest.topics.iter().filter(expires).map(|it| it.name.as_str()).collect();
@@ -548,6 +611,20 @@ fn warn_of_expiry(manifest: &Manifest, ages: &Ages) -> Option<String> {
         format!(
             "records older than retention.ms will be deleted after the restore, unless you pass --config retention.ms=-1: {}",
             some_of(&Vec::from_iter(names))
+        )
+    })
+}
+
+fn warn_of_size(manifest: &Manifest) -> Option<String> {
+    let exceeds = |topic: &&Topic| {
+        let limit = topic.deleting_config("retention.bytes").and_then(|it| it.parse::<u64>().ok());
+        limit.is_some_and(|limit| topic.partitions.iter().any(|it| it.size() > limit))
+    };
+    let names = Vec::from_iter(manifest.topics.iter().filter(exceeds).map(|it| &it.name));
+    (!names.is_empty()).then(|| {
+        format!(
+            "records beyond retention.bytes can be deleted after the restore, unless you pass --config retention.bytes=-1: {}",
+            some_of(&names)
         )
     })
 }

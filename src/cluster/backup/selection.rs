@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Error, Result};
+use super::{Error, Result, some_of};
+use crate::types::nearest;
 
 /// What a backup holds besides topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,7 +62,14 @@ impl Selection {
     pub(super) fn check(&self, names: &[&str], place: &str) -> Result<Vec<String>> {
         let is_unused = |pattern: &&String| !names.iter().any(|name| matches(pattern, name));
         if let Some(pattern) = self.topics.iter().find(is_unused) {
-            return Err(Error::Refused(format!("--topic {pattern:?} matches no topic in {place}")));
+            let hint = match nearest(pattern, names.iter().copied()) {
+                Some(name) => format!(" (did you mean {name}?)"),
+                None if names.is_empty() => String::new(),
+                None => format!(" (it has {})", some_of(names)),
+            };
+            return Err(Error::Refused(format!(
+                "--topic {pattern:?} matches no topic in {place}{hint}"
+            )));
         }
         let unused = self.excluded.iter().filter(is_unused);
         Ok(unused.map(|it| format!("--exclude-topic {it:?} matches no topic in {place}")).collect())

@@ -8,6 +8,7 @@ mod groups;
 mod increments;
 mod limits;
 mod load;
+mod renamed;
 mod site;
 mod store_rules;
 mod writers;

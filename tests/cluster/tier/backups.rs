@@ -223,6 +223,36 @@ async fn a_backup_keeps_trimmed_records_and_deleted_topics_until_it_is_removed()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_copy_under_another_name_shares_no_object_with_its_original() {
+    let site = Site::without_topic(&SCHEDULE).await;
+    site.create("");
+    site.write(0..10).await;
+    site.write(10..20).await;
+    site.until_backed_up().await;
+    let (held, originals) = (site.hold_backups().await, site.objects("data"));
+    let restore = format!("restore {} --topic t --as copy", site.url());
+    site.run(&format!("broker config --set {COPY_RATE}=1"));
+    site.run(&restore);
+    site.run(&format!("{restore} --resume"));
+    let row = |it: &Value| it["partitions"][0].clone();
+    let copy = site.until_printed("tier describe copy", |it| row(it)["borrows"].is_boolean()).await;
+    assert_eq!(row(&copy)["borrows"], false);
+    drop(held);
+    site.run(&format!("broker config --unset {COPY_RATE}"));
+    site.until_printed("tier describe copy", |it| row(it)["local_start_offset"] == 20).await;
+    assert_eq!(site.run("consume copy --until-end"), lines(0..20));
+
+    site.run("topic trim copy --to end");
+    eventually("only the original's objects are left", || async {
+        let found = site.objects("data");
+        if found == originals { Ok(()) } else { Err(format!("{found:?}")) }
+    })
+    .await;
+    site.assert_has(0..20);
+    site.cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn another_broker_takes_over_and_a_missing_object_fails_the_backup() {
     let mut site = Site::without_topic(&SCHEDULE).await;
     site.create("");
