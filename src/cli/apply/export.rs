@@ -172,5 +172,5 @@ pub(in crate::cli) async fn run(ExportArgs { connect }: ExportArgs) -> Result<()
     };
     let yaml =
         serde_saphyr::to_string(&file).map_err(|error| Failure::refused(error.to_string()))?;
-    connect.output.print(&file, || yaml.trim_end().to_owned())
+    connect.output.print_file(&file, &yaml)
 }

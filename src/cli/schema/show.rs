@@ -71,5 +71,5 @@ pub(super) async fn get(
     view["schema"] = json!(found.schema);
     view["references"] = json!(found.references.unwrap_or_default());
     view["metadata"] = json!(found.metadata);
-    output.print(&view, || found.schema)
+    output.print_file(&view, &found.schema)
 }

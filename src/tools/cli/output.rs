@@ -39,10 +39,24 @@ impl Output {
             Self::Json => writeln!(out, "{}", escape_json(&to_json(view).to_string())),
             Self::Table => writeln!(out, "{}", escape_lines(text().trim_end())),
         };
-        match printed {
-            Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-            printed => Ok(printed?),
+        unless_unread(printed)
+    }
+
+    /// As [`Output::print`], for text that programs read again. A pipe or file receives it exactly, with a final line
+    /// feed. Only a terminal gets escapes.
+    pub fn print_file(self, view: &impl Serialize, text: &str) -> Result<(), Failure> {
+        if self == Self::Json || io::stdout().is_terminal() {
+            return self.print(view, || text.to_owned());
         }
+        unless_unread(writeln!(io::stdout(), "{}", text.strip_suffix('\n').unwrap_or(text)))
+    }
+}
+
+/// Fails for an error of standard output, unless its reader has gone.
+fn unless_unread(printed: io::Result<()>) -> Result<(), Failure> {
+    match printed {
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+        printed => Ok(printed?),
     }
 }
 
