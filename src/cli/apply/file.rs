@@ -8,6 +8,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_saphyr::Spanned;
 
+use super::syntax::{count, topic_configs};
 use crate::types::nearest;
 
 /// A value from the file, with its line number for error messages.
@@ -33,7 +34,9 @@ impl<'a, T: Deserialize<'a>> Deserialize<'a> for At<T> {
 
 /// Deserializes an optional field and rejects a blank value, so that an unset template variable cannot select the
 /// default.
-fn given<'a, D: Deserializer<'a>, T: Deserialize<'a>>(from: D) -> Result<Option<T>, D::Error> {
+pub(super) fn given<'a, D: Deserializer<'a>, T: Deserialize<'a>>(
+    from: D,
+) -> Result<Option<T>, D::Error> {
     let At { line, value } = At::<Option<T>>::deserialize(from)?;
     value.map(Some).ok_or_else(|| {
         D::Error::custom(format!(
@@ -45,8 +48,8 @@ fn given<'a, D: Deserializer<'a>, T: Deserialize<'a>>(from: D) -> Result<Option<
 pub(super) type Configs = BTreeMap<String, At<String>>;
 
 /// Topics, subjects, ACLs, users and quotas for `kontiki apply`. A section that is left out is not managed.
-#[derive(Debug, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("patternProperties" = {"^x-": {}})))]
 #[serde(deny_unknown_fields)]
 pub(super) struct File {
     /// For editors.
@@ -71,14 +74,15 @@ pub(super) struct File {
 pub(super) struct Topic {
     pub(super) name: String,
     /// Can only grow. Default: as it is, or the cluster's default.
-    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "count", skip_serializing_if = "Option::is_none")]
     pub(super) partitions: Option<At<u32>>,
     /// Cannot change. Default: as it is, or the cluster's default.
-    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "count", skip_serializing_if = "Option::is_none")]
     pub(super) replication_factor: Option<At<u16>>,
     /// Durations and sizes may have a unit: `3d`, `1GB`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[cfg_attr(test, schemars(schema_with = "tests::configs"))]
+    #[serde(deserialize_with = "topic_configs")]
+    #[cfg_attr(test, schemars(schema_with = "tests::topic_configs"))]
     pub(super) configs: Configs,
 }
 
@@ -112,7 +116,7 @@ pub(super) struct SchemaVersion {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) references: Vec<At<SchemaReference>>,
     /// The `version` by which references in this file mean this entry, whatever number the registry gives it.
-    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "count", skip_serializing_if = "Option::is_none")]
     pub(super) referenced_as: Option<At<u32>>,
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) metadata: Option<At<SchemaMetadata>>,
@@ -129,7 +133,7 @@ pub(super) struct SchemaReference {
     pub(super) name: String,
     pub(super) subject: String,
     /// Default: the subject's last in this file, or else its latest.
-    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "count", skip_serializing_if = "Option::is_none")]
     pub(super) version: Option<At<u32>>,
 }
 
@@ -207,32 +211,6 @@ pub(super) fn suggestion<'a>(word: &str, known: impl IntoIterator<Item = &'a str
     nearest(word, known).map(|it| format!("; did you mean {it}?")).unwrap_or_default()
 }
 
-impl File {
-    /// Parses the YAML or JSON text. Errors never quote the offending line, which may contain a password.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
-        /// Limit on the number of YAML nodes. A file of the maximum size stays below it.
-        const NODES_MAX: usize = 4 << 20;
-        let budget = serde_saphyr::budget! { max_nodes: NODES_MAX, max_events: 2 * NODES_MAX, enforce_alias_anchor_ratio: false };
-        let options = serde_saphyr::options! { with_snippet: false, budget: budget };
-        serde_saphyr::from_str_with_options(text, options).map_err(|error| {
-            let text = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
-            let unknown =
-                text.split_once("unknown field `").and_then(|it| it.1.split_once("`, expected"));
-            let meant = unknown.map(|(word, known)| {
-                suggestion(
-                    word,
-                    known
-                        .split(" at line")
-                        .take(1)
-                        .flat_map(|it| it.split([' ', ',', '`']))
-                        .filter(|it| !["", "one", "of"].contains(it)),
-                )
-            });
-            text + &meant.unwrap_or_default()
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::borrow::Cow;
@@ -260,6 +238,10 @@ mod tests {
         json_schema!({"type": "object", "additionalProperties": {"type": ["string", "number", "boolean"]}})
     }
 
+    pub(super) fn topic_configs(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({"type": "object", "additionalProperties": {"type": ["string", "number", "boolean", "array"], "items": {"type": "string"}}})
+    }
+
     /// Removes `null` from the JSON Schema type of an optional field, because [`given`] rejects blank values.
     fn refuse_null(schema: &mut Schema) {
         if let Some(types) = schema.get_mut("type")
@@ -269,10 +251,19 @@ mod tests {
         }
     }
 
+    /// Lets an integer field take its digits in quotes too.
+    fn allow_quotes(schema: &mut Schema) {
+        if schema.get("type").is_some_and(|it| it == "integer") {
+            schema.insert("type".to_owned(), serde_json::json!(["integer", "string"]));
+            schema.insert("pattern".to_owned(), "^[0-9]+$".into());
+        }
+    }
+
     #[test]
     fn generated_docs_apply_schema() {
         let mut schema = schema_for!(File);
         RecursiveTransform(refuse_null).transform(&mut schema);
+        RecursiveTransform(allow_quotes).transform(&mut schema);
         let (path, text) = (
             concat!(env!("CARGO_MANIFEST_DIR"), "/docs/apply.schema.json"),
             format!("{:#}\n", schema.to_value()),

@@ -9,6 +9,7 @@ mod manifest;
 mod plan;
 mod steps;
 mod subjects;
+mod syntax;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

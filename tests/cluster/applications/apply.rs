@@ -61,3 +61,67 @@ ends 1 '' kontiki topic describe t
 "#,
     );
 }
+
+#[test]
+fn generated_and_hand_written_spellings_are_read_or_refused() {
+    scenario(
+        "--nodes 1",
+        r#"
+apply() { printf -- "$1" >file; kontiki apply file; }
+topic() { apply "topics:\n  - name: $1\n"; }
+ends 2 'line 2' topic '!ENV ORDERS'
+ends 2 'whole number' topic 'a\n    configs: {retention.ms: 1.000}'
+ends 2 'whole number' topic 'a\n    configs: {retention.ms: 1.5e0}'
+ends 2 'line 3: expected a whole number' topic 'a\n    partitions: 1.000'
+ends 2 'expected a single value' topic 'a\n    configs: {retention.ms: [1, 2]}'
+ends 2 'expected a list' apply 'topics: a'
+for said in 'line 2' 'must start with x-'; do ends 2 "$said" apply 'topics: []\ndefaults: {}'; done
+ends 2 'line 3: this repeats the entry of line 1' apply 'topics: [{name: a}]\n---\ntopics: [{name: a}]'
+ends 2 'topics[1].name must be a string' apply '{"topics": [{"name": "a"}, {"name": 7}]}'
+ends 2 'quotas[0].user must be a string' apply '{"quotas": [{"user": true, "configs": {}}]}'
+ends 1 '' kontiki topic describe a
+
+apply '---
+x-defaults: &defaults
+  partitions: "3"
+  configs:
+    cleanup.policy: [compact, delete]
+    retention.ms: 6.048e+08
+    segment.ms: "86400000.0"
+    max.compaction.lag.ms: 9223372036854776000
+    min.cleanable.dirty.ratio: 0.25
+topics:
+  - <<: *defaults
+    name: a
+---
+topics:
+  - name: 007
+---
+'
+ends 0 'No changes' apply '{"topics": [{"name": "007"}, {"name": "a", "partitions": 3.0, "configs": {
+  "cleanup.policy": "compact,delete", "retention.ms": "7d", "segment.ms": 86400000,
+  "max.compaction.lag.ms": 9223372036854775807, "min.cleanable.dirty.ratio": 0.25}}]}'
+"#,
+    );
+}
+
+#[test]
+fn exported_text_keeps_marks_and_control_characters() {
+    scenario(
+        "--nodes 1",
+        r#"
+printf '// a\xe2\x80\x8f\xe2\x80\xa8\xc2\x85\tb\r\nsyntax = "proto3"; message M {}\n' >m.proto
+printf '{"type": "enum", "name": "E", "symbols": ["A"], "doc": "\xd7\x90\xe2\x80\x8f\xe2\x80\xa8\xc2\x85\x7f"}' >e.avsc
+kontiki schema register m m.proto
+kontiki schema register e e.avsc
+kontiki schema get e >got.avsc
+grep -q $'\xd7\x90\xe2\x80\x8f' got.avsc
+kontiki schema check e got.avsc
+for id in '\xe2\x80\x8e' '\xe2\x80\xa8' '\xe2\x80\xae' '\xef\xbb\xbf' '\xc2\xa0'; do
+  kontiki quota set --client-id "$(printf "a$id")" producer_byte_rate=1MB
+done
+kontiki export >cluster.yaml
+kontiki apply cluster.yaml --prune --check
+"#,
+    );
+}
