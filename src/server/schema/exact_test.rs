@@ -41,6 +41,24 @@ fn a_union_keeps_its_branch_and_its_digits() {
 }
 
 #[test]
+fn an_integer_may_have_a_fraction_or_an_exponent_if_it_is_exact() {
+    for (schema, written, plain) in [
+        (r#""long""#, "1.0", "1"),
+        (r#""int""#, "-1.5e3", "-1500"),
+        (r#""int""#, "-0.0", "0"),
+        (r#"["null", "long"]"#, "2.0", "2"),
+        (r#"["long", "double"]"#, "2.0", r#"{"double":2}"#),
+        (r#"{"type": "long", "logicalType": "timestamp-millis"}"#, "1.7e12", "1700000000000"),
+    ] {
+        let [written, plain] = [written, plain].map(|it| encode(Format::Avro, schema, it).unwrap());
+        assert_eq!(written, plain, "{schema}");
+    }
+    for json in ["1.5", "9007199254740993.0", "-1.00000000000000000001", "1e-400", "1e19"] {
+        assert_refused(encode(Format::Avro, r#""long""#, json), "expected long");
+    }
+}
+
+#[test]
 fn a_decimal_is_exact_or_refused() {
     for json in ["123.45", "123.450000000000000000", r#""123.45""#, r#"{"bytes":"123.45"}"#] {
         assert_eq!(encode(Format::Avro, DECIMAL, json).unwrap(), b"\x02\x0409", "{json}");

@@ -113,7 +113,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn scalar(&self, schema: &Schema, json: &Json) -> Option<Value> {
-        let integer = || json.as_i64().or_else(|| TimeType::of(schema)?.parse(json.as_str()?));
+        let integer = || self.integer(json).or_else(|| TimeType::of(schema)?.parse(json.as_str()?));
         Some(match schema {
             Schema::Null if json.is_null() => Value::Null,
             Schema::Boolean => Value::Boolean(json.as_bool()?),
@@ -149,17 +149,24 @@ impl<'a> Reader<'a> {
         })
     }
 
+    /// Reads a whole number, also one written as `1.0` or `1e3` if floating point holds it exactly.
+    fn integer(&self, json: &Json) -> Option<i64> {
+        const EXACT_MAX: f64 = (1_u64 << 53) as f64;
+        json.as_i64().or_else(|| {
+            let number = json.as_f64().filter(|it| it.fract() == 0.0 && it.abs() < EXACT_MAX)?;
+            // The default of a union takes the first branch that fits, so `1.0` must not fit a long there.
+            let is_exact = !self.in_default && !self.is_shortened(number);
+            number.to_string().parse().ok().filter(|_| is_exact)
+        })
+    }
+
+    fn is_shortened(&self, number: f64) -> bool {
+        self.shortened.binary_search_by(|other| other.total_cmp(&number)).is_ok()
+    }
+
     fn decimal_text(&self, json: &Json) -> Option<String> {
         match json {
-            Json::Number(it)
-                if it.is_f64()
-                    && self
-                        .shortened
-                        .binary_search_by(|other| other.total_cmp(&it.as_f64().unwrap_or_default()))
-                        .is_ok() =>
-            {
-                None
-            }
+            Json::Number(it) if it.is_f64() && self.is_shortened(it.as_f64()?) => None,
             Json::Number(it) => Some(it.to_string()),
             _ => json.as_str().map(str::to_owned),
         }

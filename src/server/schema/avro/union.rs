@@ -19,7 +19,7 @@ pub(super) const OWN_SPELLING: &str = "value";
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Distance {
     rounded: usize,
-    /// The number of values of Avro's `decimal` type that the JSON input gave as floating-point numbers.
+    /// The number of values of Avro's decimal and integer types that the JSON input gave as floating-point numbers.
     converted: usize,
     pub(super) defaults: usize,
 }
