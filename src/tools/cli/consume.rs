@@ -21,7 +21,7 @@ use crate::client::group_consumer::{Bounds, GroupConsumer};
 use crate::client::share::ShareConsumer;
 use crate::client::{Admin, ConsumerConfig, StartAt};
 use crate::service::search::{Criteria, Filter, Scope};
-use crate::types::ConfigResource;
+use crate::types::{ConfigResource, Offset};
 
 /// Print records: one value per line, or all fields as JSON
 #[derive(Debug, Args)]
@@ -185,6 +185,21 @@ async fn has_offsets(admin: &Admin, group: &str, is_share: bool, topic: &str) ->
     offsets.is_ok_and(|offsets| offsets.keys().any(|id| *id.topic == *topic))
 }
 
+/// Returns a warning if the position of `flag` is an offset above `end`, the highest end offset. For a stop position,
+/// that is a mistake only if the number looks like a time.
+fn beyond_the_end(flag: &str, position: Option<From>, end: Offset, is_start: bool) -> Option<String> {
+    /// The start of the year 2000, in seconds.
+    const TIME_MIN: Offset = 946_684_800;
+    let Some(From(StartAt::Offset(offset))) = position else { return None };
+    let hint = (offset >= TIME_MIN).then(|| format!("; for a time in milliseconds, write @{offset}"));
+    (offset > end && (is_start || hint.is_some())).then(|| {
+        format!(
+            "{flag} {offset} is an offset beyond the end ({end}), so it means the end{}",
+            hint.unwrap_or_default()
+        )
+    })
+}
+
 impl ConsumeArgs {
     fn start(&self) -> StartAt {
         self.from.map_or(StartAt::Earliest, |from| from.0)
@@ -210,6 +225,9 @@ impl ConsumeArgs {
     async fn bounds(&self, admin: &Admin, committed_only: bool) -> Result<Bounds, Failure> {
         let (topic, start) = (&self.topic, self.start());
         let places = admin.find_readable(topic, &self.partitions, start, committed_only).await?;
+        let end = places.values().map(|it| it.end).max().unwrap_or(0);
+        warn(beyond_the_end("--from", self.from, end, true));
+        warn(beyond_the_end("--until", self.until, end, false));
         let starts = places.iter().map(|(partition, place)| (*partition, place.at)).collect();
         let until = match self.until {
             Some(until) => {

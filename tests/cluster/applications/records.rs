@@ -90,11 +90,32 @@ fn offsets_come_from_a_file_that_kafkas_tool_exports() {
 reset() { printf "$1" >offsets.csv; kontiki group reset-offsets 'g,1' --from-file offsets.csv; }
 for topic in t u; do kontiki topic create $topic --partitions 1; seq 3 | kontiki produce $topic; done
 ends 0 'using 3' reset 't,0,99'
-reset '\xef\xbb\xbf\r\n"t",0,1\r\n"g,1", u ,0,2\r\nother,u,0,0\r\n'
+ends 0 'using 3' reset 'Topic;Partition;Offset\n;;\nt;0;99'
+ends 0 'using 3' reset 'group\ttopic\tpartition\toffset\ng,1\tt\t0\t99'
+ends 0 'skipped: "other"' reset '\xef\xbb\xbf\r\n"g,1","t",0,1\r\n"g,1", u ,0,2\r\nother,u,0,0\r\n'
+ends 2 'line 2 has 3 columns, and line 1 has 4' reset 't,0,1,500\nu,0,0'
+ends 0 'column "note" is ignored' reset 'topic,offset,partition,note\nt,1.0,0,,'
+ends 2 'the offset is "1.500"' reset 't;0;1.500'
 for bad in t,0 t,0,-1 t,0,1e3 t,0,2; do ends 2 'line 3' reset "t,0,0\n\n$bad"; done
 ends 2 'no offset for group' reset 'other,t,0,0'
 for absent in u,7,0 z,0,0; do ends 1 '' reset "t,0,0\n$absent"; done
 same "$(values t --group 'g,1') $(values u --group 'g,1')" '2 3 3'
+"#,
+    );
+}
+
+#[test]
+fn a_json_line_may_hold_json_and_a_time_without_its_sign_is_named() {
+    scenario(
+        "--nodes 1",
+        r#"
+kontiki topic create t --partitions 1
+kontiki produce t --input json <<<' { "headers": [], "partition": "0", "timestamp_ms": -1.0, "key" : 7,"value": {"z": 1.10, "value": [12345678901234567890123]} }'
+same "$(values t --key-separator :)" '7:{"z": 1.10, "value": [12345678901234567890123]}'
+ends 0 'write @1700000000000' kontiki consume t --from 1700000000000 --until-end
+ends 0 'write @1700000000000' kontiki consume t --until 1700000000000
+ends 0 'beyond the end (1)' kontiki consume t --from 2 --until-end
+same "$(kontiki consume t --from 1 --until 5 2>&1)" ''
 "#,
     );
 }

@@ -4,7 +4,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, Error, IgnoredAny, MapAccess, Visitor};
 use serde_json::{Map, Value};
 
 use crate::cli::output::warn;
@@ -99,12 +99,45 @@ impl Fields {
     }
 }
 
+/// Reads a whole number, also if it is in quotes or ends in `.0`.
+fn integer(json: &Value) -> Option<i64> {
+    json.as_i64().or_else(|| {
+        let text = json.as_str().map_or_else(|| json.to_string(), str::to_owned);
+        text.strip_suffix(".0").unwrap_or(&text).parse().ok()
+    })
+}
+
+/// The text of the field `name` in `line`, a valid JSON object. Unlike a parsed value, it keeps the order of
+/// fields and every digit.
+fn source_of<'a>(line: &'a [u8], name: &str) -> Option<&'a str> {
+    let mut rest = str::from_utf8(line).ok()?;
+    // Skips the `{`, `:` or `,` before a name or a value.
+    let mut next = || {
+        rest = rest.trim_start().get(1..)?.trim_start();
+        let mut values = serde_json::Deserializer::from_str(rest).into_iter::<IgnoredAny>();
+        values.next()?.ok()?;
+        let text;
+        (text, rest) = rest.split_at(values.byte_offset());
+        Some(text)
+    };
+    std::iter::from_fn(|| Some((next()?, next()?)))
+        .find(|(key, _)| serde_json::from_str::<String>(key).is_ok_and(|it| it == name))
+        .map(|(_, text)| text)
+}
+
 impl JsonLines {
     /// Parses one JSON line into a record. `record` supplies the topic, an overriding partition,
     /// and headers to append after those of the line.
     pub(super) fn read(&mut self, line: &[u8], record: Record) -> Result<Record, String> {
         let mut fields: Fields = serde_json::from_slice(line)
             .map_err(|it| it.to_string().replace("line 1 column", "column"))?;
+        for name in ["key", "value"] {
+            if let Some(it) = fields.0.get_mut(name).filter(|it| !it.is_string() && !it.is_null())
+                && let Some(text) = source_of(line, name)
+            {
+                *it = text.into();
+            }
+        }
         let ignores = |(name, encodes): (&str, bool)| !encodes && fields.0.contains_key(name);
         if ["key_decoded", "value_decoded"].into_iter().zip(self.encodes).any(ignores)
             && !std::mem::replace(&mut self.has_warned_of_decoded, true)
@@ -131,10 +164,11 @@ impl JsonLines {
             header.finish()?;
         }
         headers.extend(record.headers);
-        let partition = fields
-            .take("partition", "a partition number", |it| i32::try_from(it.as_u64()?).ok())?;
+        let partition = fields.take("partition", "a partition number", |it| {
+            i32::try_from(integer(it)?).ok().filter(|it| *it >= 0)
+        })?;
         let timestamp_ms = fields.take("timestamp_ms", "a time in milliseconds", |it| {
-            it.as_i64().filter(|it| *it >= -1)
+            integer(it).filter(|it| *it >= -1)
         })?;
         let record = Record {
             topic: record.topic,
