@@ -40,6 +40,9 @@ enum BrokerCommand {
         id: Option<i32>,
         #[command(flatten)]
         changes: ConfigChanges,
+        /// On a terminal, do not ask before a change that deletes records
+        #[arg(long, alias = "accept-loss")]
+        yes: bool,
     },
     /// Move all leaders off a broker and take it out of the ISRs, until it is undrained or restarts
     ///
@@ -103,9 +106,9 @@ pub(super) async fn run(args: BrokerArgs) -> Result<(), Failure> {
             service.add_disk_use(disks).await;
             output.print(&brokers, || to_text(&brokers))
         }
-        BrokerCommand::Config { id, changes } => {
+        BrokerCommand::Config { id, changes, yes } => {
             let resource = id.map(NodeId).map_or(ConfigResource::Cluster, ConfigResource::Broker);
-            configs::run(&session, resource, changes).await
+            configs::run(&session, resource, changes, yes).await
         }
         BrokerCommand::Drain(args) => drain::drain(&session, args).await,
         BrokerCommand::Undrain { id, dry_run } => drain::undrain(&session, id, dry_run).await,

@@ -3,11 +3,13 @@
 use clap::Args;
 
 use super::error::Failure;
-use super::output::{columns, count, escape, warn};
+use super::output::{columns, count, escape};
 use super::pairs::parse_pair;
+use super::review::reviewed;
 use super::session::Session;
 use crate::controller::ConfigOperation;
 use crate::cluster::configs::ShownConfig;
+use crate::service::review::Concern;
 use crate::types::ConfigResource;
 
 #[derive(Debug, Args)]
@@ -20,11 +22,11 @@ pub(super) struct ConfigChanges {
     unset: Vec<String>,
     /// Show the old and new values, and the records that would be deleted
     #[arg(long)]
-    pub(super) dry_run: bool,
+    dry_run: bool,
 }
 
 impl ConfigChanges {
-    pub(super) fn operations(&self) -> Vec<(String, ConfigOperation)> {
+    fn operations(&self) -> Vec<(String, ConfigOperation)> {
         let set = self.set.iter().cloned().map(|(key, value)| (key, ConfigOperation::Set(value)));
         let unset = self.unset.iter().map(|key| (key.clone(), ConfigOperation::Delete));
         set.chain(unset).collect()
@@ -36,6 +38,7 @@ pub(super) async fn run(
     session: &Session,
     resource: ConfigResource,
     changes: ConfigChanges,
+    is_confirmed: bool,
 ) -> Result<(), Failure> {
     let Session { service, context, output } = session;
     let operations = changes.operations();
@@ -48,8 +51,14 @@ pub(super) async fn run(
         return output.print(&configs, || columns(&configs, shown));
     }
     let given = operations.len();
-    let update = service.alter_configs(context, resource, operations, changes.dry_run).await?;
-    warn(&update.warnings);
+    let change = async |dry_run| {
+        let mut update = service.alter_configs(context, resource.clone(), operations.clone(), dry_run).await?;
+        let mut review = std::mem::take(&mut update.review);
+        // The output of a dry run has the losses.
+        review.findings.retain(|it| !(changes.dry_run && it.concern == Concern::Loss));
+        Ok((update, review))
+    };
+    let update = reviewed(changes.dry_run, is_confirmed, change).await?;
     let verb = if changes.dry_run { "would change" } else { "changed" };
     let configs = count(given - update.changes.iter().filter(|it| it.unchanged).count(), "config");
     let lines = update.changes.iter().map(|it| format!("\n  {}", escape(&it.to_string())));

@@ -121,7 +121,7 @@ pub(super) async fn run(args: GroupArgs) -> Result<(), Failure> {
             output.print(&group, || to_text(&group))
         }
         GroupCommand::Config { name, changes } => {
-            configs::run(&session, ConfigResource::Group(name.into()), changes).await
+            configs::run(&session, ConfigResource::Group(name.into()), changes, true).await
         }
         GroupCommand::Delete { names, dry_run } => {
             let deletion = service.delete_groups(context, names, dry_run).await?;

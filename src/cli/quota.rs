@@ -6,10 +6,10 @@ use clap::{Args, Subcommand};
 
 use super::connect::Connect;
 use super::error::Failure;
-use super::output::{table, warn};
+use super::output::table;
+use super::review::reviewed;
 use super::session::Session;
-use super::typos;
-use crate::cluster::quotas::{NewQuota, QuotaUpdate, QuotaView};
+use crate::cluster::quotas::{NewQuota, QuotaUpdate, QuotaView, review_quotas};
 use crate::metadata::security::{QuotaEntity, QuotaKey, QuotaName};
 use crate::security::quota::Subject;
 
@@ -40,6 +40,9 @@ enum QuotaCommand {
         /// Validate only
         #[arg(long)]
         dry_run: bool,
+        /// On a terminal, do not ask before setting a quota that limits nobody
+        #[arg(long)]
+        yes: bool,
     },
     /// Delete quotas of a user, a client id, both, or an address
     #[command(after_help = "Example:\n  kontiki quota delete --user alice producer_byte_rate")]
@@ -121,14 +124,13 @@ pub(super) async fn run(args: QuotaArgs) -> Result<(), Failure> {
             let quotas = service.list_quotas(context, &entity.filter()).await?;
             output.print(&quotas, || to_text(&quotas))
         }
-        QuotaCommand::Set { entity, quotas, dry_run } => {
-            if entity.user.as_ref().is_some_and(|user| user.starts_with("User:")) {
-                warn(["`User:` is taken as part of the name; quotas name users without it"]);
-            }
-            warn(entity.user.as_deref().and_then(typos::user_list));
-            warn(entity.client_id.as_deref().and_then(typos::name_list));
-            let update = service.set_quotas(context, entity.required()?, &quotas, dry_run).await?;
-            warn(&update.warnings);
+        QuotaCommand::Set { entity, quotas, dry_run, yes } => {
+            let entity = entity.required()?;
+            let change = async |dry_run| {
+                let update = service.set_quotas(context, entity.clone(), &quotas, dry_run).await?;
+                Ok((update, review_quotas(&entity, &quotas)))
+            };
+            let update = reviewed(dry_run, yes, change).await?;
             output.print(&update, || update_text(&update, "set", "would set"))
         }
         QuotaCommand::Delete { entity, keys, dry_run } => {

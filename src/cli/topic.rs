@@ -3,7 +3,6 @@
 mod show;
 
 use std::collections::BTreeMap;
-use std::io::{self, IsTerminal, Write};
 
 use clap::{Args, Subcommand};
 
@@ -13,11 +12,12 @@ use super::error::Failure;
 use super::output::{count, warn};
 use super::plan;
 use super::pairs::parse_pair;
+use super::review::reviewed;
 use super::session::Session;
 use super::trim::{self, TrimArgs};
 use crate::client::NewTopic;
 use crate::cluster::plans::Goal;
-use crate::cluster::topics::{CreateRequest, DeleteRequest, retention_warning};
+use crate::cluster::topics::{CreateRequest, DeleteRequest};
 use crate::types::{ConfigResource, NodeId};
 
 /// Create, describe, change and delete topics
@@ -52,13 +52,13 @@ enum TopicCommand {
         /// Topic names
         #[arg(required = true)]
         names: Vec<String>,
-        /// Show the topics without deleting them
+        /// Show the topics' records, traffic and groups without deleting them
         #[arg(long)]
         dry_run: bool,
         /// Skip topics that do not exist
         #[arg(long)]
         if_exists: bool,
-        /// On a terminal, do not ask before deleting an internal topic
+        /// On a terminal, do not ask before deleting a topic that is in use or internal
         #[arg(long)]
         yes: bool,
     },
@@ -116,8 +116,8 @@ struct ConfigArgs {
     name: String,
     #[command(flatten)]
     changes: ConfigChanges,
-    /// On a terminal, do not ask before letting retention delete records of an internal topic
-    #[arg(long)]
+    /// On a terminal, do not ask before a change that deletes records
+    #[arg(long, alias = "accept-loss")]
     yes: bool,
 }
 
@@ -161,12 +161,7 @@ pub(super) async fn run(args: TopicArgs) -> Result<(), Failure> {
             delete(session, DeleteRequest { names, if_exists, dry_run }, yes).await
         }
         TopicCommand::Config(ConfigArgs { name, changes, yes }) => {
-            let loss = retention_warning(&name, &changes.operations());
-            warn(&loss);
-            if !(loss.is_none() || yes || changes.dry_run) {
-                confirm("Type yes to change it: ", "nothing was changed")?;
-            }
-            configs::run(session, ConfigResource::Topic(name.into()), changes).await
+            configs::run(session, ConfigResource::Topic(name.into()), changes, yes).await
         }
         TopicCommand::Alter(args) => alter(session, args).await,
         TopicCommand::Trim(args) => trim::run(session, args).await,
@@ -207,47 +202,19 @@ async fn create(session: &Session, args: CreateArgs) -> Result<(), Failure> {
     })
 }
 
-/// What is lost with an internal topic.
-fn deletion_warning(topic: &str) -> Option<String> {
-    let loss = match topic {
-        "__consumer_offsets" => {
-            "all groups and their committed offsets; consumers start again at auto.offset.reset"
-        }
-        "__transaction_state" => {
-            "all transactional ids; open transactions block read_committed consumers until they are aborted by hand"
-        }
-        "__share_group_state" => "the progress of all share groups",
-        _ => return None,
-    };
-    Some(format!("deleting the internal topic {topic} loses {loss}"))
-}
-
-/// Asks only on a terminal. A script has the warning.
-pub(super) fn confirm(prompt: &str, if_declined: &str) -> Result<(), Failure> {
-    if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
-        return Ok(());
-    }
-    io::stderr().write_all(prompt.as_bytes())?;
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Failure::refused(if_declined)),
-    }
-}
-
 async fn delete(
     session: &Session,
     request: DeleteRequest,
     is_confirmed: bool,
 ) -> Result<(), Failure> {
-    let losses: Vec<_> = request.names.iter().filter_map(|name| deletion_warning(name)).collect();
-    warn(&losses);
-    if !(losses.is_empty() || is_confirmed || request.dry_run) {
-        confirm("Type yes to delete: ", "nothing was deleted")?;
-    }
+    let Session { service, context, .. } = session;
+    let change = async |dry_run| {
+        let plans = service.review_deletion(context, &request.names).await;
+        let deletion = service.delete_topics(context, DeleteRequest { dry_run, ..request.clone() }).await?;
+        Ok((deletion, plans.into_iter().map(|it| it.review).collect()))
+    };
+    let deletion = reviewed(request.dry_run, is_confirmed, change).await?;
     let verb = if request.dry_run { "would delete" } else { "deleted" };
-    let deletion = session.service.delete_topics(&session.context, request).await?;
     session.output.print(&deletion, || {
         let topics = deletion.found.iter().zip(&deletion.partition_counts);
         topics.map(|(name, n)| format!("{verb} {name} ({})\n", count(*n, "partition"))).collect()
@@ -273,14 +240,6 @@ async fn alter(session: &Session, args: AlterArgs) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_internal_topics_have_a_deletion_warning() {
-        for topic in crate::metadata::InternalTopic::ALL {
-            assert!(deletion_warning(topic.name()).is_some_and(|it| it.contains(topic.name())));
-        }
-        assert_eq!(deletion_warning("__orders"), None);
-    }
 
     #[test]
     fn assignments_and_pairs() {

@@ -7,9 +7,9 @@ use super::error::Failure;
 use super::output::{columns, escape, table, warn};
 use super::password::PasswordSource;
 use super::session::Session;
-use super::typos;
 use crate::metadata::security::ScramMechanism;
-use crate::service::user_edit::{NewPassword, UserView, check_new_name};
+use crate::service::review::{Concern, Review, names};
+use crate::service::user_edit::{NewPassword, UserView};
 
 /// Manage SCRAM users and their passwords
 #[derive(Debug, Args)]
@@ -87,8 +87,10 @@ fn parse_mechanism(text: &str) -> Result<ScramMechanism, &'static str> {
     ScramMechanism::from_name(&text.to_uppercase()).ok_or("expected SCRAM-SHA-256 or SCRAM-SHA-512")
 }
 
-fn parse_new_name(text: &str) -> Result<String, &'static str> {
-    check_new_name(text).map(|()| text.to_owned())
+fn parse_new_name(text: &str) -> Result<String, String> {
+    names::new_user(text)
+        .first(&[Concern::Malformed])
+        .map_or(Ok(text.to_owned()), |it| Err(it.to_owned()))
 }
 
 pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {
@@ -111,29 +113,30 @@ pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {
             })
         }
         UserCommand::Create { name, credential } => {
-            warn(typos::user_list(&name));
             let user = service.create_user(context, &name, &credential.read()?).await?;
+            warn(&user.warnings);
             output
                 .print(&user, || format!("created user {} ({})", escape(&name), mechanisms(&user)))
         }
         UserCommand::SetPassword { name, credential } => {
             let user = service.set_password(context, &name, &credential.read()?).await?;
-            if credential.mechanism.is_some() && user.credentials.len() > 1 {
-                warn(["the other mechanism keeps its password; omit --mechanism to change both"]);
-            }
+            warn(&user.warnings);
             output.print(&user, || format!("changed the password of user {}", escape(&name)))
         }
         UserCommand::Delete { name, mechanism, yes } => {
-            let is_in_use = security
-                .scram_login()
-                .is_some_and(|(user, used)| user == name && mechanism.is_none_or(|it| it == used));
-            if is_in_use && !yes {
+            let login = security.scram_login();
+            let review = Review::from_iter(
+                service.review_user_deletion(context, &[&name], mechanism, login).await,
+            );
+            if let Some(risk) = review.first(&[Concern::Lockout]).filter(|_| !yes) {
                 return Err(Failure::usage(format!(
-                    "this command logs in as {}, so the deletion would lock you out; repeat it with --yes to confirm",
-                    escape(&name)
+                    "{}; repeat the command with --yes to confirm",
+                    escape(risk)
                 )));
             }
-            let user = service.delete_user(context, &name, mechanism).await?;
+            let mut user = service.delete_user(context, &name, mechanism).await?;
+            user.warnings = review.texts();
+            warn(&user.warnings);
             output.print(&user, || match mechanism.filter(|_| !user.credentials.is_empty()) {
                 Some(only) => format!("deleted the {only} credential of user {}", escape(&name)),
                 None => format!("deleted user {}", escape(&name)),

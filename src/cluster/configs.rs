@@ -3,14 +3,12 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::config_plan::PlannedConfig;
+use super::review::{ConfigPlan, PlannedConfig};
 use super::{ClusterService, Result, refused};
 use crate::controller::ConfigOperation;
-use crate::metadata::config::MIN_ISR;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::ConfigView;
-use crate::service::inventory::TopicSummary;
-use crate::service::slips::slip;
+use crate::service::review::Review;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::units::{with_unit, without_unit};
 use crate::types::{ConfigResource, settings};
@@ -47,6 +45,8 @@ pub struct ConfigUpdate {
     /// The preview of each change. Filled only in a dry run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<PlannedConfig>,
+    #[serde(skip)]
+    pub review: Review,
 }
 
 fn plain(key: &str, value: &str) -> Result<String> {
@@ -73,37 +73,12 @@ impl ClusterService {
         Ok(configs)
     }
 
-    /// Converts values with units to Kafka's syntax. Returns warnings for likely mistakes.
-    pub async fn review_configs(
-        &self,
-        context: &RequestContext,
-        topic: Option<&str>,
-        operations: &mut [(String, ConfigOperation)],
-    ) -> Result<Vec<String>> {
-        let mut warnings = Vec::new();
-        for (key, operation) in operations {
-            let ConfigOperation::Set(value) = operation else { continue };
-            let mut replicas = None;
-            if let Some(topic) = topic
-                && key == MIN_ISR
-            {
-                // Asking for a hidden topic by name would count as a denial.
-                let view = Box::pin(self.visible_metadata(context)).await?;
-                replicas =
-                    view.topics.get(topic).map(|it| TopicSummary::from(&**it).replication_factor);
-            }
-            warnings.extend(slip(key, value, replicas));
-            *value = plain(key, value)?;
-        }
-        Ok(warnings)
-    }
-
     /// Applies all operations or none. Values may have units.
     pub async fn alter_configs(
         &self,
         context: &RequestContext,
         resource: ConfigResource,
-        mut operations: Vec<(String, ConfigOperation)>,
+        operations: Vec<(String, ConfigOperation)>,
         dry_run: bool,
     ) -> Result<ConfigUpdate> {
         let admin =
@@ -113,15 +88,11 @@ impl ClusterService {
             ConfigResource::Broker(id) => format!("broker {id}"),
             ConfigResource::Cluster => "all brokers".to_owned(),
         };
-        let topic = matches!(resource, ConfigResource::Topic(_)).then_some(name.as_str());
-        let warnings = self.review_configs(context, topic, &mut operations).await?;
+        let review = Box::pin(self.review_configs(context, &resource, &operations, dry_run));
+        let ConfigPlan { operations, mut changes, review } = review.await?;
         let changed = if dry_run { 0 } else { operations.len() };
-        admin.alter_configs(resource.clone(), operations.clone(), dry_run).await?;
-        let changes = if dry_run {
-            Box::pin(self.plan_configs(context, &resource, &operations)).await
-        } else {
-            Vec::new()
-        };
-        Ok(ConfigUpdate { name, changed, warnings, changes })
+        admin.alter_configs(resource, operations, dry_run).await?;
+        changes.retain(|_| dry_run);
+        Ok(ConfigUpdate { name, changed, warnings: review.texts(), changes, review })
     }
 }

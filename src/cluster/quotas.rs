@@ -10,16 +10,16 @@ use crate::controller::QuotaChange;
 use crate::metadata::security::{QuotaEntity, QuotaKey, QuotaValue, QuotaValues};
 use crate::protocol::ErrorCode;
 use crate::security::quota::{Rules, Subject};
-use crate::service::slips::slip;
+use crate::service::review::{Concern, Review, names, slip};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::units::{with_unit, without_unit};
 
 /// A quota value to set, with a warning if it is probably a mistake.
 #[derive(Debug, Clone)]
 pub struct NewQuota {
-    key: QuotaKey,
+    pub key: QuotaKey,
     pub value: f64,
-    pub warning: Option<String>,
+    warning: Option<String>,
 }
 
 impl NewQuota {
@@ -35,6 +35,16 @@ impl NewQuota {
             value.ok_or("the value must be a number above 0; only byte rates take a unit")?;
         Ok(Self { key, value, warning: slip(key.name(), text, None) })
     }
+}
+
+/// Reviews setting the quotas `values` of `entity`.
+pub fn review_quotas<'a>(
+    entity: &QuotaEntity,
+    values: impl IntoIterator<Item = &'a NewQuota>,
+) -> Review {
+    let mut review = names::quota_entity(entity);
+    review.add(Concern::Warning, values.into_iter().filter_map(|it| it.warning.clone()));
+    review
 }
 
 /// One quota of one entity.
@@ -65,7 +75,7 @@ impl QuotaView {
 pub struct QuotaUpdate {
     pub quotas: Vec<QuotaView>,
     pub dry_run: bool,
-    /// Warnings about values in the request that are valid, but probably a mistake.
+    /// Warnings about names and values in the request that are valid, but probably a mistake.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -106,7 +116,7 @@ impl ClusterService {
         dry_run: bool,
     ) -> Result<QuotaUpdate> {
         let quotas = values.iter().map(|it| QuotaView::new(&entity, it.key, it.value)).collect();
-        let warnings = values.iter().filter_map(|it| it.warning.clone()).collect();
+        let warnings = review_quotas(&entity, values).texts();
         let value = |quota: &QuotaView| Some(QuotaValue::new(quota.value));
         self.update_quotas(context, entity, QuotaUpdate { quotas, dry_run, warnings }, value).await
     }

@@ -12,11 +12,10 @@ use super::preflight::after_deleting;
 use super::quorum::has_separate_roles;
 use super::{ClusterService, Error, Result};
 use crate::client::{Admin, ClusterView, NewTopic};
-use crate::controller::{ConfigOperation, CreatedTopic, DEFAULT_REPLICATION_FACTOR};
-use crate::metadata::InternalTopic;
+use crate::controller::{CreatedTopic, DEFAULT_REPLICATION_FACTOR};
 use crate::protocol::ErrorCode;
 use crate::service::inventory::{CONFIGS_HIDDEN, PartitionView, TopicDetail, TopicSummary};
-use crate::service::{AclOperation, RequestContext, Resource, slips};
+use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
 use crate::types::{ConfigResource, NodeId};
 
@@ -68,7 +67,7 @@ pub struct TopicDescription {
     pub configs_hidden: Option<&'static str>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct DeleteRequest {
     pub names: Vec<String>,
     pub if_exists: bool,
@@ -127,7 +126,10 @@ impl ClusterService {
             }
             created => created?,
         };
-        let mut warnings = slips::of_new_topic(&typed, created.replication_factor);
+        let mut warnings = self
+            .review_new_topic(context, &name, &typed, Some(created.replication_factor))
+            .await
+            .texts();
         if is_placed_by_default
             && let Ok(view) = admin.refresh().await
             && let Ok(quorum) = admin.quorum_status().await
@@ -249,24 +251,6 @@ impl ClusterService {
     }
 }
 
-/// Warns of a change that lets retention delete the records of an internal topic.
-pub fn retention_warning(topic: &str, operations: &[(String, ConfigOperation)]) -> Option<String> {
-    let loss = match InternalTopic::of_name(topic)? {
-        InternalTopic::ConsumerOffsets => "groups and their committed offsets",
-        InternalTopic::TransactionState => "transactional ids and their open transactions",
-    };
-    let mut policies = operations.iter().filter(|(key, _)| key == "cleanup.policy");
-    let deletes = policies.any(|(_, operation)| match operation {
-        ConfigOperation::Set(policy) | ConfigOperation::Append(policy) => {
-            policy.to_lowercase().contains("delete")
-        }
-        // The default is `delete`.
-        ConfigOperation::Delete => true,
-        ConfigOperation::Subtract(_) => false,
-    });
-    deletes.then(|| format!("the internal topic {topic} needs cleanup.policy=compact; with this change, retention deletes {loss}"))
-}
-
 /// Returns true if the caller may not read the topic's configs. In the metadata, such a topic looks the same as
 /// one without overrides.
 async fn hides_configs(admin: &Admin, topic: &str) -> Result<bool> {
@@ -324,21 +308,6 @@ mod tests {
     use super::*;
     use crate::protocol::native::BrokerView;
     use crate::types::{Endpoints, TopicId};
-
-    #[test]
-    fn only_a_policy_that_deletes_from_an_internal_topic_has_a_warning() {
-        let warns = |topic: &str, key: &str, value: Option<&str>| {
-            let operation =
-                value.map_or(ConfigOperation::Delete, |it| ConfigOperation::Set(it.to_owned()));
-            retention_warning(topic, &[(key.to_owned(), operation)]).is_some()
-        };
-        for policy in [Some("delete"), Some("compact,delete"), None] {
-            assert!(warns("__transaction_state", "cleanup.policy", policy));
-            assert!(!warns("orders", "cleanup.policy", policy));
-        }
-        assert!(!warns("__consumer_offsets", "cleanup.policy", Some("compact")));
-        assert!(!warns("__consumer_offsets", "segment.bytes", None));
-    }
 
     #[test]
     fn who_creates_a_topic_while_a_broker_is_stopped_is_told() {

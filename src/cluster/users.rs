@@ -69,7 +69,7 @@ impl ClusterService {
         let admin = self.admin_for(context, Alter, Resource::Cluster).await?;
         let (change, user) = plan_change(user, edit);
         match admin.alter_users(vec![change]).await?.into_iter().find_map(|result| result.err()) {
-            None => Ok(user.into()),
+            None => Ok(UserView::from(user).reviewed(edit)),
             Some(refusal) if refusal.code == DuplicateResource => Err(already_exists(&user.name)),
             Some(refusal) => Err(refusal.into()),
         }

@@ -5,17 +5,16 @@ use std::net::IpAddr;
 use clap::Args;
 use serde::Serialize;
 
-use super::values::{self, check_operation, flag};
+use super::values::{self, flag};
 use crate::cli::connect::Connect;
 use crate::cli::error::Failure;
 use crate::cli::output::{escape, warn};
 use crate::cli::session::Session;
-use crate::cli::typos;
 use crate::cluster::access::{AccessExplanation, Reason};
-use crate::metadata::security::{
-    AclBinding, AclOperation, AclPermission, PatternType, ResourceType,
-};
+use crate::controller::check_topic_name;
+use crate::metadata::security::{AclBinding, AclOperation, AclPermission, ResourceType};
 use crate::security::acl::Access;
+use crate::service::review::names;
 use crate::service::wording::sentence;
 use crate::types::text::shell_quote;
 
@@ -44,10 +43,14 @@ struct Report {
 
 pub(in crate::cli) async fn run(connect: &Connect, args: &AccessArgs) -> Result<(), Failure> {
     let (resource_type, name) = (args.resource.0, &args.resource.1);
-    check_operation(resource_type, args.operation).map_err(Failure::usage)?;
-    if resource_type == ResourceType::Topic {
-        values::check_pattern(resource_type, PatternType::Literal, name)
-            .map_err(|_| Failure::usage(format!("{name:?} is not a valid topic name")))?;
+    if let Some(mistake) = names::foreign_operation(resource_type, args.operation) {
+        return Err(Failure::usage(mistake));
+    }
+    if resource_type == ResourceType::Topic
+        && name != AclBinding::WILDCARD
+        && check_topic_name(name).is_err()
+    {
+        return Err(Failure::usage(format!("{name:?} is not a valid topic name")));
     }
     let access = Access {
         principal: &args.user,
@@ -55,7 +58,7 @@ pub(in crate::cli) async fn run(connect: &Connect, args: &AccessArgs) -> Result<
         operation: args.operation,
         resource_type,
     };
-    warn(typos::user_list(&args.user));
+    warn(names::user_list(&args.user));
     let session = Session::open(connect).await?;
     session.warn_if_stale().await;
     let explanation = session.service.explain_access(&session.context, access, name).await?;

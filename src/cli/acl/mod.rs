@@ -9,10 +9,12 @@ use clap::{Args, Subcommand};
 use self::selection::Selection;
 use super::connect::Connect;
 use super::error::Failure;
-use super::output::{table, warn};
+use super::output::{escape, table, warn};
+use super::review::{confirm_change, reviewed};
 use super::session::Session;
 use crate::cluster::acls::AclChange;
 use crate::metadata::security::AclBinding;
+use crate::service::review::{Concern, Review, names};
 use crate::service::wording::pattern;
 use crate::types::text::count;
 
@@ -42,6 +44,9 @@ enum AclCommand {
         /// Show what would be added
         #[arg(long)]
         dry_run: bool,
+        /// On a terminal, do not ask before taking a permission from your own user
+        #[arg(long)]
+        yes: bool,
     },
     /// Remove the matching Allow ACLs, or with --deny the matching Deny ACLs
     #[command(
@@ -54,7 +59,7 @@ enum AclCommand {
 struct RemoveArgs {
     #[command(flatten)]
     selection: Selection,
-    /// Confirm a removal that omits the user, resource or operation, or that opens a resource to every client
+    /// Confirm a removal that omits the user, resource or operation, or that opens a resource to every client; on a terminal, do not ask
     #[arg(long)]
     yes: bool,
     /// Succeed if no ACL matches
@@ -75,11 +80,20 @@ pub(super) async fn run(args: AclArgs) -> Result<(), Failure> {
             let acls = session.service.list_acls(&session.context, &filters).await?;
             session.output.print(&acls, || to_table(&acls))
         }
-        AclCommand::Add { selection, dry_run } => {
+        AclCommand::Add { selection, dry_run, yes } => {
             let acls = selection.bindings().map_err(Failure::usage)?;
-            warn(selection.likely_typos());
+            let review = Review::from_iter(acls.iter().map(names::new_acl));
+            if let Some(mistake) = review.first(&[Concern::Malformed, Concern::Unmatched]) {
+                return Err(Failure::usage(escape(mistake)));
+            }
             let session = Session::open(&args.connect).await?;
-            let change = session.service.add_acls(&session.context, acls, dry_run).await?;
+            let add = async |dry_run| {
+                let mut change =
+                    session.service.add_acls(&session.context, acls.clone(), dry_run).await?;
+                let review = std::mem::take(&mut change.review);
+                Ok((change, review))
+            };
+            let change = reviewed(dry_run, yes, add).await?;
             let verb = if dry_run { "would add" } else { "added" };
             print(&session, &change, verb, "these ACLs already exist")
         }
@@ -102,19 +116,24 @@ async fn remove(connect: &Connect, args: RemoveArgs) -> Result<(), Failure> {
     if plan.acls.is_empty() && !args.dry_run {
         session.service.require_current(&session.context).await?;
     }
+    warn(plan.review.texts());
     if args.dry_run || plan.acls.is_empty() {
         return print(&session, &plan, "would remove", NO_MATCH);
     }
-    if !args.yes && (plan.opens_resources || !args.selection.is_complete()) {
+    if !args.yes
+        && (plan.review.first(&[Concern::Exposure]).is_some() || !args.selection.is_complete())
+    {
         print(&session, &plan, "would remove", NO_MATCH)?;
         return Err(Failure::usage("nothing was removed; repeat the command with --yes"));
+    }
+    if !args.yes && plan.review.needs_confirmation() {
+        confirm_change()?;
     }
     let change = session.service.remove_acls(&session.context, plan).await?;
     print(&session, &change, "removed", NO_MATCH)
 }
 
 fn print(session: &Session, change: &AclChange, verb: &str, if_empty: &str) -> Result<(), Failure> {
-    warn(&change.warnings);
     session.output.print(change, || match change.acls.len() {
         0 => if_empty.to_owned(),
         number => format!("{verb} {}\n\n{}", count(number, "ACL"), to_table(&change.acls)),

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 
-use super::values::{self, check_operation, check_pattern, flag};
-use crate::cli::typos;
+use super::values::{self, flag};
 use crate::metadata::security::AclOperation::{self, All, Create, Describe, Read, Write};
 use crate::metadata::security::PatternType::{self, Literal, Prefixed};
 use crate::metadata::security::ResourceType::{self, *};
 use crate::metadata::security::{AclBinding, AclFilter, AclPermission, PatternFilter};
-use crate::security::acl::{ANY_PRINCIPAL, Host};
+use crate::security::acl::ANY_PRINCIPAL;
+use crate::service::review::names;
 
 #[derive(Debug, Args)]
 pub(super) struct Selection {
@@ -81,14 +81,14 @@ impl Selection {
     /// Returns warnings about user or resource names that look like several names given as one
     /// value.
     pub(super) fn likely_typos(&self) -> Vec<String> {
-        let resources = self.patterns().into_iter().filter_map(|(kind, _, name)| match kind {
-            User => typos::user_list(name),
-            _ => typos::name_list(name),
-        });
-        self.user.iter().filter_map(|user| typos::user_list(user)).chain(resources).collect()
+        let resources = self
+            .patterns()
+            .into_iter()
+            .filter_map(|(kind, _, name)| names::resource_list(kind, name));
+        self.user.iter().filter_map(|user| names::user_list(user)).chain(resources).collect()
     }
 
-    /// Returns the ACLs to add. Rejects an ACL that could never match a request.
+    /// Returns the ACLs to add.
     pub(super) fn bindings(&self) -> Result<BTreeSet<AclBinding>, String> {
         if !self.is_complete() {
             let needed =
@@ -105,26 +105,10 @@ impl Selection {
         if (self.producer || self.consumer) && !has(Topic) {
             return Err("--producer and --consumer need --topic or --topic-prefix".to_owned());
         }
-        if let Some(host) = self.host.iter().find(|host| Host::parse(host).is_none()) {
-            return Err(format!(
-                "--host {host:?}: expected an IP address or a CIDR range; names are not resolved"
-            ));
-        }
-        if let Some(user) = self.user.iter().find(|it| it.ends_with('*') && *it != ANY_PRINCIPAL) {
-            return Err(format!(
-                "--user {user:?}: users have no prefixes; name each one, or '*' for all"
-            ));
-        }
-        self.user.iter().try_for_each(|user| values::check_visible("--user", user))?;
         let mut acls = BTreeSet::new();
         for mut filter in self.filters(&self.user, Some(self.permission()))? {
             filter.host.get_or_insert_with(|| AclBinding::WILDCARD.to_owned());
-            let acl = filter.exact().expect("a complete selection gives every field");
-            check_pattern(acl.resource_type, acl.pattern_type, &acl.resource_name)?;
-            if acl.operation != All {
-                check_operation(acl.resource_type, acl.operation)?;
-            }
-            acls.insert(acl);
+            acls.insert(filter.exact().expect("a complete selection gives every field"));
         }
         Ok(acls)
     }

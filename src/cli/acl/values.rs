@@ -1,8 +1,6 @@
-//! Reads and checks the users, operations and resources that are typed in ACL commands.
+//! Reads the users, operations and resources that are typed in ACL commands.
 
-use crate::controller::check_topic_name;
 use crate::metadata::security::{AclBinding, AclOperation, PatternType, ResourceType};
-use crate::security::acl::operations_of;
 
 /// Parses a user name or principal: both `alice` and `User:alice` yield `User:alice`.
 pub(super) fn principal(text: &str) -> Result<String, String> {
@@ -48,51 +46,6 @@ pub(super) fn flag(kind: ResourceType, pattern: PatternType) -> String {
     };
     let is_prefix = pattern == PatternType::Prefixed && kind != ResourceType::Cluster;
     format!("--{name}{}", if is_prefix { "-prefix" } else { "" })
-}
-
-pub(super) fn check_operation(kind: ResourceType, operation: AclOperation) -> Result<(), String> {
-    let known = operations_of(kind);
-    if known.contains(&operation) {
-        return Ok(());
-    }
-    Err(format!(
-        "{operation:?} is not an operation of resource type {kind:?}; expected one of {}",
-        list(known)
-    ))
-}
-
-/// Rejects a resource name or prefix that would not match as intended, such as `orders*` or an empty
-/// name.
-pub(super) fn check_pattern(
-    kind: ResourceType,
-    pattern: PatternType,
-    name: &str,
-) -> Result<(), String> {
-    let given = flag(kind, pattern);
-    if pattern == PatternType::Literal && name == AclBinding::WILDCARD {
-        Ok(())
-    } else if name.is_empty() {
-        Err(format!("{given} is empty"))
-    } else if name.ends_with('*') {
-        let [all, some] = [PatternType::Literal, PatternType::Prefixed].map(|it| flag(kind, it));
-        Err(format!(
-            "{given} {name:?}: * is not a wildcard here; use {some} without *, or {all} '*' for all"
-        ))
-    } else if kind == ResourceType::Topic {
-        check_topic_name(name).map_err(|refusal| format!("{given}: {}", refusal.message))
-    } else {
-        check_visible(&given, name)
-    }
-}
-
-/// Rejects a name with surrounding whitespace or invisible characters, such as those of a list saved on
-/// Windows.
-pub(super) fn check_visible(flag: &str, name: &str) -> Result<(), String> {
-    let bare = name.strip_prefix("User:").unwrap_or(name);
-    if bare.trim() == bare && !bare.contains(|c: char| c.is_control() || c == '\u{feff}') {
-        return Ok(());
-    }
-    Err(format!("{flag} {bare:?}: the name has outer spaces or control characters"))
 }
 
 fn list(operations: &[AclOperation]) -> String {

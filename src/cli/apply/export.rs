@@ -9,17 +9,20 @@ use super::file::{Acl, At, Configs, File, Quota, Topic, User};
 use super::subjects;
 use crate::cli::connect::Connect;
 use crate::cli::error::Failure;
-use crate::cli::output::warn;
+use crate::cli::output::{count, warn};
 use crate::cli::schema::remote::Remote;
 use crate::cli::session::Session;
 use crate::client::{Admin, Error};
 use crate::metadata::InternalTopic;
 use crate::metadata::config::schemas::SCHEMAS_TOPIC;
+use crate::metadata::config::topic_def;
 use crate::metadata::security::{
     AclBinding, AclFilter, AclOperation, AclPermission, PatternType, QuotaEntity, QuotaName,
     QuotaValues,
 };
-use crate::protocol::native::TopicView;
+use crate::protocol::native::{ConfigView, TopicView};
+use crate::service::inventory::TopicSummary;
+use crate::service::review::configs::{RETENTION_CONFIGS, shown, topic_key};
 use crate::types::ConfigResource;
 use crate::types::units::with_unit;
 
@@ -39,13 +42,26 @@ pub(super) fn is_managed_config(key: &str) -> bool {
     !key.ends_with(".throttled.replicas")
 }
 
-/// Returns the topic's replication factor, or the target replication factor during a reassignment.
-pub(super) fn replication_factor(topic: &TopicView) -> u16 {
-    topic
-        .partitions
-        .first()
-        .and_then(|it| it.replicas.len().saturating_sub(it.removing.len()).try_into().ok())
-        .unwrap_or(0)
+/// Warnings about what the file does not say: defaults that decide which records stay, and uneven replication factors.
+fn omissions(topics: &[&TopicView], defaults: &[ConfigView]) -> Vec<String> {
+    let inherited = defaults.iter().filter_map(|default| {
+        let name = topic_key(&ConfigResource::Cluster, &default.name).filter(|it| RETENTION_CONFIGS.contains(it))?;
+        let value = default.value.as_deref().filter(|it| topic_def(name).is_some_and(|def| def.default != *it))?;
+        let heirs = topics.iter().filter(|it| !it.configs.contains_key(name)).count();
+        (heirs > 0).then(|| format!(
+            "the file lacks this cluster's default {name}={0} of {1}; in another cluster, first run: kontiki broker config --set {2}={0}",
+            shown(name, value), count(heirs, "topic"), default.name
+        ))
+    });
+    let uneven = topics.iter().map(|it| TopicSummary::from(*it)).filter_map(|it| {
+        let highest = it.max_replication_factor?;
+        Some(format!(
+            "topic {} has replication factor {}; the file says {highest}",
+            it.name,
+            it.factor_text()
+        ))
+    });
+    inherited.chain(uneven).collect()
 }
 
 pub(super) async fn stored_acls(admin: &Admin) -> Result<BTreeSet<AclBinding>, Error> {
@@ -66,10 +82,12 @@ fn configs<'a>(pairs: impl Iterator<Item = (&'a str, String)>) -> Configs {
 }
 
 fn topic(topic: &TopicView) -> Topic {
+    let summary = TopicSummary::from(topic);
+    let factor = summary.max_replication_factor.unwrap_or(summary.replication_factor);
     Topic {
         name: topic.name.clone(),
         partitions: u32::try_from(topic.partitions.len()).ok().map(At::from),
-        replication_factor: Some(replication_factor(topic).into()),
+        replication_factor: u16::try_from(factor).ok().map(At::from),
         configs: configs(
             topic
                 .configs
@@ -159,6 +177,10 @@ pub(in crate::cli) async fn run(ExportArgs { connect }: ExportArgs) -> Result<()
     for it in topics.values().filter(|it| it.configs.is_empty()) {
         admin.describe_configs(ConfigResource::Topic(it.name.as_str().into())).await?;
     }
+    let defaults = admin.describe_configs(ConfigResource::Cluster).await?;
+    let omissions = omissions(&Vec::from_iter(topics.values().map(|it| &**it)), &defaults);
+    warn(&omissions);
+    let comments = String::from_iter(omissions.iter().map(|it| format!("# {it}\n")));
     let file = File {
         schema: None,
         topics: section(topics.values().map(|it| topic(it))),
@@ -170,7 +192,7 @@ pub(in crate::cli) async fn run(ExportArgs { connect }: ExportArgs) -> Result<()
         )),
         quotas: section(BTreeMap::from_iter(admin.describe_quotas().await?).into_iter().map(quota)),
     };
-    let yaml =
-        serde_saphyr::to_string(&file).map_err(|error| Failure::refused(error.to_string()))?;
+    let yaml = comments
+        + &serde_saphyr::to_string(&file).map_err(|error| Failure::refused(error.to_string()))?;
     connect.output.print_file(&file, &yaml)
 }

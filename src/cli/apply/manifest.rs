@@ -10,17 +10,15 @@ use kontiki_control::controller::{check_acl, check_user_name};
 use super::file::{self, At, File, suggestion};
 use super::subjects::{self, Subjects};
 use crate::cli::error::Failure;
-use crate::cli::output::{escape, warn};
+use crate::cli::output::escape;
 use crate::client::NewTopic;
-use crate::cluster::acls::mistake;
 use crate::cluster::quotas::NewQuota;
 use crate::metadata::InternalTopic;
 use crate::metadata::config::validate_topic;
 use crate::metadata::security::{
     AclBinding, AclOperation, AclPermission, PatternType, QuotaEntity, QuotaKey, QuotaName,
-    QuotaValue, QuotaValues, ResourceType,
+    ResourceType,
 };
-use crate::service::slips::slip;
 use crate::types::text_file::read_text;
 use crate::types::units::without_unit;
 
@@ -29,11 +27,18 @@ type Section<K, V> = Option<BTreeMap<K, At<V>>>;
 
 pub(in crate::cli) struct Manifest {
     pub(super) path: PathBuf,
-    pub(super) topics: Section<String, NewTopic>,
+    pub(super) topics: Section<String, WantedTopic>,
     pub(super) subjects: Option<Subjects>,
     pub(super) acls: Option<BTreeMap<AclBinding, u64>>,
     pub(super) users: Section<String, file::User>,
-    pub(super) quotas: Section<QuotaEntity, QuotaValues>,
+    pub(super) quotas: Section<QuotaEntity, Vec<NewQuota>>,
+}
+
+pub(super) struct WantedTopic {
+    /// The topic, with its configs in the form that the cluster stores.
+    pub(super) topic: NewTopic,
+    /// The same configs with the units that the file gives them, for the review.
+    pub(super) typed: Vec<(String, String)>,
 }
 
 pub(super) fn at(line: u64, problem: impl Display) -> String {
@@ -101,7 +106,7 @@ pub(super) fn positive<T: Copy + Default + PartialEq + Display, U: TryFrom<T>>(
         .transpose()
 }
 
-fn topic(line: u64, topic: file::Topic) -> Result<(String, NewTopic), String> {
+fn topic(line: u64, topic: file::Topic) -> Result<(String, WantedTopic), String> {
     if InternalTopic::of_name(&topic.name).is_some() {
         return Err(at(line, "the cluster manages this topic itself"));
     }
@@ -110,13 +115,14 @@ fn topic(line: u64, topic: file::Topic) -> Result<(String, NewTopic), String> {
         replication_factor: positive(topic.replication_factor)?,
         ..NewTopic::new(&topic.name)
     };
+    let mut typed = Vec::new();
     for (key, At { line, value }) in topic.configs {
         let plain = without_unit(&key, &value).map_err(|it| at(line, it))?;
         let plain = validate_topic(&key, &plain).map_err(|it| at(line, it))?;
-        warn(slip(&key, &value, None).map(|it| at(line, it)));
+        typed.push((key.clone(), value));
         new.configs.push((key, plain));
     }
-    Ok((topic.name, new))
+    Ok((topic.name, WantedTopic { topic: new, typed }))
 }
 
 /// Returns the item of `all` whose name is `word`, ignoring case, hyphens and underscores.
@@ -173,8 +179,6 @@ fn bindings(At { line, value: acl }: At<file::Acl>) -> Result<Vec<(AclBinding, u
             operation: one_of(it.line, &it.value, AclOperation::VARIANTS, AclOperation::name)?,
             ..all.clone()
         };
-        // No error, because Kafka's tools create such ACLs, and an export has them.
-        warn(mistake(&binding).map(|it| at(line, it)));
         Ok((binding, line))
     };
     acl.operations.iter().map(binding).collect()
@@ -188,7 +192,7 @@ fn user(line: u64, user: file::User) -> Result<(String, file::User), String> {
     Ok((user.name.clone(), user))
 }
 
-fn quota(line: u64, quota: file::Quota) -> Result<(QuotaEntity, QuotaValues), String> {
+fn quota(line: u64, quota: file::Quota) -> Result<(QuotaEntity, Vec<NewQuota>), String> {
     let mut names = [quota.user, quota.client_id, quota.ip].map(|it| it.map(QuotaName::Named));
     for At { line, value } in quota.defaults {
         let index = one_of(line, &value, &[0, 1, 2], |it| ["user", "client_id", "ip"][it])?;
@@ -199,12 +203,10 @@ fn quota(line: u64, quota: file::Quota) -> Result<(QuotaEntity, QuotaValues), St
     if names.iter().all(Option::is_none) {
         return Err(at(line, "a quota needs user, client_id, ip or defaults"));
     }
-    let ([user, client_id, ip], mut values) = (names, QuotaValues::new());
+    let ([user, client_id, ip], mut values) = (names, Vec::new());
     for (key, At { line, value }) in quota.configs {
         let key = one_of(line, &key, QuotaKey::VARIANTS, QuotaKey::name)?;
-        let parsed = NewQuota::parse(key, &value).map_err(|it| at(line, it))?;
-        warn(parsed.warning.map(|it| at(line, it)));
-        values.insert(key, QuotaValue::new(parsed.value));
+        values.push(NewQuota::parse(key, &value).map_err(|it| at(line, it))?);
     }
     Ok((QuotaEntity { user, client_id, ip }, values))
 }

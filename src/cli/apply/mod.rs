@@ -1,7 +1,7 @@
 //! `kontiki apply` and `kontiki export`: topics, subjects, ACLs, users and quotas as a file (`docs/apply.md`).
 //!
 //! `apply` plans the changes, shows them, has the cluster validate them, and then makes them. It keeps no state, so a
-//! run can be repeated.
+//! run can be repeated, and several can run at once.
 
 pub(super) mod export;
 mod file;
@@ -11,6 +11,7 @@ mod steps;
 mod subjects;
 mod syntax;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -23,8 +24,10 @@ use self::plan::{Action, Plan};
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{count, escape, warn};
+use super::review::confirm_change;
 use crate::client::{Admin, Client};
 use crate::cluster::ClusterService;
+use crate::metadata::security::ScramMechanism;
 use crate::service::RequestContext;
 use crate::types::time;
 
@@ -47,11 +50,14 @@ pub(super) struct ApplyArgs {
     /// First wait, within --timeout, until this many brokers are active, so that new topics get all their replicas
     #[arg(long, value_name = "COUNT")]
     wait_for_brokers: Option<usize>,
+    /// On a terminal, do not ask before a change that has a serious warning
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     options: Options,
 }
 
-#[derive(Debug, Clone, Copy, Default, Args)]
+#[derive(Debug, Clone, Default, Args)]
 struct Options {
     /// Delete what the file's sections do not list, and reset the configs that its topics do not list
     #[arg(long)]
@@ -62,6 +68,26 @@ struct Options {
     /// Also set the passwords of users that exist
     #[arg(long)]
     update_passwords: bool,
+    /// With --prune, keep the topics and subjects that start with this text, such as those of a Kafka Streams application; may be repeated
+    #[arg(long, value_name = "PREFIX", requires = "prune", value_parser = parse_prefix)]
+    keep_prefix: Vec<String>,
+    /// The SCRAM user and mechanism that this command logs in with.
+    #[arg(skip)]
+    login: Option<(String, ScramMechanism)>,
+}
+
+impl Options {
+    /// Whether a topic or subject with this name is deleted if the file does not list it.
+    fn prunes(&self, name: &str) -> bool {
+        self.prune && !self.keep_prefix.iter().any(|it| name.starts_with(it))
+    }
+}
+
+fn parse_prefix(text: &str) -> Result<String, &'static str> {
+    match text.is_empty() || text.contains(['*', ',']) {
+        true => Err("expected the beginning of a name, such as app-, without * or commas"),
+        false => Ok(text.to_owned()),
+    }
 }
 
 struct Target {
@@ -76,19 +102,70 @@ impl Target {
         Self { admin: client.admin(), service, context }
     }
 
-    async fn plan(&self, manifest: &Manifest, options: Options) -> Result<Plan, Failure> {
-        self.service.require_current(&self.context).await?;
-        let mut plan = plan::plan(self, manifest, options).await?;
-        plan.problems.extend(steps::run(self, &plan.changes, true).await?);
+    /// Plans the changes, has the cluster validate them, and prints the warnings.
+    async fn plan(&self, manifest: &Manifest, options: &Options) -> Result<Plan, Failure> {
+        let plan = self.validated(manifest, options).await?;
         warn(&plan.warnings);
         Ok(plan)
     }
 
-    async fn carry_out(&self, manifest: &Manifest, plan: &mut Plan) -> Result<(), Failure> {
+    async fn draft(&self, manifest: &Manifest, options: &Options) -> Result<Plan, Failure> {
+        self.service.require_current(&self.context).await?;
+        Box::pin(plan::plan(self, manifest, options)).await
+    }
+
+    async fn validated(&self, manifest: &Manifest, options: &Options) -> Result<Plan, Failure> {
+        let mut plan = self.draft(manifest, options).await?;
+        loop {
+            let refusals = steps::run(self, &plan.changes, true).await?;
+            // A change is also refused if another run has made it meanwhile.
+            if !refusals.is_empty()
+                && let Some(rest) = self.rest_of(&plan, manifest, options).await
+            {
+                plan = rest;
+                continue;
+            }
+            plan.problems.extend(refusals);
+            return Ok(plan);
+        }
+    }
+
+    /// Plans again. `None` unless less is left to do, and only on the subjects of `plan`: so retries end, and delete
+    /// nothing that was not reviewed.
+    async fn rest_of(&self, plan: &Plan, manifest: &Manifest, options: &Options) -> Option<Plan> {
+        let rest = self.draft(manifest, options).await.ok()?;
+        let known = BTreeSet::from_iter(plan.changes.iter().map(|it| &it.subject));
+        // A user that another run has created still gets its password with `--update-passwords`.
+        let work = |plan: &Plan| {
+            plan.changes.len()
+                + plan.changes.iter().filter(|it| it.action == Action::Create).count()
+        };
+        (rest.changes.iter().all(|it| known.contains(&it.subject)) && work(&rest) < work(plan))
+            .then_some(rest)
+    }
+
+    async fn carry_out(
+        &self,
+        manifest: &Manifest,
+        options: &Options,
+        plan: &mut Plan,
+    ) -> Result<(), Failure> {
         const PARTIAL: &str = "some changes may have been made, and another run continues";
         refuse(manifest, plan, UNCHANGED)?;
-        plan.problems =
-            steps::run(self, &plan.changes, false).await.inspect_err(|_| warn([PARTIAL]))?;
+        let mut rest = None;
+        plan.problems = loop {
+            let current = rest.as_ref().unwrap_or(&*plan);
+            let refusals =
+                steps::run(self, &current.changes, false).await.inspect_err(|_| warn([PARTIAL]))?;
+            if refusals.is_empty() {
+                break refusals;
+            }
+            match self.rest_of(current, manifest, options).await.filter(|it| it.problems.is_empty())
+            {
+                Some(next) => rest = Some(next),
+                None => break refusals,
+            }
+        };
         plan.applied = plan.problems.is_empty();
         refuse(manifest, plan, PARTIAL)
     }
@@ -115,7 +192,8 @@ impl dev::Manifest for Manifest {
     fn converge<'a>(&'a self, client: &'a Client) -> LocalBoxFuture<'a, Result<(), Failure>> {
         Box::pin(async move {
             let target = Target::of(client);
-            target.carry_out(self, &mut target.plan(self, Options::default()).await?).await
+            let options = &Options::default();
+            target.carry_out(self, options, &mut target.plan(self, options).await?).await
         })
     }
 }
@@ -147,17 +225,20 @@ async fn wait_for_brokers(
     }
 }
 
-pub(super) async fn run(args: ApplyArgs) -> Result<(), Failure> {
+pub(super) async fn run(mut args: ApplyArgs) -> Result<(), Failure> {
     let manifest = Manifest::read(&args.file)?;
     let start = time::now();
-    let target = Target::of(&args.connect.client().await?);
+    let (client, security) = args.connect.client_and_security().await?;
+    args.options.login =
+        security.scram_login().map(|(name, mechanism)| (name.to_owned(), mechanism));
+    let target = Target::of(&client);
     if let Some(wanted) = args.wait_for_brokers {
         Box::pin(wait_for_brokers(&target.admin, wanted, start, args.connect.timeout())).await?;
     }
-    let mut plan = Box::pin(target.plan(&manifest, args.options)).await?;
+    let mut plan = Box::pin(target.plan(&manifest, &args.options)).await?;
     let outcome = if args.check {
         warn(&plan.problems);
-        if plan.changes.is_empty() && plan.problems.is_empty() {
+        if plan.changes.is_empty() && plan.problems.is_empty() && !plan.differs {
             Ok(())
         } else {
             Err(Failure::unhealthy())
@@ -165,7 +246,10 @@ pub(super) async fn run(args: ApplyArgs) -> Result<(), Failure> {
     } else if args.dry_run {
         refuse(&manifest, &plan, UNCHANGED)
     } else {
-        Box::pin(target.carry_out(&manifest, &mut plan)).await
+        if plan.needs_confirmation && plan.problems.is_empty() && !args.yes {
+            confirm_change()?;
+        }
+        Box::pin(target.carry_out(&manifest, &args.options, &mut plan)).await
     };
     outcome.and(args.connect.output.print(&plan, || plan_text(&plan)))
 }

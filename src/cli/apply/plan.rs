@@ -5,23 +5,22 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::export::{is_managed_config, replication_factor, stored_acls};
+use super::export::{is_managed_config, stored_acls};
 use super::file::{At, User};
-use super::manifest::{Manifest, at};
+use super::manifest::{Manifest, WantedTopic, at};
 use super::steps::Step;
 use super::{Options, Target, subjects};
 use crate::cli::error::Failure;
-use crate::cli::output::count;
 use crate::cli::password;
 use crate::cli::schema::remote::Remote;
-use crate::client::{NewTopic, StartAt};
-use crate::cluster::acls::sample_name;
+use crate::cluster::quotas::{NewQuota, review_quotas};
+use crate::cluster::review::ConfigPlan;
 use crate::controller::{ConfigOperation, QuotaChange};
-use crate::metadata::security::{
-    AclBinding, AclFilter, QuotaEntity, QuotaKey, QuotaValues, SecretBytes,
-};
+use crate::metadata::config::MIN_ISR;
+use crate::metadata::security::{AclBinding, QuotaEntity, QuotaKey, QuotaValue, SecretBytes};
 use crate::protocol::native::TopicView;
-use crate::security::acl::AclIndex;
+use crate::service::inventory::TopicSummary;
+use crate::service::review::{Concern, Finding, Review, names};
 use crate::service::user_edit::NewPassword;
 use crate::service::wording::sentence;
 use crate::types::ConfigResource;
@@ -54,27 +53,35 @@ pub(super) struct Plan {
     pub(super) problems: Vec<String>,
     pub(super) warnings: Vec<String>,
     pub(super) applied: bool,
+    /// True if the cluster differs from the file in a way that `apply` leaves as it is.
+    #[serde(skip)]
+    pub(super) differs: bool,
+    #[serde(skip)]
+    pub(super) needs_confirmation: bool,
 }
+
+/// The concerns for which `--prune` leaves a user, an ACL or a subject alone.
+pub(super) const KEPT: [Concern; 2] = [Concern::Lockout, Concern::Dependency];
 
 struct Planner<'a> {
     target: &'a Target,
-    options: Options,
+    options: &'a Options,
     plan: Plan,
 }
 
 pub(super) async fn plan(
     target: &Target,
     manifest: &Manifest,
-    options: Options,
+    options: &Options,
 ) -> Result<Plan, Failure> {
     let mut planner = Planner { target, options, plan: Plan::default() };
     if let Some(topics) = &manifest.topics {
         Box::pin(planner.topics(topics)).await?;
     }
     if let Some(wanted) = &manifest.subjects {
-        let part =
-            Box::pin(subjects::plan::plan(&Remote::new(&target.admin), wanted, options.prune))
-                .await?;
+        let topics = Box::pin(planner.topic_configs(manifest)).await?;
+        let remote = Remote::new(&target.admin);
+        let part = Box::pin(subjects::plan::plan(&remote, wanted, options, &topics)).await?;
         planner.plan.changes.extend(part.changes);
         planner.plan.problems.extend(part.problems);
         planner.plan.warnings.extend(part.warnings);
@@ -131,14 +138,65 @@ impl Planner<'_> {
             .extend((!self.options.accept_loss).then(|| format!("{loss}; pass --accept-loss")));
     }
 
-    async fn topics(&mut self, wanted: &BTreeMap<String, At<NewTopic>>) -> Result<(), Failure> {
+    /// Adds the findings about a change that the file's `line` asks for. `subject` names it, if the findings do not.
+    fn note(&mut self, line: Option<u64>, subject: Option<&str>, review: Review) {
+        for Finding { concern, mut text } in review.findings {
+            text.insert_str(0, &subject.map(|it| format!("{it}: ")).unwrap_or_default());
+            let text = line.map(|line| at(line, &text)).unwrap_or(text);
+            match concern {
+                Concern::Exposure => {
+                    self.plan.problems.push(format!("{text}; remove it with `kontiki acl remove`"))
+                }
+                Concern::Loss if !self.options.accept_loss => self.loses(text),
+                _ if self.plan.warnings.last() == Some(&text) => {}
+                _ => {
+                    self.plan.needs_confirmation |=
+                        ![Concern::Warning, Concern::Loss].contains(&concern);
+                    self.plan.warnings.push(text);
+                }
+            }
+        }
+    }
+
+    /// The own configs of each topic once the planned changes are made. Empty without `--prune`, which alone needs them.
+    async fn topic_configs(
+        &self,
+        manifest: &Manifest,
+    ) -> Result<BTreeMap<String, BTreeMap<String, String>>, Failure> {
+        if !self.options.prune {
+            return Ok(BTreeMap::new());
+        }
+        let present = self.target.admin.describe_cluster().await?.topics;
+        let mut all =
+            BTreeMap::from_iter(present.into_iter().map(|(name, it)| (name, it.configs.clone())));
+        for change in &self.plan.changes {
+            if let Step::DeleteTopic(name) = &change.step {
+                all.remove(name);
+            }
+        }
+        for (name, it) in manifest.topics.iter().flatten() {
+            all.insert(name.clone(), it.value.topic.configs.iter().cloned().collect());
+        }
+        Ok(all)
+    }
+
+    async fn topics(&mut self, wanted: &BTreeMap<String, At<WantedTopic>>) -> Result<(), Failure> {
         let Target { admin, service, context } = self.target;
         let mut present = admin.describe_cluster().await?.topics;
-        for (name, At { line, value: topic }) in wanted {
+        for (name, At { line, value: wanted }) in wanted {
             if let Some(old) = present.remove(name) {
-                Box::pin(self.topic(*line, topic, &old)).await;
+                Box::pin(self.topic(*line, wanted, &old)).await?;
                 continue;
             }
+            let WantedTopic { topic, typed } = wanted;
+            let mut factor = topic.replication_factor;
+            if factor.is_none() && typed.iter().any(|it| it.0 == MIN_ISR) {
+                // A refusal is reported when the plan is validated.
+                factor =
+                    admin.check_topic(topic.clone()).await.ok().map(|it| it.replication_factor);
+            }
+            let review = service.review_new_topic(context, name, typed, factor).await;
+            self.note(Some(*line), Some(&format!("topic {name}")), review);
             let sizes = [
                 topic.partitions.map(|it| format!("partitions: {it}")),
                 topic.replication_factor.map(|it| format!("replication_factor: {it}")),
@@ -156,22 +214,31 @@ impl Planner<'_> {
             );
         }
         // Those of the cluster itself, a registry and other tools start with an underscore.
-        present.retain(|name, _| self.options.prune && !name.starts_with('_'));
+        present.retain(|name, _| self.options.prunes(name) && !name.starts_with('_'));
         if !present.is_empty() {
             for mirror in service.list_links(context).await?.iter().flat_map(|it| &it.mirrors) {
                 present.remove(&*mirror.topic);
             }
         }
-        for name in present.into_keys() {
-            let places = admin.find_places(&name, &[], StartAt::Latest).await?;
-            let records =
-                places.values().map(|it| usize::try_from(it.end - it.start).unwrap_or(0)).sum();
-            // An empty topic can get records before it is deleted.
-            let loss = format!(
-                "this deletes up to {}, and any written meanwhile",
-                count(records, "record")
+        let unwanted = Vec::from_iter(present.into_keys());
+        let mut reviews = BTreeMap::new();
+        if !unwanted.is_empty() {
+            reviews.extend(
+                service
+                    .review_deletion(context, &unwanted)
+                    .await
+                    .into_iter()
+                    .map(|it| (it.name, (it.records, it.review))),
             );
-            self.loses(format!("topic {name}: {loss}"));
+        }
+        for name in unwanted {
+            let (records, review) = reviews
+                .remove(&name)
+                .unwrap_or_else(|| ("its records".to_owned(), Review::default()));
+            // An empty topic can get records before it is deleted.
+            let loss = format!("this deletes {records}, and any written meanwhile");
+            self.loses(format!("topic {name}: {loss}, unless --keep-prefix covers it"));
+            self.note(None, None, review);
             self.add(
                 Action::Delete,
                 format!("topic {name}"),
@@ -183,7 +250,13 @@ impl Planner<'_> {
         Ok(())
     }
 
-    async fn topic(&mut self, line: u64, topic: &NewTopic, old: &TopicView) {
+    async fn topic(
+        &mut self,
+        line: u64,
+        wanted: &WantedTopic,
+        old: &TopicView,
+    ) -> Result<(), Failure> {
+        let WantedTopic { topic, typed } = wanted;
         let (name, subject) = (&topic.name, format!("topic {}", topic.name));
         let partitions = i32::try_from(old.partitions.len()).unwrap_or(i32::MAX);
         match topic.partitions {
@@ -204,14 +277,31 @@ impl Planner<'_> {
             )),
             _ => {}
         }
-        let factor = replication_factor(old);
-        if let Some(new) = topic.replication_factor.filter(|it| it.unsigned_abs() != factor) {
-            self.plan.problems.push(at(line, format!("{subject} has replication factor {factor}, not {new}; change it with `kontiki topic alter`")));
+        if let Some(new) = topic.replication_factor.map(|it| usize::from(it.unsigned_abs())) {
+            let factors = old.partitions.iter().map(|it| it.replicas.len() - it.removing.len());
+            let (factor, matching) =
+                (TopicSummary::from(old).factor_text(), factors.filter(|it| *it == new).count());
+            let difference = at(
+                line,
+                format!(
+                    "{subject} has replication factor {factor}, not {new}; change it with `kontiki topic alter`"
+                ),
+            );
+            if matching == 0 {
+                self.plan.problems.push(difference);
+            } else if matching < old.partitions.len() {
+                // Partitions differ while an operation changes the factor, which must not stop a deployment.
+                self.plan.warnings.push(difference);
+                self.plan.differs = true;
+            }
         }
-        let changed =
-            topic.configs.iter().filter(|(key, value)| old.configs.get(key) != Some(value));
+        let changed = topic
+            .configs
+            .iter()
+            .zip(typed)
+            .filter(|((key, value), _)| old.configs.get(key) != Some(value));
         let mut operations = Vec::from_iter(
-            changed.map(|(key, value)| (key.clone(), ConfigOperation::Set(value.clone()))),
+            changed.map(|(_, (key, typed))| (key.clone(), ConfigOperation::Set(typed.clone()))),
         );
         for key in old
             .configs
@@ -226,15 +316,13 @@ impl Planner<'_> {
             }
         }
         if operations.is_empty() {
-            return;
+            return Ok(());
         }
-        let resource = ConfigResource::Topic(name.as_str().into());
-        let planned =
-            self.target.service.plan_configs(&self.target.context, &resource, &operations).await;
-        planned
-            .iter()
-            .filter(|it| it.loss.is_some())
-            .for_each(|it| self.loses(at(line, format!("{subject}: {it}"))));
+        let (Target { service, context, .. }, resource) =
+            (self.target, ConfigResource::Topic(name.as_str().into()));
+        let ConfigPlan { operations, changes: planned, review } =
+            service.review_configs(context, &resource, &operations, true).await?;
+        self.note(Some(line), Some(&subject), review);
         let details =
             planned
                 .iter()
@@ -249,6 +337,7 @@ impl Planner<'_> {
             details,
             Step::Configure(resource, operations),
         );
+        Ok(())
     }
 
     async fn users(
@@ -266,6 +355,9 @@ impl Planner<'_> {
                     && (user.password_env.is_some() || user.password_file.is_some()))
             {
                 continue;
+            }
+            if !exists {
+                self.note(Some(*line), Some(&subject), names::new_user(name));
             }
             match password_of(user, file).map(|password| NewPassword {
                 password,
@@ -289,8 +381,22 @@ impl Planner<'_> {
                 ),
             }
         }
-        present.retain(|_| self.options.prune);
-        for name in present {
+        if !self.options.prune || present.is_empty() {
+            return Ok(());
+        }
+        let (Target { service, context, .. }, names) =
+            (self.target, Vec::from_iter(present.iter().map(String::as_str)));
+        let login =
+            self.options.login.as_ref().map(|(name, mechanism)| (name.as_str(), *mechanism));
+        let reviews = service.review_user_deletion(context, &names, None, login).await;
+        for (name, review) in present.into_iter().zip(reviews) {
+            if let Some(reason) = review.first(&KEPT) {
+                self.plan.warnings.push(format!(
+                    "--prune keeps user {name}: {reason}; to delete it, use `kontiki user delete`"
+                ));
+                continue;
+            }
+            self.note(None, None, review);
             self.add(
                 Action::Delete,
                 format!("user {name}"),
@@ -304,26 +410,34 @@ impl Planner<'_> {
 
     async fn quotas(
         &mut self,
-        wanted: &BTreeMap<QuotaEntity, At<QuotaValues>>,
+        wanted: &BTreeMap<QuotaEntity, At<Vec<NewQuota>>>,
     ) -> Result<(), Failure> {
         let present = BTreeMap::from_iter(self.target.admin.describe_quotas().await?);
         for entity in BTreeSet::from_iter(wanted.keys().chain(present.keys())) {
             let (old, new) = (present.get(entity), wanted.get(entity));
-            let (mut operations, mut details) = (Vec::new(), Vec::new());
+            let (mut operations, mut details, mut set) = (Vec::new(), Vec::new(), Vec::new());
             for key in QuotaKey::VARIANTS {
-                let [old, new] = [old, new.map(|it| &it.value)].map(|it| it?.get(key).copied());
+                let given = new.and_then(|it| it.value.iter().rfind(|it| it.key == *key));
+                let (old, new) = (
+                    old.and_then(|it| it.get(key).copied()),
+                    given.map(|it| QuotaValue::new(it.value)),
+                );
                 if old != new && (new.is_some() || self.options.prune) {
+                    set.extend(given);
                     operations.push((key.name().to_owned(), new));
                     let [old, new] = [old, new]
                         .map(|it| it.map_or("none".to_owned(), |it| it.get().to_string()));
                     details.push(format!("{}: {old} -> {new}", key.name()));
                 }
             }
-            let names = Vec::from_iter(
-                entity
-                    .parts()
-                    .map(|(kind, name)| format!("{kind}={}", name.unwrap_or("<default>"))),
-            );
+            let names = Vec::from_iter(entity.parts().map(|(kind, name)| match name {
+                None => format!("{kind}=<default>"),
+                Some(name @ "<default>") => format!("{kind}={name:?}"),
+                Some(name) => format!("{kind}={name}"),
+            }));
+            if !set.is_empty() {
+                self.note(new.map(|it| it.line), None, review_quotas(entity, set));
+            }
             let action = match (old, new) {
                 _ if operations.is_empty() => continue,
                 (None, _) => Action::Create,
@@ -343,45 +457,37 @@ impl Planner<'_> {
 
     async fn acls(&mut self, wanted: &BTreeMap<AclBinding, u64>) -> Result<(), Failure> {
         let Target { admin, service, context } = self.target;
-        let mut present = stored_acls(admin).await?;
-        let new = Vec::from_iter(wanted.iter().filter(|it| !present.remove(it.0)));
-        if !new.is_empty() {
-            let checked = service
-                .add_acls(context, new.iter().map(|it| it.0.clone()).collect(), true)
-                .await?;
-            self.plan.warnings.extend(checked.warnings);
+        let present = stored_acls(admin).await?;
+        let added = BTreeSet::from_iter(wanted.keys().filter(|it| !present.contains(it)).cloned());
+        let mut removed = BTreeSet::from_iter(
+            present.iter().filter(|it| self.options.prune && !wanted.contains_key(it)).cloned(),
+        );
+        for (acl, line) in wanted.iter().filter(|it| present.contains(it.0)) {
+            self.plan.warnings.extend(names::new_acl(acl).texts().iter().map(|it| at(*line, it)));
         }
-        for (acl, line) in new {
-            self.add(
-                Action::Create,
-                format!("ACL {}", sentence(acl)),
-                Some(*line),
-                Vec::new(),
-                Step::AddAcl(acl.clone()),
-            );
+        if added.is_empty() && removed.is_empty() {
+            return Ok(());
         }
-        if self.options.prune && !present.is_empty() {
-            let removal = service
-                .plan_acl_removal(
-                    context,
-                    &Vec::from_iter(present.iter().cloned().map(AclFilter::from)),
-                )
-                .await?;
-            let kept = AclIndex::from_iter(wanted.keys().cloned());
-            if removal.opens_resources
-                && let Some(acl) =
-                    present.iter().find(|it| !kept.protects(it.resource_type, &sample_name(it)))
-            {
-                self.plan.problems.push(format!("without the ACL {}, allow.everyone.if.no.acl.found opens its resource to every client; remove it with `kontiki acl remove`", sentence(acl)));
-            }
-            for acl in present {
-                self.add(
-                    Action::Delete,
-                    format!("ACL {}", sentence(&acl)),
-                    None,
-                    Vec::new(),
-                    Step::RemoveAcl(acl),
-                );
+        // Fails if a broker has no authorizer.
+        service.list_acls(context, &[]).await?;
+        let mut reviews = Box::pin(service.review_acls(context, &present, &added, &removed)).await;
+        let count = removed.len();
+        removed.retain(|acl| {
+            let reason = reviews[acl].first(&KEPT);
+            self.plan.warnings.extend(reason.map(|it| {
+                format!("--prune keeps an ACL: {it}; to remove it, use `kontiki acl remove`")
+            }));
+            reason.is_none()
+        });
+        if removed.len() < count {
+            reviews = Box::pin(service.review_acls(context, &present, &added, &removed)).await;
+        }
+        for (acl, review) in reviews {
+            let (subject, line) = (format!("ACL {}", sentence(&acl)), wanted.get(&acl).copied());
+            self.note(line, None, review);
+            match line {
+                Some(_) => self.add(Action::Create, subject, line, Vec::new(), Step::AddAcl(acl)),
+                None => self.add(Action::Delete, subject, line, Vec::new(), Step::RemoveAcl(acl)),
             }
         }
         Ok(())

@@ -28,9 +28,7 @@ pub(super) enum Step {
     AddPartitions(String, i32),
     Configure(ConfigResource, Vec<(String, ConfigOperation)>),
     DeleteTopic(String),
-    /// Schema registry calls. All are sent even if one fails, because the last may restore a
-    /// setting that the first changed.
-    Registry(Vec<Call>),
+    Registry(Call),
     CreateUser(String, NewPassword),
     SetPassword(String, NewPassword),
     DeleteUser(String),
@@ -119,16 +117,8 @@ async fn send(
         Step::Quota(change) => {
             return admin.alter_quotas(vec![change.clone()], validate_only).await.map(refusals);
         }
-        Step::Registry(calls) => {
-            let (remote, mut outcome) = (Remote::new(admin), Ok(()));
-            for call in calls {
-                outcome = outcome.and(match validate_only {
-                    true => remote.authorize(call).await,
-                    false => remote.ask::<Value>(call.clone()).await.map(drop),
-                });
-            }
-            outcome?;
-        }
+        Step::Registry(call) if validate_only => Remote::new(admin).authorize(call).await?,
+        Step::Registry(call) => _ = Remote::new(admin).ask::<Value>(call.clone()).await?,
         _ if validate_only => {
             service.check_access(context, AclOperation::Alter, Resource::Cluster).await?
         }

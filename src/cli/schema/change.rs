@@ -16,7 +16,9 @@ use super::version::{
 };
 use crate::cli::error::Failure;
 use crate::cli::output::{Output, escape};
+use crate::cli::review::reviewed;
 use crate::client::Error;
+use crate::cluster::ClusterService;
 
 async fn change<T: DeserializeOwned>(
     remote: &Remote,
@@ -159,26 +161,33 @@ pub(super) struct DeleteArgs {
     /// Show what would be deleted, and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// On a terminal, do not ask before deleting a schema that a topic's validation needs
+    #[arg(long)]
+    yes: bool,
 }
 
 impl DeleteArgs {
     pub(super) async fn run(self, remote: &Remote, output: Output) -> Result<(), Failure> {
-        let Self { subject, number, permanent, dry_run } = self;
-        let versions =
+        let Self { subject, number, permanent, dry_run, yes } = self;
+        let (service, context) = ClusterService::remote(remote.admin().clone());
+        let delete = async |dry_run| {
+            let review = service.review_subject_deletion(&context, &subject).await;
             match change(remote, Some(&subject), deletion(&subject, number, permanent), dry_run)
                 .await
             {
-                Ok(Value::Array(all)) => all,
-                Ok(one) => vec![one],
+                Ok(Value::Array(all)) => Ok((all, review)),
+                Ok(one) => Ok((vec![one], review)),
                 Err(Error::Refused(mut it)) => {
                     it.message = it
                         .message
                         .replace(".Set ", ". Set ")
                         .replace("Set permanent=true", "Pass --permanent");
-                    return Err(Error::Refused(it).into());
+                    Err(Error::Refused(it))
                 }
-                Err(error) => return Err(error.into()),
-            };
+                Err(error) => Err(error),
+            }
+        };
+        let versions = reviewed(dry_run, yes, delete).await?;
         let view = json!({ "subject": subject, "versions": versions, "permanent": permanent, "dry_run": dry_run });
         output.print(&view, || {
             format!(

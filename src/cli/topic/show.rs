@@ -59,7 +59,7 @@ fn topic_row(topic: &TopicSummary) -> [String; 9] {
     [
         topic.name.clone(),
         topic.partition_count.to_string(),
-        topic.replication_factor.to_string(),
+        topic.factor_text(),
         topic.under_replicated_partitions.to_string(),
         records(contents.record_count, contents),
         or_unknown(contents.size_bytes.map(Size)),

@@ -241,12 +241,7 @@ impl ClusterService {
                     LinkChange::Alter { access: None, options: there.status().await?.options };
                 other.change_link_with(other_context, &name, (change, added), false).await?;
             }
-            let change = AclChange {
-                acls,
-                changed: false,
-                opens_resources: false,
-                warnings: BTreeSet::new(),
-            };
+            let change = AclChange { acls, changed: false, review: Default::default() };
             Box::pin(other.remove_acls(other_context, change)).await?;
             // The mirrors refuse writes themselves, and a fence would outlast the next promotion.
             calls.set_fence(&topics, false).await?;

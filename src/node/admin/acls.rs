@@ -1,6 +1,5 @@
 //! The routes under `/v1/acls`.
 
-use std::mem::take;
 use std::net::IpAddr;
 
 use hyper::StatusCode;
@@ -12,12 +11,12 @@ use super::input::{Body, Change, DryRun, Filtered, Query};
 use super::output::{Json, Reply, Warned, listing, warned};
 use super::problem::Problem;
 use crate::cluster::access::AccessExplanation;
-use crate::cluster::acls::{AclChange, mistake};
+use crate::cluster::acls::AclChange;
 use crate::metadata::security::{
     AclBinding, AclFilter, AclOperation, AclPermission, PatternFilter, ResourceType,
 };
 use crate::security::acl::Access;
-use crate::service::wording::sentence;
+use crate::service::review::{Concern, Review, names};
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Filter {
@@ -67,11 +66,13 @@ pub(super) async fn add(
     if acls.is_empty() {
         return Err(Problem::bad_request("`acls` is empty: there is nothing to add"));
     }
-    if let Some((acl, reason)) = acls.iter().find_map(|acl| Some((acl, mistake(acl)?))) {
-        return Err(Problem::bad_request(format!("{}: {reason}", sentence(acl))));
+    if let Some(mistake) =
+        Review::from_iter(acls.iter().map(names::new_acl)).first(&[Concern::Malformed])
+    {
+        return Err(Problem::bad_request(mistake));
     }
     let change = call.cluster.add_acls(&call.context, acls.into_iter().collect(), dry_run).await?;
-    Ok(warned(change, |it| take(&mut it.warnings)))
+    Ok(warned(change, |it| it.review.texts()))
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -92,20 +93,15 @@ pub(super) async fn remove(
     let is_broad = filter.principal.is_none() && filter.resource_name.is_none();
     let mut change = call.cluster.plan_acl_removal(&call.context, &[filter.into()]).await?;
     if !dry_run {
-        let risk = match (is_broad, change.opens_resources) {
-            (true, _) => Some("the filter names neither a principal nor a resource"),
-            (false, true) => {
-                Some("allow.everyone.if.no.acl.found would open a resource to every client")
-            }
-            (false, false) => None,
-        };
+        let broad = is_broad.then_some("the filter names neither a principal nor a resource");
+        let risk = broad.or(change.review.first(&[Concern::Exposure]));
         if let Some(risk) = risk.filter(|_| !force) {
             let detail = format!("{risk}; check with dry_run=true, and repeat with force=true");
             return Err(Problem::new(StatusCode::CONFLICT, detail));
         }
         change = call.cluster.remove_acls(&call.context, change).await?;
     }
-    Ok(warned(change, |it| take(&mut it.warnings)))
+    Ok(warned(change, |it| it.review.texts()))
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -10,11 +10,11 @@ use super::input::{Body, Change, Filtered, Query, contains};
 use super::output::{Json, NoContent, Reply, listing};
 use super::problem::Problem;
 use crate::cluster::configs::ShownConfig;
-use crate::cluster::topics::retention_warning;
 use crate::controller::ConfigOperation;
 use crate::protocol::native::ConfigView;
 use crate::service::inventory::TopicView;
-use crate::types::ConfigResource;
+use crate::service::review::Concern;
+use crate::types::{ConfigResource, NodeId};
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -48,20 +48,15 @@ pub(super) async fn alter_topic(
     call: Call,
     change: Change<AlterBody>,
 ) -> Result<Option<Json<TopicView>>, Problem> {
-    let (mut operations, dry_run) = operations(change)?;
-    let mut warnings =
-        call.cluster.review_configs(&call.context, Some(&call.name), &mut operations).await?;
-    let warning = retention_warning(&call.name, &operations);
+    let (typed, dry_run) = operations(change)?;
+    let topic = ConfigResource::Topic(call.name.as_str().into());
+    let plan =
+        Box::pin(call.cluster.review_configs(&call.context, &topic, &typed, dry_run)).await?;
     let mut view =
-        call.node.alter_topic(&call.context, &call.name, operations.clone(), dry_run).await?;
+        call.node.alter_topic(&call.context, &call.name, plan.operations, dry_run).await?;
     if let Some(view) = &mut view {
-        if dry_run {
-            let topic = ConfigResource::Topic(call.name.as_str().into());
-            let planned =
-                Box::pin(call.cluster.plan_configs(&call.context, &topic, &operations)).await;
-            warnings.extend(planned.iter().filter(|it| it.loss.is_some()).map(ToString::to_string));
-        }
-        (view.warning, view.warnings) = (warning, warnings);
+        view.warning = plan.review.first(&[Concern::InternalTopic]).map(str::to_owned);
+        view.warnings = plan.review.texts();
     }
     Ok(view.map(Json))
 }
@@ -70,13 +65,13 @@ pub(super) async fn alter_topic(
 pub(super) struct WithWarnings {
     /// If true, the response has status 200 and lists the warnings. Otherwise it has status 204 and no body.
     #[serde(default)]
-    warnings: bool,
+    pub(super) warnings: bool,
 }
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct ConfigWarnings {
-    /// Warnings about values in the request that are valid, but probably a mistake.
-    warnings: Vec<String>,
+    /// Warnings about the change, including the records that it deletes.
+    pub(super) warnings: Vec<String>,
 }
 
 /// Alters the configs of the broker named in the path, or the defaults of all brokers if
@@ -85,22 +80,27 @@ pub(super) async fn alter_brokers(
     call: Call,
     (change, Query(wanted)): (Change<AlterBody>, Query<WithWarnings>),
 ) -> Result<Option<Json<ConfigWarnings>>, Problem> {
-    let (mut operations, dry_run) = operations(change)?;
-    let warnings = call.cluster.review_configs(&call.context, None, &mut operations).await?;
+    let (typed, dry_run) = operations(change)?;
     let id = Some(call.name.as_str()).filter(|id| !id.is_empty());
-    call.node.alter_brokers(&call.context, id, operations, dry_run).await?;
-    Ok(wanted.warnings.then_some(Json(ConfigWarnings { warnings })))
+    // `alter_brokers` refuses an id that names no broker.
+    let resource = id
+        .and_then(|it| it.parse().ok())
+        .map_or(ConfigResource::Cluster, |it| ConfigResource::Broker(NodeId(it)));
+    let plan =
+        Box::pin(call.cluster.review_configs(&call.context, &resource, &typed, dry_run)).await?;
+    call.node.alter_brokers(&call.context, id, plan.operations, dry_run).await?;
+    Ok(wanted.warnings.then(|| Json(ConfigWarnings { warnings: plan.review.texts() })))
 }
 
 pub(super) async fn alter_group(
     call: Call,
     change: Change<AlterBody>,
 ) -> Result<NoContent, Problem> {
-    let (mut operations, dry_run) = operations(change)?;
-    // Group configs have bounds instead of warnings.
-    call.cluster.review_configs(&call.context, None, &mut operations).await?;
+    let (typed, dry_run) = operations(change)?;
     let group = ConfigResource::Group(call.name.as_str().into());
-    call.node.alter_resource(&call.context, group, operations, dry_run).await?;
+    // Group configs have bounds instead of warnings, so this only converts units.
+    let plan = Box::pin(call.cluster.review_configs(&call.context, &group, &typed, false)).await?;
+    call.node.alter_resource(&call.context, group, plan.operations, dry_run).await?;
     Ok(NoContent)
 }
 

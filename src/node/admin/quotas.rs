@@ -11,8 +11,9 @@ use super::input::{Body, Change, DryRun, Filtered, Query};
 use super::output::{Json, Reply, listing};
 use super::problem::Problem;
 use crate::cluster::quotas::{NewQuota, QuotaUpdate, QuotaView};
-use crate::metadata::security::{QuotaEntity, QuotaKey, QuotaName};
+use crate::metadata::security::{QuotaEntity, QuotaKey};
 use crate::security::quota::Subject;
+use crate::service::review::{Concern, names};
 
 /// A quota entity, given as query parameters.
 #[derive(Deserialize, JsonSchema)]
@@ -84,11 +85,8 @@ pub(super) async fn set(
 ) -> Reply<QuotaUpdate> {
     let parts = body.entity.iter().map(|(kind, name)| (kind.as_str(), name.as_deref()));
     let entity = required(QuotaEntity::from_parts(parts).map_err(Problem::bad_request)?)?;
-    if entity.user.as_ref().and_then(QuotaName::name).is_some_and(|it| it.starts_with("User:")) {
-        return Err(Problem::bad_request("quotas name users without `User:`"));
-    }
-    if entity.user == Some(QuotaName::Named(String::new())) {
-        return Err(Problem::bad_request("the user name is empty; null stands for the default"));
+    if let Some(mistake) = names::quota_entity(&entity).first(&[Concern::Malformed]) {
+        return Err(Problem::bad_request(mistake));
     }
     let values = body.quotas.iter().map(|(name, amount)| match amount {
         QuotaAmount::Number(value) => Ok(NewQuota::new(key(name)?, *value)),

@@ -7,12 +7,12 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::call::Call;
+use super::configs::{ConfigWarnings, WithWarnings};
 use super::input::{Body, Change, DryRun, Filtered, Query, contains};
-use super::output::{Created, Json, NoContent, Reply, listing};
+use super::output::{Created, Json, Reply, listing};
 use super::problem::Problem;
 use super::records::position;
 use crate::controller::CreatableTopic;
-use crate::metadata::InternalTopic;
 use crate::cluster::compare::Comparison;
 use crate::cluster::configs::plain_configs;
 use crate::cluster::explain::Diagnosis;
@@ -20,7 +20,7 @@ use crate::cluster::tiers::TieredStorage;
 use crate::cluster::topics::PartitionIncrease;
 use crate::cluster::trim::{Trim, TrimRequest};
 use crate::service::inventory::{CreatedView, PartitionView, TopicSummary, TopicView};
-use crate::service::slips;
+use crate::service::review::{Concern, Review, names};
 use crate::types::{NodeId, TopicId};
 
 listing!(TopicList { topics: TopicSummary });
@@ -140,7 +140,7 @@ pub(super) async fn create(
 let typed = Vec::from_iter(body.configs);
 body.configs = plain_configs(&typed)?.into_iter().collect();
 let mut view = call.node.create_topic(&call.context, body.into_request(), dry_run).await?;
-view.warnings = slips::of_new_topic(&typed, view.replication_factor);
+view.warnings = call.cluster.review_new_topic(&call.context, &view.name, &typed, Some(view.replication_factor)).await.texts();
     // Topic names have no character that a header or a path would have to escape.
     Ok(Created { location: (!dry_run).then(|| format!("/v1/topics/{}", view.name)), view })
 }
@@ -154,25 +154,27 @@ pub(super) struct Force {
 
 pub(super) async fn delete(
     call: Call,
-    (Query(Force { force }), Query(DryRun { dry_run })): (Query<Force>, Query<DryRun>),
-) -> Result<NoContent, Problem> {
-    let is_guarded = !force && InternalTopic::of_name(&call.name).is_some();
-    if dry_run || is_guarded {
+    ((Query(Force { force }), Query(wanted)), Query(DryRun { dry_run })): ((Query<Force>, Query<WithWarnings>), Query<DryRun>),
+) -> Result<Option<Json<ConfigWarnings>>, Problem> {
+    let internal = names::deleted_topic(&call.name);
+    let risk = internal.first(&[Concern::InternalTopic]).filter(|_| !force);
+    if dry_run || risk.is_some() {
         call.node.check_deletion(&call.context, &call.name)?;
     }
-    if is_guarded {
-        let detail = format!(
-            "{} is an internal topic, and its groups or transactions would be lost; add ?force=true to delete it",
-            call.name
-        );
-        return Err(Problem::new(StatusCode::CONFLICT, detail));
+    if let Some(risk) = risk {
+        return Err(Problem::new(StatusCode::CONFLICT, format!("{risk}; add ?force=true to delete it")));
+    }
+    let mut warnings = None;
+    if wanted.warnings {
+        let plans = Box::pin(call.cluster.review_deletion(&call.context, std::slice::from_ref(&call.name))).await;
+        warnings = Some(Review::from_iter(plans.into_iter().map(|it| it.review)).texts());
     }
     if !dry_run {
         call.node.delete_topic(&call.context, &call.name).await?;
     } else if let Some(stale) = call.cluster.staleness_warning(&call.context).await {
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, stale));
     }
-    Ok(NoContent)
+    Ok(warnings.map(|warnings| Json(ConfigWarnings { warnings })))
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -9,7 +9,8 @@ use super::input::{Body, Change, DryRun, Filtered, Query, contains};
 use super::output::{Created, Json, Reply, listing};
 use super::problem::Problem;
 use crate::metadata::security::{ScramMechanism, SecretBytes};
-use crate::service::user_edit::{NewPassword, UserEdit, UserView, check_new_name};
+use crate::service::review::{Concern, Review, names};
+use crate::service::user_edit::{NewPassword, UserEdit, UserView};
 
 /// Kafka's lower bound for SCRAM iterations. Both bounds are checked before a password is hashed.
 const ITERATIONS_MIN: u32 = 4096;
@@ -99,7 +100,9 @@ pub(super) async fn create(
     call: Call,
     (Body(body), Query(DryRun { dry_run })): Change<CreateUser>,
 ) -> Result<Created<UserView>, Problem> {
-    check_new_name(&body.name).map_err(Problem::bad_request)?;
+    if let Some(mistake) = names::new_user(&body.name).first(&[Concern::Malformed]) {
+        return Err(Problem::bad_request(mistake));
+    }
     let password = body.credential.checked(&call)?;
     if dry_run {
         let edit = UserEdit::Create(&password);
@@ -136,15 +139,23 @@ pub(super) async fn delete(
     call: Call,
     (Query(query), Query(DryRun { dry_run })): (Query<Deletion>, Query<DryRun>),
 ) -> Reply<UserView> {
-    if !query.force && call.context.principal().as_str().strip_prefix("User:") == Some(&call.name) {
-        let detail =
-            "this is your own user, so the deletion may lock you out; add ?force=true to confirm";
-        return Err(Problem::new(StatusCode::CONFLICT, detail));
+    let (mechanism, names) = (query.mechanism.map(Into::into), [call.name.as_str()]);
+    let review = Review::from_iter(
+        Box::pin(call.cluster.review_user_deletion(&call.context, &names, mechanism, None)).await,
+    );
+    if let Some(risk) = review.first(&[Concern::Lockout]).filter(|_| !query.force) {
+        return Err(Problem::new(
+            StatusCode::CONFLICT,
+            format!("{risk}; add ?force=true to confirm"),
+        ));
     }
-    let mechanism = query.mechanism.map(Into::into);
-    if dry_run {
-        let edit = UserEdit::Delete(mechanism);
-        return Ok(Json(call.node.check_user_edit(&call.context, &call.name, edit).await?));
-    }
-    Ok(Json(call.cluster.delete_user(&call.context, &call.name, mechanism).await?))
+    let view = match dry_run {
+        true => {
+            call.node
+                .check_user_edit(&call.context, &call.name, UserEdit::Delete(mechanism))
+                .await?
+        }
+        false => call.cluster.delete_user(&call.context, &call.name, mechanism).await?,
+    };
+    Ok(Json(UserView { warnings: review.texts(), ..view }))
 }

@@ -7,6 +7,9 @@ use super::failure::unsupported;
 use super::version::parse_guid;
 use super::{Code, Result};
 
+/// The query parameter that registers a schema without a compatibility check. Confluent's API lacks it.
+pub(super) const UNCHECKED: &str = "unchecked";
+
 /// The size limit of a request body. It leaves room for JSON escapes in a schema of the maximum size.
 pub const BODY_SIZE_MAX: usize = 2 << 20;
 const TARGET_SIZE_MAX: usize = 32 << 10;
@@ -131,6 +134,10 @@ impl Request {
             Root | Types | Constraints | Schemas | Subjects | Versions | ById(..)
             | ByVersion(..) | ByMetadata | LookUp | Check(_) | GetConfig | GetMode => {
                 Permission::Describe
+            }
+            // It has the effect of a registration under the level NONE, and setting that level needs Alter.
+            Register if self.flag(UNCHECKED).unwrap_or(false) => {
+                Permission::Alter("RegisterSchema")
             }
             Register => Permission::Write("RegisterSchema"),
             DeleteSubject => Permission::Alter("DeleteSubject"),

@@ -28,7 +28,7 @@ pub use self::failure::{Code, Failure};
 use self::record::Key;
 pub use self::record::Record;
 pub use self::retired::RESERVATION;
-pub use self::settings::LEVELS;
+pub use self::settings::{IMPORT_MARKER, LEVELS};
 pub use self::state::State;
 pub use self::version::Version;
 

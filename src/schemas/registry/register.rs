@@ -39,7 +39,10 @@ impl Evaluation<'_> {
         if ![0, version].contains(&number) {
             return Err(invalid_schema(format!("the next version is {version}, not {number}")));
         }
-        let objections = self.objections(&candidate)?.join("; ");
+        let objections = match self.request.flag(super::call::UNCHECKED)? {
+            true => String::new(),
+            false => self.objections(&candidate)?.join("; "),
+        };
         if !objections.is_empty() {
             let message = format!(
                 "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{objections}]"

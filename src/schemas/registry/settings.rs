@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use super::call::LATEST;
 use super::failure::{no_subject, unsupported};
 use super::record::Key;
-use super::{Code, Decision, Evaluation, Result};
+use super::{Code, Decision, Evaluation, Result, State};
 
 pub const LEVELS: [&str; 7] = [
     "NONE",
@@ -35,6 +35,26 @@ fn mode_key(subject: Option<&str>) -> Key {
 fn choice(choices: &[&'static str], value: Option<&Value>) -> Option<&'static str> {
     let value = value?.as_str()?;
     choices.iter().copied().find(|it| it.eq_ignore_ascii_case(value))
+}
+
+/// `kontiki schema import` sets a mode on the subject `IMPORT_MARKER` + NAME while it keeps the subject NAME, or with an
+/// empty name the registry, in import mode.
+pub const IMPORT_MARKER: &str = "__kontiki_import.";
+
+impl State {
+    /// Whether `kontiki schema import` has left the registry or a subject in import mode, because it is running or was
+    /// interrupted.
+    pub fn has_open_import(&self) -> bool {
+        let later = self.settings.range(mode_key(Some(IMPORT_MARKER))..);
+        let mut marked = later.map_while(|(key, _)| match key {
+            Key::Mode(Some(marker)) => marker.strip_prefix(IMPORT_MARKER),
+            _ => None,
+        });
+        marked.any(|subject| {
+            let mode = self.settings.get(&mode_key(Some(subject).filter(|it| !it.is_empty())));
+            choice(&MODES, mode.and_then(|it| it.get("mode"))) == Some("IMPORT")
+        })
+    }
 }
 
 impl Evaluation<'_> {

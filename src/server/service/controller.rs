@@ -80,12 +80,14 @@ impl Service {
                 // The controller would store the answer, and such a request may have needed no permission.
                 call.once = None;
             }
+            let reviews = self.review_items(&call.request);
             let mut reply = match empty_reply {
                 Some(reply) if !denied.is_empty() => reply,
                 _ => trail
                     .decided(Box::pin(self.forward_within_quota(context, call, timeout)).await)
                     .map_err(|refusal| self.hide_last_replica(context, refusal))?,
             };
+            self.log_reviews(context, reviews, &reply);
             match &mut reply {
                 ControllerReply::Security { reply, .. } => self.sign_created(context, reply),
                 ControllerReply::CreateTopics { results, .. } => {

@@ -53,7 +53,7 @@ impl Service {
         // The controller holds a seed and a change to the same limits.
         UserSeed { name: change.name, credentials: credentials.collect(), generation: 0 }
             .check()?;
-        Ok(after.into())
+        Ok(UserView::from(after).reviewed(edit))
     }
 
     /// The dry run of a produce. Returns, for each record, its error or its partition; the partition is `None` if

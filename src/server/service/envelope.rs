@@ -19,6 +19,7 @@ use super::link_calls::since_level_7::{
     AskSourceV2, CheckTruncation, DescribeLinksV2, ReadWriteRules, ReleaseGroup,
 };
 use super::link_calls::{AskSource, DescribeLinks, ListMirrorTopics};
+use super::review::facts::ReadFacts;
 use super::schemas::CallRegistry;
 use super::share_lag::MeasureShareLag;
 use super::streams_readiness::ExplainStreamsGroup;
@@ -44,6 +45,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<ListCoordinators>(),
     call::<CheckAccess>(),
     call::<CheckDeletion>(),
+    call::<ReadFacts>(),
     call::<CountHiddenPartitions>(),
     call::<ExplainStreamsGroup>(),
     call::<ReportTopics>(),

@@ -78,6 +78,9 @@ impl Service {
             trail.finish(Some(denial.code));
             return Err(Code::Forbidden.because(denial.message));
         }
+        let deleted =
+            request.subject().filter(|_| event.is_some_and(|it| it.starts_with("Delete")));
+        let deleted = deleted.map(str::to_owned);
         let (service, caller) = (self.clone(), context.clone());
         let is_visible = move |subject: &str| service.allows(&caller, Describe, topic_of(subject));
         let answer = match self.policy.own_registry.broker() {
@@ -90,6 +93,9 @@ impl Service {
             _ if it.is(Code::Unavailable) => ErrorCode::LeaderNotAvailable,
             _ => ErrorCode::InvalidRequest,
         }));
+        if let (Some(subject), Ok(_)) = (deleted, &answer) {
+            self.log_subject_deletion(context, &subject);
+        }
         answer
     }
 

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::review::names;
 use crate::client::Error;
 use crate::controller::{Refusal, UserChange};
 use crate::metadata::security::{ScramCredential, ScramMechanism, ScramUser, SecretBytes};
@@ -16,6 +17,9 @@ pub struct UserView {
     pub principal: String,
     /// The user's SCRAM credentials. Empty after the user is deleted.
     pub credentials: Vec<CredentialView>,
+    /// Warnings about the change. Present only in the response to one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -49,21 +53,29 @@ impl From<ScramUser> for UserView {
             mechanism: mechanism.name(),
             iterations,
         });
-        Self { principal: format!("User:{name}"), name, credentials: credentials.collect() }
+        Self {
+            principal: format!("User:{name}"),
+            name,
+            credentials: credentials.collect(),
+            warnings: Vec::new(),
+        }
     }
 }
 
-pub fn check_new_name(text: &str) -> Result<(), &'static str> {
-    if text.starts_with("User:") {
-        Err("give the name without `User:`")
-    } else if text == "*" {
-        Err("in ACLs, * stands for every user; choose another name")
-    } else if text == "ANONYMOUS" {
-        Err("ANONYMOUS is the user of clients that do not authenticate; choose another name")
-    } else if text.is_empty() || text.trim() != text || text.contains(char::is_control) {
-        Err("a name must not be empty, have spaces around it, or contain control characters")
-    } else {
-        Ok(())
+impl UserView {
+    /// Adds the warnings about `edit`, whose result this view shows. Those about a deletion need the brokers' settings,
+    /// so `cluster` adds them.
+    pub fn reviewed(mut self, edit: UserEdit<'_>) -> Self {
+        match edit {
+            UserEdit::Create(_) => self.warnings = names::new_user(&self.name).texts(),
+            UserEdit::SetPassword(new) if new.mechanism.is_some() && self.credentials.len() > 1 => {
+                let warning =
+                    "the other mechanism keeps its password; omit the mechanism to change both";
+                self.warnings.push(warning.to_owned());
+            }
+            UserEdit::SetPassword(_) | UserEdit::Delete(_) => {}
+        }
+        self
     }
 }
 

@@ -179,6 +179,8 @@ kinds! {
         "_schemas needs one partition and cleanup.policy=compact";
     SCHEMAS_FULL = warning "schemas-full",
         "delete unused subjects permanently, or raise schema.registry.max.bytes";
+    SCHEMAS_IMPORT_OPEN = warning "schemas-import-open",
+        "if no import is running, run the same `kontiki schema import` again";
     SCHEMAS_SKIPPED = warning "schemas-skipped",
         "`kontiki consume _schemas` shows the records; register again the schemas that you need";
     SCHEMA_ID_CONFLICT = warning "schema-id-conflict",

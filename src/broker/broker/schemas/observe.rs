@@ -117,6 +117,11 @@ impl Broker {
                 ),
             );
         }
+        if snapshot.state.has_open_import() {
+            let cause =
+                "`kontiki schema import` is running or was interrupted, so new schemas are refused";
+            add(&kinds::SCHEMAS_IMPORT_OPEN, cause.to_owned());
+        }
         if let Some((offset, reason)) = snapshot.state.skipped {
             add(
                 &kinds::SCHEMAS_SKIPPED,

@@ -295,7 +295,7 @@ pub fn fence_of(topic: &str) -> AclBinding {
 }
 
 /// Whether an ACL stops all users from writing to a topic, as `--fence-source` does.
-pub(crate) fn is_fence(acl: &AclBinding) -> bool {
+pub fn is_fence(acl: &AclBinding) -> bool {
     (acl.resource_type, acl.operation, acl.permission)
         == (ResourceType::Topic, AclOperation::Write, AclPermission::Deny)
         && (&*acl.principal, &*acl.host) == ("User:*", AclBinding::WILDCARD)

@@ -7,8 +7,9 @@ use kontiki_schemas::registry::{Call, Code, Failure};
 use serde_json::{Value, json};
 
 use super::{Subjects, Wanted};
+use crate::cli::apply::Options;
 use crate::cli::apply::manifest::at;
-use crate::cli::apply::plan::{Action, Change, Plan};
+use crate::cli::apply::plan::{Action, Change, KEPT, Plan};
 use crate::cli::apply::steps::Step;
 use crate::cli::schema::rehearsal::Rehearsal;
 use crate::cli::schema::remote::{LEVEL, Remote};
@@ -16,6 +17,7 @@ use crate::cli::schema::version::{
     LATEST, Reference, Version, Versions, deletion, in_order, path, setting,
 };
 use crate::client::Error;
+use crate::service::review::names;
 
 /// Identifies a schema in the file: the subject name, and the index into that subject's `versions`.
 pub(super) type Entry<'a> = (&'a str, usize);
@@ -30,10 +32,12 @@ pub(super) struct Planner<'a> {
     pub(super) incompatible: BTreeSet<Entry<'a>>,
 }
 
+/// `topics` has the own configs that each topic will have.
 pub(in crate::cli::apply) async fn plan(
     remote: &Remote,
     wanted: &Subjects,
-    prunes: bool,
+    options: &Options,
+    topics: &BTreeMap<String, BTreeMap<String, String>>,
 ) -> Result<Plan, Error> {
     if !remote.is_on().await? {
         let line = wanted.values().map(|it| it.line).min();
@@ -42,12 +46,13 @@ pub(in crate::cli::apply) async fn plan(
     }
     let mut present = remote.versions("", true).await?;
     let mut rehearsal = Rehearsal::of(remote, &present).await?;
-    present.retain(|(name, _), it| prunes && !it.deleted && !wanted.contains_key(name));
+    present
+        .retain(|(name, _), it| options.prunes(name) && !it.deleted && !wanted.contains_key(name));
     for name in BTreeSet::from_iter(wanted.keys().chain(present.keys().map(|it| &it.0))) {
         rehearsal.load_settings(remote, Some(name)).await?;
     }
-    let mut planner = Planner::run(wanted, rehearsal, prunes);
-    planner.prune(&present);
+    let mut planner = Planner::run(wanted, rehearsal, options.prune);
+    planner.prune(&present, topics);
     Ok(planner.plan)
 }
 
@@ -106,15 +111,8 @@ impl<'a> Planner<'a> {
         self.plan.problems.push(if line == 0 { problem } else { at(line, problem) });
     }
 
-    fn add(
-        &mut self,
-        action: Action,
-        name: &str,
-        line: Option<u64>,
-        detail: String,
-        calls: Vec<Call>,
-    ) {
-        let (subject, step) = (format!("subject {name}"), Step::Registry(calls));
+    fn add(&mut self, action: Action, name: &str, line: Option<u64>, detail: String, call: Call) {
+        let (subject, step) = (format!("subject {name}"), Step::Registry(call));
         self.plan.changes.push(Change { action, subject, details: vec![detail], line, step });
     }
 
@@ -139,7 +137,7 @@ impl<'a> Planner<'a> {
                 name,
                 Some(line),
                 format!("compatibility: {from} -> {to}"),
-                vec![call],
+                call,
             ),
             Err(reason) => self.refuse(name, line, &reason),
         }
@@ -178,38 +176,46 @@ impl<'a> Planner<'a> {
             }
             return Ok(version);
         }
-        let (call, mut around) = (schema.post("/versions"), Vec::new());
-        let mut registered = self.rehearsal.ask::<Version>(&call);
+        let mut route = "/versions";
+        let mut registered = self.rehearsal.ask::<Version>(&schema.post(route));
         if wanted.is_unchecked && registered.as_ref().is_err_and(|it| it.is(Code::Incompatible)) {
-            around = vec![
-                set_level(name, Some("NONE")),
-                set_level(name, self.own_level(name).as_deref()),
-            ];
-            self.rehearsal.ask::<Value>(&around[0])?;
-            registered = self.rehearsal.ask(&call);
-            self.rehearsal.ask::<Value>(&around[1])?;
+            route = "/versions?unchecked=true";
+            registered = self.rehearsal.ask(&schema.post(route));
             self.incompatible.insert(entry);
         }
         // The registry then refuses it if the subject has changed since the plan.
         schema.version = registered?.version;
-        let remark = if around.is_empty() { "" } else { ", although it is incompatible" };
+        let remark =
+            if self.incompatible.contains(&entry) { ", although it is incompatible" } else { "" };
         let detail = format!("version {}: {}{remark}", schema.version, schema.type_name());
-        around.insert(around.len() / 2, schema.post("/versions"));
-        self.add(Action::Create, name, Some(wanted.line), detail, around);
+        self.add(Action::Create, name, Some(wanted.line), detail, schema.post(route));
         added.insert(name);
         Ok(schema.version)
     }
 
     /// Plans soft deletions of the unwanted subjects. A subject is deleted before the subjects that
     /// it references.
-    fn prune(&mut self, unwanted: &Versions) {
+    fn prune(&mut self, unwanted: &Versions, topics: &BTreeMap<String, BTreeMap<String, String>>) {
         let mut needs = BTreeMap::<String, Vec<String>>::new();
         for it in unwanted.values() {
             needs.entry(it.subject.clone()).or_default().extend(it.referenced().map(|it| it.0));
         }
         let order =
             in_order(needs.keys().cloned(), |it| needs.get(it).cloned().unwrap_or_default());
+        let mut referenced = BTreeSet::new();
         for name in order.iter().rev().filter(|it| needs.contains_key(*it)) {
+            let review = names::deleted_subject(
+                name,
+                topics.iter().map(|(topic, configs)| (topic.as_str(), configs)),
+            );
+            let reason = review
+                .first(&KEPT)
+                .or(referenced.contains(name).then_some("a kept subject references it"));
+            if let Some(reason) = reason {
+                self.plan.warnings.push(format!("--prune keeps subject {name}: {reason}; to delete it, use `kontiki schema delete`"));
+                referenced.extend(&needs[name]);
+                continue;
+            }
             let call = deletion(name, None, false);
             match self.rehearsal.ask::<Value>(&call) {
                 Ok(_) => self.add(
@@ -217,7 +223,7 @@ impl<'a> Planner<'a> {
                     name,
                     None,
                     "a soft deletion; records stay readable".to_owned(),
-                    vec![call],
+                    call,
                 ),
                 Err(reason) => self.refuse(name, 0, &reason),
             }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use kontiki_schemas::registry::Call;
+use kontiki_schemas::registry::{Call, IMPORT_MARKER};
 use serde_json::{Value, json};
 
 use super::source::Source;
@@ -24,7 +24,7 @@ pub(super) struct Modes {
 }
 
 fn note(subject: Option<&str>) -> String {
-    format!("__kontiki_import.{}", subject.unwrap_or_default())
+    format!("{IMPORT_MARKER}{}", subject.unwrap_or_default())
 }
 
 pub(super) fn set(subject: Option<&str>, mode: &str) -> Call {

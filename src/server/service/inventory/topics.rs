@@ -23,7 +23,11 @@ pub struct TopicSummary {
     pub id: TopicId,
     topic_id: String,
     pub partition_count: usize,
+    /// The number of replicas of each partition or, if they differ, the lowest.
     pub replication_factor: usize,
+    /// The highest number of replicas of a partition. Present only if the partitions differ.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_replication_factor: Option<usize>,
     leaderless_partitions: usize,
     pub under_replicated_partitions: usize,
     /// The cluster link that copies the topic, while the topic is a read-only mirror. Shown only with Describe on the cluster.
@@ -35,13 +39,26 @@ pub struct TopicSummary {
 }
 
 impl TopicSummary {
-    fn new(name: &str, id: TopicId, counts: &PartitionCounts, replication_factor: usize) -> Self {
+    /// The replication factor as text: `3`, or `1-3` if the partitions differ.
+    pub fn factor_text(&self) -> String {
+        let highest = self.max_replication_factor.map(|it| format!("-{it}"));
+        format!("{}{}", self.replication_factor, highest.unwrap_or_default())
+    }
+
+    fn new(
+        name: &str,
+        id: TopicId,
+        counts: &PartitionCounts,
+        factors: impl Iterator<Item = usize> + Clone,
+    ) -> Self {
+        let replication_factor = factors.clone().min().unwrap_or(0);
         Self {
             name: name.to_owned(),
             id,
             topic_id: id.to_string(),
             partition_count: counts.total,
             replication_factor,
+            max_replication_factor: factors.max().filter(|it| *it != replication_factor),
             leaderless_partitions: counts.leaderless,
             under_replicated_partitions: counts.under_replicated,
             mirrored_by: None,
@@ -52,8 +69,8 @@ impl TopicSummary {
 
 impl From<&native::TopicView> for TopicSummary {
     fn from(topic: &native::TopicView) -> Self {
-        let factor = topic.partitions.first().map_or(0, |it| it.replicas.len() - it.removing.len());
-        Self::new(&topic.name, topic.topic_id, &PartitionCounts::of(&topic.partitions), factor)
+        let factors = topic.partitions.iter().map(|it| it.replicas.len() - it.removing.len());
+        Self::new(&topic.name, topic.topic_id, &PartitionCounts::of(&topic.partitions), factors)
     }
 }
 
@@ -80,7 +97,7 @@ pub struct TopicView {
     /// Present only in the response to a config change that lets retention delete the state of groups or transactions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
-    /// Warnings about values in the request that are valid, but probably a mistake.
+    /// Warnings about the config change, including the records that it deletes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -207,5 +224,6 @@ fn detail(topic: &TopicImage) -> TopicDetail {
 
 fn summary(topic: &TopicImage) -> TopicSummary {
     let counts = PartitionCounts::of(&topic.partitions);
-    TopicSummary::new(&topic.name, topic.topic_id, &counts, topic.replication_factor())
+    let factors = topic.partitions.iter().map(|it| it.replicas.len() - it.removing.len());
+    TopicSummary::new(&topic.name, topic.topic_id, &counts, factors)
 }

@@ -8,7 +8,6 @@ import { h } from "../ui/dom.js";
 import { checkbox, input, toggle } from "../ui/fields.js";
 import { listing } from "../ui/table.js";
 import { badge, button, code, muted, prose } from "../ui/widgets.js";
-import { isInternal } from "./topics.js";
 
 /** @import {Values} from "../ui/dialog.js" */
 /** @import {Column} from "../ui/table.js" */
@@ -19,8 +18,6 @@ import { isInternal } from "./topics.js";
  * @param {Config} config
  */
 function edit(resource, { name, value, display, secret, documentation }) {
-  const isRisky = name === "cleanup.policy" && isInternal(resource.replace("v1/topics/", ""));
-  const risk = "This internal topic needs `compact`. With `delete` or the default, groups or transactions are lost.";
   const units = /\.ms$/.test(name)
     ? "Milliseconds, or with a unit, such as 30s or 7d."
     : /\.bytes$/.test(name)
@@ -34,7 +31,7 @@ function edit(resource, { name, value, display, secret, documentation }) {
   confirmChange({
     title: `Change ${name}`,
     verb: "Save",
-    about: prose(isRisky ? risk : documentation),
+    about: prose(documentation),
     fields: [
       input("Value", "value", { value: display ?? value, type: secret && "password" }, units),
       checkbox("Remove the override, so that the default applies", { name: "reset" }),

@@ -58,13 +58,7 @@ function saving(target) {
   };
   return {
     verb: "Save",
-    check: async (values) => {
-      const { warnings = [] } = await send(values, true);
-      const isForAll = Object.values(target(values).entity).every((name) => name === null);
-      return {
-        warnings: isForAll ? [...warnings, "This default limits every client that has no quota of its own."] : warnings,
-      };
-    },
+    check: (values) => send(values, true),
     apply: async (values) => {
       await send(values, false);
       return `Set ${describe(target(values))}.`;

@@ -14,7 +14,7 @@ import { configsCard } from "./configs.js";
 import { mirrorNotice, watchMirror } from "./mirrors.js";
 import { confirmPlan } from "./plan.js";
 import { produceRecord } from "./produce.js";
-import { isInternal, recordCount, topicHealth } from "./topics.js";
+import { isInternal, recordCount, replicationFactor, topicHealth } from "./topics.js";
 
 /** @import {Topic} from "../views.js" */
 
@@ -57,11 +57,11 @@ function addPartitions({ name, partition_count }) {
 }
 
 /** @param {Topic} topic */
-function changeReplication({ name, replication_factor }) {
+function changeReplication({ name, replication_factor, max_replication_factor }) {
   const fields = input("Replication factor", "factor", {
     type: "number",
     min: 1,
-    value: replication_factor,
+    value: max_replication_factor ?? replication_factor,
     required: true,
   });
   const change = { title: `Change the replication factor of ${name}`, verb: "Change", fields };
@@ -110,6 +110,10 @@ function remove({ name, partition_count }) {
     about: `Deletes ${count(partition_count, "partition")} with all records. This cannot be undone.`,
     isDestructive: true,
     typed: name,
+    preview: async () => {
+      const query = { dry_run: true, warnings: true };
+      return warnings((await request("DELETE", path`v1/topics/${name}`, { query })).warnings);
+    },
     apply: async () => {
       await request("DELETE", path`v1/topics/${name}`);
       navigate("/topics");
@@ -150,7 +154,7 @@ export function topicFrame(signal, name) {
         stats([
           ["Health", topicHealth(topic, conditionsOf(name))],
           ["Partitions", number(topic.partition_count)],
-          ["Replication factor", number(topic.replication_factor)],
+          ["Replication factor", replicationFactor(topic)],
           ["Records", recordCount(more.value)],
           ["Size of one copy", bytes(more.value?.size_bytes)],
           ...inBucket(more.value?.remote_bytes),

@@ -72,7 +72,7 @@ const columns = (contentsOf, conditionsOf) => [
     order: (it) => -(it.leaderless_partitions * 1e6 + it.under_replicated_partitions + conditionsOf(it.name).length),
   },
   numberColumn("Partitions", (it) => it.partition_count),
-  numberColumn("Replication factor", (it) => it.replication_factor),
+  { ...numberColumn("Replication factor", (it) => it.replication_factor), cell: replicationFactor },
   { ...numberColumn("Records", (it) => contentsOf(it)?.record_count), cell: (it) => recordCount(contentsOf(it)) },
   {
     ...numberColumn("Size", (it) => largestSize(contentsOf(it))),
@@ -86,6 +86,13 @@ const columns = (contentsOf, conditionsOf) => [
     cell: (it) => may("Read", "topic") && link(path`/topics/${it.name}/records`, "Browse"),
   },
 ];
+
+/**
+ * The replication factor, as a range if the partitions differ.
+ * @param {Topic} topic
+ */
+export const replicationFactor = ({ replication_factor: low, max_replication_factor: high }) =>
+  high ? `${low}-${high}` : number(low);
 
 /**
  * @param {Topic[]} topics

@@ -6,8 +6,9 @@ import { may } from "../permissions.js";
 import { confirmChange } from "../ui/dialog.js";
 import { input } from "../ui/fields.js";
 import { listing } from "../ui/table.js";
-import { badge, button, heading, link, row, tabs } from "../ui/widgets.js";
+import { badge, button, heading, link, row, tabs, warnings } from "../ui/widgets.js";
 
+/** @import {Values} from "../ui/dialog.js" */
 /** @import {Child} from "../ui/dom.js" */
 /** @import {Column} from "../ui/table.js" */
 /** @import {User} from "../views.js" */
@@ -25,14 +26,18 @@ const passwordField = () =>
   input("Password", "password", { type: "password", autocomplete: "new-password", required: true });
 
 function createUser() {
+  /** @type {(values: Values, dry_run: boolean) => Promise<{warnings?: string[]}>} */
+  const send = ({ name, password }, dry_run) =>
+    request("POST", "v1/users", { query: { dry_run }, body: { name, credential: { password } } });
   confirmChange({
     title: "Create a user",
     verb: "Create",
     about: "The user can log in with SCRAM-SHA-256 and SCRAM-SHA-512.",
     fields: [input("Name", "name", { required: true }), passwordField()],
-    apply: async ({ name, password }) => {
-      await request("POST", "v1/users", { body: { name, credential: { password } } });
-      return `Created ${name}.`;
+    check: (values) => send(values, true),
+    apply: async (values) => {
+      await send(values, false);
+      return `Created ${values.name}.`;
     },
   });
 }
@@ -54,14 +59,17 @@ function setPassword({ name }) {
 /** @param {User} user */
 function remove({ name, principal }) {
   const isOwn = principal === state.identity?.principal;
+  /** @type {(dry_run: boolean) => Promise<{warnings?: string[]}>} */
+  const send = (dry_run) => request("DELETE", path`v1/users/${name}`, { query: { dry_run, force: isOwn } });
   confirmChange({
     title: `Delete ${name}`,
     verb: "Delete user",
-    about: `${isOwn ? "This is your own user: you will be logged out." : "The user can no longer log in."} Its ACLs and quotas stay.`,
+    about: "The user can no longer log in. Its ACLs and quotas stay.",
     isDestructive: true,
     typed: isOwn ? name : undefined,
+    preview: async () => warnings((await send(true)).warnings),
     apply: async () => {
-      await request("DELETE", path`v1/users/${name}`, { query: { force: isOwn } });
+      await send(false);
       return `Deleted ${name}.`;
     },
   });

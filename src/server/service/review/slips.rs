@@ -43,12 +43,6 @@ pub fn slip(key: &str, value: &str, replicas: Option<usize>) -> Option<String> {
     Some(format!("{key}={number} {problem}"))
 }
 
-/// Returns a warning for each config of a new topic whose value is probably a mistake.
-pub fn of_new_topic(configs: &[(String, String)], replication_factor: i16) -> Vec<String> {
-    let replicas = usize::try_from(replication_factor).ok();
-    configs.iter().filter_map(|(key, value)| slip(key, value, replicas)).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

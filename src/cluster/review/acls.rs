@@ -1,0 +1,180 @@
+//! Reviews a change of ACLs, by comparing the authorizer's decisions before and after it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::ClusterService;
+use crate::metadata::security::AclPermission::{Allow, Deny};
+use crate::metadata::security::{AclBinding, PatternType, ResourceType};
+use crate::security::acl::{Access, AclIndex, AclSettings, Decision, covers, operations_of};
+use crate::service::review::{Concern, Review, names};
+use crate::service::wording::{pattern, sentence};
+use crate::service::{AclOperation, RequestContext};
+use crate::types::nearest;
+
+/// The review of each ACL that a change adds or removes.
+pub type AclFindings = BTreeMap<AclBinding, Review>;
+
+impl ClusterService {
+    /// Reviews adding the ACLs `added` to `existing`, and removing the ACLs `removed`.
+    pub async fn review_acls(
+        &self,
+        context: &RequestContext,
+        existing: &BTreeSet<AclBinding>,
+        added: &BTreeSet<AclBinding>,
+        removed: &BTreeSet<AclBinding>,
+    ) -> AclFindings {
+        let settings = Box::pin(self.widest_settings(context)).await.unwrap_or_default();
+        let caller = self.facts(context, None).await;
+        let misspelt = match added.is_empty() {
+            true => BTreeMap::new(),
+            false => self.misspelt_users(context, added, existing).await,
+        };
+        let before = AclIndex::from_iter(existing.iter().cloned());
+        let after = AclIndex::from_iter(existing.difference(removed).chain(added).cloned());
+        let mut all = AclFindings::new();
+        for acl in added {
+            let mut review = names::new_acl(acl);
+            review.add(Concern::Warning, match (decide(&after, &settings, acl), acl.permission) {
+                (Decision::Denied(deny), Allow) => Some(format!("an existing ACL takes precedence: {}", sentence(deny))),
+                (Decision::SuperUser, Deny) => Some(super_user(acl)),
+                _ if is_open(&before, &settings, acl) => Some(format!(
+                    "this is the first ACL of {}; clients that relied on allow.everyone.if.no.acl.found lose access",
+                    pattern(acl)
+                )),
+                _ => None,
+            });
+            review.add(Concern::Warning, misspelt.get(&acl.principal).cloned());
+            all.insert(acl.clone(), review);
+        }
+        for acl in removed {
+            let mut review = names::removed_acl(acl);
+            match (decide(&after, &settings, acl), acl.permission) {
+                _ if is_open(&after, &settings, acl) => review.add(
+                    Concern::Exposure,
+                    [format!(
+                        "without an ACL, allow.everyone.if.no.acl.found opens {} to every client",
+                        pattern(acl)
+                    )],
+                ),
+                (Decision::Allowed(other), Allow) => review.add(
+                    Concern::Warning,
+                    [format!(
+                        "{} keeps {:?} through another ACL: {}",
+                        acl.principal,
+                        acl.operation,
+                        sentence(other)
+                    )],
+                ),
+                (Decision::SuperUser, Allow) => review.add(Concern::Warning, [super_user(acl)]),
+                _ => {}
+            }
+            all.insert(acl.clone(), review);
+        }
+        // The principal is empty if the cluster cannot report it.
+        for (acl, review) in all.iter_mut().filter(|_| !caller.principal.is_empty()) {
+            let (principal, name) = (&*caller.principal, sample_name(acl));
+            let takes = |operation| {
+                let access = Access {
+                    principal,
+                    address: caller.address.parse().ok(),
+                    operation,
+                    resource_type: acl.resource_type,
+                };
+                let is_cause = match (added.contains(acl), after.decide(&settings, access, &name)) {
+                    (_, decision) if decision.is_allowed() => false,
+                    (true, Decision::Denied(_)) => {
+                        acl.permission == Deny && after.matching(access, &name).any(|it| it == acl)
+                    }
+                    (true, _) => is_open(&before, &settings, acl),
+                    (false, _) => before.matching(access, &name).any(|it| it == acl),
+                };
+                is_cause && before.decide(&settings, access, &name).is_allowed()
+            };
+            if acl.resource_type == ResourceType::Cluster && takes(AclOperation::Alter) {
+                let effect = "loses Alter on the cluster, and cannot undo this change";
+                review.add(
+                    Concern::Lockout,
+                    [format!("your own user, {principal}, {effect}: {}", sentence(acl))],
+                );
+            } else if let Some(lost) =
+                operations_of(acl.resource_type).iter().find(|it| covers(acl, **it) && takes(**it))
+            {
+                review.add(
+                    Concern::Disruption,
+                    [format!("your own user, {principal}, loses {lost:?} on {}", pattern(acl))],
+                );
+            }
+        }
+        all
+    }
+
+    /// Returns a warning for each principal in `added` that is unknown, but resembles a stored user or the
+    /// principal of an existing ACL.
+    async fn misspelt_users(
+        &self,
+        context: &RequestContext,
+        added: &BTreeSet<AclBinding>,
+        existing: &BTreeSet<AclBinding>,
+    ) -> BTreeMap<String, String> {
+        // The warning is only a hint, so a failed listing is no error.
+        let users = Box::pin(self.list_users(context)).await.unwrap_or_default();
+        let principals = users.iter().map(|it| &it.principal);
+        let principals = principals.chain(existing.iter().map(|it| &it.principal));
+        let known: BTreeSet<&str> = principals.filter_map(|it| it.strip_prefix("User:")).collect();
+        let new = added.iter().filter_map(|acl| acl.principal.strip_prefix("User:"));
+        let letters = |name: &str| name.chars().filter(|it| it.is_alphabetic()).collect::<String>();
+        let hint = |name: &str| {
+            // Users that differ only in a number are a series, and short names all resemble each other.
+            let others = known.iter().copied().filter(|it| letters(it) != letters(name));
+            let meant = nearest(name, others).filter(|_| name.len() > 3)?;
+            Some((
+                format!("User:{name}"),
+                format!("no stored user or ACL names {name:?}; did you mean {meant:?}?"),
+            ))
+        };
+        BTreeSet::from_iter(new)
+            .into_iter()
+            .filter(|name| !known.contains(name))
+            .filter_map(hint)
+            .collect()
+    }
+
+    /// The union of all brokers' `super.users` and `allow.everyone.if.no.acl.found`. `None` if no broker has an
+    /// authorizer, or the caller may not read broker configs.
+    pub(super) async fn widest_settings(&self, context: &RequestContext) -> Option<AclSettings> {
+        let brokers = self.authorizer_settings(context).await.ok()?;
+        brokers.into_values().flatten().flatten().reduce(|mut widest, settings| {
+            widest.allow_if_no_acl |= settings.allow_if_no_acl;
+            widest.super_users.extend(settings.super_users);
+            widest
+        })
+    }
+}
+
+/// The authorizer's decision, under the ACLs in `index`, on the access that `acl` describes.
+fn decide<'a>(index: &'a AclIndex, settings: &AclSettings, acl: &AclBinding) -> Decision<'a> {
+    let AclBinding { operation, resource_type, .. } = *acl;
+    let access = Access {
+        principal: &acl.principal,
+        address: acl.host.parse().ok(),
+        operation,
+        resource_type,
+    };
+    index.decide(settings, access, &sample_name(acl))
+}
+
+fn is_open(index: &AclIndex, settings: &AclSettings, acl: &AclBinding) -> bool {
+    settings.allow_if_no_acl && !index.protects(acl.resource_type, &sample_name(acl))
+}
+
+/// A resource name that the ACL's pattern matches, and that no narrower pattern does.
+fn sample_name(acl: &AclBinding) -> String {
+    match acl.pattern_type {
+        PatternType::Literal => acl.resource_name.clone(),
+        PatternType::Prefixed => format!("{}\0", acl.resource_name),
+    }
+}
+
+fn super_user(acl: &AclBinding) -> String {
+    format!("{} is in super.users, so ACLs do not restrict it", acl.principal)
+}

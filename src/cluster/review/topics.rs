@@ -1,0 +1,87 @@
+//! Reviews the deletion of topics and of subjects.
+
+use super::{DRY_RUN_TIMEOUT, listed, within};
+use crate::ClusterService;
+use crate::service::RequestContext;
+use crate::service::inventory::{PartitionView, TopicDetail, TopicSummary};
+use crate::service::review::{Concern, Review, names};
+use crate::types::text::count;
+use crate::types::units::Size;
+
+/// What the deletion of one topic takes away.
+#[derive(Debug)]
+pub struct DeletionPlan {
+    pub name: String,
+    /// The records that go, as in `up to 5 records (1.2 kB)`.
+    pub records: String,
+    pub review: Review,
+}
+
+impl ClusterService {
+    /// Reviews the deletion of each of `topics` that exists and that the caller may describe.
+    pub async fn review_deletion(
+        &self,
+        context: &RequestContext,
+        topics: &[String],
+    ) -> Vec<DeletionPlan> {
+        let view =
+            within(DRY_RUN_TIMEOUT, self.visible_metadata(context)).await.unwrap_or_default();
+        let found = topics.iter().filter_map(|name| view.topics.get(name));
+        let mut details = Vec::from_iter(found.map(|topic| TopicDetail {
+            summary: TopicSummary::from(&**topic),
+            partitions: topic.partitions.iter().cloned().map(PartitionView::from).collect(),
+            consumers: None,
+        }));
+        if !details.is_empty() {
+            Box::pin(self.add_details(context, details.iter_mut().collect(), true)).await;
+        }
+        details.into_iter().map(plan_deletion).collect()
+    }
+
+    /// Reviews the deletion of a subject, or of one of its versions.
+    pub async fn review_subject_deletion(&self, context: &RequestContext, subject: &str) -> Review {
+        let view =
+            within(DRY_RUN_TIMEOUT, self.visible_metadata(context)).await.unwrap_or_default();
+        names::deleted_subject(subject, view.topics.values().map(|it| (&*it.name, &it.configs)))
+    }
+}
+
+fn plan_deletion(TopicDetail { summary, consumers, .. }: TopicDetail) -> DeletionPlan {
+    let (name, contents) = (summary.name, summary.contents.unwrap_or_default());
+    let mut review = names::deleted_topic(&name);
+    let size = contents.size_bytes.map(|it| it + contents.remote_bytes.unwrap_or(0));
+    let records = match (contents.record_count.and_then(|it| usize::try_from(it).ok()), size) {
+        (Some(number @ 1..), Some(size)) => {
+            format!("up to {} ({})", count(number, "record"), Size(size))
+        }
+        (Some(number), _) => format!("up to {}", count(number, "record")),
+        (None, _) => "an unknown number of records".to_owned(),
+    };
+    if contents.record_count != Some(0) {
+        review.add(Concern::Warning, [format!("topic {name} has {records}")]);
+    }
+    let mut uses = Vec::new();
+    if contents.produced_records_per_second.is_some_and(|it| it > 0.0) {
+        uses.push(format!(
+            "producers write {}/s",
+            Size(contents.produced_bytes_per_second.unwrap_or(0).max(1))
+        ));
+    }
+    if let Some(rate @ 1..) = contents.fetched_bytes_per_second {
+        uses.push(format!("consumers read {}/s", Size(rate)));
+    }
+    let (groups, unknown) = consumers.map(|it| (it.groups, it.unknown)).unwrap_or_default();
+    if !groups.is_empty() {
+        let groups = groups.iter().map(|it| {
+            let lag = it.lag.map(|lag| format!(", lag {lag}")).unwrap_or_default();
+            format!("{} ({}{lag})", it.name, it.state)
+        });
+        uses.push(format!("these groups have offsets in it: {}", listed(groups.collect(), ", ")));
+    }
+    let finding = match contents.unknown.or(unknown) {
+        _ if !uses.is_empty() => Some(format!("topic {name} is in use: {}", uses.join("; "))),
+        cause => cause.map(|it| format!("topic {name} may be in use: {it}")),
+    };
+    review.add(Concern::Disruption, finding);
+    DeletionPlan { name, records, review }
+}
