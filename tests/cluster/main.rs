@@ -65,6 +65,7 @@ mod readme;
 mod recovery;
 mod replica_streams;
 mod restart;
+mod review;
 mod safe_to_stop;
 mod schemas;
 mod search;
