@@ -99,7 +99,9 @@ site.test("a topic is created, configured, grown and deleted", async (page) => {
     ["129600000", "10000000000", "compact,delete"],
   );
 
+  await site.api("POST", "v1/groups/audit/reset-offsets", { topic: "payments", to: "earliest" });
   await press(page, "Delete");
+  await see(page.getByRole("dialog"), /is in use: .*audit \(Empty/);
   await fill(page, { "Type payments to confirm": "payment" });
   await page.keyboard.press("Enter");
   assert.ok(await page.getByRole("button", { name: "Delete topic" }).isDisabled());
@@ -110,6 +112,7 @@ site.test("a topic is created, configured, grown and deleted", async (page) => {
   await confirm(page, { "Type payments to confirm": "payments" }, "Delete topic");
   await rowWith(page, "orders").waitFor();
   assert.equal((await site.send("GET", "v1/topics/payments")).status, 404);
+  await site.send("DELETE", "v1/groups/audit");
   await page.goto("/#/topics/payments");
   await page.getByRole("alert").first().waitFor();
 });

@@ -72,6 +72,11 @@ site.test("users and ACLs are added, explained and removed, and markup in them s
   await rowWith(page, name).getByRole("button").click();
   await confirm(page, {}, "Remove");
   await see(page, "No ACLs");
+  await press(page, "Add ACL");
+  await confirm(page, { ...access, Operation: "All", Permission: "Deny" }, "Preview", "Add");
+  await rowWith(page, "Deny").getByRole("button").click();
+  await confirm(page, {}, "Remove");
+  await see(page, "No ACLs");
   await press(page, "Log out");
   await logIn(page, name, "zweites Paßwort");
   await see(page.locator("aside"), name);
@@ -83,6 +88,7 @@ site.test("users and ACLs are added, explained and removed, and markup in them s
   await logIn(page);
   await page.getByRole("link", { name: "Users and ACLs" }).click();
   await press(page, `Delete ${name}`);
+  await see(page.getByRole("dialog"), "stay logged in");
   await confirm(page, {}, "Delete user");
   await see(page, "No users");
 });

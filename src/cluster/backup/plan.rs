@@ -212,7 +212,8 @@ impl ClusterService {
             replication_factor: view.topics.get(&topic.name).map_or(
                 topic.replication_factor,
                 |it| {
-                    let replicas = it.partitions.first().map_or(0, |first| first.replicas.len());
+                    let replicas =
+                        it.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(0);
                     i16::try_from(replicas).unwrap_or(i16::MAX)
                 },
             ),

@@ -15,7 +15,10 @@ use super::keys::{
 };
 use super::sources::Sources;
 use super::{Config, Problems, misplaced, variables};
+use crate::controller::ConfigOperation;
 use crate::properties::{Entry, Origin, Providers, read_file};
+use crate::service::review::configs::sizes;
+use crate::types::ConfigResource;
 use crate::types::log::{info, warn};
 use crate::types::settings::{find_for_key, is_secret};
 
@@ -88,6 +91,13 @@ impl Review {
             Ok(config) => {
                 review.warnings.extend(config.default_directory_warning());
                 review.warnings.extend(config.group_warnings());
+                let set = config
+                    .explicit()
+                    .into_iter()
+                    .map(|(key, value)| (key, ConfigOperation::Set(value)));
+                review.warnings.extend(
+                    sizes(&ConfigResource::Cluster, &Vec::from_iter(set), |_| None).texts(),
+                );
             }
             Err(Problems(problems)) if sources.file.is_none() => {
                 let missing = format!("{NODE_ID} must be set");

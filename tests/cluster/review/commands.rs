@@ -129,6 +129,8 @@ kontiki export >export.yaml
 for said in 'replication factor 1-2' 'kontiki broker config --set log.retention.ms=-1'; do grep "^# .*$said" export.yaml; done
 kontiki topic alter t --replication-factor 2 --wait
 kontiki apply export.yaml --check
+printf '%s\n' node.id=1 log.retention.bytes=2000000 >node.properties
+ends 0 'log.retention.bytes=2MB is below log.segment.bytes=1GiB' kontiki config check node.properties
 "#,
     );
 }

@@ -65,17 +65,35 @@ pub fn values(
     inherited: impl Fn(&str) -> Option<String>,
 ) -> Review {
     let mut review = Review::default();
-    let set = operations.iter().filter_map(|(key, operation)| match operation {
-        ConfigOperation::Set(value) => Some((key, value)),
-        _ => None,
-    });
-    review.add(Concern::Warning, set.clone().filter_map(|(key, value)| slip(key, value, replicas)));
+    review.add(
+        Concern::Warning,
+        assignments(operations).filter_map(|(key, value)| slip(key, value, replicas)),
+    );
     if let ConfigResource::Topic(topic) = resource {
         review.add(Concern::InternalTopic, internal_loss(topic, operations));
     }
+    [review, sizes(resource, operations, inherited)].into_iter().collect()
+}
+
+fn assignments(
+    operations: &[(String, ConfigOperation)],
+) -> impl Iterator<Item = (&String, &String)> {
+    operations.iter().filter_map(|(key, operation)| match operation {
+        ConfigOperation::Set(value) => Some((key, value)),
+        _ => None,
+    })
+}
+
+/// The part of [`values`] that warns of a size limit below the segment size.
+pub fn sizes(
+    resource: &ConfigResource,
+    operations: &[(String, ConfigOperation)],
+    inherited: impl Fn(&str) -> Option<String>,
+) -> Review {
+    let mut review = Review::default();
     let changes = |name| operations.iter().any(|(key, _)| topic_key(resource, key) == Some(name));
     let after = |name: &str| {
-        let own = set.clone().find(|(key, _)| topic_key(resource, key) == Some(name));
+        let own = assignments(operations).find(|(key, _)| topic_key(resource, key) == Some(name));
         let own = own.and_then(|(key, value)| without_unit(key, value).ok());
         own.or_else(|| inherited(name)).or_else(|| Some(topic_def(name)?.default.to_owned()))
     };
