@@ -10,6 +10,7 @@ use crate::controller::{
 };
 use crate::service::{RequestContext, Service};
 use crate::types::ConfigResource;
+use crate::types::log::warn;
 
 /// The most lines that one request adds to the log.
 const LINES_MAX: usize = 10;
@@ -162,13 +163,9 @@ fn about(resource: &ConfigResource, mut review: Review) -> Review {
 fn log(context: &RequestContext, review: &Review) {
     let (texts, principal) = (review.texts(), context.principal().as_str());
     for warning in texts.iter().take(LINES_MAX) {
-        tracing::warn!(principal, warning, "a change was made with a warning");
+        warn!(principal, warning, "a change was made with a warning");
     }
     if texts.len() > LINES_MAX {
-        tracing::warn!(
-            principal,
-            omitted = texts.len() - LINES_MAX,
-            "the change has more warnings"
-        );
+        warn!(principal, omitted = texts.len() - LINES_MAX, "the change has more warnings");
     }
 }
