@@ -31,6 +31,7 @@ pub(super) fn alter(
     let mut results = Vec::with_capacity(changes.len());
     for change in changes {
         results.push(alter_resource(&after, change).and_then(|made| {
+            super::protection::check_configs(&after, &made)?;
             // Later changes of the request see earlier ones.
             after
                 .replay_records(image.index, &made)

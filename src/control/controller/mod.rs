@@ -32,6 +32,7 @@ mod partitions;
 mod placement;
 mod preferred;
 mod producer_ids;
+pub mod protection;
 mod reassignment;
 mod request;
 mod security;

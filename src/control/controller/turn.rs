@@ -8,7 +8,8 @@ use super::{
     ControllerCall, ControllerReply, ControllerRequest, Decision, DecisionContext, DecisionRequest,
     OperationReply, Refusal, TopicSelector, decide, formats, throttles, topics,
 };
-use crate::metadata::{Cause, MetadataBatch, MetadataImage, MetadataRecord, batch_version};
+use crate::metadata::change_notes::{may_have_notes, notes};
+use crate::metadata::{Cause, MetadataBatch, MetadataImage, MetadataRecord, ReplayError, batch_version};
 use crate::protocol::ErrorCode;
 use crate::types::random::Seeded;
 use crate::types::{BrokerEpoch, MetadataIndex, NodeId, TopicIdPartition};
@@ -200,10 +201,10 @@ impl<'a> Turn<'a> {
     fn add(
         &mut self,
         request: &DecisionRequest,
-        records: Vec<MetadataRecord>,
+        mut records: Vec<MetadataRecord>,
     ) -> Result<(), Box<PendingReply>> {
         let provisional = provisional_index(self.applied);
-        if let Err(error) = self.image.replay_records(provisional, &records) {
+        if let Err(error) = self.replay_with_notes(provisional, &mut records) {
             // A bug of ours. In the log these records would stop every node, one after the other, for ever.
             self.roll_back();
             let Cause { request, .. } = cause(self.applied, request, 0);
@@ -220,6 +221,21 @@ impl<'a> Turn<'a> {
             records.iter().any(|it| matches!(it, MetadataRecord::RegisterBroker(_)));
         self.large_size += records.iter().map(large_size).sum::<usize>();
         self.records.extend(records);
+        Ok(())
+    }
+
+    /// Replays `records`, and then appends and replays their [`notes`].
+    fn replay_with_notes(
+        &mut self,
+        index: MetadataIndex,
+        records: &mut Vec<MetadataRecord>,
+    ) -> Result<(), ReplayError> {
+        let before = may_have_notes(&self.image, records).then(|| self.image.clone());
+        self.image.replay_records(index, records)?;
+        let Some(before) = before else { return Ok(()) };
+        let mut notes = notes([&before, &self.image], records, self.context.now_ms);
+        self.image.replay_records(index, &notes)?;
+        records.append(&mut notes);
         Ok(())
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use imbl::ordmap::DiffItem;
 
 use super::link::MirrorTopic;
+use super::protection::Protection;
 use super::{BrokerImage, MetadataImage, PartitionImage, TopicImage};
 use crate::types::{ConfigResource, NodeId, TopicId, TopicIdPartition};
 
@@ -102,6 +103,9 @@ impl MetadataDelta {
             let mirrors = new.rows::<MirrorTopic>().changes_since(&old.rows()).map(|(id, _)| id);
             let kept = mirrors.filter(|id| new.topics.contains_key(id));
             self.topics_reconfigured.extend(kept.filter(survives));
+            if !new.rows::<Protection>().is_same(&old.rows()) {
+                self.topics_reconfigured.extend(new.rows::<MirrorTopic>().keys().filter(survives));
+            }
         }
         self.topics_reconfigured.sort_unstable();
         self.topics_reconfigured.dedup();

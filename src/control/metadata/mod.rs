@@ -6,6 +6,7 @@
 //!
 //! Invariant: no tokio, no clock, no randomness, no `HashMap` iteration, no I/O.
 
+pub mod change_notes;
 pub mod config;
 pub mod deleted;
 mod delta;
@@ -23,6 +24,7 @@ pub mod link;
 mod listeners;
 pub mod operations;
 pub mod partition_limit;
+pub mod protection;
 mod record;
 mod recovery;
 mod replay;

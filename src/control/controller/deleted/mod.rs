@@ -38,6 +38,7 @@ pub(super) fn deletion(
     principal: &str,
     topic: &TopicImage,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
+    super::protection::check_deletion(image, &topic.name)?;
     super::link::check_deletion(image, topic)?;
     if !is_kept(image, &topic.name) {
         return Ok(removal(image, topic));

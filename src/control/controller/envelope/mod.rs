@@ -25,6 +25,7 @@ use super::link::{
     ChangeLink, ChangeLinkV2, KeepLink, SyncAcls, SyncSettings, SyncTopics, UpdateMirrors,
 };
 use super::operations::CheckRemoval;
+use super::protection::ChangeProtection;
 use super::request::refuse;
 use super::tier::{ChangeTiers, NoteBackup, ReportDamage};
 use super::{
@@ -52,6 +53,7 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<ReportDamage>(),
     request::<NoteBackup>(),
     request::<ChangeLinkV2>(),
+    request::<ChangeProtection>(),
     request::<KeepLink>(),
     request::<SyncSettings>(),
     #[cfg(any(test, feature = "testing"))]

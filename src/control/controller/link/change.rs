@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec;
 use crate::controller::envelope::{Access, Request};
 use crate::controller::request::{invalid, refuse};
-use crate::controller::{DecisionContext, RECORDS_MAX, Refusal};
+use crate::controller::{DecisionContext, RECORDS_MAX, Refusal, protection};
 use crate::metadata::link::{
     ADDITIONS_LEVEL, AddedOptions, Intent, Link, LinkAdditions, LinkOptions, LinkedAcl,
     LinkedSetting, Mirror, MirrorTopic, Setting, SourceAccess, Start, schema,
@@ -199,6 +199,14 @@ impl ChangeLink {
         for (topic, start) in &added.starts {
             link.is_cut_over = false;
             link.pending.insert(topic.clone(), start.clone());
+        }
+        for (topic, start) in &link.pending {
+            let is_new = before.as_ref().and_then(|it| it.pending.get(topic)) != Some(start);
+            if added.truncates.contains(topic) {
+                protection::check(image, "truncate", topic)?;
+            } else if is_new && matches!(start, Start::Replace { .. }) {
+                protection::check(image, "replace", topic)?;
+            }
         }
         for (setting, mark) in &added.copies {
             if setting.value_in(image).is_some_and(|it| LinkedSetting::of(&it) == *mark) {

@@ -11,7 +11,7 @@ use crate::controller::partition_change::reelection;
 use crate::controller::request::{invalid, refuse};
 use crate::controller::{
     ConfigChange, ConfigOperation, ControllerReply, CreatableTopic, Decision, DecisionContext,
-    MorePartitions, Refusal, config_limit, configs, create_partitions, tier, topics,
+    MorePartitions, Refusal, config_limit, configs, create_partitions, protection, tier, topics,
 };
 use crate::metadata::config::validate_topic;
 use crate::metadata::link::{
@@ -85,16 +85,24 @@ impl Request for SyncTopics {
         for wanted in &self.topics {
             let context = DecisionContext { seed: seeds.number(), ..*context };
             let (image, name) = (after.clone(), &self.link);
-            let mut draft =
-                Draft { image, records: Vec::new(), context, name, link: &link, wanted };
+            let mut draft = Draft {
+                image,
+                records: Vec::new(),
+                context,
+                name,
+                link: &link,
+                wanted,
+                skipped: Ok(()),
+            };
             let result = draft.sync();
+            let skipped = draft.skipped;
             if result == Ok(true) {
                 records.append(&mut draft.records);
                 after = draft.image;
                 link.pending.remove(&wanted.name);
                 link.released.remove(&wanted.name);
             }
-            results.push(result.map(drop));
+            results.push(result.and(skipped));
         }
         if link.pending.len() != pending {
             records.push(MetadataRecord::put_row(&self.link, &link));
@@ -111,6 +119,8 @@ struct Draft<'a> {
     name: &'a String,
     link: &'a Link,
     wanted: &'a WantedTopic,
+    /// The refusal of a config that was not copied because the topic is protected. The other changes are still made.
+    skipped: Result<(), Refusal>,
 }
 
 impl Draft<'_> {
@@ -184,6 +194,7 @@ impl Draft<'_> {
         let (wanted, mut replaces) = (self.wanted, Vec::new());
         let mut configs = wanted.configs.clone();
         if let Some(old) = old {
+            protection::check(&self.image, "replace", &old.name)?;
             let own = self.image.topic_configs(&old.name).into_iter().flatten();
             let own = own.filter(|(key, _)| self.is_local(key) && !key.contains(".throttled."));
             configs.extend(own.map(|(key, value)| (key.clone(), value.clone())));
@@ -239,6 +250,9 @@ impl Draft<'_> {
             return invalid("it has more partitions here than at the source; delete it");
         }
         let truncates = self.image.link_additions(self.name).truncates.contains(&self.wanted.name);
+        if truncates {
+            protection::check(&self.image, "truncate", &topic.name)?;
+        }
         let before = self.image.mirror_topic(&topic.name);
         let rejoined = before.as_ref().filter(|it| it.link.as_ref() == Some(self.name));
         let is_recreated = rejoined.is_some_and(|it| !it.has_source(self.wanted.source_topic_id));
@@ -336,7 +350,11 @@ impl Draft<'_> {
             key: key.clone(),
             value,
         });
-        let records: Vec<_> = records.collect();
+        let mut records: Vec<_> = records.collect();
+        records.retain(|record| {
+            let checked = protection::check_configs(&self.image, std::slice::from_ref(record));
+            checked.map_err(|refusal| self.skipped = Err(refusal)).is_ok()
+        });
         config_limit::check(&self.image, &records)?;
         let before = self.image.clone();
         self.add(records)?;

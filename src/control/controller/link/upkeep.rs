@@ -82,6 +82,7 @@ impl Request for KeepLink {
                 let Some((topic, row)) = image.topic_by_id(topic_id).zip(row) else {
                     return Ok((records, ()));
                 };
+                crate::controller::protection::check_deletion(image, &topic.name)?;
                 if is_recreated {
                     link.pending.insert(topic.name.to_string(), Start::Replace { topic_id });
                     return Ok((vec![MetadataRecord::put_row(name, &link)], ()));

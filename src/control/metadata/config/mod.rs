@@ -16,6 +16,7 @@ mod group_defs;
 mod group_settings;
 mod group_values;
 mod resolved_group;
+pub mod retention;
 pub mod schemas;
 mod static_config;
 mod static_defaults;

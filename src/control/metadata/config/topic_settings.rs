@@ -10,6 +10,7 @@ use super::schemas::{self, Validation};
 use super::static_defaults::is_inherited;
 use super::topic::{TopicConfig, assign};
 use crate::metadata::MetadataImage;
+use crate::metadata::link::MirrorTopic;
 use crate::metadata::tier::{self, TopicTiering};
 use crate::types::{ConfigResource, NodeId};
 
@@ -24,6 +25,9 @@ pub struct TopicSettings {
     /// True for a mirror topic that was cut over and can still be rolled back. Compaction must keep the tombstones
     /// written since, because a rollback copies them to the source.
     pub keeps_own_tombstones: bool,
+    /// True for a protected mirror topic. It does not adopt its source's log start offset, which a trim can have moved,
+    /// and applies its retention configs instead.
+    pub keeps_own_start: bool,
     pub tier: TopicTiering,
     /// The schema validation configs, for keys (index 0) and for values (index 1).
     pub validation: [Validation; 2],
@@ -97,11 +101,24 @@ impl MetadataImage {
     /// result until a metadata delta names the topic.
     #[doc(hidden)]
     pub fn topic_settings(&self, topic: &str, node_id: NodeId) -> Arc<TopicSettings> {
+        self.settings_of(topic, node_id, self.mirror_topic(topic))
+    }
+
+    /// As [`MetadataImage::topic_settings`], but without the values that a cluster link imposes on a mirror topic.
+    pub(crate) fn configured_settings(&self, topic: &str, node_id: NodeId) -> Arc<TopicSettings> {
+        self.settings_of(topic, node_id, None)
+    }
+
+    fn settings_of(
+        &self,
+        topic: &str,
+        node_id: NodeId,
+        mirror: Option<MirrorTopic>,
+    ) -> Arc<TopicSettings> {
         static BUILT_IN: LazyLock<Arc<TopicSettings>> = LazyLock::new(Arc::default);
         let of_topic = self.topic_configs(topic);
         let of_broker = self.configs.get(&ConfigResource::Broker(node_id));
         let of_cluster = self.configs.get(&ConfigResource::Cluster);
-        let mirror = self.mirror_topic(topic);
         if of_topic.is_none()
             && mirror.is_none()
             && of_broker.is_none()
@@ -132,7 +149,9 @@ impl MetadataImage {
             let size = settings.segment_bytes.min(tier::SEGMENT_BYTES_MAX);
             Arc::make_mut(&mut settings.config).segment_bytes = size;
         }
-        if let Some(mirror) = mirror {
+        if let Some(mut mirror) = mirror {
+            settings.keeps_own_start = !self.protections_of(topic).is_empty();
+            mirror.follows_start &= !settings.keeps_own_start;
             mirror.overruled_configs().iter().for_each(|(name, value)| settings.set(name, value));
             settings.keeps_own_tombstones = mirror.link.is_some() && !mirror.intent.follows();
         }

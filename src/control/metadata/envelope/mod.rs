@@ -15,9 +15,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::deleted::{EarlyPurges, FormerTopics, SoftDeletion, Undeletion};
+use super::change_notes::{OldValues, RetentionChanged};
 use super::demotion::Demotion;
 use super::incomplete::IncompleteReplicas;
 use super::link::{Link, LinkAdditions, LinkedAcl, LinkedSetting, Mirror, MirrorTopic, Truncation};
+use super::protection::Protection;
 use super::tables::{self, Configs, Table};
 use super::tier::{
     BucketFault, BucketMark, DamagedObjects, LastBackup, OnceCompacted, Purge, Tier,
@@ -48,6 +50,9 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<LinkAdditions>(),
     table::<Truncation>(),
     table::<LinkedSetting>(),
+    table::<Protection>(),
+    table::<OldValues>(),
+    table::<RetentionChanged>(),
     table::<IncompleteReplicas>(),
     table::<WantedFactor>(),
     #[cfg(any(test, feature = "testing"))]
@@ -123,6 +128,13 @@ impl MetadataRecord {
     pub fn remove_row<R: Row>(key: &R::Key) -> Self {
         let (resource, key) = (resource_of(R::SCHEMA.number), tables::encode(key));
         Self::Config { resource, key, value: None }
+    }
+
+    /// The row that this record writes, if it belongs to the table of `R`.
+    #[doc(hidden)]
+    pub fn written_row<R: Row>(&self) -> Option<R> {
+        let change = self.row_change().filter(|it| it.number == R::SCHEMA.number)?;
+        Sealed::from_text(change.value?).and_then(|row| row.open()).ok()
     }
 
     #[doc(hidden)]

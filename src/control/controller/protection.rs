@@ -1,0 +1,295 @@
+//! Adds and removes protections, and refuses the changes that would delete records of a protected topic.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::envelope::{Access, Request};
+use super::request::refuse;
+use super::{DecisionContext, Refusal, check_topic_name};
+use crate::metadata::config::retention::{RetentionRules, is_retention_key};
+use crate::metadata::protection::{Protection, Scope};
+use crate::metadata::security::AclOperation;
+use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::protocol::ErrorCode;
+use crate::protocol::envelope::{Message, Schema};
+use crate::types::{ConfigResource, NodeId};
+
+const PROTECTIONS_MAX: usize = 10_000;
+
+/// A request to add or remove one protection.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ChangeProtection {
+    pub scope: Scope,
+    pub is_protected: bool,
+    pub dry_run: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProtectionChanged {
+    /// False if the protection to add exists already.
+    pub is_change: bool,
+    /// The number of existing topics that the scope covers.
+    pub topic_count: usize,
+    /// The other protections that cover all of the scope.
+    pub others: Vec<Scope>,
+}
+
+impl Message for ChangeProtection {
+    const SCHEMA: Schema = Schema { name: "ChangeProtection", number: 130, version: 1, level: 8 };
+}
+
+impl Request for ChangeProtection {
+    type Reply = ProtectionChanged;
+
+    fn access(&self) -> Access {
+        Access::Cluster(AclOperation::Alter)
+    }
+
+    fn is_change(&self) -> bool {
+        !self.dry_run
+    }
+
+    fn summary(&self) -> String {
+        let verb = if self.is_protected { "protect" } else { "unprotect" };
+        format!("{verb} {:.300}", self.scope.to_string())
+    }
+
+    fn decide(
+        &self,
+        image: &MetadataImage,
+        _: &DecisionContext<'_>,
+        _: &str,
+    ) -> Result<(Vec<MetadataRecord>, ProtectionChanged), Refusal> {
+        let (scope, rows) = (&self.scope, image.rows::<Protection>());
+        check_scope(scope)?;
+        let (Scope::Topic(name) | Scope::Prefix(name)) = scope;
+        let mut others = image.protections_of(name);
+        others.retain(|it| it != scope && matches!(it, Scope::Prefix(_)));
+        let topic_count = image.topics_in(scope).count();
+        let record = match (self.is_protected, rows.get(scope).is_some()) {
+            (true, true) => None,
+            (true, false) if topic_count == 0 && matches!(scope, Scope::Topic(_)) => {
+                let message =
+                    format!("there is no topic {name}; a prefix also protects later topics");
+                return refuse(ErrorCode::UnknownTopicOrPartition, message);
+            }
+            (true, false) if rows.len() >= PROTECTIONS_MAX => {
+                let message =
+                    format!("a cluster has at most {PROTECTIONS_MAX} protections; use prefixes");
+                return refuse(ErrorCode::PolicyViolation, message);
+            }
+            (true, false) => Some(MetadataRecord::put_row(scope, &Protection)),
+            (false, true) => Some(MetadataRecord::remove_row::<Protection>(scope)),
+            (false, false) => {
+                let message = match &others[..] {
+                    [] => format!(
+                        "{scope} is not protected; `kontiki topic protections` lists what is"
+                    ),
+                    others => {
+                        format!("{scope} has no protection of its own, but {}", lifting(others))
+                    }
+                };
+                return refuse(ErrorCode::ResourceNotFound, message);
+            }
+        };
+        let reply = ProtectionChanged { is_change: record.is_some(), topic_count, others };
+        Ok((Vec::from_iter(record), reply))
+    }
+}
+
+/// Refuses a name or prefix that no topic can have.
+pub fn check_scope(scope: &Scope) -> Result<(), Refusal> {
+    let (Scope::Topic(name) | Scope::Prefix(name)) = scope;
+    let problem = match scope {
+        _ if name.ends_with('*') => "give a prefix, without `*`",
+        Scope::Topic(_) => return check_topic_name(name),
+        Scope::Prefix(_) if name == "." || name == ".." || check_topic_name(name).is_ok() => {
+            return Ok(());
+        }
+        Scope::Prefix(_) => "a prefix has 1 to 249 ASCII alphanumerics, '.', '_' and '-'",
+    };
+    let shown: String = name.chars().take(300).collect();
+    refuse(ErrorCode::InvalidTopicException, format!("invalid protection {shown:?}: {problem}"))
+}
+
+/// Names the protections `scopes`, and the commands that remove them.
+fn lifting(scopes: &[Scope]) -> String {
+    let names = scopes.iter().map(|scope| match scope {
+        Scope::Topic(_) => "its name".to_owned(),
+        Scope::Prefix(prefix) => format!("the prefix {prefix:?}"),
+    });
+    let commands = scopes.iter().map(|it| format!("`{}`", it.lifting_command()));
+    let [names, commands] =
+        [Vec::from_iter(names), Vec::from_iter(commands)].map(|it| it.join(" and "));
+    format!("it is protected by {names}; to lift that, run {commands}")
+}
+
+/// Refuses an action on `topic` unless its protections, `scopes`, are none. `action` is followed by the topic in the
+/// message, as in "delete records of".
+pub fn check_unprotected(scopes: &[Scope], action: &str, topic: &str) -> Result<(), Refusal> {
+    if scopes.is_empty() {
+        return Ok(());
+    }
+    refuse(
+        ErrorCode::PolicyViolation,
+        format!("cannot {action} topic {topic}: {}", lifting(scopes)),
+    )
+}
+
+/// Refuses an action that deletes records of `topic`, if the topic is protected.
+pub fn check(image: &MetadataImage, action: &str, topic: &str) -> Result<(), Refusal> {
+    check_unprotected(&image.protections_of(topic), action, topic)
+}
+
+pub fn check_deletion(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
+    check(image, "delete", name)
+}
+
+/// Refuses the config changes `records` of one resource if they let a protected topic lose records that it keeps now.
+pub(super) fn check_configs(
+    image: &MetadataImage,
+    records: &[MetadataRecord],
+) -> Result<(), Refusal> {
+    let rows = image.rows::<Protection>();
+    let changed = records.iter().find_map(|record| match record {
+        MetadataRecord::Config { resource, key, .. }
+            if is_retention_key(key) || key == crate::metadata::tier::ENABLE =>
+        {
+            Some(resource)
+        }
+        _ => None,
+    });
+    let Some(resource) = changed.filter(|_| !rows.is_empty()) else { return Ok(()) };
+    let scopes = match resource {
+        ConfigResource::Topic(name) if image.protections_of(name).is_empty() => return Ok(()),
+        ConfigResource::Topic(name) => vec![Scope::Topic(name.to_string())],
+        _ => Vec::from_iter(rows.keys()),
+    };
+    let mut after = image.clone();
+    after
+        .replay_records(image.index, records)
+        .or_else(|error| refuse(ErrorCode::UnknownServerError, error.to_string()))?;
+    // Any broker can get a replica later. Those without dynamic defaults of their own have the same retention.
+    let own = after.brokers.keys().filter(|id| {
+        [image, &after].iter().any(|it| it.configs.contains_key(&ConfigResource::Broker(**id)))
+    });
+    let nodes = Vec::from_iter(own.copied().chain([NodeId::NONE]));
+    for topic in BTreeSet::from_iter(scopes.iter().flat_map(|it| image.topics_in(it))) {
+        for node in &nodes {
+            let [old, new] = [image, &after].map(|it| it.configured_settings(topic, *node));
+            let action = match RetentionRules::of(&old).loosened_key(&RetentionRules::of(&new)) {
+                _ if old.tier.is_enabled && !new.tier.is_enabled => {
+                    "turn off tiering of".to_owned()
+                }
+                Some("cleanup.policy") => "change cleanup.policy of".to_owned(),
+                Some(key) => format!("lower {key} of"),
+                None => continue,
+            };
+            check(image, &action, topic)?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::testing::Golden;
+    use crate::controller::test_support::World;
+    use crate::controller::{ConfigChange, ConfigOperation, ControllerReply, ControllerRequest};
+
+    fn world() -> World {
+        let mut world = World::new(2);
+        let level = crate::metadata::FORMAT_LEVEL_MAX;
+        world.call(ControllerRequest::FinalizeFormat { level, validate_only: false }).unwrap();
+        for (id, name) in (1..).zip(["prod.a", "prod.b", "other"]) {
+            world.create(name, id, &[&[1]]);
+        }
+        world
+    }
+
+    fn protect(world: &mut World, scope: Scope) {
+        let request = ChangeProtection { scope, is_protected: true, dry_run: false };
+        world.call(request.to_request()).unwrap();
+    }
+
+    /// Sets `key=value`, or removes `key`.
+    fn alter(world: &mut World, resource: &ConfigResource, text: &str) -> Result<(), Refusal> {
+        let operation = match text.split_once('=') {
+            Some((key, value)) => (key.to_owned(), ConfigOperation::Set(value.to_owned())),
+            None => (text.to_owned(), ConfigOperation::Delete),
+        };
+        let change = ConfigChange { resource: resource.clone(), operations: vec![operation] };
+        let request =
+            ControllerRequest::AlterConfigs { changes: vec![change], validate_only: false };
+        match world.call(request)? {
+            ControllerReply::AlterConfigs { mut results, .. } => results.remove(0),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn only_changes_that_let_a_protected_topic_lose_records_are_refused() {
+        let mut world = world();
+        let [a, b, other] =
+            ["prod.a", "prod.b", "other"].map(|it| ConfigResource::Topic(it.into()));
+        let (all, two) = (ConfigResource::Cluster, ConfigResource::Broker(NodeId(2)));
+        alter(&mut world, &b, "cleanup.policy=compact").unwrap();
+        protect(&mut world, Scope::Prefix("prod.".to_owned()));
+        for (resource, change, refused_key) in [
+            (&other, "retention.ms=1", None),
+            (&a, "retention.ms=1", Some("retention.ms")),
+            (&a, "retention.bytes=1000000", Some("retention.bytes")),
+            (&a, "cleanup.policy=compact,delete", Some("cleanup.policy")),
+            (&all, "log.retention.ms=1", Some("retention.ms")),
+            (&two, "log.retention.bytes=1", Some("retention.bytes")),
+            (&all, "log.cleanup.policy=compact", Some("cleanup.policy")),
+            (&a, "retention.ms=604800000", None),
+            (&a, "retention.ms", None),
+            (&all, "log.retention.ms=-1", None),
+            (&all, "log.retention.ms", Some("retention.ms")),
+            (&a, "retention.ms=-1", None),
+            // The one topic overrides it now, and the other is only compacted.
+            (&all, "log.retention.ms=1", None),
+            (&a, "retention.ms", Some("retention.ms")),
+            (&a, "segment.ms=1000", None),
+            (&b, "delete.retention.ms=1", Some("delete.retention.ms")),
+            (&b, "min.compaction.lag.ms=9", None),
+            (&b, "min.compaction.lag.ms=8", Some("min.compaction.lag.ms")),
+            (&b, "cleanup.policy", Some("cleanup.policy")),
+        ] {
+            let before = world.image.configs.clone();
+            let refusal = alter(&mut world, resource, change).err();
+            assert_eq!(refusal.is_some(), refused_key.is_some(), "{change}: {refusal:?}");
+            if let Some((Refusal { code, message, .. }, key)) = refusal.zip(refused_key) {
+                assert_eq!((code, &world.image.configs), (ErrorCode::PolicyViolation, &before));
+                assert!(message.contains(&format!(" {key} of topic prod.")), "{message}");
+                assert!(message.contains("`kontiki topic unprotect --prefix prod.`"), "{message}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_name_protects_only_itself_and_a_refusal_names_every_protection() {
+        let mut world = world();
+        protect(&mut world, Scope::Topic("prod.a".to_owned()));
+        assert_eq!(check_deletion(&world.image, "prod.ab"), Ok(()));
+        protect(&mut world, Scope::Prefix("p".to_owned()));
+        assert_eq!(
+            check_deletion(&world.image, "prod.a").unwrap_err().message,
+            "cannot delete topic prod.a: it is protected by its name and the prefix \"p\"; to lift that, run \
+             `kontiki topic unprotect prod.a` and `kontiki topic unprotect --prefix p`"
+        );
+    }
+
+    #[test]
+    fn the_types_match_their_golden_bytes() {
+        Golden::new("protection")
+            .with::<Scope>("Scope")
+            .with::<Protection>("Protection")
+            .with::<ChangeProtection>("ChangeProtection")
+            .with::<ProtectionChanged>("ProtectionChanged")
+            .check();
+    }
+}
