@@ -1,5 +1,6 @@
 //! `kontiki topic`.
 
+mod protection;
 mod show;
 
 use std::collections::BTreeMap;
@@ -79,6 +80,17 @@ enum TopicCommand {
         after_help = "Examples:\n  kontiki topic trim orders --partition 3 --to 1000\n  kontiki topic trim orders --to end\n  kontiki topic trim orders --before 30d --dry-run"
     )]
     Trim(TrimArgs),
+    /// Protect a topic or a prefix against deletion, trims and a shorter retention
+    #[command(
+        after_help = "Examples:\n  kontiki topic protect orders\n  kontiki topic protect --prefix prod."
+    )]
+    Protect(protection::ProtectionArgs),
+    /// Remove the protection of a topic or a prefix
+    #[command(after_help = "Example:\n  kontiki topic unprotect --prefix prod. --dry-run")]
+    Unprotect(protection::ProtectionArgs),
+    /// List the protected topics and prefixes
+    #[command(after_help = "Example:\n  kontiki topic protections")]
+    Protections,
 }
 
 #[derive(Debug, Args)]
@@ -165,6 +177,9 @@ pub(super) async fn run(args: TopicArgs) -> Result<(), Failure> {
         }
         TopicCommand::Alter(args) => alter(session, args).await,
         TopicCommand::Trim(args) => trim::run(session, args).await,
+        TopicCommand::Protect(args) => protection::change(session, args, true).await,
+        TopicCommand::Unprotect(args) => protection::change(session, args, false).await,
+        TopicCommand::Protections => protection::list(session).await,
     }
 }
 

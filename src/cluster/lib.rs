@@ -35,6 +35,7 @@ pub mod operations;
 mod permissions_test;
 pub mod plans;
 mod preflight;
+pub mod protections;
 pub mod quorum;
 pub mod quotas;
 pub mod records;

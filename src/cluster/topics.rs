@@ -9,6 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use super::configs::plain_configs;
 use super::preflight::after_deleting;
+use super::protections::covering;
 use super::quorum::has_separate_roles;
 use super::{ClusterService, Error, Result};
 use crate::client::{Admin, ClusterView, NewTopic};
@@ -150,9 +151,11 @@ impl ClusterService {
     pub async fn list_topics(&self, context: &RequestContext) -> Result<Vec<ListedTopic>> {
         let view = self.visible_metadata(context).await?;
         let mut mirrors = self.source.mirror_topics(context).await;
+        let protections = self.protection_scopes(context).await;
         let summaries = view.topics.values().map(|topic| {
             let mut summary = TopicSummary::from(&**topic);
             summary.mirrored_by = mirrors.remove(&topic.topic_id);
+            summary.protected_by = covering(&protections, &topic.name);
             ListedTopic {
                 partitions: summary.partition_count,
                 under_replicated: summary.under_replicated_partitions,
@@ -177,6 +180,7 @@ impl ClusterService {
         }
         let mut summary = TopicSummary::from(&topic);
         summary.mirrored_by = self.source.mirror_topics(context).await.remove(&topic.topic_id);
+        summary.protected_by = covering(&self.protection_scopes(context).await, name);
         Ok(TopicDescription {
             detail: TopicDetail {
                 summary,

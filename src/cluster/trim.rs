@@ -3,8 +3,10 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::protections::covering;
 use super::{ClusterService, Result, refused};
 use crate::client::{Admin, StartAt};
+use crate::controller::protection::check_unprotected;
 use crate::metadata::config::{CleanupPolicy, list_items};
 use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext, Resource};
@@ -63,6 +65,8 @@ impl ClusterService {
         let admin = self.admin_for(context, AclOperation::Delete, Resource::Topic(&topic)).await?;
         if dry_run {
             self.check_access(context, AclOperation::Delete, Resource::Topic(&topic)).await?;
+            let protections = covering(&self.protection_scopes(context).await, &topic);
+            check_unprotected(&protections, "delete records of", &topic)?;
         }
         if dry_run && self.is_registry_topic(context, &topic).await {
             let message =

@@ -109,6 +109,10 @@ const TABLE: &[(&str, Standing)] = &[
     ),
     ("PATCH /v1/loggers, PushTelemetry", Excused("it changes only what a node reports")),
     ("AlterClientQuotas, PATCH /v1/quotas, DELETE /v1/quotas", Excused("it only delays clients")),
+    (
+        "POST /v1/protections, DELETE /v1/protections",
+        Excused("it only refuses requests that are drawn"),
+    ),
     ("CreateAcls, DeleteAcls, POST /v1/acls, DELETE /v1/acls", SECURITY),
     (
         "AlterUserScramCredentials, POST /v1/users, PATCH /v1/users/{user}, DELETE /v1/users/{user}",

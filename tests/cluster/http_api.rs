@@ -349,7 +349,7 @@ async fn a_move_is_planned_carried_out_and_found_in_the_metadata_log() {
     refused(&cluster, "PATCH /v1/quotas", quota(-1), 400, "").await;
     let changes =
         column(&get(&cluster, "/v1/metadata/log?contains=quotas").await["entries"], "changes");
-    assert_eq!(changes, json!([["quotas of user a: producer_byte_rate=1000"]]));
+    assert_eq!(changes, json!([["quotas of user a: producer_byte_rate=1000 (was none)"]]));
     user_changes_have_a_dry_run(&cluster).await;
 }
 

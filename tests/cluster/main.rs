@@ -71,6 +71,7 @@ mod schemas;
 mod search;
 mod security_mistakes;
 mod settings;
+mod slips;
 mod stale_disk;
 mod stalling_controller;
 mod tier;

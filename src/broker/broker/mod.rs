@@ -46,6 +46,7 @@ mod purgatory;
 mod quotas;
 mod reconciler;
 mod registry;
+mod retention_delay;
 mod salvage;
 pub mod schemas;
 mod serving;

@@ -29,6 +29,7 @@ use super::offline::Offline;
 use super::partition::{Partition, PartitionEvents};
 use super::publication::Publication;
 use super::registry::Registry;
+use super::retention_delay;
 use super::salvage::{self, Salvages};
 use super::settings::live::SettingsFollower;
 use super::streams::isr_log::log_isr_changes;
@@ -150,6 +151,7 @@ impl Reconciler {
         self.coordinators.follow(&image, &delta);
         self.follow_offline(&image);
         self.follow_configs(&delta, &image);
+        retention_delay::follow_full_disks((&self.followed, &image), &delta, &self.registry);
         self.reconsider_isr(&delta.brokers, &image);
         if !held.is_empty() {
             let took = time::now().duration_since(started);
@@ -333,6 +335,7 @@ impl Reconciler {
             let log = match self.recovered.remove(id) {
                 Some(log) => {
                     log.set_tier(tier);
+                    retention_delay::on_open(&log, image);
                     log.update_settings(config);
                     Ok(log)
                 }
@@ -340,7 +343,12 @@ impl Reconciler {
                     missing += 1;
                     continue;
                 }
-                None => self.logs.create_with(&name, id.topic_id, config),
+                None => self.logs.create_with(&name, id.topic_id, config).inspect(|log| {
+                    // A new partition has had no other configs.
+                    if state.partition_epoch.0 > 0 {
+                        retention_delay::on_open(log, image);
+                    }
+                }),
             };
             match log {
                 Ok(log) => {
@@ -562,6 +570,7 @@ impl Reconciler {
             for (partition, _) in (0..).zip(&topic.partitions) {
                 let id = TopicIdPartition { topic_id: *topic_id, partition };
                 if let Some(partition) = self.registry.get(id) {
+                    partition.log().delay_expiry_by(&config);
                     if partition.is_responsive() {
                         partition.update_settings(config.clone());
                     } else {

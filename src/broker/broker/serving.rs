@@ -15,6 +15,7 @@ use super::purgatory::FetchWaiter;
 use super::schemas::Validator;
 use super::tier::Waiting;
 use super::{Broker, Enlisting, FetchQuery, cold_read, disk_watch, producer_limit};
+use crate::controller::protection;
 use crate::coordinator::InternalTopic;
 use crate::metadata::BrokerImage;
 use crate::metadata::deleted::is_hidden;
@@ -387,7 +388,11 @@ impl Broker {
     ) -> Vec<TrimResult> {
         let deadline = time::now() + timeout;
         let trim = |(id, offset): (TopicIdPartition, Offset)| {
-            self.find_partition(id)?.delete_records(Some(offset).filter(|offset| *offset != -1), deadline)
+            let (partition, image) = (self.find_partition(id)?, self.image());
+            let topic = image.topic_by_id(id.topic_id).map_or("", |it| &it.name);
+            protection::check(&image, "delete records of", topic)
+                .map_err(|it| PartitionError::new(it.code, it.message))?;
+            partition.delete_records(Some(offset).filter(|offset| *offset != -1), deadline)
         };
         let waiters: Vec<_> = entries.into_iter().map(trim).collect();
         let mut results = Vec::with_capacity(waiters.len());

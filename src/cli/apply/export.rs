@@ -191,6 +191,7 @@ pub(in crate::cli) async fn run(ExportArgs { connect }: ExportArgs) -> Result<()
             admin.describe_users().await?.into_iter().map(|it| it.name).collect(),
         )),
         quotas: section(BTreeMap::from_iter(admin.describe_quotas().await?).into_iter().map(quota)),
+        protections: Some(super::protections::export(&admin).await?).filter(|it| !it.is_empty()),
     };
     let yaml = comments
         + &serde_saphyr::to_string(&file).map_err(|error| Failure::refused(error.to_string()))?;

@@ -66,6 +66,21 @@ pub(super) struct File {
     pub(super) users: Option<Vec<At<User>>>,
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) quotas: Option<Vec<At<Quota>>>,
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) protections: Option<Vec<At<Protection>>>,
+}
+
+/// A protection against deletion, trims and a shorter retention. `--prune` never removes one.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct Protection {
+    /// The name of a topic.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) topic: Option<String>,
+    /// The beginning of the names of present and later topics, instead of `topic`.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) prefix: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -15,6 +15,7 @@ use crate::client::NewTopic;
 use crate::cluster::quotas::NewQuota;
 use crate::metadata::InternalTopic;
 use crate::metadata::config::validate_topic;
+use crate::metadata::protection::Scope;
 use crate::metadata::security::{
     AclBinding, AclOperation, AclPermission, PatternType, QuotaEntity, QuotaKey, QuotaName,
     ResourceType,
@@ -32,6 +33,7 @@ pub(in crate::cli) struct Manifest {
     pub(super) acls: Option<BTreeMap<AclBinding, u64>>,
     pub(super) users: Section<String, file::User>,
     pub(super) quotas: Section<QuotaEntity, Vec<NewQuota>>,
+    pub(super) protections: Section<Scope, ()>,
 }
 
 pub(super) struct WantedTopic {
@@ -55,15 +57,16 @@ impl Manifest {
 
     fn check(
         path: &Path,
-        File { topics, subjects, acls, users, quotas, .. }: File,
+        File { topics, subjects, acls, users, quotas, protections, .. }: File,
     ) -> Result<Self, String> {
         if topics.is_none()
             && subjects.is_none()
             && acls.is_none()
             && users.is_none()
             && quotas.is_none()
+            && protections.is_none()
         {
-            return Err("it has no topics, subjects, acls, users or quotas".to_owned());
+            return Err("it has no topics, subjects, acls, users, quotas or protections".to_owned());
         }
         let acls = acls
             .map(|all| all.into_iter().map(bindings).collect::<Result<Vec<_>, _>>())
@@ -75,6 +78,7 @@ impl Manifest {
             acls: acls.map(|it| it.into_iter().flatten().collect()),
             users: section(users, user)?,
             quotas: section(quotas, quota)?,
+            protections: section(protections, super::protections::read)?,
         })
     }
 }

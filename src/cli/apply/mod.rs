@@ -7,6 +7,7 @@ pub(super) mod export;
 mod file;
 mod manifest;
 mod plan;
+mod protections;
 mod steps;
 mod subjects;
 mod syntax;

@@ -92,6 +92,10 @@ pub(super) async fn plan(
     if let Some(quotas) = &manifest.quotas {
         Box::pin(planner.quotas(quotas)).await?;
     }
+    if let Some(wanted) = &manifest.protections {
+        Box::pin(super::protections::plan(target, wanted, options.prune, &mut planner.plan))
+            .await?;
+    }
     // Last, because they can take rights from this command.
     if let Some(acls) = &manifest.acls {
         Box::pin(planner.acls(acls)).await?;
@@ -99,6 +103,8 @@ pub(super) async fn plan(
     planner.plan.changes.sort_by_key(|it| match (it.action, &it.step) {
         // A level is set before the versions that it judges.
         (Action::Change, Step::Registry(_)) => (Action::Create, false),
+        // A protection would refuse changes of configs that the same file makes.
+        (_, Step::Protect { .. }) => (Action::Change, true),
         // The caller may be among the deleted users.
         (action, step) => (action, matches!(step, Step::DeleteUser(_))),
     });

@@ -33,6 +33,10 @@ pub(super) enum Step {
     SetPassword(String, NewPassword),
     DeleteUser(String),
     Quota(QuotaChange),
+    Protect {
+        scope: crate::metadata::protection::Scope,
+        is_new_topic: bool,
+    },
     AddAcl(AclBinding),
     RemoveAcl(AclBinding),
 }
@@ -85,7 +89,7 @@ fn refusals<T>(results: Vec<Result<T, Refusal>>) -> Vec<Option<Refusal>> {
 }
 
 async fn send(
-    Target { admin, service, context }: &Target,
+    target @ Target { admin, service, context }: &Target,
     batch: &[Change],
     validate_only: bool,
 ) -> Result<Vec<Option<Refusal>>, Error> {
@@ -116,6 +120,9 @@ async fn send(
         }
         Step::Quota(change) => {
             return admin.alter_quotas(vec![change.clone()], validate_only).await.map(refusals);
+        }
+        Step::Protect { scope, is_new_topic } => {
+            super::protections::send(target, scope, *is_new_topic, validate_only).await?
         }
         Step::Registry(call) if validate_only => Remote::new(admin).authorize(call).await?,
         Step::Registry(call) => _ = Remote::new(admin).ask::<Value>(call.clone()).await?,

@@ -56,6 +56,7 @@ fn topic_row(topic: &TopicSummary) -> [String; 9] {
     let contents = topic.contents.as_ref().unwrap_or(&unknown);
     let remote = contents.remote_bytes.map(|it| format!("{} in the bucket", Size(it)));
     let mirror = topic.mirrored_by.as_ref().map(|link| format!("mirror of link {link}"));
+    let protected = (!topic.protected_by.is_empty()).then(|| "protected".to_owned());
     [
         topic.name.clone(),
         topic.partition_count.to_string(),
@@ -65,7 +66,7 @@ fn topic_row(topic: &TopicSummary) -> [String; 9] {
         or_unknown(contents.size_bytes.map(Size)),
         rate(contents.produced_bytes_per_second),
         rate(contents.fetched_bytes_per_second),
-        Vec::from_iter(remote.into_iter().chain(mirror)).join(", "),
+        Vec::from_iter(remote.into_iter().chain(mirror).chain(protected)).join(", "),
     ]
 }
 
@@ -110,6 +111,10 @@ fn topic_text(topic: &TopicDescription) -> String {
         ),
         format!("out      {}", rate(contents.fetched_bytes_per_second)),
     ];
+    if !summary.protected_by.is_empty() {
+        let scopes = Vec::from_iter(summary.protected_by.iter().map(ToString::to_string));
+        facts.insert(2, format!("protect  {}", scopes.join(", ")));
+    }
     if let Some(link) = &summary.mirrored_by {
         facts.insert(2, format!("mirror   of link {link}; read-only"));
     }

@@ -14,6 +14,7 @@ use super::gaps::Gap;
 use super::rollback::Forgotten;
 use super::salvage::Salvage;
 use super::{Error, Part, Result};
+use crate::metadata::protection::Scope;
 use crate::metadata::security::{AclBinding, ResourceType};
 use crate::metadata::tier;
 use crate::record::BatchHeader;
@@ -176,6 +177,9 @@ pub(super) struct Settings {
     /// The names of the SCRAM users, as a reminder to re-create them. Their credentials cannot be backed up, because brokers
     /// never disclose them.
     pub(super) users: Vec<String>,
+    /// The protected topic names and prefixes. Earlier releases do not record them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) protections: Vec<Scope>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -28,6 +28,7 @@ mod medium;
 mod objects;
 mod offsets;
 mod plan;
+mod protections;
 mod prune;
 pub mod purge;
 mod rename;

@@ -149,6 +149,10 @@ impl ClusterService {
                 Error::Refused(format!("{error}; to restore without the ACLs, pass --skip acls"))
             })?;
         }
+        warnings.extend(
+            Box::pin(super::protections::adapt(admin, &mut manifest, &view, &request.selection))
+                .await?,
+        );
         let validated = manifest.topics.iter().map(|topic| validate(admin, topic, &view));
         concurrently(validated).await?;
 
@@ -178,6 +182,8 @@ impl ClusterService {
         }
 
         let is_written = |topic: &Topic| !finished.contains(&topic.name);
+        let written = manifest.topics.iter().filter(|it| is_written(it)).collect();
+        Box::pin(super::protections::check_targets(admin, written)).await?;
         let others = view.topics.values();
         let others: Vec<_> = others
             .filter(|it| finished.contains(&it.name) || !existing.contains_key(&it.name))
@@ -346,7 +352,7 @@ fn narrow(
         let had_settings = std::mem::take(settings) != Settings::default();
         if (had_settings || (had_configs && has_groups)) && !is_origin {
             warnings.push(
-                "with --topic, broker and group configs, ACLs and quotas are not restored"
+                "with --topic, broker and group configs, protections, ACLs and quotas are not restored"
                     .to_owned(),
             );
         }

@@ -42,7 +42,8 @@ pub(super) async fn read(
     selection: &Selection,
     warnings: &mut Vec<String>,
 ) -> Result<Settings> {
-    let mut settings = Settings::default();
+    let protections = crate::protections::scopes(admin).await?;
+    let mut settings = Settings { protections, ..Settings::default() };
     if selection.has(Part::BrokerConfigs) {
         let configs = admin.describe_configs(ConfigResource::Cluster).await?;
         settings.cluster_configs = from_source(&configs, "cluster");
@@ -158,7 +159,8 @@ fn text_size((key, operation): &Operation) -> usize {
     key.len() + if let ConfigOperation::Set(value) = operation { value.len() } else { 0 }
 }
 
-/// Alters or only validates configs. An `InvalidConfig` error is returned as `Ok(Some(error))`.
+/// Alters or only validates configs. The refusal of a value is returned as `Ok(Some(error))`: it is invalid, or it is a
+/// default that would shorten the retention of a protected topic.
 async fn try_alter(
     admin: &Admin,
     resource: &ConfigResource,
@@ -167,6 +169,12 @@ async fn try_alter(
 ) -> Result<Option<client::Error>> {
     match admin.alter_configs(resource.clone(), operations.to_vec(), validate_only).await {
         Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => Ok(Some(error)),
+        Err(error)
+            if error.code() == Some(ErrorCode::PolicyViolation)
+                && !matches!(resource, ConfigResource::Group(_)) =>
+        {
+            Ok(Some(error))
+        }
         other => Ok(other.map(|()| None)?),
     }
 }

@@ -15,6 +15,7 @@ use crate::broker::link::sync::{HAS_MEMBERS, SyncStatus};
 use crate::controller::link::{LinkChange, topic_flags};
 use crate::link::plan::FENCES;
 use crate::metadata::link::MirrorState;
+use crate::metadata::protection::Scope;
 use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext};
 use crate::{ClusterService, Result};
@@ -61,7 +62,12 @@ impl CutOverReport {
 }
 
 /// The reason why a mirror partition cannot be promoted yet, or `None` if there is none.
-fn obstacle(mirror: &MirrorStatus, ends: &Ends, status: &LinkStatus) -> Option<String> {
+fn obstacle(
+    mirror: &MirrorStatus,
+    ends: &Ends,
+    status: &LinkStatus,
+    protections: &[Scope],
+) -> Option<String> {
     let source = match (mirror.state, ends.get(&mirror.name)) {
         (MirrorState::Failed, _) => return mirror.failure.clone(),
         (MirrorState::Paused, _) => {
@@ -89,14 +95,22 @@ fn obstacle(mirror: &MirrorStatus, ends: &Ends, status: &LinkStatus) -> Option<S
         "it has not been checked against the source's leader yet".to_owned()
     } else if source.last_stable < source.high_watermark || here.last_stable < here.high_watermark {
         format!("a transaction is open at offset {}", source.last_stable.min(here.last_stable))
-    } else if status.options.follows_start && here.start < source.start {
+    } else if status.options.follows_start
+        && here.start < source.start
+        && !protections.iter().any(|it| it.covers(&mirror.name.topic))
+    {
         format!("it starts at {} here and at {} at the source", here.start, source.start)
     } else {
         return None;
     })
 }
 
-fn obstacles(status: &LinkStatus, topics: &[String], ends: &Ends) -> Vec<String> {
+fn obstacles(
+    status: &LinkStatus,
+    topics: &[String],
+    ends: &Ends,
+    protections: &[Scope],
+) -> Vec<String> {
     let mut found = Vec::new();
     for (name, end) in ends {
         match end {
@@ -119,7 +133,7 @@ fn obstacles(status: &LinkStatus, topics: &[String], ends: &Ends) -> Vec<String>
     found.extend(
         status
             .mirrors_of(topics)
-            .filter_map(|it| Some((it.name.to_string(), obstacle(it, ends, status)?))),
+            .filter_map(|it| Some((it.name.to_string(), obstacle(it, ends, status, protections)?))),
     );
     summarised(found)
 }
@@ -177,7 +191,9 @@ impl Watch {
                 return Ok((status, vec![error.to_string()]));
             }
         };
-        let mut found = obstacles(&status, &topics, &ends);
+        // If this fails, a protected mirror looks as if it lagged, until the next attempt.
+        let protections = crate::protections::scopes(calls.admin).await.unwrap_or_default();
+        let mut found = obstacles(&status, &topics, &ends, &protections);
         self.missing = summarised(status.mirrors_of(&topics).filter_map(|it| {
             Some((
                 it.name.to_string(),

@@ -72,7 +72,7 @@ impl Request for ChangeProtection {
             (true, false) if topic_count == 0 && matches!(scope, Scope::Topic(_)) => {
                 let message =
                     format!("there is no topic {name}; a prefix also protects later topics");
-                return refuse(ErrorCode::UnknownTopicOrPartition, message);
+                return refuse(ErrorCode::ResourceNotFound, message);
             }
             (true, false) if rows.len() >= PROTECTIONS_MAX => {
                 let message =

@@ -33,6 +33,7 @@ mod operations;
 mod origin;
 mod output;
 mod problem;
+mod protections;
 mod quotas;
 mod records;
 mod registry;

@@ -29,6 +29,8 @@ fn sample(operation: Operation) -> (&'static str, &'static str) {
         ExplainAccess => {
             return ("principal=User:a&operation=Read&resource_type=Topic&resource_name=t", "");
         }
+        Unprotect => return ("prefix=a", ""),
+        Protect => r#"{"prefix": "a"}"#,
         DeleteQuotas => return ("user=a", ""),
         CreateTopic => r#"{"name": "new"}"#,
         AlterTopic | AlterBrokers | AlterBroker | AlterGroup => {
@@ -79,6 +81,7 @@ async fn a_denied_caller_gets_nothing_from_any_route() {
             | Operation::OpenApi
             | Operation::Whoami
             | Operation::Permissions
+            | Operation::Protections
             | Operation::Topics => 200,
             // These ask the brokers, which this node cannot reach, and filter the answer.
             Operation::Groups | Operation::Subjects | Operation::Transactions => 503,

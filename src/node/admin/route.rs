@@ -9,7 +9,7 @@ use super::openapi::{self, Description};
 use super::output::Output;
 use super::problem::Problem;
 use super::{
-    acls, brokers, cluster, configs, groups, health, links, loggers, moves, operations, quotas, records, subjects,
+    acls, brokers, cluster, configs, groups, health, links, loggers, moves, operations, protections, quotas, records, subjects,
     topics, users,
 };
 use crate::net::BoxFuture;
@@ -180,6 +180,10 @@ routes! {
     GET "/v1/users/{user}" User users::describe, "The mechanisms of a SCRAM user";
     PATCH "/v1/users/{user}" SetPassword users::set_password, "Changes the password of a SCRAM user";
     DELETE "/v1/users/{user}" DeleteUser users::delete, "Deletes a SCRAM user, or one of its credentials; its ACLs and quotas stay";
+
+    GET "/v1/protections" Protections protections::list, "Lists the protected topics and prefixes";
+    POST "/v1/protections" Protect protections::add, "Protects a topic or a prefix against deletion, trims and a shorter retention";
+    DELETE "/v1/protections" Unprotect protections::remove, "Removes a protection";
 
     GET "/v1/quotas" Quotas quotas::list, "Lists client quotas";
     PATCH "/v1/quotas" SetQuotas quotas::set, "Sets quotas of one entity";

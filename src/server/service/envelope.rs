@@ -19,6 +19,7 @@ use super::link_calls::since_level_7::{
     AskSourceV2, CheckTruncation, DescribeLinksV2, ReadWriteRules, ReleaseGroup,
 };
 use super::link_calls::{AskSource, DescribeLinks, ListMirrorTopics};
+use super::protections::ListProtections;
 use super::review::facts::ReadFacts;
 use super::schemas::CallRegistry;
 use super::share_lag::MeasureShareLag;
@@ -69,6 +70,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<RepairTier>(),
     call::<FindRoot>(),
     call::<RestoreTier>(),
+    call::<ListProtections>(),
     call::<ListHanging>(),
     call::<AbortHanging>(),
     call::<CallRegistry>(),

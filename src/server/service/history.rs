@@ -8,21 +8,21 @@
 use super::wording::{sentence, state_name};
 use super::{AclOperation, RequestContext, Resource, Service};
 use crate::controller::Refusal;
+use crate::metadata::change_notes::{OldValue, OldValues, VALUE_CHARS_MAX, is_secret};
 use crate::metadata::operations::OperationRecord;
-use crate::metadata::security::SecurityRecord;
+use crate::metadata::security::{QuotaValues, SecurityRecord};
 use crate::metadata::{MetadataBatch, MetadataImage, MetadataRecord, PartitionImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
     METADATA_LOG_LIMIT_MAX, MetadataLogEntry, MetadataLogPage, MetadataLogRequest,
 };
 use crate::types::text::{count, nodes};
-use crate::types::{ConfigResource, MetadataIndex, TopicId, settings};
+use crate::types::{ConfigResource, MetadataIndex, TopicId};
 
 /// The number of metadata records after which a page ends, so that a search does not hold its thread for long.
 const RECORDS_MAX: usize = 20_000;
 /// The most changes that one history entry lists. Further changes are only counted.
 const CHANGES_MAX: usize = 20;
-const VALUE_CHARS_MAX: usize = 200;
 
 impl Service {
     /// Returns a page of the metadata history, newest first. Entries name every topic, config and user, so the caller
@@ -69,7 +69,19 @@ fn entries_of(
     let entries = batch.causes.iter().filter_map(|cause| {
         let is_match = cause.principal.contains(wanted) || cause.request.contains(wanted);
         let own = records.by_ref().take(usize::try_from(cause.record_count).unwrap_or(usize::MAX));
-        let described = own.filter_map(|record| describe(image, record));
+        let own = Vec::from_iter(own);
+        let old = own.iter().rev().find_map(|it| it.written_row::<OldValues>()).unwrap_or_default();
+        let described = own.iter().enumerate().filter_map(|(position, record)| {
+            let change = describe(image, record)?;
+            Some(match old.0.get(&position) {
+                Some(OldValue::Config(Some(value))) => {
+                    format!("{change} (was {})", shortened(value))
+                }
+                Some(OldValue::Config(None)) => format!("{change} (was not set)"),
+                Some(OldValue::Quotas(values)) => format!("{change} (was {})", quotas(values)),
+                None => change,
+            })
+        });
         let mut matching = described.filter(|change| is_match || change.contains(wanted));
         let changes: Vec<String> = matching.by_ref().take(CHANGES_MAX).collect();
         let more_changes = matching.count() as u64;
@@ -163,14 +175,7 @@ fn security(record: &SecurityRecord) -> Option<String> {
             let parts = entity
                 .parts()
                 .map(|(kind, name)| format!("{kind} {}", name.unwrap_or("(default)")));
-            let values =
-                values.iter().map(|(key, value)| format!("{}={}", key.name(), value.get()));
-            let values = Some(Vec::from_iter(values).join(", ")).filter(|it| !it.is_empty());
-            format!(
-                "quotas of {}: {}",
-                Vec::from_iter(parts).join(", "),
-                values.as_deref().unwrap_or("none")
-            )
+            format!("quotas of {}: {}", Vec::from_iter(parts).join(", "), quotas(values))
         }
         SecurityRecord::Token(_) => "delegation token created or renewed".to_owned(),
         SecurityRecord::RemoveToken { .. } => "delegation token removed".to_owned(),
@@ -192,24 +197,33 @@ fn state(state: &PartitionImage) -> String {
     format!("leader {leader} in epoch {}, {}", state.leader_epoch, lists.join(", "))
 }
 
+fn quotas(values: &QuotaValues) -> String {
+    let pairs = values.iter().map(|(key, value)| format!("{}={}", key.name(), value.get()));
+    if values.is_empty() { "none".to_owned() } else { Vec::from_iter(pairs).join(", ") }
+}
+
 fn config(resource: &ConfigResource, key: &str, value: Option<&str>) -> String {
-    let (owner, is_secret) = match resource {
+    let owner = match resource {
         _ if let Some(name) = resource.subscription_name() => {
-            (format!("client metrics subscription {name}"), false)
+            format!("client metrics subscription {name}")
         }
-        _ if resource.is_reserved() => ("topics that keep their throttles".to_owned(), false),
-        ConfigResource::Topic(name) => (format!("topic {name}"), false),
-        ConfigResource::Group(name) => (format!("group {name}"), false),
-        ConfigResource::Broker(id) => (format!("broker {id}"), settings::is_secret(key)),
-        ConfigResource::Cluster => ("all brokers".to_owned(), settings::is_secret(key)),
+        _ if resource.is_reserved() => "topics that keep their throttles".to_owned(),
+        ConfigResource::Topic(name) => format!("topic {name}"),
+        ConfigResource::Group(name) => format!("group {name}"),
+        ConfigResource::Broker(id) => format!("broker {id}"),
+        ConfigResource::Cluster => "all brokers".to_owned(),
     };
     match value {
         None => format!("{owner}: {key} deleted"),
-        Some(_) if is_secret => format!("{owner}: {key} set to a hidden value"),
-        Some(value) => match value.char_indices().nth(VALUE_CHARS_MAX) {
-            Some((end, _)) => format!("{owner}: {key}={}…", &value[..end]),
-            None => format!("{owner}: {key}={value}"),
-        },
+        Some(_) if is_secret(resource, key) => format!("{owner}: {key} set to a hidden value"),
+        Some(value) => format!("{owner}: {key}={}", shortened(value)),
+    }
+}
+
+fn shortened(value: &str) -> String {
+    match value.char_indices().nth(VALUE_CHARS_MAX) {
+        Some((end, _)) => format!("{}…", &value[..end]),
+        None => value.to_owned(),
     }
 }
 

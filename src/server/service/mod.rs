@@ -40,6 +40,7 @@ mod node;
 mod offsets;
 mod on_behalf;
 mod operations;
+pub mod protections;
 mod quorum_progress;
 mod records;
 mod replicas;

@@ -108,7 +108,7 @@ pub(super) struct LogDir {
     /// High watermarks that moved since they were written.
     high_watermarks_moved: AtomicBool,
     opened_at: Instant,
-    retention_check_interval: Duration,
+    pub(super) retention_check_interval: Duration,
     pub(super) producer_expiration_ms: AtomicI64,
     pub(super) expiry: Expiry,
     /// Whether clients are refused for lack of space, as the housekeeper last found.

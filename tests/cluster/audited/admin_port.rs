@@ -31,7 +31,9 @@ fn rule(route: &str) -> (Needs, &'static str) {
     use Needs::*;
     match route {
         "GET /healthz" | "GET /readyz" | "GET /safe-to-stop" => (Nothing, ""),
-        "GET /v1/whoami" | "GET /v1/permissions" | "GET /v1/subjects" => (Login, ""),
+        "GET /v1/whoami" | "GET /v1/permissions" | "GET /v1/subjects" | "GET /v1/protections" => {
+            (Login, "")
+        }
         "GET /v1/openapi.json" | "GET /v1/topics" | "GET /v1/groups" | "GET /v1/transactions" => {
             (Login, "")
         }
@@ -124,6 +126,8 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
         | "POST /v1/links/{name}/unfence"
         | "POST /v1/links/{name}/resync-group"
         | "POST /v1/links/{name}/tasks"
+        | "POST /v1/protections"
+        | "DELETE /v1/protections"
         | "POST /v1/acls"
         | "DELETE /v1/acls"
         | "POST /v1/users"
@@ -173,6 +177,7 @@ fn passed_body(route: &str) -> &'static str {
         }
         "POST /v1/links" => r#"{"name": "l", "source": "no address"}"#,
         "PATCH /v1/links/{name}" => "{}",
+        "POST /v1/protections" => r#"{"prefix": "a"}"#,
         "POST /v1/links/{name}/resync-group" => r#"{"group": "billing"}"#,
         "POST /v1/links/{name}/tasks" => r#"{"step": "rollback"}"#,
         "POST /v1/users" => r#"{"name": "carol", "credential": {"password": "p"}}"#,
@@ -193,6 +198,7 @@ fn target(route: &str) -> String {
         "GET /v1/metadata/log" => "?contains=orders",
         "DELETE /v1/acls" => "?principal=User:carol",
         "DELETE /v1/quotas" => "?user=carol",
+        "DELETE /v1/protections" => "?prefix=a",
         // Each change of the routes that a node serves itself is counted below.
         "PUT /v1/cluster/balancer"
         | "DELETE /v1/brokers/{id}/drain"

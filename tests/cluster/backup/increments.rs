@@ -27,7 +27,8 @@ fn copy_dir(from: &Path, to: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn increments_follow_deleted_trimmed_compacted_and_truncated_topics() {
-    let (site, mut source) = (Site::new(), Server::start(&[]).await);
+    let (site, mut source) =
+        (Site::new(), Server::start(&[("log.retention.check.interval.ms", "100")]).await);
     let names = ["compacted", "emptied", "grown", "recreated", "trimmed", "truncated"];
     for name in names {
         source.create(topic(name)).await;

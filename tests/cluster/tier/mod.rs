@@ -26,7 +26,8 @@ use serde_json::Value;
 use crate::harness::{Cluster, eventually, kontiki};
 
 const URL: &str = "remote.storage.url";
-const SETTINGS: [(&str, &str); 4] = [
+const SETTINGS: [(&str, &str); 5] = [
+    ("log.retention.check.interval.ms", "50"),
     ("remote.log.manager.task.interval.ms", "50"),
     ("remote.log.delete.delay.ms", "100"),
     ("offsets.topic.num.partitions", "1"),

@@ -90,10 +90,17 @@ impl Retention {
             || row.live_root().is_some_and(|root| root.end < log.start_offset());
         if let Some(now_ms) = log.with_clock(|it| it.expiry_ms())
             && state.is_enabled
-            && log.settings().cleanup_policy.delete
+            && let (settings, _) = log.expiry_settings()
+            && settings.cleanup_policy.delete
             && !is_doubtful
         {
-            next = next.max(self.expired(log, replica, row, now_ms)?);
+            next = next.max(self.expired(
+                log,
+                replica,
+                row,
+                Limit::of_retention(&settings),
+                now_ms,
+            )?);
         }
         let (start, from) = (next.0, log.first_offset());
         if start > from || deleted > row.start {
@@ -114,9 +121,9 @@ impl Retention {
         log: &PartitionLog,
         replica: &Replica,
         row: &Tier,
+        limit: Limit,
         now_ms: TimestampMs,
     ) -> Result<(Offset, LeaderEpoch)> {
-        let limit = Limit::of_retention(&log.settings());
         let mut spans = log.spans(row.end()).map_err(Error::failed)?;
         // Leaving out the rest of a segment that is partly in the bucket can only keep records longer.
         for span in

@@ -19,7 +19,7 @@
 /**
  * @typedef {{size_bytes: number | null, remote_bytes: number | null, record_count: number | null, overcounts: string[], produced_bytes_per_second: number | null, fetched_bytes_per_second: number | null, unknown: string | null}} TopicContents
  * @typedef {{start_offset: number | null, end_offset: number | null, record_count: number | null, size_bytes: number | null}} PartitionContents
- * @typedef {{name: string, topic_id: string, mirrored_by?: string, contents?: TopicContents, partition_count: number, replication_factor: number, max_replication_factor?: number, leaderless_partitions: number, under_replicated_partitions: number}} Topic
+ * @typedef {{name: string, topic_id: string, mirrored_by?: string, protected_by?: {topic?: string, prefix?: string}[], contents?: TopicContents, partition_count: number, replication_factor: number, max_replication_factor?: number, leaderless_partitions: number, under_replicated_partitions: number}} Topic
  * @typedef {{partition: number, leader: number | null, leader_epoch: number, replicas: number[], isr: number[], elr: number[], contents?: PartitionContents}} Partition
  * @typedef {{node_id: number, is_leader: boolean, in_sync: boolean, may_lead: boolean, away_since_ms: number | null, reasons: string[]}} ReplicaVerdict
  * @typedef {{state: string, summary: string, replicas: ReplicaVerdict[], waits_for: string[], advice: string[], conditions: Condition[]}} Explanation

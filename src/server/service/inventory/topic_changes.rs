@@ -89,8 +89,9 @@ impl Service {
             self.authorize(context, AclOperation::Delete, Resource::Topic(name))?;
         }
         spared?;
-        match self.node.image().topic(name) {
-            Some(_) => Ok(()),
+        let image = self.node.image();
+        match image.topic(name) {
+            Some(_) => crate::controller::protection::check_deletion(&image, name),
             None => self.find_topic(context, name).map(drop),
         }
     }

@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::CONFIGS_HIDDEN;
 use crate::controller::Refusal;
 use crate::metadata::TopicImage;
+use crate::metadata::protection::Scope;
 use crate::protocol::{ErrorCode, native};
 use crate::service::counts::PartitionCounts;
 use crate::service::inventory::{PartitionContents, TopicConsumers, TopicContents};
@@ -33,6 +34,9 @@ pub struct TopicSummary {
     /// The cluster link that copies the topic, while the topic is a read-only mirror. Shown only with Describe on the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mirrored_by: Option<String>,
+    /// The protections that cover the topic.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub protected_by: Vec<Scope>,
     /// The topic's size, record count and traffic. Present only with `contents=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub contents: Option<TopicContents>,
@@ -62,6 +66,7 @@ impl TopicSummary {
             leaderless_partitions: counts.leaderless,
             under_replicated_partitions: counts.under_replicated,
             mirrored_by: None,
+            protected_by: Vec::new(),
             contents: None,
         }
     }
@@ -146,8 +151,13 @@ impl Service {
         let image = self.visible_image(context);
         let topics = image.topic_ids.values().filter_map(|id| image.topic_by_id(*id));
         let mut mirrors = self.mirror_topics(context);
+        let all = self.node.image();
         topics
-            .map(|it| TopicSummary { mirrored_by: mirrors.remove(&it.topic_id), ..summary(it) })
+            .map(|it| TopicSummary {
+                mirrored_by: mirrors.remove(&it.topic_id),
+                protected_by: all.protections_of(&it.name),
+                ..summary(it)
+            })
             .collect()
     }
 
@@ -182,6 +192,7 @@ impl Service {
 
     fn detail_with_link(&self, context: &RequestContext, topic: &TopicImage) -> TopicDetail {
         let mut detail = detail(topic);
+        detail.summary.protected_by = self.node.image().protections_of(&topic.name);
         if self.allows(context, AclOperation::Describe, Resource::Cluster) {
             let mirror = self.node.image().following_mirror(&topic.name);
             detail.summary.mirrored_by = mirror.and_then(|it| it.link);

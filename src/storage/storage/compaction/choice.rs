@@ -57,16 +57,21 @@ pub(super) fn judge(
     horizon_ms: Option<TimestampMs>,
     now_ms: TimestampMs,
 ) -> Result<Verdict, ReadError> {
-    let config = log.settings();
+    let (config, delay_end) = log.expiry_settings();
     let view = log.view();
     let Some(active) = view.segments.last() else {
         return Ok(Verdict::Wait { until_ms: None, dirt: None });
     };
-    if !config.cleanup_policy.compact || !log.is_as_viewed(&view) {
+    if !log.is_as_viewed(&view) {
         return Ok(Verdict::Forget);
     }
+    let delay = delay_end.map(|end| end.saturating_duration_since(crate::types::time::now()));
+    let delay_end_ms = delay.map(|it| now_ms.saturating_add_unsigned(it.as_millis().try_into().unwrap_or(u64::MAX)).saturating_add(1));
+    if !config.cleanup_policy.compact {
+        return Ok(Verdict::Wait { until_ms: delay_end_ms, dirt: None });
+    }
     let start = view.clean_end.min(active.base_offset).max(view.start_offset);
-    let mut deadlines = Deadlines::default();
+    let mut deadlines = Deadlines { first: delay_end_ms };
 
     let mut end = view.flushed_end.min(view.first_unstable).min(active.base_offset);
     if view.high_watermark < end {
@@ -114,7 +119,6 @@ pub(super) fn judge(
     })
 }
 
-#[derive(Default)]
 struct Deadlines {
     first: Option<TimestampMs>,
 }

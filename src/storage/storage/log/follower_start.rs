@@ -43,7 +43,8 @@ impl PartitionLog {
     /// Does what [`PartitionLog::check_follower_start`] asks for. The caller must not hold the writer lock.
     pub(super) fn adopt_follower_start(&self, now_ms: TimestampMs) -> Result<(), AppendError> {
         let wanted = self.follower_start.load(Ordering::Acquire);
-        let (config, upper) = (self.settings(), wanted.min(self.high_watermark_checkpoint()));
+        let (config, upper) =
+            (self.expiry_settings().0, wanted.min(self.high_watermark_checkpoint()));
         let deletes = || config.cleanup_policy.delete && !self.is_tiered() && !self.has_uploads();
         let mut raised = Ok(());
         if upper > self.start_offset() && deletes() {

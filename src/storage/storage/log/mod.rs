@@ -13,6 +13,7 @@ mod base;
 mod close;
 mod copied;
 mod damage;
+mod delay;
 mod discard;
 mod entry;
 mod flush;
@@ -86,6 +87,7 @@ pub struct PartitionLog {
     /// Where its directory is; see `relocate`.
     dir: ArcSwap<LogDir>,
     config: ArcSwap<TopicSettings>,
+    delays: Mutex<Vec<delay::Delay>>,
     page_cache: AtomicBool,
     /// Its topic's configs are known. A log that was found at start does not know them at first.
     is_configured: AtomicBool,
@@ -189,6 +191,7 @@ impl PartitionLog {
             topic_id,
             dir: ArcSwap::new(Arc::clone(dir)),
             config: ArcSwap::new(config),
+            delays: Mutex::default(),
             page_cache: AtomicBool::new(page_cache),
             is_configured: AtomicBool::new(true),
             start_offset: AtomicI64::new(0),

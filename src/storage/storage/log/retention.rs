@@ -100,7 +100,10 @@ impl PartitionLog {
         let mut writer = self.writer.lock();
         self.check_writable(&writer)?;
         writer.retention_slack = u64::MAX;
-        let config = self.config.load_full();
+        let (config, delay_end) = self.expiry_settings();
+        if let Some(due) = delay_end {
+            self.dir().chores.add(|chores| chores.retention.bring_forward(&self.name, due));
+        }
         // The leader of a tiered partition decides for all its replicas.
         if !config.cleanup_policy.delete || self.is_tiered() {
             return Ok(None);

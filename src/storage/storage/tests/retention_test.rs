@@ -324,3 +324,21 @@ fn a_full_directory_removes_a_deleted_log_without_delay() {
     dirs.delete(&log);
     wait_until("the files are removed", || !has_files());
 }
+
+#[test]
+fn a_delay_keeps_what_the_old_retention_kept_until_space_is_needed() {
+    let mut disk = Disk::new(Durability::PageCache);
+    disk.retention_check_interval = Duration::from_secs(3600);
+    disk.crash();
+    disk.open();
+    let log = disk.create("t", &TopicConfig { retention_ms: 4 * HOUR, ..endless() });
+    fill(&log, 2, wall_ms() - 2 * HOUR);
+    log.set_high_watermark_checkpoint(log.end_offset());
+    let shorter = TopicConfig { retention_ms: HOUR, ..endless() };
+    log.delay_expiry_by(&shorter);
+    log.update_config(Arc::new(shorter));
+    log.retain(wall_ms()).unwrap();
+    assert_eq!((log.start_offset(), log.expiry_settings().0.retention_ms), (0, 4 * HOUR));
+    log.end_delays();
+    wait_until("retention has run", || log.start_offset() == log.end_offset());
+}

@@ -406,8 +406,10 @@ impl Cursor {
         let needs_open = source_start > end || (is_late && source_start.max(start) >= end);
         let open = if needs_open { self.partition.open_transactions() } else { Vec::new() };
         let open: Vec<_> = open.iter().map(|it| (it.producer_id, it.producer_epoch)).collect();
-        let (follows_start, is_compacted) =
-            (self.topic.follows_start, settings.cleanup_policy.compact);
+        let (follows_start, is_compacted) = (
+            self.topic.follows_start && !settings.keeps_own_start,
+            settings.cleanup_policy.compact,
+        );
         let source_epoch = self.source_epoch();
         let begins_epoch = log.epoch_of(end - 1) != Some(self.leader_epoch)
             && (end > 0 || self.leader_epoch > self.row.first_epoch);

@@ -37,6 +37,15 @@ async function findTopic(name, signal, contents) {
   return topics.find((topic) => topic.name === name) ?? get(path`v1/topics/${name}`, signal);
 }
 
+/** @param {{topic?: string, prefix?: string}} protection */
+const protectionNotice = ({ topic, prefix }) =>
+  notice("info", [
+    prefix ? `The prefix ${prefix} protects this topic` : "This topic is protected",
+    " against deletion, trims and a shorter retention. To lift that, run ",
+    code(`kontiki topic unprotect ${prefix ? `--prefix ${prefix}` : topic}`),
+    ".",
+  ]);
+
 /** @param {Topic} topic */
 function addPartitions({ name, partition_count }) {
   confirmChange({
@@ -162,6 +171,7 @@ export function topicFrame(signal, name) {
           ["Fetched", byteRate(more.value?.fetched_bytes_per_second)],
         ]),
         conditionsOf(name).map(conditionNotice),
+        topic.protected_by?.map(protectionNotice),
         mirror.value && mirrorNotice(mirror.value),
         more.value?.unknown && warnings([more.value.unknown]),
       ];

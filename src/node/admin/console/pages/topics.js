@@ -62,6 +62,7 @@ const columns = (contentsOf, conditionsOf) => [
     cell: (it) => [
       link(path`/topics/${it.name}`, it.name),
       isInternal(it.name) && [" ", badge("internal")],
+      it.protected_by && [" ", badge("protected", "info")],
       it.mirrored_by && [" ", badge("mirror", "info")],
     ],
     order: (it) => it.name,

@@ -1,0 +1,99 @@
+//! Protections of topics and prefixes: adding, removing and listing them.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::source::Source;
+use super::{ClusterService, Result};
+use crate::client::Admin;
+use crate::controller::envelope::Request;
+use crate::controller::protection::{ChangeProtection, ProtectionChanged};
+use crate::metadata::protection::Scope;
+use crate::protocol::envelope::Sealed;
+use crate::service::protections::{ListProtections, ListedProtection};
+use crate::service::{AclOperation, RequestContext, Resource};
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct ProtectionUpdate {
+    pub protection: Scope,
+    /// How many existing topics it covers.
+    pub topic_count: usize,
+    /// Whether the protection existed before the request.
+    pub existed: bool,
+    /// False in a dry run, and if the protection to add existed.
+    changed: bool,
+    pub warnings: Vec<String>,
+}
+
+async fn listed(admin: &Admin) -> Result<Vec<ListedProtection>> {
+    // The call needs no permission, so only a cluster below format level 8 refuses it.
+    let failure = match Box::pin(admin.call_enveloped(&ListProtections)).await {
+        Err(error) if error.may_be_outage() => error,
+        answer => return Ok(answer.unwrap_or_default()),
+    };
+    // Only a call at one broker tells a release without envelopes from an outage.
+    let call = Sealed::new(&ListProtections);
+    for broker in Box::pin(admin.refresh()).await?.brokers.values().filter(|it| !it.fenced) {
+        if let Ok(answer) = Box::pin(admin.call_enveloped_at(&broker.endpoints.client, &call)).await
+        {
+            return Ok(answer.unwrap_or_default());
+        }
+    }
+    Err(failure)
+}
+
+/// The protections that the user of `admin` may see, sorted.
+pub async fn scopes(admin: &Admin) -> Result<Vec<Scope>> {
+    Ok(listed(admin).await?.into_iter().map(|it| it.protection).collect())
+}
+
+/// Those of `scopes` that cover `topic`, the narrowest first.
+pub(crate) fn covering(scopes: &[Scope], topic: &str) -> Vec<Scope> {
+    let mut found = Vec::from_iter(scopes.iter().rev().filter(|it| it.covers(topic)).cloned());
+    found.sort_by_key(|it| matches!(it, Scope::Prefix(_)));
+    found
+}
+
+impl ClusterService {
+    pub async fn list_protections(
+        &self,
+        context: &RequestContext,
+    ) -> Result<Vec<ListedProtection>> {
+        match &self.source {
+            Source::Remote(admin) => listed(admin).await,
+            Source::Local { service, .. } => Ok(service.protections(context)),
+        }
+    }
+
+    /// The protections to show beside other results. Empty if no broker tells them.
+    pub(crate) async fn protection_scopes(&self, context: &RequestContext) -> Vec<Scope> {
+        let listed = self.list_protections(context).await.unwrap_or_default();
+        listed.into_iter().map(|it| it.protection).collect()
+    }
+
+    pub async fn change_protection(
+        &self,
+        context: &RequestContext,
+        request: ChangeProtection,
+    ) -> Result<ProtectionUpdate> {
+        self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
+        let reply = Box::pin(self.source.submit(context, request.to_request())).await?;
+        let ProtectionChanged { is_change, topic_count, others } =
+            ChangeProtection::read_reply(&reply)?;
+        let ChangeProtection { scope, is_protected, dry_run } = request;
+        let warnings = match is_protected {
+            true if topic_count == 0 => vec![format!("no topic has the {scope} yet")],
+            true => Vec::new(),
+            false => Vec::from_iter(others.iter().map(|other| {
+                format!("the {other} still protects it, until `{}`", other.lifting_command())
+            })),
+        };
+        Ok(ProtectionUpdate {
+            protection: scope,
+            topic_count,
+            existed: !(is_protected && is_change),
+            changed: is_change && !dry_run,
+            warnings,
+        })
+    }
+}
