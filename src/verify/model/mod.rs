@@ -10,6 +10,7 @@
 //!                   model.begin(&step); outcome = carry it out; model.end(&step, outcome)
 //!     for step in generator.wind_down(&model):  the same, repeated until the outcome is Ok
 //!     wait until model.judge_facts(&facts) finds nothing
+//!     for step in generator.reveal(&model):  as for wind_down
 //!     model.judge_replicas(..) for each partition, model.judge_offset(..) for each of model.offsets()
 //! on a finding: print model.explain(&findings)
 //! ```
@@ -35,6 +36,6 @@ pub use reference::schemas::{Registrar, SchemaStep};
 pub use setup::{Capabilities, Setup, Shape};
 pub use step::{
     Ending, Fault, FaultKind, ID_HEADER, OLD_AGE_MS, Op, OpKind, Outcome, Partition, Policy,
-    Producer, Record, Retention, Step, TopicSpec, Transaction, Write,
+    Producer, Record, Retention, Step, TopicSpec, Transaction, Undelete, Write,
 };
 pub use tier::{TierChange, Tiers};

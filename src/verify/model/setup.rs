@@ -6,6 +6,7 @@
 //! raises the odds of its operations and faults; it prescribes no order of steps.
 
 use super::step::{FaultKind as F, OpKind as O, Retention};
+use crate::metadata::deleted::UNDELETE_WINDOW;
 use crate::types::random::Seeded;
 
 /// The operations, faults and cluster shapes that a driver supports. `Write` and `CreateTopic` are assumed.
@@ -51,8 +52,23 @@ const SUBJECTS: &[Subject] = &[
     },
     Subject {
         name: "topics",
-        ops: &[O::CreateTopic, O::GrowTopic, O::DeleteTopic, O::AlterTopic, O::CommitOffset],
-        faults: &[F::Stop, F::Kill],
+        ops: &[
+            O::CreateTopic,
+            O::GrowTopic,
+            O::DeleteTopic,
+            O::DeleteTopic,
+            O::DeleteTopic,
+            O::UndeleteTopic,
+            O::UndeleteTopic,
+            O::PurgeTopic,
+            O::AlterTopic,
+            O::CommitOffset,
+            O::CommitOffsetInTransaction,
+            O::Transact,
+            O::Transact,
+            O::Move,
+        ],
+        faults: &[F::Stop, F::Stop, F::Kill, F::Kill, F::PowerLoss, F::PowerLoss, F::FullDisk],
         suits: |shape| shape.brokers == 3,
     },
     Subject {
@@ -120,7 +136,7 @@ const SUBJECTS: &[Subject] = &[
     },
     Subject {
         name: "old metadata",
-        ops: &[O::Move, O::Move],
+        ops: &[O::Move, O::Move, O::Move, O::Move, O::DeleteTopic, O::UndeleteTopic],
         faults: &[F::OldMetadata],
         suits: |shape| shape.dedicated_controllers == 1,
     },
@@ -162,6 +178,10 @@ pub struct Setup {
     pub producer_ids_max: Option<usize>,
     /// The transaction timeout that transactional producers request.
     pub transaction_timeout_ms: i32,
+    /// The value of `topic.undelete.window.ms`.
+    pub undelete_window_ms: u64,
+    /// If true, a driver that can run `kontiki apply` uses it to create, change and delete topics.
+    pub applies: bool,
     pub(super) capabilities: Capabilities,
     pub(super) stressed_ops: Vec<O>,
     pub(super) stressed_faults: Vec<F>,
@@ -170,6 +190,7 @@ pub struct Setup {
 /// The minimum weight that an operation or fault gets each time the run's stressed `Subject` lists it. Other enabled
 /// kinds have weight 1.
 const STRESS: usize = 5;
+const DAY_MS: u64 = 86_400_000;
 
 impl Setup {
     /// Chooses the parameters of a test run at random, within what the test driver supports. The same seed and
@@ -219,12 +240,18 @@ impl Setup {
                         | Decommission
                 )
             });
-            ops.retain(|op| !matches!(op, O::DeleteTopic | O::Drain | O::RetireLogDir));
+            ops.retain(|op| !matches!(op, O::PurgeTopic | O::Drain | O::RetireLogDir));
             faults.retain(|fault| !matches!(fault, F::Lose | F::Wipe));
         }
 
         let has_log_dirs = ops.contains(&O::MoveLogs) || ops.contains(&O::RetireLogDir);
         let limits_producers = subject.ops.contains(&O::ShortLivedProducer);
+        // Older metadata cannot bring back the logs of a purged topic.
+        let windows: &[u64] = if faults.contains(&F::OldMetadata) {
+            &[DAY_MS]
+        } else {
+            &[0, 2000, 8000, DAY_MS, DAY_MS, DAY_MS]
+        };
         Self {
             seed,
             subject: subject.name,
@@ -235,10 +262,12 @@ impl Setup {
             producer_expiry_ms: if limits_producers {
                 500
             } else {
-                [3000, 86_400_000][random.below(2)]
+                [3000, DAY_MS][random.below(2)]
             },
             producer_ids_max: limits_producers.then_some(44),
             transaction_timeout_ms: [2000, 6000, 10_000][random.below(3)],
+            undelete_window_ms: windows[random.below(windows.len())],
+            applies: random.below(2) == 0,
             ops,
             faults,
             capabilities: capabilities.clone(),
@@ -254,6 +283,7 @@ impl Setup {
             ("log.retention.check.interval.ms", "200".to_owned()),
             ("offsets.retention.check.interval.ms", "500".to_owned()),
             ("producer.id.expiration.ms", self.producer_expiry_ms.to_string()),
+            (UNDELETE_WINDOW, self.undelete_window_ms.to_string()),
             ("offsets.topic.num.partitions", "3".to_owned()),
             ("transaction.state.log.num.partitions", "2".to_owned()),
             ("group.initial.rebalance.delay.ms", "0".to_owned()),

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::types::{NodeId, Offset};
+use crate::types::{NodeId, Offset, TopicId};
 
 /// The record header that holds [`Record::id`] in decimal. A tombstone has no value to hold it.
 pub const ID_HEADER: &str = "id";
@@ -98,6 +98,14 @@ pub enum Op {
     DeleteTopic {
         topic: String,
     },
+    /// The outcome is also `Ok` if an earlier attempt succeeded, or if the topic is purged. The driver reports the latter
+    /// with `Model::on_purged`.
+    UndeleteTopic(Undelete),
+    /// Removes a deleted topic for good. The outcome is also `Ok` if it is already purged.
+    PurgeTopic {
+        id: TopicId,
+        former_name: String,
+    },
     /// Reassigns a partition. Throttles, here and in the following variants, are in bytes per second.
     Move {
         partition: Partition,
@@ -144,6 +152,16 @@ pub enum Op {
     },
     /// Empties a log directory, and restarts the broker without it.
     RetireLogDir(NodeId),
+}
+
+/// A deleted topic to bring back, and the name that it gets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Undelete {
+    pub id: TopicId,
+    pub former_name: String,
+    pub name: String,
+    /// The topic that has the name now. The same request deletes it.
+    pub replaces: Option<TopicId>,
 }
 
 /// One batch of records to produce.
@@ -389,8 +407,11 @@ kinds! {
         AlterDefaultRetention,
         CreateTopic,
         GrowTopic,
-        /// Deletes a topic, which is created again afterwards.
+        /// Deletes a topic, which is created again or undeleted afterwards.
         DeleteTopic,
+        /// Undeletes a topic under its former name, under a new one, or in place of its successor.
+        UndeleteTopic,
+        PurgeTopic,
         Move,
         SetFactor,
         Balance,
@@ -430,6 +451,8 @@ impl Op {
             Self::CreateTopic(_) => OpKind::CreateTopic,
             Self::GrowTopic { .. } => OpKind::GrowTopic,
             Self::DeleteTopic { .. } => OpKind::DeleteTopic,
+            Self::UndeleteTopic(_) => OpKind::UndeleteTopic,
+            Self::PurgeTopic { .. } => OpKind::PurgeTopic,
             Self::Move { .. } => OpKind::Move,
             Self::SetFactor { .. } => OpKind::SetFactor,
             Self::Balance { .. } => OpKind::Balance,

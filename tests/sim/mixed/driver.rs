@@ -1,14 +1,13 @@
 //! Runs the mixed workload in rounds. A round executes random operations and faults (steps), heals all faults, and then
 //! checks the cluster.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_broker::broker::Broker;
 use kontiki_control::metadata::{InternalTopic, MetadataDelta, MetadataImage};
+use kontiki_protocol::types::ConfigResource;
 use kontiki_protocol::types::tasks::sleep;
-use kontiki_protocol::types::{ConfigResource, TopicId};
 use kontiki_verify::model::{
     Anomaly, Facts, FaultKind, Finding, Generator, Model, Op, Outcome, Partition, PartitionFacts,
     Producer, Registrar, Setup, Step, Write,
@@ -36,8 +35,6 @@ pub(super) struct Driver<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) setup: &'a Setup,
     pub(super) model: &'a mut Model,
-    /// The id of the most recently created topic of each name.
-    pub(super) topic_ids: BTreeMap<String, TopicId>,
     pub(super) producers: Producers,
     pub(super) findings: Vec<Finding>,
     pub(super) facts: Facts,
@@ -46,6 +43,8 @@ pub(super) struct Driver<'a> {
     pub(super) registrar: Option<Registrar>,
     /// The active controller's metadata image when the driver last looked at the cluster. `facts` is derived from it.
     pub(super) image: Arc<MetadataImage>,
+    /// The newest image seen so far. Unlike `image`, it does not go back when a deposed controller is asked.
+    pub(super) newest: Arc<MetadataImage>,
 }
 
 impl<'a> Driver<'a> {
@@ -59,7 +58,6 @@ impl<'a> Driver<'a> {
             cluster,
             setup,
             model,
-            topic_ids: BTreeMap::new(),
             producers: Producers::default(),
             findings: Vec::new(),
             facts: Facts::default(),
@@ -67,6 +65,7 @@ impl<'a> Driver<'a> {
             tiering,
             registrar: None,
             image: Arc::default(),
+            newest: Arc::default(),
         }
     }
 
@@ -101,6 +100,7 @@ impl<'a> Driver<'a> {
             self.wind_down(&mut generator).await;
             self.judge(&mut generator, &mut link, round == ROUNDS).await;
             self.register_schema(Registrar::new_subject).await;
+            self.judge_purges().await;
             self.judge_bucket().await;
             self.judge_tails();
             if self.has_failed() || self.model.is_rolled_back() {
@@ -261,6 +261,7 @@ impl<'a> Driver<'a> {
                 }
             }
         }
+        self.tell_time();
         self.model.end(step, outcome);
         self.judge_log_starts();
         outcome
@@ -322,6 +323,7 @@ impl<'a> Driver<'a> {
 
     /// Updates `facts` and `image` from the active controller.
     pub(super) fn look(&mut self) {
+        self.follow_metadata();
         let Some(controller) = self.cluster.controller() else {
             self.facts.is_stale = true;
             return;

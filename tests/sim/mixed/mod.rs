@@ -3,6 +3,7 @@
 //!
 //! Clients call the broker directly, bypassing the listeners and the request layer.
 
+mod deleted;
 mod driver;
 mod faults;
 mod groups;

@@ -7,7 +7,7 @@ use kontiki_broker::broker::Broker;
 use kontiki_control::controller::{
     ConfigChange, ConfigOperation, ControllerCall, ControllerReply, ControllerRequest,
     CreatableTopic, DiskUsage, MorePartitions, NewOperation, OperationRequest, Reassignment,
-    Refusal, TopicSelector,
+    Refusal,
 };
 use kontiki_control::metadata::operations::OperationGoal;
 use kontiki_protocol::protocol::ErrorCode;
@@ -17,6 +17,7 @@ use kontiki_protocol::types::{
 };
 use kontiki_verify::model::{Op, Outcome, Partition, TopicSpec};
 
+use super::deleted::UNSEEN;
 use super::driver::Driver;
 use super::requests::{Failed, NO_ANSWER, REQUEST_TIMEOUT, retry};
 use crate::world::Cluster;
@@ -70,7 +71,7 @@ fn first_refusal(reply: ControllerReply) -> Result<(), Refusal> {
 }
 
 /// Treats a failure with this error code as a success.
-fn accept(result: Result<(), Failed>, code: ErrorCode) -> Result<(), Failed> {
+pub(super) fn accept(result: Result<(), Failed>, code: ErrorCode) -> Result<(), Failed> {
     result.or_else(|failed| if failed.code == code { Ok(()) } else { Err(failed) })
 }
 
@@ -134,8 +135,8 @@ impl Cluster {
 }
 
 impl Driver<'_> {
-    fn topic_id(&self, topic: &str) -> Result<TopicId, Failed> {
-        self.topic_ids.get(topic).copied().ok_or(UNSENT)
+    pub(super) fn topic_id(&self, topic: &str) -> Result<TopicId, Failed> {
+        self.model.topic_id(topic).ok_or(UNSENT)
     }
 
     pub(super) fn id(&self, partition: &Partition) -> Result<TopicIdPartition, Failed> {
@@ -150,6 +151,8 @@ impl Driver<'_> {
         let request = match op.clone() {
             Op::CreateTopic(spec) => return self.create_topic(&spec).await,
             Op::DeleteTopic { topic } => return self.delete_topic(&topic).await,
+            Op::UndeleteTopic(undelete) => return self.undelete_topic(undelete).await,
+            Op::PurgeTopic { id, former_name } => return self.purge_topic(id, former_name).await,
             Op::GrowTopic { topic, partitions } => return self.grow_topic(topic, partitions).await,
             Op::Trim { partition, keep } => return self.trim(&partition, keep).await,
             Op::Unthrottle => return cluster.unthrottle().await,
@@ -221,18 +224,10 @@ impl Driver<'_> {
         };
         let request = ControllerRequest::CreateTopics { topics: vec![topic], validate_only: false };
         accept(self.cluster.administer(request).await, ErrorCode::TopicAlreadyExists)?;
-        let topic_id =
-            self.cluster.image().and_then(|image| Some(image.topic(&spec.name)?.topic_id));
-        let topic_id = topic_id.ok_or(Failed { outcome: Outcome::Unknown, ..UNSENT })?;
-        self.topic_ids.insert(spec.name.clone(), topic_id);
+        self.follow_metadata();
+        let topic_id = self.newest.topic(&spec.name).ok_or(UNSEEN)?.topic_id;
+        self.model.identify(&spec.name, topic_id);
         Ok(())
-    }
-
-    async fn delete_topic(&mut self, topic: &str) -> Result<(), Failed> {
-        let topics = vec![TopicSelector::Id(self.topic_id(topic)?)];
-        let result = self.cluster.administer(ControllerRequest::DeleteTopics { topics }).await;
-        self.producers.last_batches.retain(|(partition, _), _| partition.topic != topic);
-        accept(result, ErrorCode::UnknownTopicId)
     }
 
     async fn grow_topic(&self, name: String, count: i32) -> Result<(), Failed> {

@@ -1,6 +1,6 @@
 //! Reads a partition from its leader, and drops aborted records as Kafka's consumer does.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kontiki_broker::broker::simulated_tier::position;
@@ -31,7 +31,11 @@ struct Reader<'a> {
     limits: FetchLimits,
     next: Offset,
     seen: Vec<Seen>,
+    /// If present, collects the last value of each key.
+    table: Option<Table>,
 }
+
+type Table = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
 fn is_tiered(broker: &Broker, id: TopicIdPartition) -> bool {
     position(&broker.image(), id).is_some()
@@ -55,7 +59,7 @@ impl<'a> Reader<'a> {
         let bytes_max = pick(&[300, 1 << 20]);
         let limits =
             FetchLimits { bytes_max, at_least_one: true, committed_only, from_followers: false };
-        Ok(Self { broker, id, limits, next, seen: Vec::new() })
+        Ok(Self { broker, id, limits, next, seen: Vec::new(), table: None })
     }
 
     /// Reads on to the end of the log. Fails with [`LOADING`] at the first records that are not loaded from the bucket yet.
@@ -74,16 +78,17 @@ impl<'a> Reader<'a> {
                 fetched.high_watermark
             };
             let tiered_end = position(&self.broker.image(), self.id).map_or(0, |it| it.2);
-            self.next = match decode(&bytes, fetched.aborted, next, &mut self.seen) {
-                Some(end) => end,
-                None if next < upper.min(tiered_end) => return Err(LOADING),
-                None => {
-                    return Ok(Fetched {
-                        records: std::mem::take(&mut self.seen),
-                        last_stable_offset,
-                    });
-                }
-            };
+            self.next =
+                match decode(&bytes, fetched.aborted, next, &mut self.seen, self.table.as_mut()) {
+                    Some(end) => end,
+                    None if next < upper.min(tiered_end) => return Err(LOADING),
+                    None => {
+                        return Ok(Fetched {
+                            records: std::mem::take(&mut self.seen),
+                            last_stable_offset,
+                        });
+                    }
+                };
             assert!(
                 self.next > next,
                 "a fetch at {next} returns batches that end at {}",
@@ -112,12 +117,20 @@ pub(super) async fn read(
     }
 }
 
+/// Reads the last committed value of each key from a partition that is not tiered.
+pub(super) fn read_table(broker: &Broker, id: TopicIdPartition) -> Result<Table, ErrorCode> {
+    let mut reader = Reader { table: Some(Table::new()), ..Reader::new(broker, id, 0, true)? };
+    reader.advance()?;
+    Ok(reader.table.unwrap_or_default())
+}
+
 /// Appends the records of one fetch response to `seen`, from offset `from` on. Returns the end offset of the last batch.
 fn decode(
     bytes: &[u8],
     mut aborted: Vec<Aborted>,
     from: Offset,
     seen: &mut Vec<Seen>,
+    mut table: Option<&mut Table>,
 ) -> Option<Offset> {
     let (mut aborting, mut end) = (BTreeSet::new(), None);
     for batch in batches(bytes) {
@@ -140,6 +153,9 @@ fn decode(
             let record = record.expect("a sound record");
             let id = record.headers.iter().find(|(name, _)| *name == ID_HEADER.as_bytes());
             if record.offset >= from {
+                if let Some((table, key)) = table.as_mut().zip(record.key) {
+                    table.insert(key.to_vec(), record.value.map(<[u8]>::to_vec));
+                }
                 seen.push(Seen::parse(
                     record.offset,
                     record.key,

@@ -31,6 +31,10 @@ impl Driver<'_> {
         is_last: bool,
     ) {
         self.await_recovery().await;
+        for step in generator.reveal(self.model) {
+            self.insist(&step).await;
+            self.await_recovery().await;
+        }
         self.repair_tiers().await;
         if let Some(link) = link.as_mut().filter(|_| !self.has_failed()) {
             link.wind_down(self).await;
@@ -111,7 +115,7 @@ impl Driver<'_> {
 
     pub(super) async fn recover_stranded(&mut self) {
         for Partition { topic, index } in self.model.stranded(&self.facts) {
-            let Some(topic) = self.image.topic(&topic) else { continue };
+            let Some(topic) = self.image.any_topic(&topic) else { continue };
             let id = TopicIdPartition { topic_id: topic.topic_id, partition: index };
             let request =
                 ControllerRequest::ElectUnclean { partitions: Some(vec![id]), leader: None };
@@ -123,7 +127,7 @@ impl Driver<'_> {
     /// The partitions that have a leader, as (partition, replicas, leader).
     fn led(&self) -> Vec<(TopicIdPartition, Vec<NodeId>, NodeId)> {
         let mut led = Vec::new();
-        for topic in self.image.topics.values() {
+        for topic in self.image.live_topics() {
             for (partition, state) in (0..).zip(&topic.partitions) {
                 let id = TopicIdPartition { topic_id: topic.topic_id, partition };
                 led.extend(state.leader.known().map(|leader| (id, state.replicas.clone(), leader)));

@@ -26,8 +26,8 @@ pub(super) struct Metadata {
     pub(super) facts: Facts,
     /// The last id that each topic was seen with, unless that topic was deleted.
     pub(super) topic_ids: BTreeMap<String, Uuid>,
-    /// The ids of deleted topics, which a lagging node may still list.
-    pub(super) deleted: BTreeSet<Uuid>,
+    /// The names and ids of deleted topics, which a lagging node may still list.
+    pub(super) deleted: BTreeSet<(String, Uuid)>,
     /// The id of the long-running operation in progress, such as a decommission, if any.
     pub(super) operation: Option<u64>,
     /// The brokers that have a replication throttle.
@@ -47,12 +47,20 @@ fn nodes(ids: &Value) -> Vec<NodeId> {
 }
 
 impl Metadata {
+    /// Records that the topic was deleted.
+    pub(super) fn forget(&mut self, name: &str, id: Uuid) {
+        self.deleted.insert((name.to_owned(), id));
+        self.topic_ids.remove(name);
+    }
+
     fn update(&mut self, document: &Value, operations: &Value) {
         let mut partitions = Vec::new();
         for topic in items(&document["topics"]) {
             let id = topic["topic_id"].as_str().and_then(|id| id.parse::<Uuid>().ok());
-            let id = id.filter(|id| !self.deleted.contains(id));
             let Some((name, id)) = topic["name"].as_str().zip(id) else { continue };
+            if self.deleted.contains(&(name.to_owned(), id)) {
+                continue;
+            }
             self.topic_ids.insert(name.to_owned(), id);
             partitions.extend((0..).zip(items(&topic["partitions"])).map(|(index, row)| {
                 PartitionFacts {
@@ -92,7 +100,7 @@ impl Metadata {
 impl Trial {
     /// Chooses the node to read metadata from: the active controller if it is unaffected by faults,
     /// else the next unaffected node.
-    fn metadata_node(&mut self) -> Option<NodeId> {
+    pub(super) fn metadata_node(&mut self) -> Option<NodeId> {
         let sound = self.site.sound_nodes();
         let controller = self
             .metadata

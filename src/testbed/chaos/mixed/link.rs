@@ -94,6 +94,7 @@ impl Link {
                 spec.delete_retention_ms = DAY_MS
             }
             Step::Do(Op::DeleteTopic { topic }) => _ = self.deleted.insert(topic.clone()),
+            Step::Do(Op::UndeleteTopic(it)) => _ = self.deleted.insert(it.name.clone()),
             _ => {}
         }
     }

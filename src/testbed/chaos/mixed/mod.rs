@@ -6,9 +6,11 @@
 //! model. With `--link`, it does the same in a second cluster that mirrors the first. A failed check is a *finding*.
 
 mod admin;
+mod apply;
 mod backup;
 mod contents;
 mod cut_over;
+mod deleted;
 mod faults;
 mod groups;
 mod internal;

@@ -1,4 +1,4 @@
-//! Runs the generator's administrative operations: DeleteRecords and DeleteTopics over Kafka's
+//! Runs the generator's administrative operations: DeleteRecords over Kafka's
 //! protocol, all others over HTTP.
 
 use std::collections::BTreeMap;
@@ -13,8 +13,7 @@ use super::wire::{BROKER_WAIT_MS, Whom, text};
 use crate::model::{Op, Outcome, Partition, TopicSpec};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
-    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic, DeleteTopicState,
-    DeleteTopicsRequest, TIMESTAMP_LATEST,
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic, TIMESTAMP_LATEST,
 };
 use crate::types::NodeId;
 
@@ -34,9 +33,12 @@ impl Trial {
     pub(super) async fn administer(&mut self, op: &Op) -> Done {
         let none = Value::Null;
         let (method, path, body) = match op {
+            _ if self.applies(op) => return Box::pin(self.apply(op)).await,
             Op::Trim { partition, keep } => return self.trim(partition, *keep).await,
             Op::CreateTopic(spec) => return self.create_topic(spec).await,
             Op::DeleteTopic { topic } => return self.delete_topic(topic).await,
+            Op::UndeleteTopic(undelete) => return self.undelete_topic(undelete).await,
+            Op::PurgeTopic { id, .. } => return self.purge_topic(*id).await,
             Op::Unthrottle => return self.unthrottle().await,
             Op::MoveLogs { broker, from } => return self.move_logs(*broker, *from).await,
             Op::RetireLogDir(broker) => return self.retire_log_dir(*broker).await,
@@ -122,9 +124,13 @@ impl Trial {
         }
     }
 
-    pub(super) async fn create_topic(&mut self, spec: &TopicSpec) -> Done {
+    pub(super) fn creation_configs(&mut self, spec: &TopicSpec) -> BTreeMap<&'static str, String> {
         let tiered = self.tiering.iter_mut().flat_map(|it| it.tiers.creation_configs());
-        let configs = BTreeMap::from_iter(spec.configs().into_iter().chain(tiered));
+        BTreeMap::from_iter(spec.configs().into_iter().chain(tiered))
+    }
+
+    pub(super) async fn create_topic(&mut self, spec: &TopicSpec) -> Done {
+        let configs = self.creation_configs(spec);
         let body = json!({
             "name": spec.name,
             "partition_count": spec.partitions,
@@ -132,28 +138,18 @@ impl Trial {
             "configs": configs,
         });
         or_already(self.change("POST", "/v1/topics", body).await, "TOPIC_ALREADY_EXISTS")?;
-        while self.topic_id(&spec.name).is_err() {
+        self.identify(&spec.name).await
+    }
+
+    /// Waits until a created topic is listed, and tells the model its id.
+    pub(super) async fn identify(&mut self, name: &str) -> Done {
+        self.refresh().await;
+        while self.topic_id(name).is_err() {
             if !self.may_retry().await {
                 return Err(Miss::unknown("it is not listed yet"));
             }
         }
-        Ok(())
-    }
-
-    async fn delete_topic(&mut self, topic: &str) -> Done {
-        let topic_id = self.topic_id(topic)?;
-        let topics = vec![DeleteTopicState { name: None, topic_id }];
-        let request =
-            DeleteTopicsRequest { topics, timeout_ms: BROKER_WAIT_MS, ..Default::default() };
-        self.ask(Whom::Any, &request, |it| {
-            match it.responses.first().map_or(-1, |it| it.error_code) {
-                code if code == ErrorCode::UnknownTopicId.code() => 0,
-                code => code,
-            }
-        })
-        .await?;
-        self.metadata.deleted.insert(topic_id);
-        self.metadata.topic_ids.remove(topic);
+        self.model.identify(name, self.topic_id(name)?);
         Ok(())
     }
 

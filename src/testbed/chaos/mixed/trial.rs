@@ -230,7 +230,15 @@ impl Trial {
             for step in generator.wind_down(&self.model) {
                 self.insist(&step, None).await;
             }
+            self.await_health().await;
+            for mut step in generator.reveal(&self.model) {
+                link.iter_mut().for_each(|link| link.prepare(&mut step));
+                if self.findings.is_empty() {
+                    self.insist(&step, None).await;
+                }
+            }
             Box::pin(self.verify()).await;
+            Box::pin(self.judge_purges()).await;
             Box::pin(self.register_schema()).await;
             Box::pin(self.judge_bucket()).await;
             Box::pin(self.judge_schedule()).await;

@@ -19,7 +19,9 @@ const NUDGE_PAUSE: Duration = Duration::from_secs(1);
 
 impl Trial {
     pub(super) async fn verify(&mut self) {
-        self.await_health().await;
+        if self.findings.is_empty() {
+            self.await_health().await;
+        }
         let is_blocking =
             |it: &Finding| it.partition.is_none() && it.anomaly != Anomaly::WrongHealth;
         if self.findings.iter().any(is_blocking) {
@@ -85,7 +87,7 @@ impl Trial {
         }
     }
 
-    async fn await_health(&mut self) {
+    pub(super) async fn await_health(&mut self) {
         let (deadline, mut nudged) = (time::now() + self.options.heal_timeout, time::now());
         loop {
             self.tend().await;

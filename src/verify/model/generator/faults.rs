@@ -1,6 +1,7 @@
 //! Draws faults, the nodes that they hit, and when they are healed.
 
 use super::Generator;
+use crate::metadata::deleted::hidden_name;
 use crate::model::facts::{Facts, PartitionFacts};
 use crate::model::reference::Model;
 use crate::model::step::{Fault, FaultKind, OpKind, Partition, Step};
@@ -82,7 +83,7 @@ impl Generator {
                 let may_go = |node: &NodeId| {
                     (facts.voters.len() >= 3 && !self.has_wiped_voter
                         || !facts.voters.contains(node))
-                        && self.is_backed(*node, facts)
+                        && self.is_backed(*node, model, facts)
                 };
                 let choices: Vec<NodeId> = free.into_iter().filter(may_go).collect();
                 let is_calm =
@@ -94,7 +95,7 @@ impl Generator {
                 return;
             }
             FaultKind::Lose => {
-                return (0..self.among(&[1, 2, 2])).for_each(|_: u8| self.lose(facts));
+                return (0..self.among(&[1, 2, 2])).for_each(|_: u8| self.lose(model, facts));
             }
             FaultKind::OldMetadata => {
                 draws += 10;
@@ -207,9 +208,9 @@ impl Generator {
         self.queue.extend([Step::Heal(fault), Step::Settle]);
     }
 
-    fn lose(&mut self, facts: &Facts) {
+    fn lose(&mut self, model: &Model, facts: &Facts) {
         let mut choices = self.dispensable(facts);
-        choices.retain(|node| self.is_backed(*node, facts));
+        choices.retain(|node| self.is_backed(*node, model, facts));
         let Some(node) = self.pick(&choices).filter(|_| self.can(OpKind::Decommission)) else {
             return;
         };
@@ -223,7 +224,9 @@ impl Generator {
     /// Returns true if `node` can lose its data safely: the observed cluster state `facts` is current, no fault or
     /// cluster operation is active, and each partition on the node is not moving and has another in-sync replica on a
     /// node that was not killed permanently.
-    fn is_backed(&self, node: NodeId, facts: &Facts) -> bool {
+    fn is_backed(&self, node: NodeId, model: &Model, facts: &Facts) -> bool {
+        // A driver may not see where the replicas of deleted topics are.
+        let is_seen = |id| facts.partitions.iter().any(|it| it.partition.topic == *hidden_name(id));
         let has_other = |it: &PartitionFacts| {
             !it.is_moving && it.isr.iter().any(|other| *other != node && !self.gone.contains(other))
         };
@@ -232,5 +235,6 @@ impl Generator {
             && !facts.is_stale
             && facts.operation.is_none()
             && held.all(has_other)
+            && model.deleted_ids().into_iter().all(is_seen)
     }
 }

@@ -6,7 +6,7 @@ use crate::model::{
     Capabilities, Coverage, Facts, FaultKind, Generator, Model, Op, OpKind, Outcome,
     PartitionFacts, Setup, Shape, Step,
 };
-use crate::types::NodeId;
+use crate::types::{NodeId, Uuid};
 
 fn everything() -> Capabilities {
     let shapes = [(3, 0), (5, 0), (3, 1)]
@@ -47,8 +47,13 @@ fn play(seed: u64, capabilities: &Capabilities) -> (Vec<Step>, Model) {
     let setup = Setup::draw(seed, capabilities);
     let (mut generator, mut model, mut steps) =
         (Generator::new(&setup), Model::new(&setup), Vec::new());
-    let take = |model: &mut Model, step: Step| {
+    let mut created = 0;
+    let mut take = |model: &mut Model, step: Step| {
         model.begin(&step);
+        if let Step::Do(Op::CreateTopic(spec)) = &step {
+            created += 1;
+            model.identify(&spec.name, Uuid([created; 16]));
+        }
         model.end(&step, Outcome::Ok);
         step
     };
@@ -58,6 +63,9 @@ fn play(seed: u64, capabilities: &Capabilities) -> (Vec<Step>, Model) {
         steps.push(take(&mut model, step));
     }
     for step in generator.wind_down(&model) {
+        steps.push(take(&mut model, step));
+    }
+    for step in generator.reveal(&model) {
         steps.push(take(&mut model, step));
     }
     (steps, model)

@@ -4,6 +4,7 @@
 //! happen to the same log. A fault lasts for a random number of steps. The generator never destroys data on purpose: it
 //! wipes a node, or kills it permanently, only while every partition has another in-sync replica.
 
+mod deletions;
 mod faults;
 #[cfg(test)]
 mod generator_test;
@@ -132,7 +133,12 @@ impl Generator {
         ops.extend(
             unended.map(|transaction| Op::EndTransaction { transaction, ending: Ending::Fence }),
         );
-        ops.extend(model.unsettled_topics());
+        // Older metadata ends what is under way with deleted topics.
+        let rolls_back = steps
+            .iter()
+            .any(|it| matches!(it, Step::Heal(it) if it.kind == FaultKind::OldMetadata));
+        let unsettled = model.unsettled_topics().into_iter();
+        ops.extend(unsettled.filter(|it| !rolls_back || matches!(it, Op::CreateTopic(_))));
         steps.extend(ops.into_iter().map(Step::Do));
         steps
     }
@@ -152,7 +158,7 @@ impl Generator {
         let partitions = model.partitions();
         let unsettled = model.unsettled_topics();
         if !unsettled.is_empty() && (partitions.is_empty() || self.one_in(3)) {
-            return self.queue.extend(unsettled.into_iter().map(Step::Do));
+            return self.settle_topics(model);
         }
         if self.focus.as_ref().is_none_or(|it| !partitions.contains(it)) {
             self.focus = partitions.first().cloned();

@@ -51,7 +51,9 @@ impl Generator {
                 let partitions = i32::try_from(count + 1).unwrap_or(i32::MAX);
                 (partitions <= PARTITIONS_MAX).then_some(Op::GrowTopic { topic, partitions })
             }
-            OpKind::DeleteTopic => self.one_in(2).then_some(Op::DeleteTopic { topic }),
+            OpKind::DeleteTopic => self.deletion(model, topic),
+            OpKind::UndeleteTopic => self.undeletion(model),
+            OpKind::PurgeTopic => self.purge(model),
             OpKind::Move => {
                 let mut to = self.several(staying.clone(), model.factor(&topic));
                 // Mostly a move that has something to copy.

@@ -1,9 +1,11 @@
 //! Checks the healed cluster: replication factors, leaders, operations, health and committed offsets.
 
+use std::collections::BTreeSet;
+
 use super::{Commit, Fate, Model};
 use crate::model::facts::{Facts, PartitionFacts};
 use crate::model::finding::{Anomaly, Finding};
-use crate::model::step::{FaultKind, Outcome, Partition};
+use crate::model::step::{FaultKind, Op, Outcome, Partition, Step};
 use crate::types::Offset;
 
 impl Model {
@@ -92,14 +94,32 @@ impl Model {
         }
     }
 
-    /// Returns each (group, partition) pair for which an offset commit was sent.
+    /// Returns each (group, partition) pair for which an offset commit was sent. After a topic deletion it returns all
+    /// pairs, because an offset must not pass to another topic of the same name.
     pub fn offsets(&self) -> Vec<(String, Partition)> {
         let mut offsets = Vec::new();
+        let all = if self.has_deleted_topics() { self.groups() } else { BTreeSet::new() };
         for partition in self.partitions() {
             let groups = self.logs.get(&partition).into_iter().flat_map(|log| log.commits.keys());
-            offsets.extend(groups.map(|group| (group.clone(), partition.clone())));
+            let groups = BTreeSet::from_iter(groups.chain(&all));
+            offsets.extend(groups.into_iter().map(|group| (group.clone(), partition.clone())));
         }
         offsets
+    }
+
+    /// The groups for which an offset commit was sent.
+    fn groups(&self) -> BTreeSet<String> {
+        let groups = self.history.steps(u64::MAX).filter_map(|(step, _)| match step {
+            Step::Do(Op::CommitOffset { group, .. }) => Some(group.clone()),
+            _ => None,
+        });
+        groups.collect()
+    }
+
+    pub(super) fn has_deleted_topics(&self) -> bool {
+        self.history
+            .steps(u64::MAX)
+            .any(|(step, _)| matches!(step, Step::Do(Op::DeleteTopic { .. })))
     }
 
     /// Checks that the committed offset `found`, which the coordinator returned for the group, is one that the recorded

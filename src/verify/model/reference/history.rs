@@ -136,6 +136,7 @@ impl Line {
                 finding.partition.is_none() || is_here(partition)
             }
             Op::CreateTopic(spec) => is_of(&spec.name),
+            Op::UndeleteTopic(it) => is_of(&it.name) || is_of(&it.former_name),
             Op::Consume { topic, .. }
             | Op::AlterTopic { topic, .. }
             | Op::GrowTopic { topic, .. }

@@ -5,6 +5,7 @@
 
 mod clients;
 mod cluster;
+mod deleted;
 mod expiry;
 mod history;
 mod members;
@@ -31,7 +32,7 @@ use super::step::{
     Write,
 };
 use crate::types::gather::Gather;
-use crate::types::{NodeId, Offset};
+use crate::types::{NodeId, Offset, TopicId};
 
 /// The expected contents of one cluster.
 #[derive(Debug, Clone)]
@@ -41,6 +42,7 @@ pub struct Model {
     logs: BTreeMap<Partition, Log>,
     /// The ids of the records of deleted topics, each with whether a delayed request may still write that record.
     deleted: BTreeMap<u64, bool>,
+    purged: BTreeSet<TopicId>,
     transactions: BTreeMap<Transaction, TransactionState>,
     /// The history of the brokers' default retention.
     default_retentions: Timeline<Retention>,
@@ -60,7 +62,7 @@ pub struct Model {
     coverage: Coverage,
 }
 
-/// The expected contents of one partition. They are discarded when its topic is deleted.
+/// The expected contents of one partition. They are discarded when its topic is purged.
 #[derive(Debug, Clone, Default)]
 struct Log {
     /// The records that were sent, by record id.
@@ -127,6 +129,7 @@ impl Model {
             topics: BTreeMap::new(),
             logs: BTreeMap::new(),
             deleted: BTreeMap::new(),
+            purged: BTreeSet::new(),
             transactions: BTreeMap::new(),
             default_retentions: Timeline::new(setup.default_retention),
             leaving: BTreeSet::new(),
@@ -177,7 +180,11 @@ impl Model {
             Step::Break(fault) => self.forget_page_cache(fault.kind),
             Step::Heal(fault) => {
                 self.active.retain(|it| it != fault);
-                self.is_rolled_back |= fault.kind == FaultKind::OldMetadata;
+                if fault.kind == FaultKind::OldMetadata
+                    && !std::mem::replace(&mut self.is_rolled_back, true)
+                {
+                    self.undo_renames();
+                }
                 // A failing disk loses what was written while it failed.
                 self.forget_page_cache(fault.kind);
             }

@@ -6,11 +6,14 @@ use crate::model::Outcome::{Ok as Done, Refused, Unknown};
 use crate::model::{
     Capabilities, Contents, Ending, Facts, Fault, FaultKind, Finding, Model, Op, OpKind, Outcome,
     Partition, PartitionFacts, Policy, Producer, Record, Retention, Seen, Served, Setup, Shape,
-    Step, StoredTransaction, TopicSpec, Transaction, Write,
+    Step, StoredTransaction, TopicSpec, Transaction, Undelete, Write,
 };
-use crate::types::{NodeId, Offset};
+use crate::types::{NodeId, Offset, TopicId, Uuid};
 
 const CLEAN: [Anomaly; 0] = [];
+const WINDOW_MS: u64 = 60_000;
+const FIRST: TopicId = Uuid([1; 16]);
+const SECOND: TopicId = Uuid([2; 16]);
 const TRANSACTION: Transaction = Transaction { producer: 0, number: 90 };
 
 fn partition() -> Partition {
@@ -69,6 +72,7 @@ impl Story {
         let mut setup =
             Setup::draw(5, &Capabilities { ops: vec![OpKind::Write], faults: Vec::new(), shapes });
         (setup.producer_expiry_ms, setup.producer_ids_max) = (500, Some(20));
+        setup.undelete_window_ms = WINDOW_MS;
         let mut story = Self(Model::new(&setup));
         story.op(Op::CreateTopic(spec), Done);
         story
@@ -344,6 +348,89 @@ fn a_topic_that_is_created_again_is_empty() {
     story.op(Op::CreateTopic(spec(Policy::Delete)), Done);
     assert_eq!(story.judge(served(0, 0, &[])), CLEAN);
     assert_eq!(story.judge(served(0, 2, &both())), [Revived]);
+}
+
+/// Starts a scenario in which the topic `FIRST`, with two records and a committed offset, was deleted.
+fn deleted_story() -> Story {
+    let mut story = Story::of_two(spec(Policy::Delete));
+    story.0.identify("t", FIRST);
+    let group = "g".to_owned();
+    story.op(Op::CommitOffset { group, partition: partition(), offset: 7, within: None }, Done);
+    story.op(Op::DeleteTopic { topic: "t".to_owned() }, Done);
+    story
+}
+
+fn undelete(id: TopicId, name: &str, replaces: Option<TopicId>) -> Op {
+    Op::UndeleteTopic(Undelete { id, former_name: "t".to_owned(), name: name.to_owned(), replaces })
+}
+
+#[test]
+fn an_undeleted_topic_has_its_records_and_offsets() {
+    for name in ["t", "u"] {
+        let (mut story, at) = (deleted_story(), Partition { topic: name.to_owned(), index: 0 });
+        story.op(undelete(FIRST, name, None), Unknown);
+        assert_eq!(story.0.partitions(), []);
+        story.op(undelete(FIRST, name, None), Done);
+        assert_eq!(story.0.partitions(), std::slice::from_ref(&at));
+        let mut judge = |served| anomalies(story.0.judge_replicas(&at, &[(NodeId(1), served)]));
+        assert_eq!(judge(served(0, 2, &both())), CLEAN);
+        assert_eq!(judge(served(0, 0, &[])), [Lost]);
+        assert_eq!(anomalies(story.0.judge_offset("g", &at, Some(7))), CLEAN);
+        assert_eq!(anomalies(story.0.judge_offset("g", &at, None)), [WrongCommittedOffset]);
+    }
+}
+
+#[test]
+fn nothing_passes_between_topics_of_one_name() {
+    let (mut story, newer) = (deleted_story(), [(0, value(3, 3))]);
+    story.op(Op::CreateTopic(spec(Policy::Delete)), Done);
+    story.0.identify("t", SECOND);
+    story.acked(value(3, 3), 0);
+    assert_eq!(story.0.offsets(), [("g".to_owned(), partition())]);
+    assert_eq!(anomalies(story.0.judge_offset("g", &partition(), Some(7))), [WrongCommittedOffset]);
+
+    story.op(undelete(FIRST, "t", Some(SECOND)), Done);
+    assert_eq!(story.judge(served(0, 2, &both())), CLEAN);
+    assert_eq!(story.judge(served(0, 3, &[both()[0], both()[1], (2, value(3, 3))])), [Revived]);
+    story.op(undelete(SECOND, "t", Some(FIRST)), Done);
+    assert_eq!(story.judge(served(0, 1, &newer)), CLEAN);
+}
+
+#[test]
+fn a_purge_needs_a_command_a_deadline_or_a_shortage() {
+    let purge = |cause: fn(&mut Story)| {
+        let mut story = deleted_story();
+        cause(&mut story);
+        story.0.on_purged(FIRST);
+        assert_eq!(story.0.doomed_ids(), [FIRST]);
+        anomalies(story.0.take_findings())
+    };
+    assert_eq!(purge(|it| it.0.set_time_ms(WINDOW_MS - 1)), [Lost]);
+    assert_eq!(purge(|it| it.fault(FaultKind::PowerLoss)), [Lost]);
+    assert_eq!(purge(|it| it.0.set_time_ms(WINDOW_MS)), CLEAN);
+    assert_eq!(purge(|it| it.fault(FaultKind::FullDisk)), CLEAN);
+    assert_eq!(
+        purge(|it| it.op(Op::PurgeTopic { id: FIRST, former_name: "t".to_owned() }, Unknown)),
+        CLEAN
+    );
+
+    let mut story = deleted_story();
+    assert_eq!(story.0.doomed_ids(), []);
+    story.0.set_time_ms(WINDOW_MS);
+    assert_eq!(story.0.doomed_ids(), [FIRST]);
+}
+
+#[test]
+fn older_metadata_undoes_a_deletion() {
+    let mut story = Story::of_two(spec(Policy::Delete));
+    story.0.identify("t", FIRST);
+    let fault = Fault { kind: FaultKind::OldMetadata, nodes: vec![NodeId(1)] };
+    story.step(&Step::Break(fault.clone()), Done);
+    story.op(Op::DeleteTopic { topic: "t".to_owned() }, Done);
+    story.op(undelete(FIRST, "u", None), Done);
+    story.step(&Step::Heal(fault), Done);
+    assert_eq!(story.0.partitions(), [partition()]);
+    assert_eq!(story.judge(served(0, 0, &[])), [Lost]);
 }
 
 #[test]

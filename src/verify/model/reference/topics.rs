@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use super::Model;
 use super::expiry::Timeline;
-use crate::model::step::{Op, Outcome, Partition, Policy, Retention, TopicSpec};
+use crate::metadata::deleted::hidden_name;
+use crate::model::step::{Op, Outcome, Partition, Policy, Retention, TopicSpec, Undelete};
 use crate::model::tier::TierChange;
+use crate::types::TopicId;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Presence {
@@ -14,10 +16,16 @@ pub(super) enum Presence {
     Present,
     /// The topic's deletion is not confirmed, so the topic may or may not be gone.
     Deleting,
+    /// The topic is kept under its hidden name, unless the cluster has purged it.
+    Deleted,
+    /// The purge of the deleted topic is not confirmed.
+    Purging,
 }
 
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "independent doubts about one topic")]
 pub(super) struct Topic {
+    pub(super) id: Option<TopicId>,
     pub(super) spec: TopicSpec,
     pub(super) presence: Presence,
     /// The topic's partition count, as far as the cluster has confirmed it.
@@ -30,10 +38,26 @@ pub(super) struct Topic {
     pub(super) cleanups: Timeline<(Policy, Retention)>,
     /// True if a config change had an unknown outcome, and so may still be applied late, even to a recreated topic of
     /// this name.
-    has_late_change: bool,
+    pub(super) has_late_change: bool,
+    /// True if a delayed request may still create a topic of this name.
+    pub(super) has_late_creation: bool,
+    /// True if a delayed request may still delete or undelete the topic with this id.
+    pub(super) has_late_request: bool,
+    /// The unconfirmed undelete that gives this name to another topic.
+    pub(super) undelete: Option<Undelete>,
+    /// When the topic's last deletion was first requested, and when it was confirmed.
+    pub(super) deleted_ms: (u64, u64),
+    /// The topic's name in the copied cluster metadata, if the copy has all its partitions.
+    pub(super) name_in_copy: Option<String>,
     /// True if the topic was created, deleted or given partitions since the `OldMetadata` fault copied the cluster
     /// metadata, which it later restores.
     pub(super) is_newer_than_copy: bool,
+}
+
+impl Topic {
+    pub(super) fn is_hidden(&self) -> bool {
+        matches!(self.presence, Presence::Deleted | Presence::Purging)
+    }
 }
 
 impl Model {
@@ -54,11 +78,20 @@ impl Model {
     }
 
     pub(super) fn is_judged(&self, topic: &Topic) -> bool {
-        topic.presence == Presence::Present && !(self.is_rolled_back && topic.is_newer_than_copy)
+        topic.presence == Presence::Present
+            && topic.undelete.is_none()
+            && !(self.is_rolled_back && topic.is_newer_than_copy)
     }
 
     pub(in crate::model) fn topic_count(&self) -> usize {
-        self.topics.len()
+        self.topics.values().filter(|it| !it.is_hidden()).count()
+    }
+
+    /// Returns true if the next step for this name is a creation.
+    pub(in crate::model) fn is_vacant(&self, name: &str) -> bool {
+        self.topics
+            .get(name)
+            .is_some_and(|it| it.presence == Presence::Creating && it.undelete.is_none())
     }
 
     /// The replication factor that a generated reassignment of the topic must keep: the last one requested and not
@@ -67,18 +100,23 @@ impl Model {
         self.topics.get(topic).map_or(1, |it| it.factor)
     }
 
-    /// Returns the operations that repeat each topic deletion or creation whose outcome is unknown, so that afterwards
+    /// Returns the operations that repeat each deletion, undelete, purge or creation whose outcome is unknown, so that afterwards
     /// every topic certainly exists.
     pub(in crate::model) fn unsettled_topics(&self) -> Vec<Op> {
         let mut ops = Vec::new();
         for (name, topic) in &self.topics {
-            ops.extend(
-                (topic.presence == Presence::Deleting)
-                    .then(|| Op::DeleteTopic { topic: name.clone() }),
-            );
-            ops.extend(
-                (topic.presence != Presence::Present).then(|| Op::CreateTopic(topic.spec.clone())),
-            );
+            ops.extend(topic.undelete.clone().map(Op::UndeleteTopic));
+            let create = || Op::CreateTopic(topic.spec.clone());
+            match (topic.presence, topic.id) {
+                (Presence::Creating, _) => ops.push(create()),
+                (Presence::Deleting, _) => {
+                    ops.extend([Op::DeleteTopic { topic: name.clone() }, create()])
+                }
+                (Presence::Purging, Some(id)) => {
+                    ops.push(Op::PurgeTopic { id, former_name: topic.spec.name.clone() })
+                }
+                _ => {}
+            }
         }
         ops
     }
@@ -120,9 +158,10 @@ impl Model {
 
     pub(super) fn on_metadata_copied(&mut self) {
         if !self.is_rolled_back {
-            self.topics
-                .values_mut()
-                .for_each(|it| it.is_newer_than_copy = it.presence != Presence::Present);
+            for (name, it) in &mut self.topics {
+                it.is_newer_than_copy = it.presence != Presence::Present || it.undelete.is_some();
+                it.name_in_copy = (!it.is_newer_than_copy).then(|| name.clone());
+            }
         }
     }
 
@@ -142,6 +181,12 @@ impl Model {
                     factor: *factors.start(),
                     cleanups: Timeline::new((spec.policy, spec.retention)),
                     has_late_change: false,
+                    has_late_creation: false,
+                    has_late_request: false,
+                    id: None,
+                    undelete: None,
+                    deleted_ms: (0, 0),
+                    name_in_copy: None,
                     is_newer_than_copy: true,
                 });
                 topic.factors.extend(factors);
@@ -150,8 +195,15 @@ impl Model {
                 it.cleanups.push((*policy, *retention), now_ms);
             }),
             Op::DeleteTopic { topic } => self.update_topic(topic, |it| {
+                if it.presence != Presence::Deleting {
+                    it.deleted_ms.0 = now_ms;
+                }
                 (it.presence, it.is_newer_than_copy) = (Presence::Deleting, true);
             }),
+            Op::UndeleteTopic(undelete) => self.begin_undelete(undelete),
+            Op::PurgeTopic { id, .. } => {
+                self.update_topic(&hidden_name(*id), |it| it.presence = Presence::Purging);
+            }
             _ => {}
         }
     }
@@ -167,8 +219,11 @@ impl Model {
             }),
             Op::GrowTopic { topic, partitions } if is_ok => self.update_topic(topic, |it| {
                 it.partitions = it.partitions.max(*partitions);
-                it.is_newer_than_copy = true;
+                (it.is_newer_than_copy, it.name_in_copy) = (true, None);
             }),
+            Op::CreateTopic(spec) => {
+                self.update_topic(&spec.name, |it| it.has_late_creation = true)
+            }
             Op::AlterTopic { topic, .. } => {
                 self.update_topic(topic, |it| it.has_late_change |= is_unknown)
             }
@@ -180,21 +235,23 @@ impl Model {
                 })
             }
             Op::DeleteTopic { topic } if is_ok => self.on_deleted(topic),
+            Op::DeleteTopic { topic } => self.update_topic(topic, |it| it.has_late_request = true),
+            Op::UndeleteTopic(undelete) => self.end_undelete(undelete, outcome),
+            Op::PurgeTopic { id, .. } if is_ok => self.on_purged(*id),
             _ => {}
         }
     }
 
-    fn on_deleted(&mut self, name: &str) {
-        self.logs.retain(|partition, log| {
-            if partition.topic == name {
-                let entries = log.entries.iter();
-                self.deleted.extend(entries.map(|(id, it)| (*id, it.outcome == Outcome::Unknown)));
-            }
-            partition.topic != name
-        });
+    pub(super) fn on_deleted(&mut self, name: &str) {
+        let logs = self.logs.iter().filter(|(it, _)| it.topic == name);
+        let entries = logs.flat_map(|(_, log)| &log.entries);
+        self.deleted.extend(entries.map(|(id, it)| (*id, it.outcome == Outcome::Unknown)));
+        self.hide(name);
+        self.logs.retain(|partition, _| partition.topic != name);
         let default = *self.default_factors().start();
         self.update_topic(name, |it| {
             (it.presence, it.partitions) = (Presence::Creating, it.spec.partitions);
+            (it.id, it.name_in_copy, it.has_late_request) = (None, None, false);
             it.factor = it.spec.factor.unwrap_or(default);
             let created = (it.spec.policy, it.spec.retention);
             match it.has_late_change {

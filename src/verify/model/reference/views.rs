@@ -48,9 +48,12 @@ impl Model {
         findings
     }
 
-    /// Returns true if a transaction marker may have reached a recreated topic, through a late request with an unknown outcome.
+    /// Returns true if a transaction marker may have reached a topic that has no record of that transaction: through a
+    /// late request with an unknown outcome, or because markers go to every kept topic that has had a name.
     fn may_have_late_markers(&self) -> bool {
-        !self.transactions.is_empty() && self.deleted.values().any(|is_unknown| *is_unknown)
+        !self.transactions.is_empty()
+            && (self.deleted.values().any(|is_unknown| *is_unknown)
+                || self.setup.undelete_window_ms > 0 && self.has_deleted_topics())
     }
 
     /// Checks the stored transaction state of each producer. All transactions must have ended.
