@@ -1,5 +1,6 @@
 //! `kontiki topic`.
 
+mod deleted;
 mod protection;
 mod show;
 
@@ -39,7 +40,11 @@ enum TopicCommand {
     Create(CreateArgs),
     /// List topics with their record counts, sizes and rates
     #[command(after_help = "Example:\n  kontiki topic list --output json")]
-    List,
+    List {
+        /// List the deleted topics that can still be undeleted
+        #[arg(long)]
+        deleted: bool,
+    },
     /// Show each partition's replicas, offsets and size, and the topic's groups
     #[command(after_help = "Example:\n  kontiki topic describe orders")]
     Describe {
@@ -48,6 +53,8 @@ enum TopicCommand {
         names: Vec<String>,
     },
     /// Delete topics and their records
+    ///
+    /// The cluster keeps them for topic.undelete.window.ms, so that `topic undelete` can bring them back.
     #[command(after_help = "Example:\n  kontiki topic delete orders --dry-run")]
     Delete {
         /// Topic names
@@ -59,10 +66,21 @@ enum TopicCommand {
         /// Skip topics that do not exist
         #[arg(long)]
         if_exists: bool,
+        /// Remove the records now, so that the deletion cannot be undone
+        #[arg(long)]
+        permanent: bool,
         /// On a terminal, do not ask before deleting a topic that is in use or internal
         #[arg(long)]
         yes: bool,
     },
+    /// Bring deleted topics back, with their records, configs and group offsets
+    #[command(
+        after_help = "Examples:\n  kontiki topic undelete orders\n  kontiki topic undelete orders --as orders-old\n  kontiki topic undelete --since 1h --dry-run"
+    )]
+    Undelete(deleted::UndeleteArgs),
+    /// Remove deleted topics for good, before their undelete window ends
+    #[command(after_help = "Examples:\n  kontiki topic purge orders\n  kontiki topic purge --all --dry-run")]
+    Purge(deleted::PurgeArgs),
     /// Show or change the configs of a topic
     #[command(
         after_help = "Examples:\n  kontiki topic config orders\n  kontiki topic config orders --set max.message.bytes=4MiB --unset segment.bytes"
@@ -167,10 +185,13 @@ pub(super) async fn run(args: TopicArgs) -> Result<(), Failure> {
     let session = &Session::open(&args.connect).await?;
     match args.command {
         TopicCommand::Create(args) => create(session, args).await,
-        TopicCommand::List => show::list(session).await,
+        TopicCommand::List { deleted: false } => show::list(session).await,
+        TopicCommand::List { deleted: true } => deleted::list(session).await,
+        TopicCommand::Undelete(args) => deleted::undelete(session, args).await,
+        TopicCommand::Purge(args) => deleted::purge(session, args).await,
         TopicCommand::Describe { names } => show::describe(session, &names).await,
-        TopicCommand::Delete { names, dry_run, if_exists, yes } => {
-            delete(session, DeleteRequest { names, if_exists, dry_run }, yes).await
+        TopicCommand::Delete { names, dry_run, if_exists, permanent, yes } => {
+            delete(session, DeleteRequest { names, if_exists, permanent, dry_run }, yes).await
         }
         TopicCommand::Config(ConfigArgs { name, changes, yes }) => {
             configs::run(session, ConfigResource::Topic(name.into()), changes, yes).await
@@ -230,6 +251,7 @@ async fn delete(
     };
     let deletion = reviewed(request.dry_run, is_confirmed, change).await?;
     let verb = if request.dry_run { "would delete" } else { "deleted" };
+    deleted::say_how_to_undo(&deletion);
     session.output.print(&deletion, || {
         let topics = deletion.found.iter().zip(&deletion.partition_counts);
         topics.map(|(name, n)| format!("{verb} {name} ({})\n", count(*n, "partition"))).collect()

@@ -59,6 +59,7 @@ async fn status(session: &Session) -> Result<(), Failure> {
 
 async fn finalize(session: &Session, level: Option<i16>, dry_run: bool) -> Result<(), Failure> {
     let finalized = session.service.finalize_upgrade(&session.context, level, dry_run).await?;
+    warn(&finalized.warnings);
     session.output.print(&finalized, || {
         let (level, previous) = (finalized.level, finalized.previous_level);
         if level == previous {

@@ -19,6 +19,7 @@ pub mod compare;
 pub mod conditions;
 pub mod configs;
 pub(crate) mod contents;
+pub mod deleted;
 mod difference;
 pub(crate) mod drain;
 pub mod encode;

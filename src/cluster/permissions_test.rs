@@ -76,7 +76,8 @@ async fn changes_need_their_permission_even_in_a_dry_run() {
     denied("TOPIC", service.add_partitions(context, "t", 2, dry_run)).await;
 
     let service = without(AclOperation::Delete);
-    let request = DeleteRequest { names: vec!["t".into()], if_exists: true, dry_run };
+    let request =
+        DeleteRequest { names: vec!["t".into()], if_exists: true, permanent: false, dry_run };
     denied("TOPIC", service.delete_topics(context, request)).await;
     let request = TrimRequest { topic: "t".into(), partitions: vec![], to, at_most: None, dry_run };
     denied("TOPIC", service.trim(context, request)).await;

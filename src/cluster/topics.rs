@@ -13,12 +13,13 @@ use super::protections::covering;
 use super::quorum::has_separate_roles;
 use super::{ClusterService, Error, Result};
 use crate::client::{Admin, ClusterView, NewTopic};
+use crate::controller::deleted::is_kept;
 use crate::controller::{CreatedTopic, DEFAULT_REPLICATION_FACTOR};
 use crate::protocol::ErrorCode;
 use crate::service::inventory::{CONFIGS_HIDDEN, PartitionView, TopicDetail, TopicSummary};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
-use crate::types::{ConfigResource, NodeId};
+use crate::types::{ConfigResource, NodeId, TimestampMs};
 
 #[derive(Debug)]
 pub struct CreateRequest {
@@ -72,6 +73,8 @@ pub struct TopicDescription {
 pub struct DeleteRequest {
     pub names: Vec<String>,
     pub if_exists: bool,
+    /// Purges the topics too, so that their records leave the disks now.
+    pub permanent: bool,
     pub dry_run: bool,
 }
 
@@ -79,6 +82,9 @@ pub struct DeleteRequest {
 pub struct TopicDeletion {
     pub found: Vec<String>,
     deleted: Vec<String>,
+    /// Those of `found` that can be undeleted for `window_ms`.
+    pub kept: Vec<String>,
+    pub window_ms: TimestampMs,
     /// The partition count of each topic in `found`.
     #[serde(skip)]
     pub partition_counts: Vec<usize>,
@@ -198,8 +204,8 @@ impl ClusterService {
         context: &RequestContext,
         request: DeleteRequest,
     ) -> Result<TopicDeletion> {
-        let DeleteRequest { names, if_exists, dry_run } = request;
-        let mut deletion = TopicDeletion::default();
+        let DeleteRequest { names, if_exists, permanent, dry_run } = request;
+        let (mut deletion, mut ids) = (TopicDeletion::default(), Vec::new());
         for name in &names {
             self.policy.authorize(context, AclOperation::Delete, Resource::Topic(name))?;
         }
@@ -214,7 +220,14 @@ impl ClusterService {
             };
             self.check_deletion(&name).await?;
             deletion.partition_counts.push(topic.partitions.len());
+            ids.push(topic.topic_id);
             deletion.found.push(name);
+        }
+        if !permanent {
+            deletion.window_ms = self.list_deleted_topics(context).await?.window_ms;
+            deletion.kept.extend(
+                deletion.found.iter().filter(|it| is_kept(deletion.window_ms, it)).cloned(),
+            );
         }
         if dry_run {
             return Ok(deletion);
@@ -224,6 +237,10 @@ impl ClusterService {
                 // It was deleted concurrently, or described by a node with stale metadata.
                 Err(Error::UnknownTopic { .. }) if if_exists => {}
                 done => done.map_err(|error| after_deleting(error, &deletion.found, deleted))?,
+            }
+            if permanent {
+                let purged = self.purge_if_kept(context, name, ids[deleted]).await;
+                purged.map_err(|error| after_deleting(error, &deletion.found, deleted))?;
             }
             deletion.deleted.push(name.clone());
         }

@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use super::{ClusterService, Error, Result};
 use crate::metadata::FORMAT_LEVEL_MAX;
+use crate::metadata::deleted::{UNDELETE_LEVEL, UNDELETE_WINDOW};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::NodeId;
 
@@ -32,6 +33,9 @@ pub struct Finalization {
     pub previous_level: i16,
     pub level: i16,
     dry_run: bool,
+    /// What works differently from this level on.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl ClusterService {
@@ -81,6 +85,17 @@ impl ClusterService {
         let levels = admin.format_levels().await?;
         let level = level.unwrap_or(levels.newest().max(FORMAT_LEVEL_MAX));
         admin.finalize_format(&levels, level, dry_run).await?;
-        Ok(Finalization { previous_level: levels.finalized, level, dry_run })
+        let keeps_deleted = (levels.finalized < UNDELETE_LEVEL && level >= UNDELETE_LEVEL).then(|| {
+            format!(
+                "from this level, the records of a deleted topic stay for {UNDELETE_WINDOW} (one day by default); \
+                 `kontiki topic delete --permanent` removes them at once"
+            )
+        });
+        Ok(Finalization {
+            previous_level: levels.finalized,
+            level,
+            dry_run,
+            warnings: Vec::from_iter(keeps_deleted),
+        })
     }
 }

@@ -11,6 +11,7 @@ use crate::types::metrics::{CONTROLLER_COMMITS, NO_LABELS, gauge, gauges, histog
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Counts {
     topics: usize,
+    deleted_topics: usize,
     partitions: usize,
     offline: usize,
     under_replicated: usize,
@@ -22,6 +23,7 @@ struct Counts {
 impl Counts {
     fn of(image: &MetadataImage) -> Self {
         let mut counts = Self { topics: image.topic_ids.len(), ..Self::default() };
+        counts.deleted_topics = image.topics.len() - counts.topics;
         for topic in image.live_topics() {
             let min_isr = image.min_isr(&topic.name);
             counts.partitions += topic.partitions.len();
@@ -62,6 +64,7 @@ pub(super) fn encode(
         gauge(encoder, &format!("kontiki_controller_{name}"), help, counts.as_ref().map(of))
     };
     count("topics", "Topics, internal ones included", |it| it.topics)?;
+    count("deleted_topics", "Deleted topics that can still be undeleted", |it| it.deleted_topics)?;
     count("partitions", "Partitions of all topics", |it| it.partitions)?;
     count("offline_partitions", "Partitions without a leader", |it| it.offline)?;
     count("under_replicated_partitions", "Partitions with a replica out of sync", |it| {

@@ -55,6 +55,8 @@ const TABLE: &[(&str, Standing)] = &[
     ("CreateTopics, POST /v1/topics", Drawn(&[O::CreateTopic])),
     ("CreatePartitions, POST /v1/topics/{name}/partitions", Drawn(&[O::GrowTopic])),
     ("DeleteTopics, DELETE /v1/topics/{name}", Drawn(&[O::DeleteTopic])),
+    ("POST /v1/deleted-topics/{id}/undelete", Drawn(&[O::UndeleteTopic])),
+    ("DELETE /v1/deleted-topics/{id}", Drawn(&[O::PurgeTopic])),
     ("AlterPartitionReassignments, PUT /v1/reassignments/{name}/{partition}", Drawn(&[O::Move])),
     ("POST /v1/reassignments, POST /v1/reassignments/plan", Drawn(&[O::Move])),
     ("PUT /v1/topics/{name}/replication-factor", Drawn(&[O::SetFactor])),

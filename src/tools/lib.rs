@@ -5,7 +5,7 @@
 pub mod cli;
 
 use kontiki_client::client;
-use kontiki_cluster::backup;
+use kontiki_cluster::{self as cluster, backup};
 use kontiki_node::{self as node, config};
 use kontiki_protocol::{protocol, types};
 use kontiki_server::{schema, service};

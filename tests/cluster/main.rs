@@ -79,6 +79,7 @@ mod tls;
 mod tools;
 mod topics;
 mod truthful;
+mod undelete;
 mod users;
 #[cfg(target_os = "linux")]
 mod workstation;

@@ -111,8 +111,11 @@ async fn a_level_7_directory_opens_whole_and_is_finalized() {
     wait_for(address, "tier describe damaged", "is corrupt").await;
 
     New.run(address, "cluster upgrade finalize");
+    // An ordinary topic and a tiered one, both written by the old release.
+    New.run(address, "topic delete payments events");
     golden.stop().await;
     golden.start().await;
+    New.run(address, "topic undelete payments events");
     assert_eq!(New.json(address, "cluster upgrade status")["level"], FORMAT_LEVEL_MAX);
     assert_contents(address).await;
     assert_registry_continues(&golden);

@@ -243,6 +243,7 @@ async fn readers_are_sent_to_the_replica_in_their_rack() {
 #[tokio::test]
 async fn a_broker_deletes_what_it_knew_to_be_its_own_and_sets_aside_what_it_did_not() {
     let mut nodes = Nodes::start(2, Durability::Fsync).await;
+    nodes.keep_no_deleted_topics().await;
     let away = NodeId(2);
     for (topic, knows, becomes) in [("known", true, "-delete"), ("unknown", false, "-stray")] {
         until("it can be in sync", || nodes.broker(away).readiness().is_ok()).await;

@@ -14,7 +14,7 @@ use super::partition::Partition;
 use super::{Broker, disk_watch};
 use crate::metadata::TopicImage;
 use crate::protocol::native::OffsetQuery;
-use crate::types::{LeaderEpoch, Offset, TopicIdPartition};
+use crate::types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
 /// If a disk has stalled for longer than this, disk usage is not queried, so that repeated polls do
 /// not pile up blocked threads.
@@ -67,6 +67,17 @@ impl Broker {
         }
         report.milli_rates = self.metrics.workload.topics.milli_rates(&counters);
         report
+    }
+
+    /// How many partitions of a topic this broker leads and can measure, and their bytes on its disks.
+    #[doc(hidden)]
+    pub fn led_size(&self, topic_id: TopicId) -> (usize, u64) {
+        let ids = self.image().topic_by_id(topic_id).map(|topic| topic.partition_ids());
+        let held = ids.into_iter().flatten().filter_map(|id| self.registry.get(id));
+        let led = held.filter(|it| !it.is_blocked() && it.is_leader());
+        led.fold((0, 0), |(count, size), it| {
+            (count + 1, size + disk_watch::on_log(it.log(), || it.log().size()))
+        })
     }
 
     fn report_partition(&self, held: &Partition, report: &mut TopicReport) {

@@ -84,8 +84,22 @@ async fn a_moved_partition_is_offline_until_its_loss_is_accepted() {
 }
 
 #[tokio::test]
+async fn a_deleted_topic_that_was_still_kept_returns_whole() {
+    let (mut nodes, id) = start(&[1], &["before"]).await;
+    let older = nodes.controller.image();
+    let topics = vec![TopicSelector::Name("t".to_owned())];
+    admin(&nodes, ControllerRequest::DeleteTopics { topics }).await;
+    let topic_id = nodes.create_topic(NodeId(1), "t", 1, 3).await;
+    nodes.produce_surely(TopicIdPartition { topic_id, partition: 0 }, "other").await;
+    go_back(&mut nodes, older, [1, 2, 3]).await;
+    assert_eq!(nodes.produce_surely(id, "after").await, 1);
+    assert_eq!(nodes.values(id).await, ["before", "after"]);
+}
+
+#[tokio::test]
 async fn a_deleted_and_re_created_topic_does_not_return_empty() {
     let (mut nodes, id) = start(&[1], &["before"]).await;
+    nodes.keep_no_deleted_topics().await;
     let older = nodes.controller.image();
     let topics = vec![TopicSelector::Name("t".to_owned())];
     admin(&nodes, ControllerRequest::DeleteTopics { topics }).await;

@@ -33,10 +33,7 @@ pub(super) enum Step {
     SetPassword(String, NewPassword),
     DeleteUser(String),
     Quota(QuotaChange),
-    Protect {
-        scope: crate::metadata::protection::Scope,
-        is_new_topic: bool,
-    },
+    Protect { scope: crate::metadata::protection::Scope, is_new_topic: bool },
     AddAcl(AclBinding),
     RemoveAcl(AclBinding),
 }
@@ -114,6 +111,7 @@ async fn send(
             let request = DeleteRequest {
                 names: vec![name.clone()],
                 if_exists: true,
+                permanent: false,
                 dry_run: validate_only,
             };
             service.delete_topics(context, request).await?;

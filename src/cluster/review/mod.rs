@@ -16,6 +16,7 @@ use tokio::time::timeout;
 pub use self::acls::AclFindings;
 pub use self::configs::{ConfigPlan, PlannedConfig};
 pub use self::topics::DeletionPlan;
+pub(crate) use self::topics::plan_deletion;
 use super::ClusterService;
 use super::source::Source;
 use crate::service::RequestContext;

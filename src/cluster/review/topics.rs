@@ -46,7 +46,7 @@ impl ClusterService {
     }
 }
 
-fn plan_deletion(TopicDetail { summary, consumers, .. }: TopicDetail) -> DeletionPlan {
+pub(crate) fn plan_deletion(TopicDetail { summary, consumers, .. }: TopicDetail) -> DeletionPlan {
     let (name, contents) = (summary.name, summary.contents.unwrap_or_default());
     let mut review = names::deleted_topic(&name);
     let size = contents.size_bytes.map(|it| it + contents.remote_bytes.unwrap_or(0));

@@ -17,6 +17,7 @@ mod configs;
 mod connection;
 pub mod console;
 pub(crate) mod credentials;
+mod deleted_topics;
 mod exposition;
 mod front;
 mod groups;

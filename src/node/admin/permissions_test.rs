@@ -30,6 +30,7 @@ fn sample(operation: Operation) -> (&'static str, &'static str) {
             return ("principal=User:a&operation=Read&resource_type=Topic&resource_name=t", "");
         }
         Unprotect => return ("prefix=a", ""),
+        UndeleteTopic => "{}",
         Protect => r#"{"prefix": "a"}"#,
         DeleteQuotas => return ("user=a", ""),
         CreateTopic => r#"{"name": "new"}"#,
@@ -81,12 +82,15 @@ async fn a_denied_caller_gets_nothing_from_any_route() {
             | Operation::OpenApi
             | Operation::Whoami
             | Operation::Permissions
+            | Operation::DeletedTopics
             | Operation::Protections
             | Operation::Topics => 200,
             // These ask the brokers, which this node cannot reach, and filter the answer.
             Operation::Groups | Operation::Subjects | Operation::Transactions => 503,
             // This node has no active controller.
             Operation::SafeToStop => 503,
+            // Their `{id}` names no topic. One that the caller may not describe gets the same answer.
+            Operation::UndeleteTopic | Operation::PurgeTopic => 404,
             _ => 403,
         };
         let (query, body) = sample(route.operation);

@@ -9,7 +9,7 @@ use super::openapi::{self, Description};
 use super::output::Output;
 use super::problem::Problem;
 use super::{
-    acls, brokers, cluster, configs, groups, health, links, loggers, moves, operations, protections, quotas, records, subjects,
+    acls, brokers, cluster, configs, deleted_topics, groups, health, links, loggers, moves, operations, protections, quotas, records, subjects,
     topics, users,
 };
 use crate::net::BoxFuture;
@@ -181,6 +181,9 @@ routes! {
     PATCH "/v1/users/{user}" SetPassword users::set_password, "Changes the password of a SCRAM user";
     DELETE "/v1/users/{user}" DeleteUser users::delete, "Deletes a SCRAM user, or one of its credentials; its ACLs and quotas stay";
 
+    GET "/v1/deleted-topics" DeletedTopics deleted_topics::list, "Lists the deleted topics that can still be undeleted";
+    POST "/v1/deleted-topics/{id}/undelete" UndeleteTopic deleted_topics::undelete, "Brings a deleted topic back, with its records, configs and group offsets";
+    DELETE "/v1/deleted-topics/{id}" PurgeTopic deleted_topics::purge, "Removes a deleted topic for good";
     GET "/v1/protections" Protections protections::list, "Lists the protected topics and prefixes";
     POST "/v1/protections" Protect protections::add, "Protects a topic or a prefix against deletion, trims and a shorter retention";
     DELETE "/v1/protections" Unprotect protections::remove, "Removes a protection";

@@ -150,11 +150,14 @@ pub(super) struct Force {
     /// Also delete an internal topic, and with it all groups or all transactions.
     #[serde(default)]
     force: bool,
+    /// Remove the records now, so that the deletion cannot be undone.
+    #[serde(default)]
+    permanent: bool,
 }
 
 pub(super) async fn delete(
     call: Call,
-    ((Query(Force { force }), Query(wanted)), Query(DryRun { dry_run })): ((Query<Force>, Query<WithWarnings>), Query<DryRun>),
+    ((Query(Force { force, permanent }), Query(wanted)), Query(DryRun { dry_run })): ((Query<Force>, Query<WithWarnings>), Query<DryRun>),
 ) -> Result<Option<Json<ConfigWarnings>>, Problem> {
     let internal = names::deleted_topic(&call.name);
     let risk = internal.first(&[Concern::InternalTopic]).filter(|_| !force);
@@ -170,7 +173,10 @@ pub(super) async fn delete(
         warnings = Some(Review::from_iter(plans.into_iter().map(|it| it.review)).texts());
     }
     if !dry_run {
-        call.node.delete_topic(&call.context, &call.name).await?;
+        let id = call.node.delete_topic(&call.context, &call.name).await?;
+        if permanent {
+            Box::pin(call.cluster.purge_if_kept(&call.context, &call.name, id)).await?;
+        }
     } else if let Some(stale) = call.cluster.staleness_warning(&call.context).await {
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, stale));
     }

@@ -12,6 +12,7 @@ use super::command_checks::{CheckAccess, CheckDeletion, CountHiddenPartitions};
 use super::conditions::ObserveCluster;
 use super::content_calls::{ReportDisks, ReportGroups, ReportTopics};
 use super::controller::for_nodes_only;
+use super::deleted_topics::{ListDeletedTopics, MeasureDeletedTopics};
 use super::hanging_calls::{AbortHanging, ListHanging};
 use super::hidden_offsets::CountHiddenOffsets;
 use super::hidden_topics::CountHiddenTopics;
@@ -74,6 +75,8 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<ListHanging>(),
     call::<AbortHanging>(),
     call::<CallRegistry>(),
+    call::<ListDeletedTopics>(),
+    call::<MeasureDeletedTopics>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),
 ]);

@@ -21,6 +21,7 @@ mod context;
 mod controller;
 mod coordinators;
 pub mod counts;
+pub mod deleted_topics;
 mod denied;
 mod dry_run;
 pub mod envelope;

@@ -34,6 +34,9 @@ fn rule(route: &str) -> (Needs, &'static str) {
         "GET /v1/whoami" | "GET /v1/permissions" | "GET /v1/subjects" | "GET /v1/protections" => {
             (Login, "")
         }
+        // What these need depends on the deleted topic; `undelete::commands` tests it.
+        "GET /v1/deleted-topics" | "DELETE /v1/deleted-topics/{id}" => (Login, ""),
+        "POST /v1/deleted-topics/{id}/undelete" => (Login, "{}"),
         "GET /v1/openapi.json" | "GET /v1/topics" | "GET /v1/groups" | "GET /v1/transactions" => {
             (Login, "")
         }

@@ -15,6 +15,7 @@ fn commands_and_http_are_refused_until_the_protection_is_lifted() {
         r#"
 kontiki topic create prod.a --partitions 1 -c retention.ms=30d -c remote.storage.enable=true
 kontiki produce prod.a <<<kept
+compact() { http "$@" | tr -d ' \n'; }
 ends 0 'would protect prefix prod. (1 topic)' kontiki topic protect --prefix prod. --dry-run
 ends 1 'is not protected' kontiki topic unprotect --prefix prod.
 ends 1 'there is no topic prod.b' kontiki topic protect prod.b
@@ -42,13 +43,13 @@ done
 kontiki topic config prod.a --set retention.ms=60d --set local.retention.ms=1h
 same "$(values prod.a)" kept
 ends 0 'protect  prefix prod.' kontiki topic describe prod.a
-ends 0 '"protected_by":[{"prefix":"prod."}]' http GET /v1/topics/prod.a
+ends 0 '"protected_by":[{"prefix":"prod."}]' compact GET /v1/topics/prod.a
 ends 1 "$lift" kontiki topic unprotect prod.a
-ends 0 '"changed":true' http POST /v1/protections '{"topic": "prod.a"}'
+ends 0 '"changed":true' compact POST /v1/protections '{"topic": "prod.a"}'
 ends 0 'topic prod.a' kontiki topic protections
 ends 0 'prefix prod. still protects it' http DELETE '/v1/protections?topic=prod.a'
 ends 0 'would unprotect' $lift --dry-run
-ends 0 '[{"protection":{"prefix":"prod."},"topic_count":1}]' http GET /v1/protections
+ends 0 '[{"protection":{"prefix":"prod."},"topic_count":1}]' compact GET /v1/protections
 $lift
 ends 0 'prefix prod. is no longer protected' kontiki metadata log
 kontiki topic delete prod.a

@@ -309,6 +309,15 @@ impl Nodes {
         self.controller.image().partition(id).expect("it exists").clone()
     }
 
+    /// Makes deletions remove their topics at once.
+    pub(in crate::broker) async fn keep_no_deleted_topics(&self) {
+        use crate::controller::{ConfigChange, ConfigOperation};
+        let none = (crate::metadata::deleted::UNDELETE_WINDOW.to_owned(), ConfigOperation::Set("0".to_owned()));
+        let changes = vec![ConfigChange { resource: crate::types::ConfigResource::Cluster, operations: vec![none] }];
+        let request = ControllerRequest::AlterConfigs { changes, validate_only: false };
+        self.broker(NodeId(1)).admin("test", request, LONG).await.expect("decided");
+    }
+
     pub(in crate::broker) fn leader(&self, id: TopicIdPartition) -> NodeId {
         self.partition(id).leader
     }

@@ -1,3 +1,5 @@
+//! Tests of deleting, undeleting and purging topics, through the controller.
+
 use super::*;
 use crate::codec::testing::Golden;
 use crate::controller::envelope::Request;

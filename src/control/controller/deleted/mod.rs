@@ -26,9 +26,9 @@ fn is_system_topic(name: &str) -> bool {
     InternalTopic::of_name(name).is_some() || name == SCHEMAS_TOPIC
 }
 
-/// Whether a deletion of the topic `name` can be undone.
-pub fn is_kept(image: &MetadataImage, name: &str) -> bool {
-    image.undelete_window_ms() > 0 && !is_system_topic(name)
+/// Whether a deletion of the topic `name` can be undone, if the undelete window is `window_ms`.
+pub fn is_kept(window_ms: TimestampMs, name: &str) -> bool {
+    window_ms > 0 && !is_system_topic(name)
 }
 
 /// The records that delete a live topic: they hide it for the undelete window, or remove it if there is none.
@@ -40,7 +40,7 @@ pub(super) fn deletion(
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     super::protection::check_deletion(image, &topic.name)?;
     super::link::check_deletion(image, topic)?;
-    if !is_kept(image, &topic.name) {
+    if !is_kept(image.undelete_window_ms(), &topic.name) {
         return Ok(removal(image, topic));
     }
     let (id, name) = (topic.topic_id, topic.name.to_string());

@@ -80,7 +80,7 @@ impl Request for UndeleteTopic {
                 );
                 return refuse(ErrorCode::TopicAlreadyExists, message);
             }
-            Some(_) if !is_kept(image, name) => {
+            Some(_) if !is_kept(image.undelete_window_ms(), name) => {
                 let message = format!(
                     "{UNDELETE_WINDOW} is 0, so the present {name} would be lost for good; delete it first, or use --as"
                 );

@@ -153,7 +153,7 @@ fn a_leaving_broker_gets_no_new_replicas_until_the_operation_is_cancelled() {
 }
 
 #[test]
-fn a_topic_remembers_the_factor_that_a_decommission_has_cost_it_until_it_is_deleted() {
+fn a_topic_remembers_the_factor_that_a_decommission_has_cost_it_until_it_is_purged() {
     for (level, wanted) in [(7, None), (8, Some(WantedFactor(3)))] {
         let mut world = world(3, &[&[1]]);
         world.image.features.insert(FORMAT_FEATURE.to_owned(), level);
@@ -164,6 +164,15 @@ fn a_topic_remembers_the_factor_that_a_decommission_has_cost_it_until_it_is_dele
         assert_eq!(world.image.rows::<WantedFactor>().get(&uuid(2)), wanted);
         let topics = vec![TopicSelector::Id(uuid(2))];
         world.call(ControllerRequest::DeleteTopics { topics }).unwrap();
+        assert_eq!(world.image.rows::<WantedFactor>().get(&uuid(2)), wanted);
+        if level == 8 {
+            let purge = crate::controller::deleted::PurgeTopic {
+                topic_id: uuid(2),
+                former_name: "b".into(),
+                is_dry_run: false,
+            };
+            world.call(crate::controller::envelope::Request::to_request(&purge)).unwrap();
+        }
         assert!(world.image.rows::<WantedFactor>().is_empty());
     }
 }

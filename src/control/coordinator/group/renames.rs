@@ -12,7 +12,7 @@ use super::GroupShard;
 use super::offsets::{Stored, key};
 use super::record::offset_record;
 use crate::coordinator::{Changes, Context};
-use crate::metadata::deleted::{FormerTopics, hidden_id, hidden_name, is_hidden};
+use crate::metadata::deleted::{hidden_id, hidden_name, is_hidden};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::types::TopicId;
 
@@ -40,10 +40,8 @@ impl GroupShard {
         let is_misplaced =
             |name: &str, id| owner(image, name, id).is_some_and(|topic| *topic.name != *name);
         let mut all = Vec::new();
-        if !image.rows::<FormerTopics>().is_empty() {
-            for group in self.offsets.groups_of(is_misplaced) {
-                all.extend(self.offsets.stored(group, is_misplaced));
-            }
+        for group in self.offsets.groups_of(is_misplaced) {
+            all.extend(self.offsets.stored(group, is_misplaced));
         }
         if all.is_empty() {
             return Vec::new();

@@ -1,3 +1,5 @@
+//! Tests that offsets stay with their topic when it is deleted or undeleted.
+
 use super::offsets::key;
 use super::record::offset_record;
 use super::test_support::*;
@@ -122,4 +124,16 @@ fn an_offset_without_a_topic_id_stays_with_the_first_topic_of_its_name() {
     bench.undelete(id, "v");
     bench.follow_names(usize::MAX);
     assert_eq!((bench.offset_of("t", 0), bench.offset_of("v", 0)), (None, Some(5)));
+}
+
+#[test]
+fn offsets_follow_metadata_from_before_the_deletion() {
+    let (mut bench, _) = bench();
+    let older = bench.image.clone();
+    bench.commit_at(0, 5, None);
+    bench.delete_t();
+    bench.follow_names(usize::MAX);
+    bench.image = older;
+    bench.follow_names(usize::MAX);
+    assert_eq!(bench.committed(), [(0, 5)]);
 }

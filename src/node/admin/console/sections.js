@@ -4,6 +4,7 @@ import { aclsPage } from "./pages/acls.js";
 import { brokerPage } from "./pages/broker.js";
 import { brokersPage } from "./pages/brokers.js";
 import { consumersPage } from "./pages/consumers.js";
+import { deletedTopicsPage } from "./pages/deleted.js";
 import { groupPage } from "./pages/group.js";
 import { groupsPage } from "./pages/groups.js";
 import { historyPage } from "./pages/history.js";
@@ -54,6 +55,7 @@ export const PAGES = {
   "/topics/*/groups": consumersPage,
   "/topics/*/configs": topicConfigsPage,
   "/topics/*/partitions/*": partitionPage,
+  "/deleted-topics": deletedTopicsPage,
   "/groups": groupsPage,
   "/groups/*": groupPage,
   "/schemas": schemasPage,

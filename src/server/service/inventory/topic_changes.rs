@@ -68,14 +68,20 @@ impl Service {
         is_visible.then(|| self.topic_view(context, name)).transpose()
     }
 
-    pub async fn delete_topic(&self, context: &RequestContext, name: &str) -> Result<(), Refusal> {
+    pub async fn delete_topic(
+        &self,
+        context: &RequestContext,
+        name: &str,
+    ) -> Result<crate::types::TopicId, Refusal> {
         let topics = vec![TopicSelector::Name(name.to_owned())];
         let request = ControllerRequest::DeleteTopics { topics };
         let reply = self.submit(&self.metered(context), request, CHANGE_TIMEOUT).await?;
         let ControllerReply::DeleteTopics { results, .. } = reply else {
             return Err(unexpected_reply());
         };
-        only(results).map(drop).map_err(|refusal| self.with_suggestion(context, name, refusal))
+        only(results)
+            .map(|it| it.topic_id)
+            .map_err(|refusal| self.with_suggestion(context, name, refusal))
     }
 
     /// The dry run of a topic's deletion: fails with the refusal that [`Service::delete_topic`] would get on this node.

@@ -25,7 +25,9 @@ use self::plan::{Plan, Topic};
 use self::run::Target;
 use super::error::Failure;
 use super::output::{Output, say, warn};
-use crate::client::{Client, NewTopic, Protocol};
+use crate::client::{Client, Error, NewTopic, Protocol};
+use crate::cluster::ClusterService;
+use crate::cluster::deleted::UNDELETE_LEVEL;
 use crate::node::StopSignals;
 use crate::types::tasks::boxed_local;
 
@@ -54,9 +56,8 @@ async fn bench(args: &BenchArgs, plan: &Plan) -> Result<(), Failure> {
     };
     create(&target.client, topic).await?;
     let measured = measure(&target, plan, output, &mut signals).await;
-    let admin = target.client.admin();
     let deleted = tokio::select! {
-        deleted = admin.delete_topic(&topic.name) => deleted.map_err(Failure::from),
+        deleted = remove(&target, &topic.name) => deleted.map_err(Failure::from),
         _ = signals.recv() => Err(Failure::refused("interrupted")),
     };
     match &deleted {
@@ -64,6 +65,21 @@ async fn bench(args: &BenchArgs, plan: &Plan) -> Result<(), Failure> {
         Err(cause) => warn([format!("temporary topic {} may still exist: {cause}", topic.name)]),
     }
     measured.and(deleted)
+}
+
+/// Deletes the temporary topic, and purges it where the cluster would keep its records.
+async fn remove(target: &Target, name: &str) -> Result<(), Error> {
+    let admin = target.client.admin();
+    let id = admin.describe_topic(name).await?.topic_id;
+    admin.delete_topic(name).await?;
+    if admin.format_levels().await?.finalized >= UNDELETE_LEVEL {
+        let mut config = target.config.clone();
+        config.protocol = Protocol::Native;
+        let native = Client::connect_secured(config, &target.security).await?;
+        let (service, context) = ClusterService::remote(native.admin());
+        service.purge_if_kept(&context, name, id).await?;
+    }
+    Ok(())
 }
 
 /// Creates the temporary topic. A signal does not cancel the request, because the topic might then be created

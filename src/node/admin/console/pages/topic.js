@@ -11,6 +11,7 @@ import { input } from "../ui/fields.js";
 import { button, code, heading, live, notice, row, stats, tabs, warnings } from "../ui/widgets.js";
 import { conditionNotice, watchTopicConditions } from "./conditions.js";
 import { configsCard } from "./configs.js";
+import { undoNote } from "./deleted.js";
 import { mirrorNotice, watchMirror } from "./mirrors.js";
 import { confirmPlan } from "./plan.js";
 import { produceRecord } from "./produce.js";
@@ -116,12 +117,13 @@ function remove({ name, partition_count }) {
   confirmChange({
     title: `Delete ${name}`,
     verb: "Delete topic",
-    about: `Deletes ${count(partition_count, "partition")} with all records. This cannot be undone.`,
+    about: `Deletes ${count(partition_count, "partition")} with all records.`,
     isDestructive: true,
     typed: name,
     preview: async () => {
       const query = { dry_run: true, warnings: true };
-      return warnings((await request("DELETE", path`v1/topics/${name}`, { query })).warnings);
+      const review = await request("DELETE", path`v1/topics/${name}`, { query });
+      return [warnings(review.warnings), h("p", {}, await undoNote(isInternal(name) || name === "_schemas"))];
     },
     apply: async () => {
       await request("DELETE", path`v1/topics/${name}`);

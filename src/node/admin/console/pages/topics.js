@@ -173,9 +173,11 @@ export function topicsPage(signal) {
   const contentsOf = (topic) => more.value?.get(topic.topic_id);
   return [
     heading("Topics", {
-      actions:
+      actions: [
+        link("/deleted-topics", "Deleted topics"),
         (may("Create", "cluster") || may("Create", "topic")) &&
-        button("Create topic", createTopic, { kind: "primary", symbol: "plus" }),
+          button("Create topic", createTopic, { kind: "primary", symbol: "plus" }),
+      ],
     }),
     figures,
     listing(signal, {
