@@ -45,6 +45,7 @@ mod min_isr_seed;
 mod offers;
 mod parts;
 mod ports;
+mod purge_audit;
 mod quorum_metrics;
 mod quotas;
 mod reconfigure;

@@ -250,6 +250,7 @@ impl Start<'_> {
         super::credentials::spawn(sasl, quorum, &self.identity, tokens.clone(), users.clone());
         tokio::spawn(boxed(super::authorizer::run(self.authorizer.clone(), quorum.clone())));
         super::security_tasks::spawn(quorum, users, tokens, &self.policy.audit);
+        tokio::spawn(boxed(super::purge_audit::run(quorum.clone(), self.policy.audit.clone())));
         Ok(())
     }
 

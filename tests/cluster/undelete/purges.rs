@@ -32,6 +32,8 @@ async fn a_disk_that_is_short_gets_the_space_of_deleted_topics() {
     }
     server.write("full", "a").await;
     server.ok("topic delete empty full");
+    let audit = server.directory.join("audit.log");
+    server.node.set("audit.log.file", audit.to_str().unwrap());
     server.node.set("log.dirs.min.free", "1000000000000000");
     server.crash().await;
     becomes("the directories", NO_DIRECTORY, async || log_directories(&server.directory)).await;
@@ -39,6 +41,9 @@ async fn a_disk_that_is_short_gets_the_space_of_deleted_topics() {
     let status = server.json("cluster status", 10)["conditions"].to_string();
     assert_names(&status, &["deleted-topics-purged", "broker 1 was short of disk space"]);
     assert_eq!(server.metric("kontiki_controller_deleted_topics"), Some(1.0));
+    let events =
+        async || std::fs::read_to_string(&audit).unwrap().matches("PurgeTopicEarly").count();
+    becomes("the number of audit events", 1, events).await;
     server.finish();
 }
 
