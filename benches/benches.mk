@@ -1,6 +1,6 @@
 # Benchmarks.
 
-.PHONY: bench-counts bench-registry bench-dev start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-streams bench-link bench-fail-back bench-tier bench-faults bench-kills bench-devices bench-restart churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
+.PHONY: bench-counts bench-registry bench-dev bench-undelete start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-streams bench-link bench-fail-back bench-tier bench-faults bench-kills bench-devices bench-restart churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
 
 # How long a log directory takes to open: 10,000 partitions, and 3 GiB in one.
 start-time:
@@ -129,3 +129,8 @@ bench-dev:
 bench-registry:
 	$(if $(BIN),,cargo build --release --locked)
 	$(subst tests/support/launcher,tests/support/launcher:tests/registry,$(COMPARISON)) benches/comparison/registry.py $(ARGS)
+
+# Deletes and undeletes a topic of 1,000 partitions, and one of 5 GB. Needs Python and 16 GB of disk. BIN skips the build.
+bench-undelete:
+	$(if $(BIN),,cargo build --release --locked)
+	python3 benches/undelete.py '$(abspath $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki))'

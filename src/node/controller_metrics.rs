@@ -105,6 +105,7 @@ mod tests {
         ];
         apply(&mut image, topic_records("ill", 9, states));
         let expected = Counts {
+            deleted_topics: 0,
             topics: 2,
             partitions: 6,
             offline: 1,

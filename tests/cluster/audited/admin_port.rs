@@ -68,6 +68,8 @@ fn rule(route: &str) -> (Needs, &'static str) {
         "PATCH /v1/loggers" => {
             (Acl(AlterConfigs, Cluster, CLUSTER), r#"{"loggers": {"kontiki.server": "INFO"}}"#)
         }
+        "POST /v1/protections" => (Acl(Alter, Cluster, CLUSTER), r#"{"prefix": "a"}"#),
+        "DELETE /v1/protections" => (Acl(Alter, Cluster, CLUSTER), ""),
         "GET /v1/metadata/log" => (Acl(Alter, Cluster, CLUSTER), ""),
         "PATCH /v1/groups/{group}" => (
             Acl(AlterConfigs, Group, "billing"),
@@ -129,8 +131,6 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
         | "POST /v1/links/{name}/unfence"
         | "POST /v1/links/{name}/resync-group"
         | "POST /v1/links/{name}/tasks"
-        | "POST /v1/protections"
-        | "DELETE /v1/protections"
         | "POST /v1/acls"
         | "DELETE /v1/acls"
         | "POST /v1/users"
@@ -180,7 +180,6 @@ fn passed_body(route: &str) -> &'static str {
         }
         "POST /v1/links" => r#"{"name": "l", "source": "no address"}"#,
         "PATCH /v1/links/{name}" => "{}",
-        "POST /v1/protections" => r#"{"prefix": "a"}"#,
         "POST /v1/links/{name}/resync-group" => r#"{"group": "billing"}"#,
         "POST /v1/links/{name}/tasks" => r#"{"step": "rollback"}"#,
         "POST /v1/users" => r#"{"name": "carol", "credential": {"password": "p"}}"#,

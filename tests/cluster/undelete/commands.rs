@@ -34,6 +34,9 @@ ends 0 '"replaced_topic_id":"' http POST "/v1/deleted-topics/$second/undelete" '
 same "$(values u) $(values t)" 'first second'
 kontiki topic protect t
 ends 1 'kontiki topic unprotect t' kontiki topic undelete t --replace
+kontiki backup create saved
+kontiki restore saved --topic t --as copy
+same "$(values copy)" second
 kontiki topic unprotect t
 kontiki topic undelete t --as v
 kontiki topic delete t u v
