@@ -39,6 +39,8 @@ pub(super) struct Interruption {
 pub(super) struct Watch {
     /// The last leader epoch and the end offset of each log.
     logs: BTreeMap<TopicIdPartition, (Weak<PartitionLog>, LeaderEpoch, Offset)>,
+    /// The topic name and the flushed offset of each log.
+    names: BTreeMap<TopicIdPartition, (Arc<str>, Offset)>,
     operations: usize,
     /// True if the thread that syncs segments has paused within the first flush since the node started. That flush also
     /// syncs new directories.
@@ -53,6 +55,17 @@ enum Event {
 }
 
 impl Watch {
+    /// Returns the logs that have a new name, each with its flushed offset before the rename.
+    fn find_renamed(&mut self, logs: &[Arc<PartitionLog>]) -> Flushed {
+        let renamed = logs.iter().filter_map(|log| {
+            let (name, flushed) = (&log.name().topic, log.flushed_offset());
+            let (earlier, earlier_flushed) =
+                self.names.insert(log.id(), (name.clone(), flushed))?;
+            (earlier != *name).then(|| (earlier_flushed.min(flushed), log.clone()))
+        });
+        renamed.collect()
+    }
+
     fn look(&mut self, logs: &[Arc<PartitionLog>]) -> Option<Event> {
         let events = logs.iter().filter(|it| it.end_offset() > 0).filter_map(|log| {
             let end = log.end_offset();
@@ -164,13 +177,18 @@ impl Cluster {
         }
     }
 
-    /// Checks what a power loss would leave on disk if the last step truncated or recovered a log. Those events are too
+    /// Checks what a power loss would leave on disk if the last step truncated, recovered or renamed a log. Those events are too
     /// rare to be hit by chance.
     fn watch_last_step(&self) -> Option<()> {
         let node = self.node_of(with_world(|world| world.last_group()))?;
         let (broker, after) = (self.broker(node)?, self.tape_len(node));
         let before = self.host(node, |host| std::mem::replace(&mut host.watch.operations, after));
         let logs = (before != after).then(|| broker.logs().all())?;
+        let renamed = self.host(node, |host| host.watch.find_renamed(&logs));
+        if !renamed.is_empty() && after > before {
+            let len = before + random(|random| random.below(after - before));
+            self.rehearse(&broker, &renamed, len, crash());
+        }
         let event = self.host(node, |host| host.watch.look(&logs))?;
         if self.links.lock().is_calm {
             return None;
