@@ -284,6 +284,7 @@ impl Setup {
             ("offsets.retention.check.interval.ms", "500".to_owned()),
             ("producer.id.expiration.ms", self.producer_expiry_ms.to_string()),
             (UNDELETE_WINDOW, self.undelete_window_ms.to_string()),
+            ("log.segment.delete.delay.ms", "5000".to_owned()),
             ("offsets.topic.num.partitions", "3".to_owned()),
             ("transaction.state.log.num.partitions", "2".to_owned()),
             ("group.initial.rebalance.delay.ms", "0".to_owned()),

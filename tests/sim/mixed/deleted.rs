@@ -107,7 +107,9 @@ impl Driver<'_> {
             for entry in entries.flatten() {
                 let name = entry.file_name().to_string_lossy().into_owned();
                 let owner = fs::read_to_string(entry.path().join("partition.metadata"));
-                if name.starts_with(&*hidden) || owner.is_ok_and(|it| it.contains(&hidden[1..])) {
+                let is_its =
+                    name.starts_with(&*hidden) || owner.is_ok_and(|it| it.contains(&hidden[1..]));
+                if is_its && !self.model.may_keep(node, &name) {
                     return Some(format!("the directory {name} of broker {node}"));
                 }
             }

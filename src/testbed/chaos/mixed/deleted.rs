@@ -123,12 +123,14 @@ impl Trial {
         if !matches!(self.state_of(id).await, Ok(State::Purged)) {
             return Some("its metadata".to_owned());
         }
-        let dirs = self.site.sound_brokers().into_iter().flat_map(|it| self.site.log_dirs(it));
-        let mut replicas = dirs.flat_map(fs::read_dir).flatten().flatten().map(|it| it.path());
-        let found = replicas.find(|path| {
-            let owner = fs::read_to_string(path.join("partition.metadata"));
-            owner.is_ok_and(|it| it.contains(&id.to_string()))
-        });
-        found.map(|path| path.display().to_string())
+        self.site.sound_brokers().into_iter().find_map(|node| {
+            let entries = self.site.log_dirs(node).into_iter().flat_map(fs::read_dir).flatten();
+            entries.flatten().find_map(|entry| {
+                let path = entry.path().display().to_string();
+                let owner = fs::read_to_string(entry.path().join("partition.metadata")).ok()?;
+                (owner.contains(&id.to_string()) && !self.model.may_keep(node, &path))
+                    .then_some(path)
+            })
+        })
     }
 }

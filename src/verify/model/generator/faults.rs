@@ -17,7 +17,7 @@ impl FaultKind {
     }
 
     /// Returns true if the node keeps running under this fault, so that healing it starts no process.
-    pub(super) fn keeps_running(self) -> bool {
+    pub(in crate::model) fn keeps_running(self) -> bool {
         use FaultKind::{ClockAhead, ClockBehind, CutPair, Deaf, Isolate, Mute, Pause, SlowLink};
         matches!(
             self,

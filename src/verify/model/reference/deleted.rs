@@ -7,7 +7,7 @@ use super::topics::{Presence, Topic};
 use crate::metadata::deleted::hidden_name;
 use crate::model::finding::{Anomaly, Finding};
 use crate::model::step::{FaultKind, Op, Outcome, Partition, Step, TopicSpec, Undelete};
-use crate::types::TopicId;
+use crate::types::{NodeId, TopicId};
 
 /// How long after the end of a disk shortage a broker may still purge for it.
 const SHORTAGE_LAG_MS: u64 = 5000;
@@ -56,6 +56,16 @@ impl Model {
             let text = format!("{name} with id {id} is purged after {age_ms} ms of {window_ms} ms");
             self.findings.push(Finding::new(Anomaly::Lost, None, text));
         }
+    }
+
+    /// Returns true if the broker may keep the directory `name` of a purged topic. A broker that could not follow a
+    /// removal sets its replica aside as a stray (`docs/known-gaps.md`).
+    pub fn may_keep(&self, broker: NodeId, name: &str) -> bool {
+        let restarts = |(step, _): (&Step, _)| match step {
+            Step::Break(fault) => fault.nodes.contains(&broker) && !fault.kind.keeps_running(),
+            step => *step == Step::Do(Op::RetireLogDir(broker)),
+        };
+        name.ends_with("-stray") && self.history.steps(u64::MAX).any(restarts)
     }
 
     /// Returns true if a fault of one of these kinds was active at any time from `since_ms` on.
