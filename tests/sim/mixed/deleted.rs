@@ -1,6 +1,7 @@
 //! Deletes, undeletes and purges topics, and checks that nothing remains of a purged one.
 
 use std::fs;
+use std::time::Duration;
 
 use kontiki_control::controller::deleted::{PurgeTopic, UndeleteTopic};
 use kontiki_control::controller::envelope::Request;
@@ -21,6 +22,8 @@ use super::requests::{Failed, NO_ANSWER};
 /// The failure of a step whose effect the metadata does not show yet.
 pub(super) const UNSEEN: Failed = Failed { code: NO_ANSWER, outcome: Outcome::Unknown };
 
+/// The default of `file.delete.delay.ms`, which applies to a replica whose topic is gone when its broker starts.
+const DEFAULT_DELETE_DELAY: Duration = Duration::from_mins(1);
 /// The first bytes of the key of a committed offset.
 const OFFSET_KEY_VERSION: [u8; 2] = [0, 1];
 
@@ -80,7 +83,7 @@ impl Driver<'_> {
     /// Checks that topics are purged when their window ends, and that their files and offsets go with them.
     /// [`Driver::judge_bucket`] does the same for their objects.
     pub(super) async fn judge_purges(&mut self) {
-        let deadline = elapsed() + HEALED_WITHIN;
+        let deadline = elapsed() + HEALED_WITHIN + DEFAULT_DELETE_DELAY;
         self.follow_metadata();
         for id in self.model.doomed_ids() {
             while !self.has_failed()

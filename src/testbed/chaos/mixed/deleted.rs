@@ -1,6 +1,7 @@
 //! Deletes, undeletes and purges topics, and checks that no files remain of a purged one.
 
 use std::fs;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -14,6 +15,8 @@ use crate::protocol::kafka::{DeleteTopicState, DeleteTopicsRequest};
 use crate::types::{TopicId, time};
 
 const PATH: &str = "/v1/deleted-topics";
+/// The default of `file.delete.delay.ms`, which applies to a replica whose topic is gone when its broker starts.
+const DEFAULT_DELETE_DELAY: Duration = Duration::from_mins(1);
 
 /// Treats a 404 as success: an earlier attempt or a purge came first.
 fn or_gone(done: Done<Value>) -> Done {
@@ -105,7 +108,7 @@ impl Trial {
                 self.insist(&Step::Do(Op::PurgeTopic { id, former_name }), None).await;
             }
         }
-        let deadline = time::now() + self.options.heal_timeout;
+        let deadline = time::now() + self.options.heal_timeout + DEFAULT_DELETE_DELAY;
         for id in self.model.doomed_ids() {
             while self.findings.is_empty()
                 && let Some(remnant) = self.find_remnant(id).await
