@@ -20,6 +20,9 @@ impl PartitionLog {
         {
             return Ok(None);
         }
+        if self.segments.load().first().is_some_and(|it| it.base_offset == self.end_offset()) {
+            self.prepare_first_snapshot()?;
+        }
         self.write_epochs_if_changed()?;
         if writer.is_snapshot_outdated && !self.is_damaged() {
             self.rewrite_snapshot(&mut writer)?;

@@ -98,16 +98,22 @@ impl PartitionLog {
         Ok(self.begin_with(&mut writer, producers)?)
     }
 
+    /// Makes the log start offset durable before an empty log gets a producer snapshot. To recovery, a snapshot at a
+    /// first segment above the log start means that an earlier segment was lost.
+    pub(super) fn prepare_first_snapshot(&self) -> Result<()> {
+        if self.durable_start_offset() < self.start_offset() {
+            self.dir().write_log_starts()?;
+        }
+        Ok(())
+    }
+
     /// Sets the producer state of an empty log to `producers`, and stores it durably in a producer snapshot.
     pub(super) fn begin_with(&self, writer: &mut Writer, producers: Producers) -> Result<()> {
         if producers.count() == 0 {
             return Ok(());
         }
         let mut store = || -> Result<()> {
-            // To recovery, a snapshot at a first segment above the log start means that an earlier segment was lost.
-            if self.durable_start_offset() < self.start_offset() {
-                self.dir().write_log_starts()?;
-            }
+            self.prepare_first_snapshot()?;
             self.replace_last_snapshot(writer, &producers.encode(), Durable::Now)
         };
         store().map_err(|error| self.on_write_failed(error))?;

@@ -87,6 +87,30 @@ fn a_log_without_files_is_renamed_without_a_write() {
     assert_eq!(create(&dirs, NEW, 1).topic_id(), NEW);
 }
 
+/// A new follower has just skipped to its leader's log start offset.
+#[test]
+fn no_crash_damages_an_empty_log_that_is_renamed_before_its_start_is_written() {
+    let root = temp();
+    let tape = Tape::record(root.path());
+    let (dirs, _) = open(root.path(), Durability::Fsync, false);
+    // After it has written this start, the housekeeper pauses before it writes the next.
+    let other = dirs.create(&name("other", 0), NEW, Arc::new(small_config())).unwrap();
+    other.truncate_fully(1).unwrap();
+    wait_until("the log start", || other.durable_start_offset() == 1);
+    let log = create(&dirs, OLD, 0);
+    log.truncate_fully(7).unwrap();
+    let from = tape.len();
+    rename(&dirs, &log, hidden_name(OLD));
+    for len in from..=tape.len() {
+        for crash in [Crash::Killed, Crash::PowerLost] {
+            let after = temp();
+            tape.restore(len, crash, after.path());
+            let (_dirs, logs) = open(after.path(), Durability::Fsync, false);
+            assert!(logs.iter().all(|log| !log.is_damaged()), "{crash:?} at {len}: {logs:?}");
+        }
+    }
+}
+
 /// A deletion, a new topic of the name, and an undelete that replaces it.
 #[test]
 fn every_crash_during_a_swap_of_names_leaves_each_log_once_and_whole() {
