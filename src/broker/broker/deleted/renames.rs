@@ -134,7 +134,10 @@ impl Renames {
                 it.running_to = Some(name);
             }
         }
-        for job in jobs.into_values() {
+        let mut jobs = Vec::from_iter(jobs.into_values());
+        // The keys are addresses, and the simulator needs the same order in every run.
+        jobs.sort_unstable_by_key(|job| job[0].0.id());
+        for job in jobs {
             mark!("a log is renamed");
             let (logs, ended, news) = (self.logs.clone(), self.ended.clone(), self.news.clone());
             tokio::task::spawn_blocking(move || {
