@@ -10,8 +10,10 @@ pub(super) fn check(history: &History) {
     let mut gone = BTreeSet::new();
     for (before, after) in history.steps() {
         for (topic_id, topic) in &after.topics {
-            let name = names.entry(*topic_id).or_insert_with(|| topic.name.clone());
-            assert_eq!(*name, topic.name, "INV-9: topic id {topic_id} was reused");
+            // Only a deletion or an undelete changes a name, and the metadata then remembers the former one.
+            let name = names.insert(*topic_id, topic.name.clone());
+            let is_same = name.is_none_or(|name| after.has_had_name(*topic_id, &name));
+            assert!(is_same, "INV-9: topic id {topic_id} was reused for {}", topic.name);
             assert!(!gone.contains(topic_id), "INV-9: topic {topic_id} came back");
         }
         gone.extend(before.topics.keys().filter(|id| !after.topics.contains_key(*id)).copied());
