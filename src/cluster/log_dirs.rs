@@ -15,6 +15,7 @@ use super::{ClusterService, Error, Result, find_partition, refused};
 use crate::client::ClusterView;
 use crate::controller::ConfigOperation;
 use crate::metadata::config::MOVE_RATE;
+use crate::metadata::deleted::is_hidden;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::DescribeLogDirsResult;
 use crate::service::{AclOperation, RequestContext, Resource};
@@ -190,7 +191,10 @@ impl ClusterService {
     ) -> Result<Vec<LogMove>> {
         if !moves.is_empty() && self.omitted_topics(context).await.is_some() {
             let visible = self.visible_metadata(context).await?.topics;
-            for hidden in moves.iter_mut().filter(|it| !visible.contains_key(&it.topic)) {
+            for hidden in moves
+                .iter_mut()
+                .filter(|it| !visible.contains_key(&it.topic) && !is_hidden(&it.topic))
+            {
                 HIDDEN_TOPIC.clone_into(&mut hidden.topic);
             }
         }

@@ -30,7 +30,7 @@ impl Broker {
         };
         let image = self.image();
         let id = image
-            .topic(topic)
+            .any_topic(topic)
             .map(|topic| TopicIdPartition { topic_id: topic.topic_id, partition });
         match id.and_then(|id| self.registry.get(id)) {
             Some(held) if !disk_watch::on_file(|| self.logs.has_room_to_move(held.log(), path)) => {

@@ -37,6 +37,7 @@ impl File {
             join(&mut all.acls, file.acls);
             join(&mut all.users, file.users);
             join(&mut all.quotas, file.quotas);
+            join(&mut all.protections, file.protections);
         }
         Ok(all)
     }

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use super::exchange::{Exchange, Whom};
 use super::{Admin, Error};
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
+use crate::metadata::deleted::ALL_DELETED;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     AlterReplicaLogDir, AlterReplicaLogDirsRequest, DescribeLogDirsRequest, DescribeLogDirsResult,
-    NamedPartitions,
+    NamedPartitions, TopicPartitions,
 };
 use crate::types::HostPort;
 
@@ -24,12 +25,27 @@ impl Admin {
         Ok(self.submit(request).await?.reply)
     }
 
+    /// The log directories of `broker`, also with the replicas of deleted topics.
     #[doc(hidden)]
     pub async fn log_dirs(&self, broker: &HostPort) -> Result<Vec<DescribeLogDirsResult>, Error> {
-        let (whom, request) =
-            (Whom::Broker(broker.clone()), DescribeLogDirsRequest { topics: None });
-        let mut exchange = Exchange::new(self.cluster.clone());
-        Ok(exchange.attempt(&whom, DESCRIBE_VERSION, &request, |it| it.error_code).await?.results)
+        let (whom, mut exchange) =
+            (Whom::Broker(broker.clone()), Exchange::new(self.cluster.clone()));
+        let deleted = TopicPartitions { topic: ALL_DELETED.into(), partitions: Vec::new() };
+        let mut dirs: Vec<DescribeLogDirsResult> = Vec::new();
+        for topics in [None, Some(vec![deleted])] {
+            let request = DescribeLogDirsRequest { topics };
+            for dir in exchange
+                .attempt(&whom, DESCRIBE_VERSION, &request, |it| it.error_code)
+                .await?
+                .results
+            {
+                match dirs.iter_mut().find(|it| it.log_dir == dir.log_dir) {
+                    Some(known) => known.topics.extend(dir.topics),
+                    None => dirs.push(dir),
+                }
+            }
+        }
+        Ok(dirs)
     }
 
     /// Moves replicas between the log directories of `broker`. Each move is `(directory, topic, partition)`. A replica

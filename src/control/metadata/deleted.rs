@@ -22,6 +22,10 @@ pub(super) const UNDELETE_WINDOW_DEFAULT: &str = "86400000";
 /// The format level from which deleted topics are kept.
 pub const UNDELETE_LEVEL: i16 = 8;
 
+/// The topic name that stands for all deleted topics in DescribeLogDirs, which otherwise leaves them out. Kontiki's own
+/// tools need their replicas to plan moves and to empty a log directory.
+pub const ALL_DELETED: &str = "~";
+
 /// The type of `MetadataImage::topic_ids`.
 pub type TopicNames = imbl::OrdMap<Arc<str>, TopicId>;
 

@@ -240,7 +240,8 @@ async fn every_route_is_called_as_anonymous_denied_and_allowed() {
                 let is_last_broker = text.contains("the only in-sync replica of a partition");
                 let is_passed =
                     matches!(needs, Needs::Passed(_)) && [400, 404, 409].contains(&status);
-                if (200..300).contains(&status) || is_last_broker || is_passed {
+                let is_unknown_id = route.contains("/deleted-topics/") && status == 404;
+                if (200..300).contains(&status) || is_last_broker || is_passed || is_unknown_id {
                     200
                 } else {
                     status

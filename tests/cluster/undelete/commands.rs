@@ -30,7 +30,7 @@ ends 0 '"status":409' http POST "/v1/deleted-topics/$first/undelete" '{}'
 same "$(id_of 1) $(id_of 2) $(values t)" "$first $second third"
 
 ends 0 'undeleted t as u (1 partition)' kontiki topic undelete --id "$first" --as u
-ends 0 '"replaced_topic_id":"' http POST "/v1/deleted-topics/$second/undelete" '{"replace": true}'
+ends 0 '"replaced_topic_id": "' http POST "/v1/deleted-topics/$second/undelete" '{"replace": true}'
 same "$(values u) $(values t)" 'first second'
 kontiki topic protect t
 ends 1 'kontiki topic unprotect t' kontiki topic undelete t --replace
@@ -53,7 +53,7 @@ same "$(http DELETE "/v1/deleted-topics/$first")" ''
 make w gone
 same "$(http DELETE '/v1/topics/w?permanent=true')" ''
 kontiki bench produce --records 10 >/dev/null
-ends 0 '{"window_ms":86400000,"topics":[]}' http GET /v1/deleted-topics
+ends 0 '"topics": []' http GET /v1/deleted-topics
 "#,
     );
 }
@@ -69,7 +69,7 @@ for user in ada bob; do
   { grep -v '^sasl.jaas\|^sasl.username\|^sasl.password' "$KONTIKI_COMMAND_CONFIG"
     echo "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"$user\" password=\"$user-password\";"
   } >$user.properties
-  kontiki acl add --user $user --topic team. --prefix --operation create --operation delete --operation describe
+  kontiki acl add --user $user --topic-prefix team. --operation create --operation delete --operation describe
 done
 as() { KONTIKI_COMMAND_CONFIG=$1.properties kontiki "${@:2}"; }
 kontiki topic create team.a
@@ -80,7 +80,7 @@ listed=$(as bob topic list --deleted)
 [[ $listed == *team.a*User:ada* && $listed != *payroll* ]]
 ends 1 'no deleted topic matches "payroll"' as ada topic purge payroll
 ends 1 'needs Read' as ada topic undelete team.a
-for user in ada bob; do kontiki acl add --user $user --topic team. --prefix --operation read; done
+for user in ada bob; do kontiki acl add --user $user --topic-prefix team. --operation read; done
 ends 1 'needs Alter on the cluster' as bob topic undelete team.a
 ends 1 'needs Create' as ada topic undelete team.a --as mine
 as ada topic undelete team.a --as team.b

@@ -75,3 +75,28 @@ async fn a_deleted_topic_that_is_offline_blocks_no_stop_and_no_transaction_of_it
     becomes("the records", "0:a", async || broker.read("u").await.records).await;
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn emptying_a_log_directory_moves_deleted_topics_too() {
+    let mut server = Server::prepare(&[]);
+    let dirs = ["a", "b"].map(|name| server.directory.join(name));
+    server.node.set("log.dirs", &format!("{},{}", dirs[0].display(), dirs[1].display()));
+    server.launch().await;
+    server.ok("topic create t --partitions 1");
+    server.write("t", "a").await;
+    let used = usize::from(log_directories(&dirs[0]).is_empty());
+    server.ok("topic delete t");
+    let is_renamed = async || log_directories(&dirs[used]).iter().all(|it| it.starts_with('~'));
+    becomes("the rename", true, is_renamed).await;
+    let [from, to] = [used, 1 - used].map(|index| dirs[index].display());
+    let line = format!("broker move-logs 1 --from {from} --to {to}");
+    becomes("the directories", NO_DIRECTORY, async || {
+        // The replica is out of service for a moment after its directory is renamed.
+        server.command(&line).output().unwrap();
+        log_directories(&dirs[used])
+    })
+    .await;
+    server.ok("topic undelete t");
+    assert_eq!(server.read("t").await, log(0..1, "0:a"));
+    server.finish();
+}

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::dispatch::{Call, Reply};
 use crate::protocol::ErrorCode;
+use crate::metadata::deleted::{ALL_DELETED, is_hidden};
 use crate::protocol::kafka::{
     DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
     DescribeLogDirsResult, DescribeLogDirsTopic, TopicPartitions,
@@ -18,7 +19,11 @@ pub(super) async fn handle(
     request: DescribeLogDirsRequest,
 ) -> Reply<DescribeLogDirsResponse> {
     let asked = request.topics.as_deref().map(partitions);
+    let wants_deleted = request.topics.iter().flatten().any(|it| *it.topic == *ALL_DELETED);
     let is_asked = |name: &TopicPartition| {
+        if is_hidden(&name.topic) {
+            return wants_deleted;
+        }
         asked.as_ref().is_none_or(|asked| asked.contains(&(&*name.topic, name.partition)))
     };
     let dirs = match call.service().describe_log_dirs(&call.context) {
