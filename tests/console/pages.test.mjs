@@ -117,6 +117,28 @@ site.test("a topic is created, configured, grown and deleted", async (page) => {
   await page.getByRole("alert").first().waitFor();
 });
 
+site.test("a deletion is undone, and a deleted topic is purged", async (page) => {
+  await site.api("PATCH", "v1/brokers", { configs: { "topic.undelete.window.ms": "1d" } });
+  await site.api("POST", "v1/topics", { name: "slip", partition_count: 1 });
+  await site.api("POST", "v1/topics/slip/records", { records: [{ value: "kept" }] });
+  await page.goto("/#/topics/slip");
+  await press(page, "Delete");
+  await see(page.getByRole("dialog"), /you can undo this under Deleted topics/);
+  await confirm(page, { "Type slip to confirm": "slip" }, "Delete topic");
+  await page.getByRole("link", { name: "Deleted topics" }).click();
+  await see(rowWith(page, "slip"), /^\d+ B$/);
+  await screenshot(page, "deleted");
+  await press(page, "Undo the deletion of slip");
+  await confirm(page, { Name: "saved" }, "Undelete");
+  await seeColumn(page, "End offset", ["1"]);
+
+  await site.send("DELETE", "v1/topics/saved");
+  await page.goto("/#/deleted-topics");
+  await press(page, "Purge saved");
+  await confirm(page, { "Type saved to confirm": "saved" }, "Purge topic");
+  await see(page, "No deleted topics");
+});
+
 site.test("a topic shows its records, size, offsets and groups", async (page) => {
   await page.goto("/#/topics");
   await press(page, "Size");

@@ -117,14 +117,25 @@ fn one<T: Default>() -> Vec<T> {
 
 /// Sends a request about topic `t`, group `g` and transactional id `x`, and returns the codes of the response.
 pub(super) async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
-    macro_rules! send {
-        ($($fields:tt)*) => { codes(fixture.kafka(version, &message!($($fields)*)).await) };
-    }
     let id = match &fixture.site {
         Some(site) => site.topic_id,
         None => fixture.topic("t").await,
     };
-    let [t, g, x] = ["t", "g", "x"].map(|name| move || Text::from(name));
+    ask_about(fixture, api, version, "t", id).await
+}
+
+/// Like [`ask`], for the topic with the given name and id.
+pub(super) async fn ask_about(
+    fixture: &Fixture,
+    api: Api,
+    version: i16,
+    topic: &str,
+    id: TopicId,
+) -> Vec<i16> {
+    macro_rules! send {
+        ($($fields:tt)*) => { codes(fixture.kafka(version, &message!($($fields)*)).await) };
+    }
+    let [t, g, x] = [topic, "g", "x"].map(|name| move || Text::from(name.to_owned()));
     let named = || vec![message!(NamedPartitions, name: t(), partitions: one())];
     let indexes = || vec![message!(TopicIndexes, name: t(), partition_indexes: one())];
     macro_rules! resources {

@@ -1,6 +1,7 @@
 //! Every Kafka API and native request over a socket, against an authorizer that allows exactly what a test grants.
 
 mod client_metrics;
+mod deleted;
 mod enforcement;
 mod envelope;
 mod filtering;

@@ -6,7 +6,7 @@ import { may } from "../permissions.js";
 import { supplement } from "../poll.js";
 import { navigate } from "../router.js";
 import { confirmChange } from "../ui/dialog.js";
-import { patch } from "../ui/dom.js";
+import { h, patch } from "../ui/dom.js";
 import { input } from "../ui/fields.js";
 import { button, code, heading, live, notice, row, stats, tabs, warnings } from "../ui/widgets.js";
 import { conditionNotice, watchTopicConditions } from "./conditions.js";
