@@ -3,6 +3,7 @@
 //! Invariant: a command first has the controller check every topic that it selects, so a mistake changes nothing.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -25,6 +26,8 @@ use crate::types::{TimestampMs, TopicId};
 
 /// The most candidates that an error names.
 const NAMED_MAX: usize = 10;
+/// How long an undelete waits for the coordinators to describe the running groups.
+const GROUPS_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Serialize, JsonSchema)]
 pub struct DeletedTopic {
@@ -125,7 +128,7 @@ impl DeletedList {
             (true, 0) => format!(
                 "this cluster keeps none, because {UNDELETE_WINDOW} is 0 or its upgrade is not finalised"
             ),
-            (true, _) => "there are none that this user may describe".to_owned(),
+            (true, _) => "there are none that this user may describe; `kontiki metadata log` shows purges, also early ones for space".to_owned(),
             (false, _) => format!(
                 "there are {}",
                 candidates(&all, |it| format!("{} (--id {})", it.name, it.topic_id))
@@ -133,6 +136,13 @@ impl DeletedList {
         };
         refused(ErrorCode::ResourceNotFound, format!("no deleted topic {what}; {known}"))
     }
+}
+
+fn still_read(group: &str, topic: &str) -> Error {
+    let message = format!(
+        "group {group:?} reads another topic with the name {topic}, and would go on from its positions in the undeleted one; stop it first, or use --as"
+    );
+    refused(ErrorCode::NonEmptyGroup, message)
 }
 
 /// Names the latest of `topics`.
@@ -226,7 +236,15 @@ impl ClusterService {
         }
         let checks = requests.iter().map(|it| UndeleteTopic { is_dry_run: true, ..it.clone() });
         self.submit_each(context, &Vec::from_iter(checks)).await?;
-        let review = Box::pin(self.review_replacement(context, replaced)).await?;
+        let mut review = Box::pin(self.review_replacement(context, replaced)).await?;
+        let reused = requests.iter().filter(|it| {
+            let is_namesake =
+                |other: &DeletedTopic| other.name == it.name && other.id != it.topic_id;
+            it.replaces.is_some() || list.topics.iter().any(is_namesake)
+        });
+        let reused = Vec::from_iter(reused.map(|it| it.name.as_str()));
+        let unchecked = Box::pin(self.check_unassigned(context, &reused)).await?;
+        review.add(Concern::Disruption, unchecked);
         if !request.dry_run {
             self.submit_each(context, &requests).await?;
         }
@@ -247,14 +265,58 @@ impl ClusterService {
             if let Some(group) =
                 consumers.iter().flat_map(|it| &it.groups).find(|it| it.state != "Empty")
             {
-                let message = format!(
-                    "group {:?} reads the present {}, and would commit its positions to the undeleted one; stop it first, or use --as",
-                    group.name, summary.name
-                );
-                return Err(refused(ErrorCode::NonEmptyGroup, message));
+                return Err(still_read(&group.name, &summary.name));
             }
         }
         Ok(topics.into_iter().map(|it| super::review::plan_deletion(it).review).collect())
+    }
+
+    /// Refuses if a group's members are assigned a topic with one of `names`, even if they have committed nothing. Their
+    /// positions may be those of another topic that had the name. Returns a warning if a group cannot be checked.
+    async fn check_unassigned(
+        &self,
+        context: &RequestContext,
+        names: &[&str],
+    ) -> Result<Option<String>> {
+        if names.is_empty() {
+            return Ok(None);
+        }
+        let checking = async {
+            let admin = self.source.admin().await?;
+            for group in self.list_groups(context).await?.iter().filter(|it| it.state != "Empty") {
+                let members = admin.describe_group(&group.name).await?.members;
+                let mut assigned = members.iter().flat_map(|it| &it.assigned);
+                if let Some(id) = assigned.find(|it| names.contains(&&*it.topic)) {
+                    return Ok(Some(still_read(&group.name, &id.topic)));
+                }
+            }
+            Ok::<_, Error>(None)
+        };
+        let cause = match tokio::time::timeout(GROUPS_TIMEOUT, checking).await {
+            Ok(Ok(refusal)) => return refusal.map_or(Ok(None), Err),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "a coordinator did not answer".to_owned(),
+        };
+        Ok(Some(format!(
+            "running consumers of {} may skip records; their groups cannot be checked: {cause}",
+            names.join(", ")
+        )))
+    }
+
+    /// Describes the deleted topics that had `name`, and how to remove them. `None` if there are none.
+    pub(super) async fn kept_namesakes(
+        &self,
+        context: &RequestContext,
+        name: &str,
+    ) -> Result<Option<String>> {
+        let list = self.list_deleted_topics(context).await?;
+        let kept = list.topics.iter().filter(|it| it.name == name).count();
+        Ok((kept > 0).then(|| {
+            format!(
+                "the cluster still keeps {} with the name {name}; remove the records with `kontiki topic purge {name} --all`",
+                count(kept, "deleted topic")
+            )
+        }))
     }
 
     /// Removes deleted topics for good, and returns them.

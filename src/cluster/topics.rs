@@ -85,6 +85,9 @@ pub struct TopicDeletion {
     /// Those of `found` that can be undeleted for `window_ms`.
     pub kept: Vec<String>,
     pub window_ms: TimestampMs,
+    /// A warning for each name under which a permanent deletion leaves topics that were deleted earlier.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub still_kept: Vec<String>,
     /// The partition count of each topic in `found`.
     #[serde(skip)]
     pub partition_counts: Vec<usize>,
@@ -214,10 +217,19 @@ impl ClusterService {
         }
         let admin = self.source.admin().await?;
         for name in names {
-            let topic = match admin.describe_topic(&name).await {
-                Err(Error::UnknownTopic { .. }) if if_exists => continue,
-                topic => topic?,
+            let kept = if permanent { self.kept_namesakes(context, &name).await? } else { None };
+            let topic = match (admin.describe_topic(&name).await, &kept) {
+                (Err(Error::UnknownTopic { .. }), Some(kept)) => {
+                    let message = format!("topic {name} is deleted already, but {kept}");
+                    return Err(super::refused(
+                        crate::protocol::ErrorCode::InvalidRequest,
+                        message,
+                    ));
+                }
+                (Err(Error::UnknownTopic { .. }), None) if if_exists => continue,
+                (topic, _) => topic?,
             };
+            deletion.still_kept.extend(kept);
             self.check_deletion(&name).await?;
             deletion.partition_counts.push(topic.partitions.len());
             ids.push(topic.topic_id);

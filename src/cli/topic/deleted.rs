@@ -73,7 +73,10 @@ pub(super) struct PurgeArgs {
 }
 
 /// Tells, on standard error, whether the topics of `deletion` can be undeleted.
-pub(super) fn say_how_to_undo(TopicDeletion { found, kept, window_ms, .. }: &TopicDeletion) {
+pub(super) fn say_how_to_undo(
+    TopicDeletion { found, kept, window_ms, still_kept, .. }: &TopicDeletion,
+) {
+    still_kept.iter().for_each(|it| say(format_args!("warning: {it}")));
     let lost = Vec::from_iter(found.iter().filter(|it| !kept.contains(it)).map(String::as_str));
     if !lost.is_empty() {
         say(format_args!("the deletion of {} cannot be undone", lost.join(", ")));

@@ -113,7 +113,11 @@ impl ClusterService {
         let parts = (!named.is_empty()).then(|| listed(named, "; "));
         let hidden = (self.hidden_user_topics(context).await != Some(0))
             .then(|| "it may delete records of topics that this user may not describe".to_owned());
-        parts.into_iter().chain(hidden).reduce(|all, next| format!("{all}; {next}"))
+        let deleted = within(patience, self.list_deleted_topics(context)).await;
+        let deleted = deleted.map(|it| it.topics.len()).filter(|it| *it > 0).map(|it| {
+            format!("it may delete records of {} that can be undeleted", count(it, "deleted topic"))
+        });
+        parts.into_iter().chain(hidden).chain(deleted).reduce(|all, next| format!("{all}; {next}"))
     }
 
     async fn topic_loss(

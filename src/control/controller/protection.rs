@@ -175,7 +175,16 @@ pub(super) fn check_configs(
         [image, &after].iter().any(|it| it.configs.contains_key(&ConfigResource::Broker(**id)))
     });
     let nodes = Vec::from_iter(own.copied().chain([NodeId::NONE]));
-    for topic in BTreeSet::from_iter(scopes.iter().flat_map(|it| image.topics_in(it))) {
+    let live = BTreeSet::from_iter(scopes.iter().flat_map(|it| image.topics_in(it)));
+    // A default also applies to deleted topics, which are protected by their former names.
+    let deleted = if matches!(resource, ConfigResource::Topic(_)) {
+        Vec::new()
+    } else {
+        image.deleted_topics()
+    };
+    let deleted = deleted.iter().map(|(topic, row)| (&*topic.name, row.name.as_str()));
+    let deleted = deleted.filter(|(_, name)| !image.protections_of(name).is_empty());
+    for (topic, name) in live.into_iter().map(|it| (it, it)).chain(deleted) {
         for node in &nodes {
             let [old, new] = [image, &after].map(|it| it.configured_settings(topic, *node));
             let action = match RetentionRules::of(&old).loosened_key(&RetentionRules::of(&new)) {
@@ -186,7 +195,8 @@ pub(super) fn check_configs(
                 Some(key) => format!("lower {key} of"),
                 None => continue,
             };
-            check(image, &action, topic)?;
+            let action = if topic == name { action } else { format!("{action} deleted") };
+            check(image, &action, name)?;
         }
     }
     Ok(())

@@ -203,8 +203,12 @@ impl MetadataImage {
     /// Applies `change` if it deletes or undeletes a topic. Returns true if it must not be stored as a row.
     pub(super) fn replay_rename(&mut self, change: &RowChange<'_>) -> Result<bool, String> {
         if let Some((id, _)) = change.written::<SoftDeletion>() {
-            self.live_topic(id).ok_or_else(|| format!("topic {id} cannot be deleted"))?;
-            self.rename_topic(id, hidden_name(id), LeaderEpoch::NONE);
+            let topic =
+                self.topic_by_id(id).ok_or_else(|| format!("topic {id} cannot be deleted"))?;
+            // The row of a topic that is deleted already only gets a new deadline.
+            if !topic.is_deleted() {
+                self.rename_topic(id, hidden_name(id), LeaderEpoch::NONE);
+            }
         } else if let Some((id, Undeletion { name, epoch_floor })) = change.written::<Undeletion>()
         {
             let is_deleted = self.topic_by_id(id).is_some_and(|topic| topic.is_deleted());

@@ -247,8 +247,13 @@ fn waits_for(
     if !leaderless.is_empty() {
         let holders: BTreeSet<_> =
             leaderless.iter().flat_map(|(planned, _)| planned.from.iter().copied()).gather();
+        let mut topics = leaderless.iter().map(|(planned, _)| planned.partition.topic_id);
+        let remedy = match topics.find(|id| image.live_topic(*id).is_none()) {
+            Some(id) => format!("to give up a deleted topic, run `kontiki topic purge --id {id}`"),
+            None => "see `kontiki cluster status` and `kontiki explain partition`".to_owned(),
+        };
         return Some(format!(
-            "waiting for broker {} to lead {}; see `kontiki cluster status` and `kontiki explain partition`",
+            "waiting for broker {} to lead {}; {remedy}",
             nodes(&Vec::from_iter(holders)),
             count(leaderless.len(), "partition")
         ));

@@ -513,9 +513,9 @@ impl LogDirs {
     }
 
     /// For each online directory that was short of space a moment ago and has no deleted files left to remove: the
-    /// bytes that it lacks, and the bytes of each topic in it. Asks no disk.
+    /// bytes that it lacks, whether it refuses clients, and the bytes of each topic in it. Asks no disk.
     #[doc(hidden)]
-    pub fn short_of_space(&self) -> Vec<(u64, BTreeMap<TopicId, u64>)> {
+    pub fn short_of_space(&self) -> Vec<(u64, bool, BTreeMap<TopicId, u64>)> {
         let mut found = Vec::new();
         for dir in self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none()) {
             let lacking = dir.lacking_bytes.load(Ordering::Relaxed);
@@ -524,7 +524,7 @@ impl LogDirs {
                 for log in logs {
                     *sizes.entry(log.topic_id()).or_default() += log.size();
                 }
-                found.push((lacking, sizes));
+                found.push((lacking, dir.is_out_of_space.load(Ordering::Relaxed), sizes));
             }
         }
         found

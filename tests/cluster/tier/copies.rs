@@ -134,7 +134,7 @@ async fn a_clone_copies_the_objects_of_its_original_and_deletes_only_its_own() {
     };
     until_objects(2 * borrowed).await;
     site.assert_has(0..20);
-    site.run("topic delete t");
+    site.run("topic delete t --permanent");
     until_objects(borrowed).await;
     assert!(files(&site.bucket).is_superset(&original));
     site.cluster.finish();

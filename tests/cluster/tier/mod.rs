@@ -218,6 +218,8 @@ async fn records_outlive_every_local_copy_and_go_with_a_trim() {
     site.write(200..210).await;
     site.assert_has(200..210);
     site.run("topic delete t");
+    assert!(!site.objects("root").is_empty());
+    site.run("topic purge t");
     site.until_no_objects().await;
     site.cluster.finish();
 }

@@ -48,6 +48,9 @@ ends 0 'undeleted as v' kontiki metadata log
 
 kontiki topic delete t u
 kontiki topic delete v --permanent
+ends 1 'kontiki topic purge t --all' kontiki topic delete t --permanent --if-exists
+make t fourth
+ends 0 'still keeps 1 deleted topic with the name t' kontiki topic delete t --permanent
 kontiki topic purge t
 same "$(http DELETE "/v1/deleted-topics/$first")" ''
 make w gone
@@ -85,6 +88,40 @@ ends 1 'needs Alter on the cluster' as bob topic undelete team.a
 ends 1 'needs Create' as ada topic undelete team.a --as mine
 as ada topic undelete team.a --as team.b
 kontiki topic undelete payroll
+"#,
+    );
+}
+
+#[test]
+fn a_lower_default_retention_considers_deleted_topics() {
+    scenario(
+        "--nodes 1",
+        r#"
+kontiki broker config --set topic.undelete.window.ms=1d
+kontiki topic create prod.d --partitions 1
+kontiki produce prod.d <<<kept
+kontiki topic delete prod.d
+ends 0 'records of 1 deleted topic' kontiki broker config --set log.retention.ms=2s --dry-run
+kontiki topic protect --prefix prod.
+ends 1 'lower retention.ms of deleted topic prod.d' kontiki broker config --set log.retention.ms=2s
+"#,
+    );
+}
+
+#[test]
+fn a_consumer_that_has_committed_nothing_stops_the_reuse_of_its_topics_name() {
+    scenario(
+        "--nodes 1",
+        r#"
+kontiki broker config --set topic.undelete.window.ms=1d
+kontiki topic create t --partitions 1
+kontiki topic delete t
+kontiki topic create t --partitions 1
+kontiki consume t --group g >/dev/null 2>&1 &
+trap "kill $!" EXIT
+until [[ $(kontiki group describe g --output json 2>&1 || true) == *'"t-0"'* ]]; do ((SECONDS < 120)); sleep 0.1; done
+ends 1 'group "g" reads another topic with the name t' kontiki topic undelete t --replace
+kontiki topic undelete t --as u
 "#,
     );
 }

@@ -168,7 +168,7 @@ kinds! {
     RENAME_PENDING = warning "rename-pending",
         "the broker's log names the error; remove the cause, and the broker retries by itself";
     DELETED_TOPIC_DEGRADED = warning "deleted-topic-degraded",
-        "an undelete may not work until the cause is removed; `kontiki topic purge --id ID` gives the topic up";
+        "an undelete may not work, and transactions that wrote to it may not end, until the cause is removed; `kontiki topic purge --id ID` gives the topic up";
     DELETED_TOPICS_PURGED = warning "deleted-topics-purged",
         "these topics cannot be undeleted; `kontiki metadata log` names them; add room to keep others for their whole window";
     SCHEMAS_NOT_LOADED = error "schemas-not-loaded",

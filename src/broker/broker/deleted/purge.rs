@@ -70,9 +70,12 @@ impl Broker {
     /// The request for the oldest deleted topics whose replicas would end the shortage of each log directory.
     fn purge_for_space(&self, image: &MetadataImage) -> Option<PurgeTopics> {
         let mut topics = BTreeSet::new();
-        for (mut lacking, sizes) in self.logs.short_of_space() {
+        for (mut lacking, is_full, sizes) in self.logs.short_of_space() {
+            // While the disk takes writes, a topic that would free almost nothing stays.
+            let least = if is_full { 0 } else { lacking / 100 };
             for (topic, _) in image.deleted_topics() {
-                if let Some(size) = sizes.get(&topic.topic_id).filter(|it| **it > 0 && lacking > 0)
+                if let Some(size) =
+                    sizes.get(&topic.topic_id).filter(|it| **it > least && lacking > 0)
                 {
                     topics.insert(topic.topic_id);
                     lacking = lacking.saturating_sub(*size);

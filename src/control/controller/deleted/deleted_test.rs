@@ -149,6 +149,21 @@ fn a_broker_purges_only_what_is_due_by_the_controllers_clock_or_takes_its_space(
 }
 
 #[test]
+fn a_deadline_that_was_missed_by_far_starts_a_new_window() {
+    // The controller's clock stands at 1000.
+    for (purge_ms, expected) in [(-299_000, None), (-299_001, Some(1000 + 86_400_000))] {
+        let mut world = world_at(8);
+        delete_named(&mut world, "t");
+        let row = SoftDeletion { purge_ms, ..world.image.deleted_topics().remove(0).1 };
+        apply(&mut world.image, vec![MetadataRecord::put_row(&uuid(1), &row)]);
+        assert_eq!(world.partition(1, 0).leader_epoch.0, 1);
+        let request = PurgeTopics { topics: [uuid(1)].into(), cause: PurgeCause::Deadline };
+        world.call(request.to_request()).unwrap();
+        assert_eq!(world.image.deleted_topics().first().map(|it| it.1.purge_ms), expected);
+    }
+}
+
+#[test]
 fn a_creation_beyond_max_partitions_purges_the_oldest_deleted_topics_that_it_needs() {
     let mut world = world_at(8);
     let broker = std::sync::Arc::make_mut(world.image.brokers.get_mut(&NodeId(1)).unwrap());

@@ -1,6 +1,7 @@
 //! Removes deleted topics for good: by command, at their deadline, or early to make room.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +12,11 @@ use crate::metadata::deleted::{EarlyPurges, FormerTopics, SoftDeletion, schema};
 use crate::metadata::security::AclOperation;
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Message, Schema};
-use crate::types::{NodeId, TopicId};
+use crate::types::{NodeId, TimestampMs, TopicId};
+
+/// A deadline that was missed by a tenth of the window, within these bounds, starts a new window. The cluster was down,
+/// its clock jumped, or it went back to older metadata that lacks an undelete.
+const LATE_MS: RangeInclusive<TimestampMs> = 5_000..=300_000;
 
 /// The deleted topics that one decision purges.
 #[derive(Debug, Default)]
@@ -143,8 +148,18 @@ impl Request for PurgeTopics {
             return Ok((purges.records(image, Some(&cause)), ()));
         }
         let rows = image.rows::<SoftDeletion>();
-        purges.0.retain(|id| rows.get(id).is_some_and(|row| row.purge_ms <= context.now_ms));
-        let mut records = purges.records(image, None);
+        let (now_ms, window_ms) = (context.now_ms, image.undelete_window_ms());
+        let late_ms = (window_ms / 10).clamp(*LATE_MS.start(), *LATE_MS.end());
+        let mut records = Vec::new();
+        purges.0.retain(|id| match rows.get(id) {
+            Some(row) if window_ms > 0 && row.purge_ms.saturating_add(late_ms) < now_ms => {
+                let purge_ms = now_ms.saturating_add(window_ms);
+                records.push(MetadataRecord::put_row(id, &SoftDeletion { purge_ms, ..row }));
+                false
+            }
+            row => row.is_some_and(|row| row.purge_ms <= now_ms),
+        });
+        records.extend(purges.records(image, None));
         if image.rows::<EarlyPurges>().get(&()).is_some_and(|it| it.until_ms <= context.now_ms) {
             records.push(MetadataRecord::remove_row::<EarlyPurges>(&()));
         }

@@ -173,6 +173,16 @@ fn evacuate(
             let Some(to) = layout.best_target(&kept, layout.partitions[index].size) else {
                 // Other topics may be hidden from the caller.
                 let topic = image.topic_by_id(layout.partitions[index].id.topic_id);
+                if let Some(topic) = topic.filter(|it| it.is_deleted()) {
+                    let message = format!(
+                        "a deleted topic has {} per partition, and {} would remain active; add or start a broker, \
+                         or run `kontiki topic purge --id {}`",
+                        count(old.len(), "replica"),
+                        count(staying, "broker"),
+                        topic.topic_id
+                    );
+                    return refuse(ErrorCode::InvalidReplicationFactor, message);
+                }
                 let name =
                     topic.map(|it| &*it.name).filter(|name| InternalTopic::of_name(name).is_some());
                 let message = format!(

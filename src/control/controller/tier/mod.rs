@@ -202,10 +202,12 @@ fn check_unused(image: &MetadataImage) -> Result<(), Refusal> {
     let Some(topic) = image.topics.values().find(|it| image.is_tiered(&it.name)) else {
         return Ok(());
     };
-    let name = &topic.name;
-    let message = format!(
-        "topic {name} is tiered; delete it or turn its tiering off, or copy the objects to the new bucket"
-    );
+    let (name, id) = (&topic.name, topic.topic_id);
+    let problem = match topic.is_deleted() {
+        true => format!("a deleted topic is tiered; run `kontiki topic purge --id {id}`"),
+        false => format!("topic {name} is tiered; delete it or turn its tiering off"),
+    };
+    let message = format!("{problem}, or copy the objects to the new bucket");
     refuse(ErrorCode::PolicyViolation, message)
 }
 
