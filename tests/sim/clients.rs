@@ -375,12 +375,13 @@ async fn administrate(cluster: Cluster) {
     }
 }
 
-/// An operator elects the single replicas of these topics once the controller doubts their disk.
+/// An operator elects the single replicas of these topics, and of deleted ones, once the controller doubts their disk.
 async fn recover_single_replicas(cluster: Cluster, prefix: &'static str) {
     while !cluster.clients_stop() {
         sleep(Duration::from_secs(5)).await;
         let image = cluster.latest_image();
-        for topic in image.topics.values().filter(|topic| topic.name.starts_with(prefix)) {
+        let topics = image.topics.values();
+        for topic in topics.filter(|topic| topic.name.starts_with(prefix) || topic.is_deleted()) {
             for (partition, state) in (0..).zip(&topic.partitions) {
                 if state.replicas.len() == 1
                     && state.isr.is_empty()
