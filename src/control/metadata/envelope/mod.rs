@@ -14,8 +14,8 @@ pub mod testing;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::deleted::{EarlyPurges, FormerTopics, SoftDeletion, Undeletion};
 use super::change_notes::{OldValues, RetentionChanged};
+use super::deleted::{EarlyPurges, FormerTopics, SoftDeletion, Undeletion};
 use super::demotion::Demotion;
 use super::incomplete::IncompleteReplicas;
 use super::link::{Link, LinkAdditions, LinkedAcl, LinkedSetting, Mirror, MirrorTopic, Truncation};

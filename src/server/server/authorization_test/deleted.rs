@@ -21,17 +21,14 @@ async fn every_api_answers_for_a_deleted_topic_as_for_one_that_never_existed() {
     let (first, deleted) = with_deleted_topic().await;
     let (second, _) = with_deleted_topic().await;
     let unknown = crate::types::Uuid([7; 16]);
-    let mut revealing = Vec::new();
     for &api in Api::ALL {
         for version in api.served() {
-            let seen = ask_about(&first, api, version, &hidden_name(deleted), deleted).await;
-            if seen != ask_about(&second, api, version, &hidden_name(unknown), unknown).await {
-                revealing.push(api);
-            }
+            assert_eq!(
+                ask_about(&first, api, version, &hidden_name(deleted), deleted).await,
+                ask_about(&second, api, version, &hidden_name(unknown), unknown).await,
+                "{api:?} v{version}"
+            );
         }
     }
-    revealing.dedup();
-    // The replicas of a deleted topic must still be able to leave a broker.
-    assert_eq!(revealing, [Api::ElectLeaders, Api::AlterPartitionReassignments]);
     assert!(first.broker().image().any_topic(&hidden_name(deleted)).unwrap().is_deleted());
 }
