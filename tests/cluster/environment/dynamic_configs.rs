@@ -74,7 +74,8 @@ async fn every_described_value_is_accepted_and_a_replacement_deletes_the_rest() 
     for (resource, source, kept) in [(TOPIC, 1, "retention.ms"), (BROKER, 2, "background.threads")]
     {
         let is_for_cluster = |name: &str| {
-            ["min.insync.replicas", "auto.demotion.enable"].contains(&name)
+            ["min.insync.replicas", "auto.demotion.enable", "topic.undelete.window.ms"]
+                .contains(&name)
                 || name.starts_with("unclean.")
         };
         let configs = kafka.describe(resource).into_values();

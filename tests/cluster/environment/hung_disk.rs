@@ -124,7 +124,28 @@ async fn hung_reads_do_not_stall_other_log_directories() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hung_deletion_does_not_keep_the_broker_from_applying_metadata() {
-    let mut server = Server::new("log.dirs=bad-disk,good-disk");
+    delete_on_a_hung_disk(0, async |server| {
+        assert!(server.log().contains("log directory does not respond"));
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hung_rename_of_a_deleted_topic_holds_up_only_its_successor() {
+    delete_on_a_hung_disk(86_400_000, async |server| {
+        eventually("the status names the rename", || async {
+            let status = server.get("/v1/health")?;
+            if status.contains("rename-pending") { Ok(()) } else { Err(status) }
+        })
+        .await;
+    })
+    .await;
+}
+
+/// Deletes and re-creates a topic while one log directory hangs. `check` runs before the directory answers again.
+async fn delete_on_a_hung_disk(window_ms: i64, check: impl AsyncFn(&Server)) {
+    let mut server =
+        Server::new(&format!("log.dirs=bad-disk,good-disk topic.undelete.window.ms={window_ms}"));
     fs::write(server.path("hang.c"), include_str!("hang.c")).expect("written");
     server.launch("cc -shared -fPIC -o hang.so hang.c -ldl; export LD_PRELOAD=./hang.so");
     server.ready().await;
@@ -138,7 +159,7 @@ async fn a_hung_deletion_does_not_keep_the_broker_from_applying_metadata() {
     server.create_topic("old", 2).await;
     server.create_topic("new", 2).await;
     write(std::slice::from_ref(&server), &[("new", 0), ("new", 1), ("old", 1 - hung)], 0).await;
-    assert!(server.log().contains("log directory does not respond"));
+    check(&server).await;
 
     fs::remove_file(server.path("hang-renames")).expect("removed");
     write(std::slice::from_ref(&server), &[("old", hung)], 0).await;
