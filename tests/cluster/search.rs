@@ -82,7 +82,8 @@ async fn a_search_keeps_its_range_through_a_trim_and_a_failover() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_search_passes_transaction_markers_and_the_gaps_of_compaction() {
-    let cluster = Cluster::start_with(&[SMALL[1], ("log.cleaner.backoff.ms", "50")]).await;
+    let cleaning = [("log.cleaner.backoff.ms", "50"), ("log.retention.check.interval.ms", "50")];
+    let cluster = Cluster::start_with(&[SMALL[1], cleaning[0], cleaning[1]]).await;
     cluster.create_topic("t", 1).await;
     let client = cluster.client().await;
     let mut producer = client.transactional("x", Duration::from_secs(600)).await.unwrap();
