@@ -69,7 +69,8 @@ fn a_user_undeletes_only_what_it_deleted_and_may_read() {
 kontiki broker config --set topic.undelete.window.ms=1d
 for user in ada bob; do
   kontiki user create $user --password-stdin <<<"$user-password"
-  { grep -v '^sasl.jaas\|^sasl.username\|^sasl.password' "$KONTIKI_COMMAND_CONFIG"
+  { grep -v '^sasl' "$KONTIKI_COMMAND_CONFIG"
+    echo sasl.mechanism=SCRAM-SHA-256
     echo "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"$user\" password=\"$user-password\";"
   } >$user.properties
   kontiki acl add --user $user --topic-prefix team. --operation create --operation delete --operation describe
