@@ -105,7 +105,9 @@ impl Hoard {
 /// The disk space used by all partition directories of `topic`, including those marked as deleted.
 fn used(logs: &Path, topic: &str) -> u64 {
     let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
-    let dirs = entries(logs).filter(|it| it.file_name().to_string_lossy().starts_with(topic));
+    // Until it is purged, a deleted topic has a hidden name.
+    let is_wanted = |name: &str| name.starts_with(topic) || name.starts_with('~');
+    let dirs = entries(logs).filter(|it| is_wanted(&it.file_name().to_string_lossy()));
     let files = dirs.flat_map(|dir| entries(&dir.path()));
     files.filter_map(|file| file.metadata().ok()).map(|file| file.blocks() * 512).sum()
 }
