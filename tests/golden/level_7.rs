@@ -111,6 +111,10 @@ async fn a_level_7_directory_opens_whole_and_is_finalized() {
     wait_for(address, "tier describe damaged", "is corrupt").await;
 
     New.run(address, "cluster upgrade finalize");
+    golden.stop().await;
+    golden.start().await;
+    assert_contents(address).await;
+
     // An ordinary topic and a tiered one, both written by the old release.
     New.run(address, "topic delete payments events");
     golden.stop().await;
