@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::expectation::Checkpoint;
 use super::log_dir::{Chores, LogDir};
-use super::room::Space;
+use super::room::{Space, is_exhausted};
 use super::{AppendError, Error, OnDurable, PartitionLog, Result, ownership, release};
 use crate::types::log::{debug, warn};
 use crate::types::time::now;
@@ -288,7 +288,7 @@ fn watch(dir: &LogDir, due: &mut Timetable) {
     let is_settled = dir.chores.work.lock().next_removal().is_none();
     let lacking = if is_settled { dir.room.lacking(&dir.path) } else { 0 };
     dir.lacking_bytes.store(lacking, Ordering::Relaxed);
-    if dir.room.needs_space(&dir.path) || dir.room.is_short(&dir.path) {
+    if shortage.is_some() || is_exhausted(&dir.path) || dir.room.is_short(&dir.path) {
         let logs = Vec::from_iter(dir.logs.lock().values().cloned());
         logs.iter().for_each(|log| log.end_delays());
     }

@@ -395,6 +395,7 @@ impl LogDir {
         }
     }
 
+    #[cfg(any(test, feature = "testing"))]
     pub(super) fn write_recovery_points(&self) -> Result<()> {
         self.write_checkpoints(&[Checkpoint::RecoveryPoints])
     }
@@ -437,7 +438,10 @@ impl LogDir {
                         log.on_recovery_point_written(offsets.recovery_point)
                     }
                     Checkpoint::LogStarts => log.on_start_offset_written(offsets.log_start),
-                    Checkpoint::HighWatermarks | Checkpoint::CleanEnds => {}
+                    Checkpoint::HighWatermarks => {
+                        log.on_high_watermark_written(offsets.high_watermark)
+                    }
+                    Checkpoint::CleanEnds => {}
                 }
             }
         }

@@ -337,7 +337,6 @@ impl PartitionLog {
         self.restore_directory()?;
         self.clean_end.fetch_min(end, Ordering::AcqRel);
         self.end_offset.store(end, Ordering::Release);
-        self.set_high_watermark_checkpoint(self.high_watermark_checkpoint().min(end));
         self.cut_durable_end(end)?;
         damage.write(&self.path().join(REPAIR_MARK), Durable::Now)?;
         // With no segment to keep, earlier files would pass for the beginning of the log.

@@ -42,7 +42,7 @@ impl PartitionLog {
         let recovery_point = self.on_recovery_point_writing();
         Offsets {
             recovery_point: if self.is_in_checkpoints() { recovery_point } else { 0 },
-            high_watermark: self.high_watermark_checkpoint(),
+            high_watermark: self.on_high_watermark_writing(),
             log_start: self.start_offset_to_write().unwrap_or(0),
             clean_end: self.clean_end.load(Ordering::Acquire).min(self.end_offset()),
         }

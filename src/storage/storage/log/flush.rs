@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use super::super::expectation::Checkpoint;
 use super::super::fs;
 use super::super::log_dir::LogDir;
 use super::super::segment::Segment;
@@ -39,6 +40,8 @@ pub(super) struct FlushState {
     recovery_point_written: Offset,
     /// The largest that may be in the file at the moment.
     recovery_point_in_file_max: Offset,
+    /// The largest high watermark that the manifest or its checkpoint file may hold.
+    high_watermark_in_file_max: Offset,
     /// Below, the segments themselves are synced. The journal may have more.
     synced_end: Offset,
     /// On the syncer's list.
@@ -310,17 +313,23 @@ impl PartitionLog {
         self.durable_end_offset.fetch_max(end_offset, Ordering::AcqRel) < end_offset
     }
 
-    /// Before the log is cut off: what is written there from now on is not on disk, whatever the checkpoint says.
+    /// Before the log is cut off: what is written there from now on is neither on disk nor committed, whatever the
+    /// checkpoints say.
     pub(super) fn cut_durable_end(&self, end_offset: Offset) -> Result<()> {
-        let is_above = {
+        let stale = {
             let segments = self.segments.load();
             let mut flush = self.flush.lock();
             flush.on_truncated(end_offset, segments.last());
             self.durable_end_offset.fetch_min(end_offset, Ordering::AcqRel);
-            flush.recovery_point_in_file_max > end_offset
+            self.high_watermark.fetch_min(end_offset, Ordering::AcqRel);
+            [
+                (flush.recovery_point_in_file_max > end_offset).then_some(Checkpoint::RecoveryPoints),
+                (flush.high_watermark_in_file_max > end_offset).then_some(Checkpoint::HighWatermarks),
+            ]
         };
         self.void(end_offset..Offset::MAX)?;
-        if is_above { self.dir().write_recovery_points() } else { Ok(()) }
+        let stale = Vec::from_iter(stale.into_iter().flatten());
+        if stale.is_empty() { Ok(()) } else { self.dir().write_checkpoints(&stale) }
     }
 
     /// Makes complete segments durable with all that belongs to them, and moves the recovery point behind them. True
@@ -382,6 +391,18 @@ impl PartitionLog {
         let offset = self.recovery_point_of(&flush);
         flush.recovery_point_in_file_max = flush.recovery_point_in_file_max.max(offset);
         offset
+    }
+
+    /// The high watermark, for a checkpoint that is about to be written. A truncation below it rewrites the checkpoint.
+    pub(super) fn on_high_watermark_writing(&self) -> Offset {
+        let (mut flush, offset) = (self.flush.lock(), self.high_watermark_checkpoint());
+        flush.high_watermark_in_file_max = flush.high_watermark_in_file_max.max(offset);
+        offset
+    }
+
+    /// The manifest and the checkpoint file hold the high watermark `offset` now.
+    pub(in super::super) fn on_high_watermark_written(&self, offset: Offset) {
+        self.flush.lock().high_watermark_in_file_max = offset;
     }
 
     fn recovery_point_of(&self, flush: &FlushState) -> Offset {

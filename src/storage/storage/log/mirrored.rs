@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
-use super::super::expectation::Checkpoint;
 use super::super::{AppendError, TransactionMarker, room};
 use super::replay::Replay;
 use super::{Appended, PartitionLog, Producers, Writer};
@@ -77,9 +76,6 @@ impl PartitionLog {
             it.next_offset() > open.get(&it.producer_id).map_or(offset, |first| *first)
         };
         let saved = self.save_batches(open.values().copied().fold(offset, Offset::min), &keeps)?;
-        // After a crash, the old high watermark would cover uncommitted batches.
-        self.set_high_watermark_checkpoint(self.high_watermark_checkpoint().min(offset));
-        self.dir().write_checkpoints(&[Checkpoint::HighWatermarks])?;
         self.truncate_to(offset)?;
         Ok(saved)
     }

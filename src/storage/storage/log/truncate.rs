@@ -114,6 +114,7 @@ impl PartitionLog {
         }
         // The files go one after the other: no flush that begins before they are gone counts for anything in them, and no
         // recovery expects one.
+        let high_watermark = self.high_watermark_checkpoint().min(end);
         self.end_offset.store(0, Ordering::Release);
         self.segments.store(segments[..1].to_vec().into());
         self.cut_durable_end(0).map_err(|error| self.on_cut_failed(error))?;
@@ -136,7 +137,9 @@ impl PartitionLog {
         };
         fs::Change::of(self.path()).commit(restart).map_err(|error| self.on_cut_failed(error))?;
         self.epochs.lock().clear();
-        self.publish_cut(end, start)
+        self.publish_cut(end, start)?;
+        self.set_high_watermark_checkpoint(high_watermark);
+        Ok(())
     }
 
     /// Brings offsets and epochs in line with a log that ends at `end` now, and has that written down.
@@ -159,7 +162,6 @@ impl PartitionLog {
         if self.clean_end.fetch_min(end, Ordering::AcqRel) > end {
             self.dir().chores.add(|chores| chores.clean_ends = true);
         }
-        self.set_high_watermark_checkpoint(self.high_watermark_checkpoint().min(end));
         self.epochs.lock().truncate_from_end(end);
         self.keep_warm();
         if !self.is_page_cache() {

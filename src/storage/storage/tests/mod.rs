@@ -22,3 +22,4 @@ mod start_test;
 mod start_time_test;
 pub(super) mod test_support;
 mod transactions_test;
+mod truncation_test;

@@ -359,6 +359,8 @@ fn run(steps: Vec<Step>, durability: Durability) {
             }
         }
         check(&log, &model);
+        // No step commits a record. Retention would delete one that counted as committed, at a moment of its own.
+        assert!(log.high_watermark_checkpoint() <= model.start, "{log:?}");
     }
     if let Some((base, bytes)) = &model.last_idempotent {
         let again = append(&log, model.epoch, bytes.clone()).unwrap();
