@@ -11,11 +11,12 @@ use kontiki_control::metadata::deleted::hidden_name;
 use kontiki_protocol::protocol::ErrorCode;
 use kontiki_protocol::types::TopicId;
 use kontiki_protocol::types::tasks::sleep;
-use kontiki_verify::model::{Anomaly, Outcome, Undelete};
+use kontiki_verify::model::{Anomaly, Finding, Outcome, Undelete};
 
 use super::driver::{Driver, HEALED_WITHIN, LOOK_EVERY};
 use super::elapsed;
 use super::operator::accept;
+use super::protection::find_breach;
 use super::reads::read_table;
 use super::requests::{Failed, NO_ANSWER};
 
@@ -32,6 +33,8 @@ impl Driver<'_> {
     pub(super) fn follow_metadata(&mut self) {
         let is_newer = |index| index > self.newest.index || self.model.is_rolled_back();
         if let Some(image) = self.cluster.image().filter(|it| is_newer(it.index)) {
+            let breach = find_breach(&self.newest, &image).filter(|_| !self.model.is_rolled_back());
+            self.findings.extend(breach.map(|text| Finding::new(Anomaly::Lost, None, text)));
             self.newest = image;
         }
         self.tell_time();

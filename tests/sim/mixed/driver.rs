@@ -186,6 +186,7 @@ impl<'a> Driver<'a> {
                 self.change_tiers(&link.as_ref().map(Link::topics).unwrap_or_default()).await;
                 self.use_registry().await;
                 self.test_validation().await;
+                self.change_protections().await;
             }
         }
         self.tiering.iter().for_each(|it| it.bucket.heal());
@@ -196,6 +197,7 @@ impl<'a> Driver<'a> {
         for step in generator.wind_down(self.model) {
             self.insist(&step).await;
         }
+        self.lift_protections().await;
     }
 
     /// Repeats a step until it succeeds.
@@ -209,6 +211,7 @@ impl<'a> Driver<'a> {
                 self.report(Anomaly::Blocked, None, format!("it fails without a fault: {step}"));
             }
             self.end_late_drains().await;
+            self.lift_protections().await;
             if elapsed() > deadline - HEALED_WITHIN / 2 {
                 self.look();
                 self.recover_stranded().await;

@@ -13,6 +13,7 @@ mod old_metadata;
 mod operator;
 mod producers;
 mod progress;
+mod protection;
 mod reads;
 mod requests;
 mod schemas;
