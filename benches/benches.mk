@@ -131,6 +131,7 @@ bench-registry:
 	$(subst tests/support/launcher,tests/support/launcher:tests/registry,$(COMPARISON)) benches/comparison/registry.py $(ARGS)
 
 # Deletes and undeletes a topic of 1,000 partitions, and one of 5 GB. Needs Python and 16 GB of disk. BIN skips the build.
+# BASE names the binary of an earlier release, to compare the deletions.
 bench-undelete:
 	$(if $(BIN),,cargo build --release --locked)
-	python3 benches/undelete.py '$(abspath $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki))'
+	python3 benches/undelete.py '$(abspath $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki))' $(BASE)
