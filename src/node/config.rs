@@ -250,7 +250,7 @@ impl Reader<'_> {
             },
             groups: Arc::new(self.groups()),
             transactions: Arc::new(TransactionConfig {
-                timeout_ms_max: self.clamped(TRANSACTION_TIMEOUT, 1, 1..=i64::from(i32::MAX - 1)),
+                timeout_ms_max: self.clamped(TRANSACTION_TIMEOUT, 1, 1..=i64::from(i32::MAX)),
                 id_expiration_ms: self.number(TRANSACTIONAL_ID_EXPIRATION, 1..=i64::MAX),
             }),
             internal_topics: InternalTopicsConfig {

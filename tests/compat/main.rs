@@ -2,6 +2,7 @@
 
 mod admin_answers;
 mod controller_listener;
+mod edge_values;
 mod field_reports;
 mod missing_listener;
 mod offset_commit;

@@ -15,7 +15,7 @@ use crate::wire::{Connection, DEADLINE, Server};
 /// type.
 type Ranges<T> = [(i64, i64, T)];
 
-fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     let deadline = now() + DEADLINE;
     loop {
         if let Some(value) = attempt() {
@@ -63,7 +63,7 @@ fn configure(server: &Server, configs: &[(&'static str, &'static str)]) {
     assert_eq!(altered.responses[0].error_code, 0, "{altered:?}");
 }
 
-fn find_coordinator(server: &Server, key_type: i8) {
+pub(crate) fn find_coordinator(server: &Server, key_type: i8) {
     let request = FindCoordinatorRequest { key: "g".into(), key_type, ..Default::default() };
     until("a coordinator", || (server.connect().call(3, &request).error_code == 0).then_some(()));
 }
@@ -448,4 +448,29 @@ fn the_command_line_describes_resets_backs_up_and_deletes_a_share_group() {
 
     kontiki(&server, &["group", "delete", "g"]);
     assert_eq!(offsets(&server), []);
+}
+
+#[test]
+fn acquired_ranges_end_at_the_first_batch_boundary_after_the_batch_size() {
+    let server = start(&[]);
+    [1, 1, 3, 1].into_iter().for_each(|count| produce(&server, count, None));
+    let mut consumer = Consumer::join(&server, "a");
+    let request =
+        ShareFetchRequest { max_records: 10, batch_size: 2, ..consumer.fetch_request(&[], 50_000) };
+    consumer.connection.send(2, &request);
+    assert_eq!(consumer.receive(), [(0, 1, 1), (2, 4, 1), (5, 5, 1)]);
+}
+
+#[test]
+fn the_fourth_delivery_has_half_of_a_batch_that_is_smaller_than_the_fetch() {
+    let server = start(&[]);
+    produce(&server, 4, None);
+    let mut consumer = Consumer::join(&server, "a");
+    for count in 1..=4 {
+        let request = ShareFetchRequest { max_records: 500, ..consumer.fetch_request(&[], 50_000) };
+        consumer.connection.send(2, &request);
+        let last = if count == 4 { 1 } else { 3 };
+        assert_eq!(consumer.receive(), [(0, last, count)]);
+        assert_eq!(consumer.acknowledge(&[(0, last, ACKNOWLEDGE_RELEASE)]), ErrorCode::None);
+    }
 }

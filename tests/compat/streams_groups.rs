@@ -105,7 +105,7 @@ fn the_first_heartbeat_creates_internal_topics_and_the_next_gets_tasks() {
     let subtopologies = group.topology.0.unwrap().subtopologies.unwrap();
     assert_eq!(subtopologies[0].state_changelog_topics[0].partitions, 1);
     let listed = connection.call(5, &ListGroupsRequest::default()).groups.remove(0);
-    assert_eq!((&*listed.group_type, &*listed.protocol_type), ("Streams", "streams"));
+    assert_eq!((&*listed.group_type, &*listed.protocol_type), ("streams", "streams"));
 }
 
 #[test]

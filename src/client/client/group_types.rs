@@ -26,7 +26,7 @@ impl Admin {
         let listed = self.ask_group(group, 5, &request, |it| it.error_code).await?.groups;
         let Some(listed) = listed.iter().find(|it| *it.group_id == *group) else { return Ok(None) };
         let group_ids = vec![group.to_owned().into()];
-        if *listed.group_type == *STREAMS {
+        if listed.group_type.eq_ignore_ascii_case(STREAMS) {
             let request = StreamsGroupDescribeRequest { group_ids, ..Default::default() };
             let described = self.ask_group(group, 1, &request, |it| {
                 first_error(it.groups.iter().map(|it| it.error_code))

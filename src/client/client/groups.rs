@@ -95,6 +95,12 @@ impl Admin {
         let listed = self.ask_coordinators(topic, 5, &request, |it| it.error_code).await?;
         let mut groups: Vec<_> = listed.into_iter().flat_map(|it| it.groups).collect();
         groups.sort_by(|left, right| left.group_id.as_str().cmp(right.group_id.as_str()));
+        for group in &mut groups {
+            // Kafka's protocol has the type in lower case.
+            let mut kind = group.group_type.to_string();
+            kind.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
+            group.group_type = kind.into();
+        }
         Ok(groups)
     }
 
@@ -116,7 +122,8 @@ impl Admin {
         let other_kind = ErrorCode::GroupIdNotFound.code();
         let refused = |it: &ConsumerGroupDescribeResponse| {
             let codes = it.groups.iter().map(|it| it.error_code);
-            first_error(codes.filter(|code| *code != other_kind))
+            // Only a classic group can have an empty id.
+            first_error(codes.filter(|code| ![other_kind, ErrorCode::InvalidGroupId.code()].contains(code)))
         };
         let described = exchange.ask(&whom, 1, &request, refused).await?;
         let described = described.groups.into_iter().next().ok_or_else(no_row)?;

@@ -179,6 +179,25 @@ fn check_resource(image: &MetadataImage, resource: &ConfigResource) -> Result<()
     }
 }
 
+fn definitions(
+    resource: &ConfigResource,
+    key: &str,
+) -> (Option<&'static ConfigDef>, Option<&'static settings::Setting>) {
+    match resource {
+        _ if resource.subscription_name().is_some() => (subscription_def(key), None),
+        ConfigResource::Topic(_) => (topic_def(key), None),
+        ConfigResource::Group(_) => (group_def(key), None),
+        ConfigResource::Broker(_) | ConfigResource::Cluster => {
+            (cluster_def(key), settings::find_for_key(key))
+        }
+    }
+}
+
+/// Returns true if resources of this kind have a config named `key`.
+pub fn is_config_key(resource: &ConfigResource, key: &str) -> bool {
+    !matches!(definitions(resource, key), (None, None))
+}
+
 /// The new value of a key, `None` for "not set".
 fn altered(
     image: &MetadataImage,
@@ -189,14 +208,7 @@ fn altered(
 ) -> Result<Option<String>, InvalidConfig> {
     check_scope(resource, key)?;
     let is_subscription = resource.subscription_name().is_some();
-    let (def, setting) = match resource {
-        _ if is_subscription => (subscription_def(key), None),
-        ConfigResource::Topic(_) => (topic_def(key), None),
-        ConfigResource::Group(_) => (group_def(key), None),
-        ConfigResource::Broker(_) | ConfigResource::Cluster => {
-            (cluster_def(key), settings::find_for_key(key))
-        }
-    };
+    let (def, setting) = definitions(resource, key);
     let valid = |value: &str| match resource {
         _ if is_subscription => validate_subscription(key, value).map(Some),
         ConfigResource::Topic(_) => validate_topic(key, value).map(Some),
@@ -216,9 +228,7 @@ fn altered(
     };
     match operation {
         ConfigOperation::Set(value) => valid(value),
-        ConfigOperation::Delete if def.is_some() || setting.is_some() || current.is_some() => {
-            Ok(None)
-        }
+        ConfigOperation::Delete if is_config_key(resource, key) || current.is_some() => Ok(None),
         // The sentence about an unknown key.
         ConfigOperation::Delete => valid(""),
         ConfigOperation::Append(items) => valid(&[list()?, items].map(str::trim).join(",")),

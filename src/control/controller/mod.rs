@@ -65,6 +65,7 @@ pub use request::*;
 pub use security::{NewToken, QuotaChange, SecurityReply, SecurityRequest, UserChange, UserSeed};
 pub use security::{check_acl, check_user_name};
 pub use steps::{STEP_MIN as EVICTION_STEP_MIN, stranded};
+pub use configs::is_config_key;
 pub use topics::{DEFAULT_REPLICATION_FACTOR, check_topic_name};
 pub use turn::Planned;
 pub use turn::{PendingReply, Turn};

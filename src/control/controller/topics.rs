@@ -160,7 +160,7 @@ impl<'a> Creation<'a> {
     }
 
     fn check_name(&self, name: &str) -> Result<(), Refusal> {
-        check_topic_name(name)?;
+        check_new_name(name)?;
         if self.repeated.contains(name) {
             return refuse(ErrorCode::InvalidRequest, format!("topic {name} appears twice"));
         }
@@ -311,6 +311,14 @@ pub fn check_topic_name(name: &str) -> Result<(), Refusal> {
         return refuse(ErrorCode::InvalidTopicException, "a topic cannot be named '.' or '..'");
     }
     Ok(())
+}
+
+/// As [`check_topic_name`], for a name that a topic is about to get.
+pub(super) fn check_new_name(name: &str) -> Result<(), Refusal> {
+    if name == crate::protocol::kafka::METADATA_TOPIC {
+        return refuse(ErrorCode::InvalidRequest, format!("{name} is the name of the metadata log"));
+    }
+    check_topic_name(name)
 }
 
 fn too_many<T>(name: &str) -> Result<T, Refusal> {

@@ -15,7 +15,7 @@ impl<'a> Reader<'a> {
 
     /// A reader that treats every entry of `set` as explicitly configured.
     pub(super) fn of_given(set: BTreeMap<&'a str, &'a str>) -> Self {
-        Self(settings::Reader { set, problems: Vec::new() })
+        Self(settings::Reader { set, problems: Vec::new(), adjustments: Vec::new() })
     }
 
     /// Runs `read` on a settings reader over `texts`, the unparsed values by key. Returns its result, or all the

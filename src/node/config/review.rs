@@ -91,6 +91,7 @@ impl Review {
             Ok(config) => {
                 review.warnings.extend(config.default_directory_warning());
                 review.warnings.extend(config.group_warnings());
+                review.warnings.extend(super::Settings::adjustments(config));
                 let set = config
                     .explicit()
                     .into_iter()

@@ -287,3 +287,15 @@ fn an_existing_directory_with_a_backslash_is_still_found() {
     fs::create_dir(&literal).unwrap();
     assert_eq!(load(&text).log_dirs, [literal]);
 }
+
+#[test]
+fn a_value_that_is_replaced_with_a_usable_one_is_named() {
+    let file = "node.id=1\nmax.connections=2147483647\nnum.replica.fetchers=9\nquota.window.num=11";
+    let mut warnings = review(file, "", "").0.warnings;
+    warnings.retain(|it| it.contains("counts as"));
+    let expected = [
+        "max.connections=2147483647 counts as 1000000, the highest usable value",
+        "num.replica.fetchers=9 counts as 8, the highest usable value",
+    ];
+    assert_eq!(warnings, expected);
+}

@@ -2,7 +2,7 @@
 
 use super::{AclOperation, BrokerService, RequestContext, Resource, Service};
 use crate::controller::formats::require_level;
-use crate::controller::{ConfigChange, ConfigOperation, CreatedTopic, Refusal};
+use crate::controller::{ConfigChange, ConfigOperation, CreatedTopic, Refusal, is_config_key};
 use crate::metadata::GROUP_TYPES_LEVEL;
 use crate::metadata::config::{
     ConfigEntry, ConfigSource, IO_THREADS, InvalidConfig, MIN_ISR, MinIsr, cluster_def,
@@ -41,6 +41,25 @@ impl Service {
             .operations
             .extend(unnamed.into_iter().map(|(key, _)| (key, ConfigOperation::Delete)));
         Ok(change)
+    }
+
+    /// Removes the deletions that Kafka accepts although nothing can be set there: of unknown keys, and of the configs of
+    /// this node if it is only a controller. Kontiki's own commands refuse them as typing errors.
+    pub(crate) fn without_vain_deletions(&self, mut change: ConfigChange) -> ConfigChange {
+        let (image, node_id) = (self.node.image(), self.node.quorum_status().node_id);
+        let ConfigChange { resource, operations } = &mut change;
+        let is_controller =
+            *resource == ConfigResource::Broker(node_id) && image.broker(node_id).is_none();
+        operations.retain(|(key, operation)| {
+            *operation != ConfigOperation::Delete
+                || image.configs.get(resource).is_some_and(|it| it.contains_key(key))
+                || (is_config_key(resource, key) && !is_controller)
+        });
+        if is_controller && operations.is_empty() {
+            // An empty change of the cluster needs the same permission, and no registered broker.
+            *resource = ConfigResource::Cluster;
+        }
+        change
     }
 
     /// Authorizes a change, and makes the checks that need this node's static configuration.

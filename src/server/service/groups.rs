@@ -40,6 +40,20 @@ impl BrokerService {
         }
     }
 
+    /// As [`BrokerService::on_group`], for the requests in which Kafka refuses an empty group id.
+    pub(super) fn on_named_group<R>(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        group: Text,
+        ask: impl FnOnce(&Shards<GroupShard>, &str) -> Pending<R>,
+    ) -> GroupAnswer<R> {
+        if group.is_empty() && self.allows(context, operation, Resource::Group(&group)) {
+            return Either::Right(ready(Err(ErrorCode::InvalidGroupId)));
+        }
+        self.on_group(context, operation, group, ask)
+    }
+
     /// Handles JoinGroup. `reservation` accounts for the request's memory, and is dropped together with the
     /// request.
     pub(crate) fn join_group(
@@ -65,7 +79,7 @@ impl BrokerService {
         request: SyncGroupRequest,
         reservation: impl Send + 'static,
     ) -> GroupAnswer<Late> {
-        self.on_group(context, Read, request.group_id.clone(), |shards, group| {
+        self.on_named_group(context, Read, request.group_id.clone(), |shards, group| {
             shards.run_late(group, move |shard, ticket, turn| {
                 let _reservation = reservation;
                 shard.sync(ticket, &request, turn)
@@ -78,7 +92,7 @@ impl BrokerService {
         context: &RequestContext,
         request: HeartbeatRequest,
     ) -> GroupAnswer<Result<(), ErrorCode>> {
-        self.on_group(context, Read, request.group_id.clone(), |shards, group| {
+        self.on_named_group(context, Read, request.group_id.clone(), |shards, group| {
             shards.run(group, move |shard, turn| (Changes::none(), shard.heartbeat(&request, turn)))
         })
     }
@@ -97,7 +111,7 @@ impl BrokerService {
                 Change::new("RemoveStaticMember", "Group", &id).with(details).routine()
             })
         });
-        let answer = self.on_group(context, Read, id.clone(), |shards, group| {
+        let answer = self.on_named_group(context, Read, id.clone(), |shards, group| {
             shards.run(group, move |shard, turn| shard.leave(&id, &members, turn))
         });
         let results = answer.await.inspect_err(|code| trail.finish(Some(*code)))?;
@@ -161,7 +175,7 @@ impl BrokerService {
         context: &RequestContext,
         id: Text,
     ) -> impl Future<Output = Result<DescribedConsumerGroup, Refusal>> {
-        let answer = self.on_group(context, Describe, id.clone(), |shards, group| {
+        let answer = self.on_named_group(context, Describe, id.clone(), |shards, group| {
             shards.read(group, move |shard, turn| shard.describe_consumer_group(&id, turn))
         });
         async move {

@@ -139,15 +139,19 @@ impl BrokerService {
             })
         });
         let mut denied = Denied::none();
-        let answer = self.on_group(context, Delete, request.group_id.clone(), |shards, group| {
-            denied = Denied::remove(&mut request.topics, |topic| {
-                self.authorize_offsets(context, Read, &topic.name, Uuid::ZERO).map_err(|code| {
-                    let partitions = topic.partitions.iter().map(|it| it.partition_index);
-                    TopicCodes { name: topic.name.clone(), partitions: failed(partitions, code) }
-                })
+        let answer =
+            self.on_named_group(context, Delete, request.group_id.clone(), |shards, group| {
+                denied = Denied::remove(&mut request.topics, |topic| {
+                    self.authorize_offsets(context, Read, &topic.name, Uuid::ZERO).map_err(|code| {
+                        let partitions = topic.partitions.iter().map(|it| it.partition_index);
+                        TopicCodes {
+                            name: topic.name.clone(),
+                            partitions: failed(partitions, code),
+                        }
+                    })
+                });
+                shards.run(group, move |shard, turn| shard.delete_offsets(&request, turn))
             });
-            shards.run(group, move |shard, turn| shard.delete_offsets(&request, turn))
-        });
         trail.refuse(&denied, |row| topic_outcome(&row.partitions));
         let mut response = answer.await.inspect_err(|code| trail.finish(Some(*code)))?;
         if response.error_code == 0 {

@@ -49,7 +49,7 @@ impl BrokerService {
         context: &RequestContext,
         id: Text,
     ) -> Result<DescribedShareGroup, Refusal> {
-        let answer = self.on_group(context, Describe, id.clone(), |shards, group| {
+        let answer = self.on_named_group(context, Describe, id.clone(), |shards, group| {
             shards.read(group, move |shard, turn| shard.describe_share_group(&id, turn))
         });
         let group = answer.await.map_err(refusal)??;

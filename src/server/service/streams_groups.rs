@@ -93,7 +93,7 @@ impl BrokerService {
         id: Text,
     ) -> Result<DescribedStreamsGroup, Refusal> {
         self.require_streams_groups()?;
-        let answer = self.on_group(context, Describe, id.clone(), |shards, group| {
+        let answer = self.on_named_group(context, Describe, id.clone(), |shards, group| {
             shards.read(group, move |shard, turn| shard.describe_streams_group(&id, turn))
         });
         let group = answer.await.map_err(refusal)??;

@@ -98,8 +98,10 @@ impl Coordinators {
                 match effect.what {}
             });
         groups.commit_timeout = setup.settings.commit_timeout;
+        let cleanup_interval_ms = setup.settings.id_cleanup_interval_ms;
         let make = move || {
             let mut shard = TransactionShard::new(transactions.clone());
+            shard.set_cleanup_interval(cleanup_interval_ms);
             if let Some(quotas) = &limits {
                 shard.limit(&quotas.transactional_ids, &quotas.transaction_partitions);
             }

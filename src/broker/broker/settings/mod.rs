@@ -10,6 +10,7 @@ pub(super) mod tier;
 use std::time::Duration;
 
 use self::tier::{TierSettings, read_bucket};
+use super::streams::number::STREAMS_MAX;
 use super::{BrokerConfig, Quotas};
 use crate::link::source::MakeConnector;
 use crate::metadata::config::{StaticConfig, cluster_def, validate_cluster};
@@ -17,6 +18,8 @@ use crate::net::bucket::Location;
 use crate::storage::journal;
 use crate::types::settings::keys::*;
 use crate::types::settings::{self, INT_MAX, Reader, Support};
+
+const ID_CLEANUP_INTERVAL: &str = "transaction.remove.expired.transaction.cleanup.interval.ms";
 
 /// The configuration and resources needed to start a broker.
 #[derive(Debug)]
@@ -65,6 +68,8 @@ pub struct BrokerSettings {
     pub commit_timeout: Duration,
     /// The `min.insync.replicas` with which the transaction log is created, if the operator set it.
     pub(crate) transactions_min_isr: Option<u32>,
+    /// The longest time between two searches for expired transactional ids.
+    pub(crate) id_cleanup_interval_ms: i64,
     /// The most series of each metric with a topic or group label (`metrics.max.series`).
     pub series_max: usize,
     /// The most series kept of the metrics that clients push (`metrics.max.client.series`).
@@ -91,6 +96,7 @@ impl BrokerSettings {
             journal_bytes: journal_bytes(reader),
             commit_timeout: Duration::from_millis(reader.number(COMMIT_TIMEOUT, 1..=INT_MAX)),
             transactions_min_isr: reader.optional("transaction.state.log.min.isr", 1..=INT_MAX),
+            id_cleanup_interval_ms: reader.clamped(ID_CLEANUP_INTERVAL, i64::MIN, 1..=INT_MAX),
             series_max: reader.number(METRICS_SERIES, 0..=1_000_000),
             client_series_max: reader.number(CLIENT_SERIES, 0..=1_000_000),
             telemetry_bytes_max: reader.number("telemetry.max.bytes", 1..=INT_MAX),
@@ -99,7 +105,9 @@ impl BrokerSettings {
                 .optional(REPLICATION_FACTOR, 0..=i64::from(i16::MAX))
                 .filter(|factor| *factor > 0),
             creates_topics: reader.text(AUTO_CREATE).trim() == "true",
-            replica_streams: reader.optional(REPLICA_STREAMS, 0..=INT_MAX).unwrap_or(1),
+            replica_streams: reader
+                .optional::<u32>(REPLICA_STREAMS, 0..=INT_MAX)
+                .map_or(1, |_| reader.clamped(REPLICA_STREAMS, 0, 0..=STREAMS_MAX.into())),
             schemas_size_max: reader.optional(REGISTRY_BYTES, 1..=i64::MAX).unwrap_or(64 << 20),
             tier: TierSettings::read(reader),
         };
@@ -166,6 +174,7 @@ mod tests {
             replication_factor: None,
             creates_topics: false,
             replica_streams: 1,
+            id_cleanup_interval_ms: 3_600_000,
             schemas_size_max: 64 << 20,
             tier: TierSettings::read(&mut Reader::new(&Default::default())),
         };

@@ -33,6 +33,8 @@ pub struct ShareQuery {
     pub bytes_max: usize,
     pub records_max: i64,
     pub is_strict: bool,
+    /// The number of records that the consumer prefers in one acquired range. Ignored if it is 0, or if `is_strict`.
+    pub range_size: i64,
 }
 
 /// Records acquired by a share fetch that may be sent to the consumer, because the group coordinator has stored the
@@ -233,12 +235,15 @@ impl Pass<'_> {
         };
         let (batches, ends) = scan(&fetched, wanted.end).await?;
         let (member, limits) = (&self.member.id, self.config.limits);
-        let ShareQuery { records_max, is_strict, .. } = self.left;
+        let ShareQuery { records_max, is_strict, range_size, .. } = self.left;
         let demand = Demand { member, records_max, is_strict, is_first: !self.has_records };
         let changed = shared.change(&limits, |window| {
             (true, window.acquire(demand, (wanted.start, &batches), &limits, time::steady_ms()))
         });
-        let Some((acquired, receipt)) = changed else { return Ok(None) };
+        let Some((mut acquired, receipt)) = changed else { return Ok(None) };
+        if !is_strict && range_size > 0 {
+            acquired.divide(&batches, range_size);
+        }
         let (Some(first), Some(last)) = (acquired.ranges.first(), acquired.ranges.last()) else {
             // Another member was faster, or the batches had nothing to deliver.
             self.waiter.wake();

@@ -7,7 +7,7 @@ use crate::protocol::envelope::{Error, FRAME_KIND, Message, Schema, Sealed};
 use crate::protocol::native::Frame;
 
 /// The most regular replica streams from one leader broker. Each can have an additional catch-up stream.
-pub(super) const STREAMS_MAX: u32 = 8;
+pub(in crate::broker) const STREAMS_MAX: u32 = 8;
 pub(in crate::broker) const CONNECTIONS_MAX: usize = 2 * STREAMS_MAX as usize;
 /// The request id in the header of a [`StreamNumber`] frame. Other frames on a replica stream use that field for a
 /// partition's subscription slot or to mark a ping, so this value differs from all of those.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{deletion, find, is_kept, is_system_topic};
 use crate::controller::envelope::{Access, Request};
 use crate::controller::request::{invalid, refuse};
-use crate::controller::topics::{check_topic_name, collision_key};
+use crate::controller::topics::{check_new_name, collision_key};
 use crate::controller::{DecisionContext, Refusal};
 use crate::metadata::deleted::{SoftDeletion, UNDELETE_WINDOW, Undeletion, schema};
 use crate::metadata::security::AclOperation;
@@ -96,7 +96,7 @@ impl Request for UndeleteTopic {
 }
 
 fn check_name(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
-    check_topic_name(name)?;
+    check_new_name(name)?;
     if is_system_topic(name) {
         return invalid(format!("{name} is the name of an internal topic"));
     }

@@ -121,7 +121,7 @@ impl GroupShard {
     pub fn delete_offsets(
         &mut self,
         request: &OffsetDeleteRequest,
-        _: &Context<'_>,
+        context: &Context<'_>,
     ) -> (Changes<Self>, OffsetDeleteResponse) {
         let id = &*request.group_id;
         let group = self.groups.get(id);
@@ -140,9 +140,12 @@ impl GroupShard {
         let mut doomed = BTreeSet::new();
         let topics = request.topics.iter().map(|topic| {
             let is_read = self.has_readers(id, &topic.name);
+            let found = context.image.topic(&topic.name);
             let partitions = topic.partitions.iter().map(|partition| {
                 let partition_index = partition.partition_index;
-                let code = if is_read {
+                let code = if found.and_then(|it| it.partition(partition_index)).is_none() {
+                    ErrorCode::UnknownTopicOrPartition
+                } else if is_read {
                     ErrorCode::GroupSubscribedToTopic
                 } else {
                     doomed.insert((topic.name.as_str(), partition_index));

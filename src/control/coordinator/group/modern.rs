@@ -240,6 +240,11 @@ impl GroupShard {
         turn: &mut Turn<'_>,
     ) {
         let is_new = request.member_id.is_empty();
+        let policy = turn.config.migration;
+        if is_new && !policy.upgrades && !policy.downgrades {
+            let id = request.member_id.clone();
+            return turn.refuse_join(ticket, id, ErrorCode::InconsistentGroupProtocol);
+        }
         let new_id = || new_member_id(request, caller, turn.context.seed);
         if is_new && request.group_instance_id.is_none() && caller.version >= KNOWN_ID_FROM {
             let id = new_id().into();

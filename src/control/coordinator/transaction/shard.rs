@@ -43,6 +43,7 @@ pub struct TransactionShard {
     loading: u64,
     timeouts_due_ms: TimestampMs,
     expiration_due_ms: TimestampMs,
+    cleanup_interval_ms: TimestampMs,
     is_expiry_suspended: bool,
     /// Its part of the broker's quota of transactional ids.
     ids: Option<Claim>,
@@ -59,6 +60,7 @@ impl TransactionShard {
             loading: 0,
             timeouts_due_ms: 0,
             expiration_due_ms: 0,
+            cleanup_interval_ms: EXPIRATION_CHECK_MS,
             is_expiry_suspended: false,
             ids: None,
             partitions: None,
@@ -72,9 +74,15 @@ impl TransactionShard {
         self.ids = Some(Claim::new(ids));
     }
 
+    /// Sets the longest time between two searches for expired ids.
+    #[doc(hidden)]
+    pub fn set_cleanup_interval(&mut self, interval_ms: TimestampMs) {
+        self.cleanup_interval_ms = interval_ms;
+    }
+
     /// A short expiration is checked more often, so that lowering it makes room under the quota.
     fn expiration_check_ms(&self) -> TimestampMs {
-        self.config.id_expiration_ms.clamp(TIMEOUT_CHECK_MS, EXPIRATION_CHECK_MS)
+        self.config.id_expiration_ms.max(TIMEOUT_CHECK_MS).min(self.cleanup_interval_ms)
     }
 
     pub fn transactions(&self) -> &Transactions {
@@ -295,6 +303,19 @@ mod tests {
     use super::*;
     use crate::metadata::MetadataImage;
     use crate::types::LeaderEpoch;
+
+    #[test]
+    fn expired_ids_are_looked_for_at_the_cleanup_interval_or_sooner() {
+        let (image, leader_epoch) = (MetadataImage::default(), LeaderEpoch(1));
+        let context = Context { now_ms: 0, wall_ms: 0, image: &image, seed: 0, leader_epoch, batch_size_max: 0 };
+        for (interval_ms, due_ms) in [(500, 500), (60_000, 10_000)] {
+            let config = TransactionConfig { id_expiration_ms: 10_000, ..Default::default() };
+            let mut shard = TransactionShard::new(Arc::new(config));
+            shard.set_cleanup_interval(interval_ms);
+            shard.on_loaded(&context);
+            assert_eq!(shard.next_deadline_ms(), Some(due_ms));
+        }
+    }
 
     /// An append that fails has the shard loaded again, while somebody still tries to complete what it wanted before.
     #[test]

@@ -39,6 +39,11 @@ impl MetadataImage {
             {
                 "it must not contain duplicate tag keys"
             }
+            "streams.rack.aware.assignment.tags"
+                if value.contains(',') && value.split(',').any(|tag| tag.trim().is_empty()) =>
+            {
+                "it must not contain an empty tag key"
+            }
             _ => return Ok(canonical),
         };
         Err(InvalidConfig(format!("{value:?} is not valid for {key}: {reason}")))
@@ -150,6 +155,7 @@ mod tests {
             ("share.isolation.level", "READ_COMMITTED", "read_committed"),
             ("streams.assignor.name", "com.example.Mine", "one of sticky"),
             ("streams.rack.aware.assignment.tags", "a, a", "duplicate"),
+            ("streams.rack.aware.assignment.tags", "a,,b", "empty"),
             ("errors.deadletterqueue.topic.name", "__dlq", "'__'"),
         ] {
             let refusal = validate_group(key, value).unwrap_err().0;

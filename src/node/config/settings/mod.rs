@@ -57,6 +57,16 @@ impl Settings {
         Self::parse(config, problems, SKIP_HASHING).map(drop)
     }
 
+    /// Names the given settings whose values are replaced with the nearest usable ones.
+    pub(super) fn adjustments(config: &Config) -> Vec<String> {
+        let reader = &mut Reader::new(&config.texts);
+        let _ = (reader.config(), RequestSettings::read(reader), BrokerSettings::read(reader));
+        let mut adjustments = std::mem::take(&mut reader.adjustments);
+        adjustments.sort();
+        adjustments.dedup();
+        adjustments
+    }
+
     fn parse(config: &Config, mut problems: Vec<String>, hash: Hasher) -> Result<Self, Problems> {
         let mut texts = config.texts.clone();
         sizing::fill_defaults(&mut texts, Environment::detect());

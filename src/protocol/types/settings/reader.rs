@@ -21,6 +21,8 @@ pub struct Reader<'a> {
     /// The settings that were given explicitly. All other settings have their defaults.
     pub set: BTreeMap<&'a str, &'a str>,
     pub problems: Vec<String>,
+    /// Names each given setting whose value is valid, but was replaced with the nearest usable one.
+    pub adjustments: Vec<String>,
 }
 
 impl<'a> Reader<'a> {
@@ -37,7 +39,7 @@ impl<'a> Reader<'a> {
                 }
             }
         }
-        Self { set, problems: Vec::new() }
+        Self { set, problems: Vec::new(), adjustments: Vec::new() }
     }
 
     /// Runs `read` on the settings and returns its result, or all the problems that it found.
@@ -113,7 +115,13 @@ impl<'a> Reader<'a> {
         usable: RangeInclusive<i64>,
     ) -> T {
         let number: i64 = self.number(name, lowest..=i64::MAX);
-        T::try_from(number.clamp(*usable.start(), *usable.end())).unwrap_or_default()
+        let used = number.clamp(*usable.start(), *usable.end());
+        if used != number && self.set.contains_key(name) {
+            let bound = if used < number { "highest" } else { "lowest" };
+            self.adjustments
+                .push(format!("{name}={number} counts as {used}, the {bound} usable value"));
+        }
+        T::try_from(used).unwrap_or_default()
     }
 
     /// Reads a duration setting, given in milliseconds and at least 1.

@@ -26,6 +26,10 @@ pub(super) async fn handle(
 }
 
 fn change(entry: &ClientQuotaAlteration) -> Result<QuotaChange, Refusal> {
+    if let Some(part) = entry.entity.iter().find(|it| it.entity_name.as_deref() == Some("")) {
+        let message = format!("the name of a {:.20} must not be empty", part.entity_type.as_str());
+        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    }
     let parts = entry.entity.iter().map(|it| (it.entity_type.as_str(), it.entity_name.as_deref()));
     let entity = QuotaEntity::from_parts(parts)
         .map_err(|message| Refusal::new(ErrorCode::InvalidRequest, message))?;

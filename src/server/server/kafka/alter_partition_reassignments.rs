@@ -27,7 +27,6 @@ pub(super) async fn handle(
         }
     };
     let mut asked = Vec::new();
-    let mut changes_factor = false;
     for topic in &request.topics {
         let found = image.topic(Alter, &topic.name).ok();
         for partition in &topic.partitions {
@@ -40,25 +39,25 @@ pub(super) async fn handle(
             let replicas = replicas.map(|ids| ids.iter().copied().map(NodeId).collect::<Vec<_>>());
             let state = found.and_then(|topic| topic.partition(id.partition));
             let settled = state.map(|state| state.replicas.len() - state.adding.len());
-            changes_factor |=
+            let changes_factor =
                 replicas.as_ref().is_some_and(|new| settled.is_some_and(|old| old != new.len()));
-            asked.push(Reassignment { partition: id, replicas });
+            let is_allowed = request.allow_replication_factor_change || !changes_factor;
+            asked.push((Reassignment { partition: id, replicas }, is_allowed));
         }
     }
-    let count = asked.len();
-    let results = if request.allow_replication_factor_change || !changes_factor {
-        // As in Kafka, the last entry of a repeated partition counts. All of its entries get that result.
-        let last: BTreeMap<_, _> = asked.iter().map(|it| (it.partition, it)).gather();
-        let partitions = last.values().map(|it| Reassignment::clone(it)).collect();
-        let reassign = ControllerRequest::Reassign { partitions };
-        let results = results_of!(call.submit(reassign, request.timeout_ms).await, Reassign);
-        let results = each(results, last.len()).into_iter().map(outcome);
-        let outcomes: BTreeMap<_, _> = last.into_keys().zip(results).gather();
-        asked.iter().map(|it| outcomes[&it.partition].clone()).collect::<Vec<_>>()
-    } else {
-        let sentence = "the request disallows a replication factor change; nothing was moved";
-        vec![refused(ErrorCode::InvalidReplicationFactor, sentence); count]
-    };
+    // As in Kafka, the last entry of a repeated partition counts. All of its entries get that result.
+    let mut last: BTreeMap<_, _> = asked.iter().map(|it| (it.0.partition, it)).gather();
+    last.retain(|_, (_, is_allowed)| *is_allowed);
+    let partitions = last.values().map(|it| it.0.clone()).collect();
+    let reassign = ControllerRequest::Reassign { partitions };
+    let results = results_of!(call.submit(reassign, request.timeout_ms).await, Reassign);
+    let results = each(results, last.len()).into_iter().map(outcome);
+    let outcomes: BTreeMap<_, _> = last.into_keys().zip(results).gather();
+    let results = Vec::from_iter(asked.iter().map(|(it, _)| {
+        let sentence = "the request does not allow a change of the replication factor";
+        let forbidden = || refused(ErrorCode::InvalidReplicationFactor, sentence);
+        outcomes.get(&it.partition).cloned().unwrap_or_else(forbidden)
+    }));
     respond(request, DONE, results.into_iter())
 }
 

@@ -16,7 +16,7 @@ pub(super) async fn handle(
         let code = answer.await.and_then(|result| result).err();
         results.push(DeletedGroup {
             error_code: code.map_or(0, |code| code.code()),
-            error_message: code.map(|code| code.name().into()),
+            error_message: None,
             group_id,
         });
     }

@@ -10,6 +10,7 @@ use super::dispatch::Reply;
 use super::refusal::outcome_of;
 use crate::controller::{Refusal, check_topic_name};
 use crate::metadata::config::{ConfigEntry, ConfigSource, Synonym};
+use crate::metadata::config::{MOVE_RATE, THROTTLED_RATES};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     Api, ConfigSynonym, DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
@@ -68,6 +69,9 @@ fn entries(call: &AdminCall, asked: &DescribeConfigsResource) -> Result<Vec<Conf
         entries.retain(|entry| entry.source == ConfigSource::DynamicDefaultBroker);
         entries.iter_mut().for_each(|entry| entry.synonyms.truncate(1));
     }
+    // Kafka has no default for the throttles, and tools wait until a deleted one is gone.
+    let is_throttle = |name: &str| THROTTLED_RATES.contains(&name) || name == MOVE_RATE;
+    entries.retain(|entry| entry.source != ConfigSource::Default || !is_throttle(&entry.name));
     Ok(entries)
 }
 

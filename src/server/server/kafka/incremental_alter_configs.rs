@@ -22,10 +22,10 @@ pub(super) async fn handle(
     call: AdminCall,
     request: IncrementalAlterConfigsRequest,
 ) -> Reply<IncrementalAlterConfigsResponse> {
-    let changes = request
-        .resources
-        .iter()
-        .map(|asked| (asked.resource_type, asked.resource_name.clone(), change(asked)));
+    let changes = request.resources.iter().map(|asked| {
+        let change = change(asked).map(|it| call.service().without_vain_deletions(it));
+        (asked.resource_type, asked.resource_name.clone(), change)
+    });
     let mut responses =
         alter(&call, changes.collect::<Vec<_>>().into_iter(), request.validate_only).await;
     // Loggers are no configs of the controller, so `change` has refused them.

@@ -49,6 +49,9 @@ fn groups(version: i16, request: OffsetFetchRequest) -> Vec<OffsetFetchGroup> {
 }
 
 fn response(version: i16, mut groups: Vec<OffsetFetchGroupResponse>) -> OffsetFetchResponse {
+    for group in groups.iter_mut().filter(|it| it.error_code != 0 && version >= GROUP_ERROR_FROM) {
+        group.topics.clear();
+    }
     if version < GROUPS_FROM {
         groups.pop().map(|group| of_one_group(version, group)).unwrap_or_default()
     } else {

@@ -26,6 +26,10 @@ pub(super) fn refused(code: ErrorCode, message: impl Into<String>) -> Outcome {
 
 /// A refusal of the broker or the controller.
 pub(super) fn outcome_of(refusal: &Refusal) -> Outcome {
+    // Clients have a better sentence for a code than its name.
+    if refusal.message == refusal.code.name() {
+        return (refusal.code.code(), None);
+    }
     refused(refusal.code, refusal.message.clone())
 }
 

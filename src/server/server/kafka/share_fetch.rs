@@ -48,6 +48,7 @@ async fn fetch(call: &Call, asked: ShareFetchRequest) -> Result<ShareOutcome, Re
         bytes_max: size(asked.max_bytes).min(call.front.config.fetch_size_max),
         records_max: asked.max_records.into(),
         is_strict: asked.share_acquire_mode == RECORD_LIMIT,
+        range_size: asked.batch_size.into(),
     };
     let mut forgotten = Vec::new();
     for topic in &asked.forgotten_topics_data {

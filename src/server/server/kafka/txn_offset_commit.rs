@@ -17,6 +17,8 @@ const ABORTABLE_FROM: i16 = 4;
 const IMPLICIT_FROM: i16 = 5;
 /// A client of an earlier version gives up for good when it is told STALE_MEMBER_EPOCH.
 const STALE_EPOCH_FROM: i16 = 6;
+/// The version of OffsetCommit whose error codes a client knows from then on.
+const LIKE_OFFSET_COMMIT: i16 = 9;
 
 pub(super) async fn handle(
     call: Call,
@@ -30,8 +32,9 @@ pub(super) async fn handle(
         _ => TransactionProtocol::Implicit,
     };
     let transaction = Some(OffsetTransaction { id, producer, protocol });
+    let version = (call.version >= STALE_EPOCH_FROM).then_some(LIKE_OFFSET_COMMIT);
     let mut topics =
-        call.service().commit_offsets(&call.context, offsets(request), transaction, None).await;
+        call.service().commit_offsets(&call.context, offsets(request), transaction, version).await;
     if call.version < STALE_EPOCH_FROM {
         for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
             if partition.error_code == ErrorCode::StaleMemberEpoch.code() {

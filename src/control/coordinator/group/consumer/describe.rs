@@ -1,5 +1,7 @@
 //! A group as tools show it.
 
+use std::collections::BTreeSet;
+
 use super::member::parts;
 use super::{ConsumerGroup, ConsumerSettings};
 use crate::coordinator::by_topic;
@@ -44,7 +46,7 @@ impl ConsumerGroup {
                 client_host: member.client_host.clone().into(),
                 subscribed_topic_names: member.topics.iter().cloned().map(Text::from).collect(),
                 subscribed_topic_regex: optional(&member.regex),
-                assignment: described(current.assigned.keys(), image),
+                assignment: described(BTreeSet::from_iter(current.held()).into_iter(), image),
                 target_assignment: described(self.target(id).iter(), image),
                 member_type: i8::from(member.classic.is_none()),
             }

@@ -125,7 +125,8 @@ impl Plan<'_> {
         let metadata_hash = self.group.metadata_hash(self.context.image);
         let GroupEpoch { epoch, metadata_hash: before } = self.group.epoch;
         if changed || epoch == 0 || metadata_hash != before {
-            let next = GroupEpoch { epoch: epoch + 1, metadata_hash };
+            // As in Kafka, a new group counts as being at epoch 1.
+            let next = GroupEpoch { epoch: epoch.max(1) + 1, metadata_hash };
             self.write(ConsumerRecord::Epoch(Some(next)));
         }
     }

@@ -232,7 +232,8 @@ impl GroupShard {
             name,
             Some(Rebalance { cause, protocol, generation, member, client_reason: None }),
         );
-        let value = ShareGroupMetadataValue { epoch: generation.saturating_add(1), metadata_hash };
+        let value =
+            ShareGroupMetadataValue { epoch: generation.max(1).saturating_add(1), metadata_hash };
         self.share.decide(name, ShareRecord::Group(Some(value)))
     }
 

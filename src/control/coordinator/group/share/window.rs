@@ -148,7 +148,7 @@ impl Run {
 }
 
 impl Limits {
-    /// The most records with this delivery count that one fetch may acquire. `None` until half of their delivery
+    /// How many of `records_max` records with this delivery count one fetch may acquire. `None` until half of their delivery
     /// attempts have failed. The shrinking limit keeps a record that crashes its consumer from using up the attempts of
     /// its neighbours.
     fn isolation(&self, deliveries: i16, records_max: i64) -> Option<i64> {
@@ -252,7 +252,8 @@ impl Window {
             self.split(at);
             while let Some((first, run)) = self.first_available(at..end) {
                 let (deliveries, run_end) = (run.deliveries, run.end.min(end));
-                let isolation = limits.isolation(deliveries, demand.records_max);
+                let delivered = (run.end - first).max(batch.offsets.end - batch.offsets.start);
+                let isolation = limits.isolation(deliveries, demand.records_max.min(delivered));
                 match (acquired.ranges.last(), isolation) {
                     (None, Some(_)) if !demand.is_first => break 'batches,
                     (None, Some(count)) => {
@@ -511,6 +512,21 @@ impl Window {
 }
 
 impl Acquired {
+    /// Divides each range at the first boundary of `batches` after every `size` records. A consumer hands one range at a
+    /// time to its application.
+    pub fn divide(&mut self, batches: &[BatchSpan], size: i64) {
+        let mut starts = batches.iter().map(|batch| batch.offsets.start).peekable();
+        for mut rest in std::mem::take(&mut self.ranges) {
+            while let Some(start) = starts.next_if(|start| *start <= rest.last_offset) {
+                if start - rest.first_offset >= size {
+                    self.ranges.push(AcquiredRecords { last_offset: start - 1, ..rest });
+                    rest.first_offset = start;
+                }
+            }
+            self.ranges.push(rest);
+        }
+    }
+
     fn push(&mut self, offsets: Range<Offset>, delivery_count: i16) {
         self.count += offsets.end - offsets.start;
         let (first_offset, last_offset) = (offsets.start, offsets.end - 1);

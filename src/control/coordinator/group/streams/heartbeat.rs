@@ -99,7 +99,7 @@ impl Heartbeat<'_> {
             last_assignment_configs: Some(self.settings.assignment_configs()),
         };
         if has_changed || plan.group.metadata.as_deref() != Some(&metadata) {
-            metadata.epoch += 1;
+            metadata.epoch = metadata.epoch.max(1) + 1;
             plan.write(Fact::Metadata(Some(Arc::new(metadata))));
         }
     }
