@@ -22,6 +22,9 @@ pub(super) const IMPORT: &str = "IMPORT";
 const OVERRIDE: &str = "READONLY_OVERRIDE";
 const MODES: [&str; 4] = ["READWRITE", "READONLY", OVERRIDE, IMPORT];
 const LEVEL: &str = "compatibilityLevel";
+const POLICY: &str = "compatibilityPolicy";
+const POLICIES: [&str; 2] = ["STRICT", "LENIENT"];
+const VALIDATE_NEW: &str = "validateNewSchemas";
 const BODY_SIZE_MAX: usize = 32 << 10;
 
 fn config_key(subject: Option<&str>) -> Key {
@@ -74,6 +77,16 @@ impl Evaluation<'_> {
         self.config(Some(subject), "normalize") == Some(&Value::Bool(true))
     }
 
+    /// Whether a new schema of `subject` must have valid Avro names and defaults: the config `validateNewSchemas`.
+    pub(super) fn validates_new_schemas(&self, subject: &str) -> bool {
+        self.config(Some(subject), VALIDATE_NEW) != Some(&Value::Bool(false))
+    }
+
+    /// Whether `subject` has `compatibilityPolicy=LENIENT`.
+    pub(super) fn is_lenient(&self, subject: &str) -> bool {
+        choice(&POLICIES, self.config(Some(subject), POLICY)) == Some("LENIENT")
+    }
+
     pub(super) fn mode(&self, subject: Option<&str>) -> &str {
         let [own, global] =
             [subject, None].map(|it| choice(&MODES, self.field(&mode_key(it), "mode")));
@@ -111,8 +124,10 @@ impl Evaluation<'_> {
 
     fn config_view(&self, subject: Option<&str>) -> Value {
         let mut view = json!({ LEVEL: self.level(subject) });
-        if let Some(normalize) = self.config(subject, "normalize") {
-            view["normalize"] = normalize.clone();
+        for name in ["normalize", VALIDATE_NEW, POLICY] {
+            if let Some(value) = self.config(subject, name) {
+                view[name] = value.clone();
+            }
         }
         view
     }
@@ -131,7 +146,16 @@ impl Evaluation<'_> {
                     changes.entry(LEVEL).or_insert(level.into());
                     answer.entry("compatibility").or_insert(level.into());
                 }
-                ("normalize", Value::Bool(_)) => {
+                (POLICY, _) => {
+                    let policy = choice(&POLICIES, Some(&value)).ok_or_else(|| {
+                        Code::InvalidLevel.because(
+                            "Invalid compatibility policy. Valid values are strict and lenient",
+                        )
+                    })?;
+                    changes.insert(name.clone(), policy.into());
+                    answer.insert(name, policy.into());
+                }
+                ("normalize" | VALIDATE_NEW, Value::Bool(_)) => {
                     changes.insert(name.clone(), value.clone());
                     answer.insert(name, value);
                 }
