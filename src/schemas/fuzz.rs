@@ -46,6 +46,8 @@ pub fn api(input: &[u8]) {
         writer: "",
         may_lack_ids: false,
         read_only: &|| None,
+        cluster_id: "",
+        format_level: 8,
         wall_ms: 0,
         size_max: 1 << 20,
         is_visible: &|_| true,
@@ -60,13 +62,13 @@ pub fn api(input: &[u8]) {
         if method == "RECORD"
             && let Some(offset) = offsets.next()
         {
-            state.replay(offset, target.as_bytes(), body.map(str::as_bytes));
+            state.replay(offset, 0, target.as_bytes(), body.map(str::as_bytes));
             state.skipped = None;
         }
         let decision = Request::route(Call::new(method, target, body.unwrap_or_default()))
             .and_then(|it| state.decide(&it, &context));
         for (record, offset) in decision.iter().flat_map(|it| &it.records).zip(&mut offsets) {
-            state.replay(offset, &record.key, record.value.as_deref());
+            state.replay(offset, 0, &record.key, record.value.as_deref());
             assert_eq!(state.skipped, None, "the registry reads its own records");
         }
     }

@@ -1,10 +1,12 @@
 //! The JSON bodies of requests. Unknown fields are skipped, because clients send back what they have read.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::fmt;
 
-use serde::de::{DeserializeOwned, IgnoredAny};
-use serde::{Deserialize, Serialize};
+use serde::de::{DeserializeOwned, Error, IgnoredAny, Visitor};
+use serde::{Deserialize, Deserializer};
 
+use super::metadata::Metadata;
 use super::version::Reference;
 use super::{Code, Request, Result};
 
@@ -15,31 +17,66 @@ pub(super) struct SchemaBody {
     pub(super) schema_type: Option<String>,
     pub(super) references: Option<Vec<Reference>>,
     pub(super) metadata: Option<Metadata>,
+    #[serde(default, deserialize_with = "optional_number")]
     pub(super) id: Option<i32>,
+    #[serde(default, deserialize_with = "optional_number")]
     pub(super) version: Option<i32>,
     pub(super) guid: Option<String>,
     pub(super) rule_set: Option<RuleSet>,
     pub(super) schema_tags_to_add: Option<Vec<IgnoredAny>>,
     pub(super) schema_tags_to_remove: Option<Vec<IgnoredAny>>,
+    pub(super) propagate_schema_tags: Option<bool>,
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Metadata {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    tags: Option<BTreeMap<String, BTreeSet<String>>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) properties: Option<BTreeMap<String, String>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    sensitive: Option<BTreeSet<String>>,
-}
+/// A JSON scalar as text. Confluent's server takes a number in quotes, and a number or boolean for a string.
+struct Scalar(String);
 
-impl Metadata {
-    pub(super) fn without_empty_parts(mut self) -> Option<Self> {
-        self.tags.take_if(|it| it.is_empty());
-        self.properties.take_if(|it| it.is_empty());
-        self.sensitive.take_if(|it| it.is_empty());
-        (self != Self::default()).then_some(self)
+impl<'de> Deserialize<'de> for Scalar {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        input.deserialize_any(ScalarVisitor).map(Self)
     }
+}
+
+struct ScalarVisitor;
+
+impl Visitor<'_> for ScalarVisitor {
+    type Value = String;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string or a number")
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<String, E> {
+        Ok(value.to_owned())
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<String, E> {
+        Ok(value.to_string())
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<String, E> {
+        Ok(value.to_string())
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<String, E> {
+        Ok(value.to_string())
+    }
+}
+
+pub(super) fn number<'de, D: Deserializer<'de>>(input: D) -> Result<i32, D::Error> {
+    Scalar::deserialize(input)?.0.trim().parse().map_err(D::Error::custom)
+}
+
+fn optional_number<'de, D: Deserializer<'de>>(input: D) -> Result<Option<i32>, D::Error> {
+    let text = Option::<Scalar>::deserialize(input)?;
+    text.map(|it| it.0.trim().parse().map_err(D::Error::custom)).transpose()
+}
+
+pub(super) fn texts<'de, D: Deserializer<'de>>(
+    input: D,
+) -> Result<Option<BTreeMap<String, String>>, D::Error> {
+    let map = Option::<BTreeMap<String, Scalar>>::deserialize(input)?;
+    Ok(map.map(|it| it.into_iter().map(|(key, it)| (key, it.0)).collect()))
 }
 
 #[derive(Deserialize)]

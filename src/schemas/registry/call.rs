@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use url::form_urlencoded;
 
 use super::failure::unsupported;
-use super::version::parse_guid;
+use super::guid::parse_guid;
 use super::{Code, Result};
 
 /// The query parameter that registers a schema without a compatibility check. Confluent's API lacks it.
@@ -34,6 +34,29 @@ impl Call {
     pub fn get(target: impl Into<String>) -> Self {
         Self::new("GET", target, "")
     }
+
+    /// The segments of the path, without a leading `/contexts/.`, and the query string.
+    fn parts(&self) -> Result<(Vec<&str>, &str)> {
+        let (path, query) = self.target.split_once('?').unwrap_or((&self.target, ""));
+        let mut segments: Vec<&str> = path.trim_matches('/').split('/').collect();
+        if let ["contexts", context, ..] = segments[..] {
+            if segments.len() == 2 || !matches!(unescape(context).trim_matches(':'), "." | "") {
+                return Err(unsupported("contexts"));
+            }
+            segments.drain(..2);
+        }
+        Ok((segments, query))
+    }
+
+    /// Replaces the subject in the path with `escaped`.
+    pub(super) fn with_subject(self, escaped: &str) -> Result<Self> {
+        let (mut segments, query) = self.parts()?;
+        if let Some(index) = subject_index(&segments) {
+            segments[index] = escaped;
+        }
+        let target = format!("/{}?{query}", segments.join("/"));
+        Ok(Self { target: target.trim_end_matches('?').to_owned(), ..self })
+    }
 }
 
 /// Percent-encodes a subject for use as one path segment or as a query value.
@@ -62,6 +85,9 @@ pub(super) enum View {
 pub(super) enum Operation {
     Root,
     Types,
+    Contexts,
+    ClusterId,
+    ServerVersion,
     Constraints,
     Schemas,
     Subjects,
@@ -98,6 +124,7 @@ pub struct Request {
     pub(super) operation: Operation,
     subject: Option<String>,
     query: Vec<(String, String)>,
+    pub(super) is_direct: bool,
 }
 
 impl Request {
@@ -105,8 +132,7 @@ impl Request {
         if call.body.len() > BODY_SIZE_MAX || call.target.len() > TARGET_SIZE_MAX {
             return Err(Code::InvalidSchema.because("Invalid schema: the request is too large"));
         }
-        let (path, query) = call.target.split_once('?').unwrap_or((&call.target, ""));
-        let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
+        let (segments, query) = call.parts()?;
         let Some(operation) = operation(&call.method, &segments)? else {
             let is_served = |method: &&str| !matches!(operation(method, &segments), Ok(None));
             return Err(match ["GET", "POST", "PUT", "DELETE"].iter().any(is_served) {
@@ -114,14 +140,21 @@ impl Request {
                 false => Code::NotFound.because("HTTP 404 Not Found"),
             });
         };
-        let subject = match segments[..] {
-            ["subjects" | "config" | "mode", subject, ..] | ["compatibility", _, subject, ..] => {
-                Some(read_subject(subject)?)
+        let subject = match subject_index(&segments).map(|it| unescape(segments[it])) {
+            // The config and mode of the default context are the global ones.
+            Some(name) if matches!((segments[0], &*name), ("config" | "mode", ":.:" | ":.")) => {
+                None
             }
-            _ => None,
+            Some(name) => Some(check_subject(&name)?.to_owned()),
+            None => None,
         };
         let query = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
-        Ok(Self { call, operation, subject, query })
+        let request = Self { call, operation, subject, query, is_direct: false };
+        let refused = ["findTags", "ruleType"].into_iter().find(|it| request.text(it).is_some());
+        match refused.or(request.flag("recursive")?.then_some("recursive")) {
+            Some(name) => Err(unsupported(&format!("the parameter {name}"))),
+            None => Ok(request),
+        }
     }
 
     pub fn subject(&self) -> Option<&str> {
@@ -131,10 +164,9 @@ impl Request {
     pub fn permission(&self) -> Permission {
         use Operation::*;
         match self.operation {
-            Root | Types | Constraints | Schemas | Subjects | Versions | ById(..)
-            | ByVersion(..) | ByMetadata | LookUp | Check(_) | GetConfig | GetMode => {
-                Permission::Describe
-            }
+            Root | Types | Contexts | ClusterId | ServerVersion | Constraints | Schemas
+            | Subjects | Versions | ById(..) | ByVersion(..) | ByMetadata | LookUp | Check(_)
+            | GetConfig | GetMode => Permission::Describe,
             // It has the effect of a registration under the level NONE, and setting that level needs Alter.
             Register if self.flag(UNCHECKED).unwrap_or(false) => {
                 Permission::Alter("RegisterSchema")
@@ -152,7 +184,15 @@ impl Request {
         use Operation::*;
         matches!(
             self.operation,
-            Root | Types | Versions | ById(..) | ByVersion(..) | GetConfig | GetMode
+            Root | Types
+                | Contexts
+                | ClusterId
+                | ServerVersion
+                | Versions
+                | ById(..)
+                | ByVersion(..)
+                | GetConfig
+                | GetMode
         ) && self.text("format").is_none()
     }
 
@@ -161,7 +201,12 @@ impl Request {
     pub fn has_immutable_answer(&self) -> bool {
         matches!(
             self.operation,
-            Operation::Root | Operation::Types | Operation::ById(_, View::Whole | View::Text)
+            Operation::Root
+                | Operation::Types
+                | Operation::Contexts
+                | Operation::ClusterId
+                | Operation::ServerVersion
+                | Operation::ById(_, View::Whole | View::Text)
         )
     }
 
@@ -222,6 +267,9 @@ fn operation(method: &str, path: &[&str]) -> Result<Option<Operation>> {
     use Operation::*;
     Ok(Some(match (method, path) {
         ("GET" | "POST", [""]) => Root,
+        ("GET", ["contexts"]) => Contexts,
+        ("GET", ["v1", "metadata", "id"]) => ClusterId,
+        ("GET", ["v1", "metadata", "version"]) => ServerVersion,
         ("GET", ["kontiki", "constraints"]) => Constraints,
         ("GET", ["schemas"]) => Schemas,
         ("GET", ["schemas", "types"]) => Types,
@@ -258,7 +306,8 @@ fn operation(method: &str, path: &[&str]) -> Result<Option<Operation>> {
         ("GET", ["mode"] | ["mode", _]) => GetMode,
         ("PUT", ["mode"] | ["mode", _]) => SetMode,
         ("DELETE", ["mode"] | ["mode", _]) => DeleteMode,
-        (_, ["contexts", ..]) => return Err(unsupported("contexts")),
+        (_, ["subjects", _, "versions", _, "tags"]) => return Err(unsupported("tags")),
+        (_, ["schemas", "guids", _, "ids"]) => return Err(unsupported("the ids of a GUID")),
         (_, ["exporters", ..]) => return Err(unsupported("exporters")),
         (_, ["dek-registry", ..]) => return Err(unsupported("field encryption")),
         _ => return Ok(None),
@@ -275,10 +324,22 @@ fn version(text: &str) -> Result<i32> {
     }
 }
 
-fn read_subject(segment: &str) -> Result<String> {
+fn subject_index(path: &[&str]) -> Option<usize> {
+    match path {
+        ["subjects" | "config" | "mode", _, ..] => Some(1),
+        ["compatibility", _, _, ..] => Some(2),
+        _ => None,
+    }
+}
+
+fn unescape(segment: &str) -> String {
     let pair = format!("={}", segment.replace('+', "%2B").replace('&', "%26"));
-    let (_, name) = form_urlencoded::parse(pair.as_bytes()).next().unwrap_or_default();
-    let name = without_context(&name)?;
+    form_urlencoded::parse(pair.as_bytes()).next().unwrap_or_default().1.into_owned()
+}
+
+/// Validates a subject name, and returns it without the prefix of the default context.
+pub(super) fn check_subject(name: &str) -> Result<&str> {
+    let name = without_context(name)?;
     if !(1..=SUBJECT_SIZE_MAX).contains(&name.len())
         || name.contains(|it: char| it.is_control() || it == char::REPLACEMENT_CHARACTER)
     {
@@ -286,12 +347,15 @@ fn read_subject(segment: &str) -> Result<String> {
             "A subject has 1 to {SUBJECT_SIZE_MAX} bytes of UTF-8, without control characters"
         )));
     }
-    Ok(name.to_owned())
+    Ok(name)
 }
 
 /// Strips the prefix of the default context (`:.:`) or the wildcard context (`:*:`) from a subject.
 /// Fails for any other context.
 pub(super) fn without_context(subject: &str) -> Result<&str> {
+    if subject == ":." {
+        return Ok("");
+    }
     let name = subject.strip_prefix(":.:").or(subject.strip_prefix(":*:")).unwrap_or(subject);
     if name.starts_with(":.") { Err(unsupported("contexts")) } else { Ok(name) }
 }

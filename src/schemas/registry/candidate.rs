@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::body::{Metadata, SchemaBody};
+use super::body::SchemaBody;
 use super::call::without_context;
 use super::failure::{invalid_schema, unsupported};
+use super::metadata::Metadata;
 use super::version::Reference;
 use super::{Code, Evaluation, Result, State, Version};
 use crate::language::common::Source;
@@ -16,7 +17,7 @@ const TEXT_SIZE_MAX: usize = 1 << 20;
 const TOTAL_SIZE_MAX: usize = 4 << 20;
 const REFERENCES_MAX: usize = 100;
 /// The size limit for a schema's metadata and reference list, measured as JSON. They take far more space in memory.
-const ATTRIBUTES_SIZE_MAX: usize = 32 << 10;
+pub(super) const ATTRIBUTES_SIZE_MAX: usize = 32 << 10;
 
 pub(super) struct Candidate {
     /// The version to store, with its canonical or normalized text. Its id and version number are 0 unless the request
@@ -106,8 +107,12 @@ fn check_size(text: &str) -> Result<()> {
 impl Evaluation<'_> {
     /// Builds a `Version` from the request body, with the schema text exactly as sent. A reference to the latest
     /// version is resolved to that version's number.
-    pub(super) fn sent_version(&self, subject: &str, refers_to_deleted: bool) -> Result<Version> {
-        let body: SchemaBody = self.request.body()?;
+    pub(super) fn sent_version(
+        &self,
+        subject: &str,
+        body: SchemaBody,
+        refers_to_deleted: bool,
+    ) -> Result<Version> {
         if body.rule_set.is_some_and(|it| it.has_rules()) {
             return Err(unsupported("rule sets (ruleSet) or field encryption"));
         }
@@ -192,11 +197,14 @@ impl Evaluation<'_> {
         Ok(reordered)
     }
 
-    /// Finds the version of the subject that has exactly the text and attributes of `sent`. Nothing is parsed, so this
+    /// Finds the first of `versions` that has exactly the text and references of `sent`. Nothing is parsed, so this
     /// also finds a schema that another registry stored and Kontiki cannot parse.
-    pub(super) fn find_verbatim(&self, sent: &Version, with_deleted: bool) -> Option<&Version> {
+    pub(super) fn find_verbatim<'v>(
+        &self,
+        sent: &Version,
+        mut versions: impl Iterator<Item = &'v Version>,
+    ) -> Option<&'v Version> {
         let is_equal = |it: &Version| it.schema == sent.schema && it.digest("") == sent.digest("");
-        let mut versions = self.state.of_subject(&sent.subject, with_deleted).rev();
         versions.find(|it| is_equal(it) && self.state.served(it.id).is_some_and(is_equal))
     }
 }

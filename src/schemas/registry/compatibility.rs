@@ -6,6 +6,7 @@ use serde_json::json;
 use super::call::LATEST;
 use super::candidate::Candidate;
 use super::failure::no_version;
+use super::submission::Purpose;
 use super::{Decision, Evaluation, Result, Version};
 
 impl Evaluation<'_> {
@@ -16,11 +17,21 @@ impl Evaluation<'_> {
         if let Some(number) = number.filter(|it| *it != LATEST && named.is_none()) {
             return Err(no_version(number));
         }
-        let candidate = self.candidate(self.sent_version(subject, false)?)?;
+        let sent = self.submission(subject, Purpose::Check)?;
+        let candidate = self.candidate(sent.version.clone())?;
         let messages = match named {
-            Some(version) => self.objections_of(&candidate, version),
+            Some(version) => {
+                let mut messages = self.reserved_name_objections(&candidate, named);
+                if self.share_group(&candidate.version, version) {
+                    messages.extend(self.objections_of(&candidate, version));
+                }
+                messages
+            }
             None if self
-                .find_equal(&candidate, self.state.of_subject(subject, false))?
+                .find_equal(
+                    &candidate,
+                    self.state.of_subject(subject, false).filter(|it| sent.admits(it)),
+                )?
                 .is_some() =>
             {
                 Vec::new()
@@ -40,7 +51,13 @@ impl Evaluation<'_> {
     pub(super) fn objections(&self, candidate: &Candidate) -> Result<Vec<String>> {
         let subject = &candidate.version.subject;
         let count = if self.level(Some(subject)).ends_with("_TRANSITIVE") { usize::MAX } else { 1 };
-        for version in self.state.of_subject(subject, false).rev().take(count) {
+        let reserved =
+            self.reserved_name_objections(candidate, self.state.version(subject, LATEST, false));
+        if !reserved.is_empty() {
+            return Ok(reserved);
+        }
+        let earlier = self.state.of_subject(subject, false).rev();
+        for version in earlier.filter(|it| self.share_group(&candidate.version, it)).take(count) {
             self.check_not_cancelled()?;
             let objections = self.objections_of(candidate, version);
             if !objections.is_empty() {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::version::{format_guid, parse_guid};
+use super::guid::{format_guid, parse_guid};
 use super::{Decision, Evaluation, Result, State};
 
 /// The answer to `GET /kontiki/constraints`.
@@ -17,6 +17,9 @@ pub struct Constraints {
     pub read_only: Option<String>,
     pub size_max: usize,
     size: usize,
+    /// The cluster's format level. It is 0 in the answer of a broker that knows no level above 7.
+    #[serde(default)]
+    pub format_level: i16,
     /// The ids of permanently deleted schemas, each with the schema's digest. Empty unless the
     /// request has `?import=true`.
     retired_ids: BTreeMap<i32, String>,
@@ -30,6 +33,7 @@ impl Evaluation<'_> {
             read_only: (self.context.read_only)(),
             size_max: self.context.size_max,
             size: self.state.size,
+            format_level: self.context.format_level,
             retired_ids: retired.map(|(id, it)| (*id, format_guid(*it))).collect(),
         };
         Ok(json!(constraints).into())

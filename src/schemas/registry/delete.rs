@@ -5,7 +5,7 @@ use serde_json::json;
 use super::call::LATEST;
 use super::failure::no_subject;
 use super::record::Key;
-use super::{Code, Decision, Evaluation, Result, Version};
+use super::{Code, Decision, Evaluation, Record, Result, Version};
 
 impl Evaluation<'_> {
     pub(super) fn delete_subject(&self, subject: &str) -> Result<Decision> {
@@ -30,15 +30,12 @@ impl Evaluation<'_> {
                 *it.subject != *subject && (is_permanent || !it.deleted)
             })?;
         }
-        let mut gone = vec![Key::Config(Some(subject.into())), Key::Mode(Some(subject.into()))];
-        let (mark, mut records) = (Key::DeleteSubject(subject.into()), Vec::new());
-        if is_permanent {
-            records.extend(self.retire(&versions));
-            gone.extend(versions.iter().map(|it| it.key()).chain([mark]));
+        let records = if is_permanent {
+            self.erase(subject, &versions)
         } else {
-            records.push(mark.record(&json!({ "subject": subject, "version": last.version })));
-        }
-        records.extend(gone.iter().flat_map(|key| self.state.tombstones(key)));
+            let mark = json!({ "subject": subject, "version": last.version });
+            vec![Key::DeleteSubject(subject.into()).record(&mark)]
+        };
         Ok(Decision {
             records,
             ..json!(Vec::from_iter(versions.iter().map(|it| it.version))).into()
@@ -64,7 +61,7 @@ impl Evaluation<'_> {
         }
         self.check_unreferenced(version, |it| is_permanent || !it.deleted)?;
         let records = if is_permanent {
-            [self.retire(&[version]), self.state.tombstones(&version.key())].concat()
+            self.erase(subject, &[version])
         } else {
             // Of two imported schemas with one id, the served one must stay the later.
             let served = self.state.served(version.id).filter(|it| it.schema != version.schema);
@@ -75,6 +72,19 @@ impl Evaluation<'_> {
                 .collect()
         };
         Ok(Decision { records, ..json!(version.version).into() })
+    }
+
+    /// The records that delete `versions` of `subject` permanently. With the last version go its config and mode.
+    fn erase(&self, subject: &str, versions: &[&Version]) -> Vec<Record> {
+        let mut gone = Vec::new();
+        let is_last = self.state.of_subject(subject, true).nth(versions.len()).is_none();
+        if is_last {
+            gone.extend([Key::Config(Some(subject.into())), Key::Mode(Some(subject.into()))]);
+        }
+        gone.extend(versions.iter().map(|it| it.key()));
+        gone.extend(is_last.then(|| Key::DeleteSubject(subject.into())));
+        let tombstones = gone.iter().flat_map(|key| self.state.tombstones(key));
+        self.retire(versions).into_iter().chain(tombstones).collect()
     }
 
     fn check_unreferenced(&self, to: &Version, counts: impl Fn(&Version) -> bool) -> Result<()> {

@@ -10,6 +10,8 @@ use crate::language::common::shorten;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u16)]
 pub enum Code {
+    /// The subject is an alias; see [`super::Call::redirected`]. HTTP clients never get this code.
+    Alias = 308,
     BadRequest = 400,
     NotFound = 404,
     MethodNotAllowed = 405,

@@ -2,27 +2,34 @@
 //!
 //! Invariant: the state changes only by replay, and compaction of the replayed records does not change it.
 
+mod alias;
 mod body;
 mod call;
 mod candidate;
 mod compatibility;
+mod config;
 mod constraints;
 mod delete;
 mod failure;
+mod guid;
+mod metadata;
 mod read;
 mod record;
 mod register;
 #[cfg(test)]
 mod registry_test;
+mod reserved;
 mod retired;
 mod settings;
 mod state;
+mod submission;
 mod version;
 
 use serde_json::{Value, json};
 
 use self::call::Operation;
 pub use self::call::{BODY_SIZE_MAX, Call, Permission, Request, escape};
+pub use self::config::is_neutral;
 pub use self::constraints::Constraints;
 pub use self::failure::{Code, Failure};
 use self::record::Key;
@@ -55,6 +62,9 @@ pub struct Context<'a> {
     /// True if `_schemas` may be missing schema ids that were assigned: it has any record, or may have lost records.
     /// Consulted only if no record identifies the registry that last wrote the topic.
     pub may_lack_ids: bool,
+    pub cluster_id: &'a str,
+    /// The cluster's finalized format level.
+    pub format_level: i16,
     pub wall_ms: i64,
     /// The limit on the estimated memory of the registry's state, in bytes.
     pub size_max: usize,
@@ -109,11 +119,24 @@ impl State {
 
 impl Evaluation<'_> {
     fn decide(&self) -> Result<Decision> {
+        self.check_not_alias()?;
         let subject = self.request.subject();
         let name = subject.unwrap_or_default();
         match self.request.operation {
             Operation::Root => Ok(json!({}).into()),
             Operation::Types => Ok(json!(["JSON", "PROTOBUF", "AVRO"]).into()),
+            Operation::Contexts => self.list_contexts(),
+            Operation::ClusterId => Ok(json!({
+                "scope": { "path": [], "clusters": {
+                    "kafka-cluster": self.context.cluster_id,
+                    "schema-registry-cluster": "schema-registry",
+                } },
+                "id": "",
+            })
+            .into()),
+            Operation::ServerVersion => {
+                Ok(json!({ "version": env!("CARGO_PKG_VERSION"), "commitId": "unknown" }).into())
+            }
             Operation::Constraints => self.constraints(),
             Operation::Schemas => self.list_schemas(),
             Operation::Subjects => self.list_subjects(),
@@ -133,6 +156,11 @@ impl Evaluation<'_> {
             Operation::SetMode => self.set_mode(subject),
             Operation::DeleteMode => self.delete_mode(subject),
         }
+    }
+
+    /// Whether every broker knows Confluent's GUIDs, and the configs other than the level and `normalize`.
+    fn has_level_8(&self) -> bool {
+        self.context.format_level >= 8
     }
 
     /// Returns true if the last records of `_schemas` are from another writer, which may have assigned schema ids that

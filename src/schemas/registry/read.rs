@@ -7,16 +7,25 @@ use serde_json::{Value, json};
 
 use super::call::{Id, LATEST, View, without_context};
 use super::failure::{no_subject, no_version, unsupported};
-use super::version::format_guid;
+use super::guid::format_guid;
+use super::submission::{Found, Purpose};
 use super::{Code, Decision, Evaluation, Result, Version};
-use crate::language::{PROTOBUF, Parsed};
+use crate::language::{AVRO, PROTOBUF, Parsed};
 
 const LIST_SIZE_MAX: usize = 32 << 20;
+/// A read by id looks at this many of the id's versions for one that the caller may see.
+const USES_SEARCHED_MAX: usize = 100;
 
 impl Evaluation<'_> {
+    pub(super) fn list_contexts(&self) -> Result<Decision> {
+        let prefix = self.request.text("contextPrefix").unwrap_or_default();
+        self.list(Some(".").filter(|it| it.starts_with(prefix)))
+    }
+
     pub(super) fn list_subjects(&self) -> Result<Decision> {
         let only_deleted = self.request.flag("deletedOnly")?;
-        let subjects = BTreeSet::from_iter(self.selected()?.map(|it| &*it.subject)).into_iter();
+        let subjects =
+            BTreeSet::from_iter(self.selected(self.prefix()?)?.map(|it| &*it.subject)).into_iter();
         self.list(
             subjects.filter(|it| !only_deleted || self.state.version(it, LATEST, false).is_none()),
         )
@@ -29,8 +38,20 @@ impl Evaluation<'_> {
                 .version(&it.subject, LATEST, with_deleted)
                 .is_some_and(|last| last.version == it.version)
         };
-        let versions = self.selected()?.filter(|it| !only_latest || is_latest(it));
-        array(self.request.page(versions)?.map(|it| it.view(&it.schema)))
+        let prefix = self.prefix()?;
+        let aliases =
+            self.request.flag("aliases")?.then(|| self.aliases(prefix)).unwrap_or_default();
+        let versions = self
+            .selected(if aliases.is_empty() { prefix } else { "" })?
+            .filter(|it| it.subject.starts_with(prefix) || aliases.contains_key(&*it.subject))
+            .filter(|it| !only_latest || is_latest(it));
+        array(self.request.page(versions)?.map(|it| {
+            let mut view = it.view(&it.schema, self.guid_of(it));
+            if let Some(names) = aliases.get(&*it.subject) {
+                view["aliases"] = json!(names);
+            }
+            view
+        }))
     }
 
     pub(super) fn list_versions(&self, subject: &str) -> Result<Decision> {
@@ -41,10 +62,10 @@ impl Evaluation<'_> {
         self.list(versions.filter(|it| it.deleted || !only_deleted).map(|it| it.version))
     }
 
-    /// Answers a lookup by schema id or GUID. The query parameter `subject` only selects a context,
-    /// so the schema need not be registered under that subject.
+    /// Answers a lookup by schema id or GUID. The schema need not be registered under the subject that the query
+    /// parameter `subject` names.
     pub(super) fn by_id(&self, id: Id, view: View) -> Result<Decision> {
-        without_context(self.request.text("subject").unwrap_or_default())?;
+        let subject = without_context(self.request.text("subject").unwrap_or_default())?;
         let found = match id {
             Id::Number(number) => self.state.served(number).ok_or_else(|| number.to_string()),
             Id::Guid(guid) => {
@@ -56,11 +77,34 @@ impl Evaluation<'_> {
         if !matches!(view, View::Whole) {
             return self.show(version, view);
         }
-        let mut view = version.schema_view(&self.text(version)?);
+        let mut view = version.schema_view(&self.text(version)?, self.guid_of(version));
+        let usage = matches!(id, Id::Number(_)).then(|| self.usage(version, subject)).flatten();
+        if let Some(it) = usage {
+            view["subject"] = json!(it.subject);
+            view["version"] = it.version.into();
+        }
+        view["ts"] = usage.unwrap_or(version).time_ms.into();
         if self.request.flag("fetchMaxId")? {
             view["maxId"] = self.state.highest_id.into();
         }
         Ok(view.into())
+    }
+
+    /// Chooses the version that a read by id names, among those with the schema `served` that the caller may see. One
+    /// of `subject` is preferred, and then one that is not deleted.
+    fn usage(&self, served: &Version, subject: &str) -> Option<&Version> {
+        let is_shown = |it: &&Version| {
+            it.id == served.id
+                && it.schema == served.schema
+                && (self.context.is_visible)(&it.subject)
+        };
+        let subject = self.state.alias(subject).unwrap_or(subject);
+        let own = |with_deleted| self.state.of_subject(subject, with_deleted).rfind(is_shown);
+        let any = |deleted| {
+            let uses = self.state.with_id(served.id).take(USES_SEARCHED_MAX);
+            uses.filter(|it| it.deleted == deleted).find(is_shown)
+        };
+        own(false).or_else(|| own(true)).or_else(|| any(false)).or_else(|| any(true))
     }
 
     pub(super) fn by_version(&self, subject: &str, number: i32, view: View) -> Result<Decision> {
@@ -74,8 +118,7 @@ impl Evaluation<'_> {
     pub(super) fn by_metadata(&self, subject: &str) -> Result<Decision> {
         self.find_version(subject, LATEST, self.with_deleted()?)?;
         let found = self.state.of_subject(subject, self.with_deleted()?).rfind(|it| {
-            let property =
-                |key: &str| Some(it.metadata.as_ref()?.properties.as_ref()?.get(key)?.as_str());
+            let property = |key| it.metadata().property(key);
             self.request.all("key").map(property).eq(self.request.all("value").map(Some))
         });
         self.show_found(found)
@@ -84,14 +127,13 @@ impl Evaluation<'_> {
     pub(super) fn look_up(&self, subject: &str) -> Result<Decision> {
         let with_deleted = self.with_deleted()?;
         self.find_version(subject, LATEST, with_deleted)?;
-        let sent = self.sent_version(subject, true)?;
-        self.show_found(match self.find_verbatim(&sent, with_deleted) {
-            None => self.find_equal(
-                &self.candidate(sent)?,
-                self.state.of_subject(subject, with_deleted).rev(),
-            )?,
-            found => found,
-        })
+        let versions = Vec::from_iter(self.state.of_subject(subject, with_deleted).rev());
+        self.show_found(
+            match self.find(&self.submission(subject, Purpose::LookUp)?, &versions)? {
+                Found::Stored(found) => Some(found),
+                Found::New(_) => None,
+            },
+        )
     }
 
     pub(super) fn find_version(
@@ -105,7 +147,7 @@ impl Evaluation<'_> {
     }
 
     pub(super) fn view(&self, version: &Version) -> Result<Value> {
-        Ok(version.view(&self.text(version)?))
+        Ok(version.view(&self.text(version)?, self.guid_of(version)))
     }
 
     fn show_found(&self, version: Option<&Version>) -> Result<Decision> {
@@ -141,9 +183,15 @@ impl Evaluation<'_> {
             {
                 Ok(file.serialized())
             }
-            Some("resolved") if version.references().is_empty() => Ok(version.schema.to_string()),
-            None | Some("default" | "serialized") => Ok(version.schema.to_string()),
-            Some(other) => Err(unsupported(&format!("format={other}"))),
+            Some("resolved")
+                if version.schema_type() == AVRO && !version.references().is_empty() =>
+            {
+                Err(unsupported("format=resolved"))
+            }
+            Some("ignore_extensions") if version.schema_type() == PROTOBUF => {
+                Err(unsupported("format=ignore_extensions"))
+            }
+            _ => Ok(version.schema.to_string()),
         }
     }
 
@@ -151,8 +199,11 @@ impl Evaluation<'_> {
         Ok(self.request.flag("deleted")? || self.request.flag("deletedOnly")?)
     }
 
-    fn selected(&self) -> Result<impl Iterator<Item = &Version>> {
-        let prefix = without_context(self.request.text("subjectPrefix").unwrap_or_default())?;
+    fn prefix(&self) -> Result<&str> {
+        without_context(self.request.text("subjectPrefix").unwrap_or_default())
+    }
+
+    fn selected<'s>(&'s self, prefix: &'s str) -> Result<impl Iterator<Item = &'s Version>> {
         let with_deleted = self.with_deleted()?;
         Ok(self.state.with_prefix_after(prefix, self.request.after()?).filter(move |it| {
             (with_deleted || !it.deleted) && (self.context.is_visible)(&it.subject)

@@ -3,29 +3,28 @@
 
 use super::call::LATEST;
 use super::failure::invalid_schema;
+use super::guid::{format_guid, parse_guid};
 use super::settings::IMPORT;
-use super::version::{format_guid, parse_guid};
+use super::submission::{Found, Purpose};
 use super::{Code, Decision, Evaluation, Failure, Result, Version};
 use crate::language::Parsed;
 
 impl Evaluation<'_> {
     pub(super) fn register(&self, subject: &str) -> Result<Decision> {
         let is_import = self.mode(Some(subject)) == IMPORT;
-        let sent = self.sent_version(subject, is_import)?;
-        if is_import && sent.id > 0 {
-            return self.import(sent);
+        let sent = self.submission(subject, Purpose::Register)?;
+        let (id, number) = (sent.version.id, sent.version.version);
+        if is_import && id > 0 {
+            return self.import(sent.version);
         }
-        let (id, number) = (sent.id, sent.version);
         let is_meant =
             |it: &&Version| [0, it.id].contains(&id) && [0, it.version].contains(&number);
-        if let Some(found) = self.find_verbatim(&sent, false).filter(is_meant) {
-            return Ok(self.view(found)?.into());
-        }
-        let candidate = self.candidate(sent)?;
-        let live = self.state.of_subject(subject, false).rev().filter(is_meant);
-        if let Some(found) = self.find_equal(&candidate, live)? {
-            return Ok(self.view(found)?.into());
-        }
+        let count = if sent.wants_latest { 1 } else { usize::MAX };
+        let live = self.state.of_subject(subject, false).rev().take(count).filter(is_meant);
+        let mut candidate = match self.find(&sent, &Vec::from_iter(live))? {
+            Found::Stored(found) => return Ok(self.view(found)?.into()),
+            Found::New(candidate) => *candidate,
+        };
         self.check_writable(Some(subject))?;
         if is_import || id > 0 {
             let problem = if is_import {
@@ -38,6 +37,10 @@ impl Evaluation<'_> {
         let version = self.next_number(subject)?;
         if ![0, version].contains(&number) {
             return Err(invalid_schema(format!("the next version is {version}, not {number}")));
+        }
+        if sent.is_stamped {
+            candidate.version.metadata =
+                Some(sent.version.metadata().clone().with_stamp(Some(version)));
         }
         let objections = match self.request.flag(super::call::UNCHECKED)? {
             true => String::new(),
@@ -52,14 +55,16 @@ impl Evaluation<'_> {
         let others = self
             .state
             .of_subject(subject, true)
-            .chain(self.state.of_family(candidate.version.family()));
+            .chain(self.state.of_family(candidate.version.family()))
+            .filter(|it| it.metadata().equals(candidate.version.metadata()));
         let schema = match self.find_equal(&candidate, others)? {
             Some(equal) => equal.clone(),
             None => {
                 let id = self.highest_id().checked_add(1);
                 let id = id.ok_or_else(|| Code::NotPermitted.because("All schema ids are used"))?;
-                let guid = format_guid(candidate.version.digest(&candidate.version.schema));
-                Version { id, guid: Some(guid), ..candidate.version }
+                let new = Version { id, guid: None, ..candidate.version };
+                let guid = self.substitute_guid(&new).unwrap_or_else(|| self.guid_of(&new));
+                Version { guid: Some(format_guid(guid)), ..new }
             }
         };
         self.add(
@@ -75,11 +80,12 @@ impl Evaluation<'_> {
         let parsed = if self.request.flag("force")? { parsed.ok() } else { Some(parsed?) };
         let (subject, id) = (sent.subject.clone(), sent.id);
         let differs = |it: &Version| {
-            it.digest(&it.schema) != sent.digest(&sent.schema)
-                && self
-                    .state
-                    .identity(it, false)
-                    .is_none_or(|it| Some(it) != self.state.identity(&sent, false))
+            !it.metadata().equals(sent.metadata())
+                || it.digest(&it.schema) != sent.digest(&sent.schema)
+                    && self
+                        .state
+                        .identity(it, false)
+                        .is_none_or(|it| Some(it) != self.state.identity(&sent, false))
         };
         let holder = self.state.served(id);
         if holder.is_some_and(differs) {
@@ -117,6 +123,8 @@ impl Evaluation<'_> {
         if let Some(holder) = holder {
             sent.schema = holder.schema.clone();
             sent.guid = sent.guid.or_else(|| holder.guid.clone());
+        } else if sent.guid.is_none() {
+            sent.guid = self.substitute_guid(&sent).map(format_guid);
         }
         self.add(sent, parsed.as_ref())
     }
@@ -130,7 +138,7 @@ impl Evaluation<'_> {
     fn add(&self, mut version: Version, parsed: Option<&Parsed>) -> Result<Decision> {
         version.subject_record_names = parsed.map(Parsed::record_names).unwrap_or_default();
         version.subject_record_names.retain(|it| version.subject.ends_with(it));
-        version.guid = version.guid.as_ref().map(|_| format_guid(version.guid()));
+        version.guid = version.guid.as_ref().map(|_| format_guid(self.guid_of(&version)));
         let record = version.record();
         self.check_room(&record)?;
         Ok(Decision { records: vec![record], ..self.view(&version)?.into() })

@@ -1,5 +1,10 @@
 //! Tests of the registry's REST API on an in-memory log, including compaction and reloads.
 
+mod configs;
+mod guids;
+mod metadata;
+mod routes;
+
 use super::*;
 
 const INT: &str = r#"{"schema":"\"int\""}"#;
@@ -11,11 +16,17 @@ struct Log {
     state: State,
     writer: &'static str,
     wall_ms: i64,
+    is_level_7: bool,
 }
 
 impl Log {
     fn append(&mut self, record: Record) {
-        self.state.replay(self.records.len() as i64, &record.key, record.value.as_deref());
+        self.state.replay(
+            self.records.len() as i64,
+            self.wall_ms,
+            &record.key,
+            record.value.as_deref(),
+        );
         self.records.push(record);
     }
 
@@ -55,6 +66,8 @@ impl Log {
             writer: self.writer,
             may_lack_ids: false,
             read_only: &|| None,
+            cluster_id: "c",
+            format_level: if self.is_level_7 { 7 } else { 8 },
             wall_ms: self.wall_ms,
             size_max: 400_000,
             is_visible: &|it| it != "secret",
@@ -140,7 +153,7 @@ fn bad_requests_write_nothing() {
         ("POST /subjects/a%0A/versions", INT, "42208"),
         ("POST /subjects/%ff/versions", INT, "42208"),
         ("PUT /config", r#"{"compatibility":"SOME"}"#, "42203"),
-        ("PUT /config/s", r#"{"alias":"t"}"#, "42205"),
+        ("PUT /config/s", r#"{"aliasForDeks":"t"}"#, "42205"),
         ("PUT /mode", r#"{"mode":"SOME"}"#, "42204"),
     ]);
     assert_eq!(log.records, []);
@@ -195,7 +208,9 @@ fn what_was_served_has_the_same_id_in_every_format_and_subject() {
             json!({"schemaType": kind, "schema": text}),
         );
         for format in ["default", "serialized"] {
-            let served = log.send(&format!("GET /schemas/ids/{id}?format={format}"), "");
+            let mut served = log.send(&format!("GET /schemas/ids/{id}?format={format}"), "");
+            assert_eq!(log.send(&format!("POST /subjects/{kind}/versions"), &served)["id"], id);
+            served.as_object_mut().unwrap().retain(|it, _| it != "subject" && it != "version");
             for path in
                 [kind.to_owned(), format!("{kind}/versions"), format!("{kind}{format}/versions")]
             {
@@ -219,7 +234,10 @@ fn what_was_served_has_the_same_id_in_every_format_and_subject() {
     }
     assert_eq!(
         log.send("GET /schemas/ids/1", ""),
-        json!({"schema": "\"string\"", "guid": "6a8beed8-2c9e-25e8-fbf9-6800751bdd03"})
+        json!({
+            "schema": "\"string\"", "guid": "095d71cf-1255-6b9d-5e33-0ad575b3df5d",
+            "subject": "AVRO", "version": 1, "ts": 0,
+        })
     );
 }
 
@@ -518,7 +536,7 @@ fn a_list_continues_after_a_version_that_is_deleted_meanwhile() {
 /// compaction needs their keys to keep the same bytes.
 #[test]
 fn the_records_of_level_7_are_written_and_read() {
-    let mut log = Log { writer: "w", ..Log::default() };
+    let mut log = Log { writer: "w", is_level_7: true, ..Log::default() };
     let referrer = json!({
         "schemaType": "JSON",
         "schema": r#"{"$ref":"n"}"#,

@@ -3,8 +3,8 @@
 
 use serde_json::json;
 
+use super::guid::format_guid;
 use super::record::Key;
-use super::version::format_guid;
 use super::{Code, Evaluation, Record, Result, Version};
 use crate::language::Parsed;
 
@@ -22,7 +22,8 @@ impl Evaluation<'_> {
         retired
             .filter(|it| !self.state.retired.contains_key(&it.id))
             .map(|it| {
-                Key::Retired(it.id).record(&json!({ "digest": format_guid(it.digest(&it.schema)) }))
+                Key::Retired(it.id)
+                    .record(&json!({ "digest": format_guid(it.fingerprint(&it.schema)) }))
             })
             .collect()
     }
@@ -34,7 +35,7 @@ impl Evaluation<'_> {
         let canonical =
             parsed.into_iter().flat_map(|it| [false, true].map(|normalize| it.text(normalize)));
         let mut texts = [sent.schema.to_string()].into_iter().chain(canonical);
-        if &*sent.subject == RESERVATION || texts.any(|it| sent.digest(&it) == *digest) {
+        if &*sent.subject == RESERVATION || texts.any(|it| sent.fingerprint(&it) == *digest) {
             return Ok(());
         }
         Err(Code::NotPermitted.because(format!(

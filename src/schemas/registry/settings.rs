@@ -1,12 +1,19 @@
 //! The `/config` and `/mode` requests, for one subject or, if the subject is `None`, for the whole
 //! registry.
 
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::alias::ALIAS;
 use super::call::LATEST;
+use super::config::{
+    GROUP, INHERITED, LEVEL, METADATA, NORMALIZE, POLICIES, POLICY, VALIDATE_FIELDS, VALIDATE_NEW,
+    choice, invalid_level, is_neutral, read_field,
+};
 use super::failure::{no_subject, unsupported};
+use super::metadata::Metadata;
 use super::record::Key;
-use super::{Code, Decision, Evaluation, Result, State};
+use super::{Code, Decision, Evaluation, Result, State, Version};
 
 pub const LEVELS: [&str; 7] = [
     "NONE",
@@ -21,10 +28,6 @@ pub(super) const IMPORT: &str = "IMPORT";
 /// A read-only mode that, when set globally, overrides the modes of all subjects.
 const OVERRIDE: &str = "READONLY_OVERRIDE";
 const MODES: [&str; 4] = ["READWRITE", "READONLY", OVERRIDE, IMPORT];
-const LEVEL: &str = "compatibilityLevel";
-const POLICY: &str = "compatibilityPolicy";
-const POLICIES: [&str; 2] = ["STRICT", "LENIENT"];
-const VALIDATE_NEW: &str = "validateNewSchemas";
 const BODY_SIZE_MAX: usize = 32 << 10;
 
 fn config_key(subject: Option<&str>) -> Key {
@@ -33,11 +36,6 @@ fn config_key(subject: Option<&str>) -> Key {
 
 fn mode_key(subject: Option<&str>) -> Key {
     Key::Mode(subject.map(Into::into))
-}
-
-fn choice(choices: &[&'static str], value: Option<&Value>) -> Option<&'static str> {
-    let value = value?.as_str()?;
-    choices.iter().copied().find(|it| it.eq_ignore_ascii_case(value))
 }
 
 /// `kontiki schema import` sets a mode on the subject `IMPORT_MARKER` + NAME while it keeps the subject NAME, or with an
@@ -74,7 +72,7 @@ impl Evaluation<'_> {
     }
 
     pub(super) fn normalizes(&self, subject: &str) -> bool {
-        self.config(Some(subject), "normalize") == Some(&Value::Bool(true))
+        self.config(Some(subject), NORMALIZE) == Some(&Value::Bool(true))
     }
 
     /// Whether a new schema of `subject` must have valid Avro names and defaults: the config `validateNewSchemas`.
@@ -85,6 +83,28 @@ impl Evaluation<'_> {
     /// Whether `subject` has `compatibilityPolicy=LENIENT`.
     pub(super) fn is_lenient(&self, subject: &str) -> bool {
         choice(&POLICIES, self.config(Some(subject), POLICY)) == Some("LENIENT")
+    }
+
+    pub(super) fn validates_fields(&self, subject: &str) -> bool {
+        self.config(Some(subject), VALIDATE_FIELDS) == Some(&Value::Bool(true))
+    }
+
+    /// Whether two versions of a subject have the same value of the metadata property that `compatibilityGroup` names.
+    /// Only such versions are compared.
+    pub(super) fn share_group(&self, new: &Version, old: &Version) -> bool {
+        let group = self.config(Some(&new.subject), GROUP).and_then(Value::as_str);
+        group.is_none_or(|key| new.metadata().property(key) == old.metadata().property(key))
+    }
+
+    /// The `defaultMetadata` and `overrideMetadata` that apply to `subject`. `None` if neither is set.
+    pub(super) fn configured_metadata(&self, subject: &str) -> Option<[Metadata; 2]> {
+        let key = self.nearest_config(Some(subject));
+        let both = METADATA.map(|name| Metadata::deserialize(self.field(&key, name)?).ok());
+        both.iter().any(Option::is_some).then(|| both.map(Option::unwrap_or_default))
+    }
+
+    fn nearest_config(&self, subject: Option<&str>) -> Key {
+        config_key(subject.filter(|_| self.subject_without_setting(subject, config_key).is_none()))
     }
 
     pub(super) fn mode(&self, subject: Option<&str>) -> &str {
@@ -102,14 +122,14 @@ impl Evaluation<'_> {
     }
 
     pub(super) fn get_config(&self, subject: Option<&str>) -> Result<Decision> {
-        if let Some(name) = self.subject_without_setting(subject, config_key)
-            && !self.request.flag("defaultToGlobal")?
+        let inherits = self.request.flag("defaultToGlobal")?;
+        if let Some(name) = self.subject_without_setting(subject, config_key).filter(|_| !inherits)
         {
             return Err(Code::NoConfig.because(format!(
                 "Subject '{name}' does not have subject-level compatibility configured"
             )));
         }
-        Ok(self.config_view(subject).into())
+        Ok(self.config_view(subject, inherits).into())
     }
 
     /// Returns `subject` if it has no config or mode of its own; `key` selects which of the two.
@@ -122,52 +142,57 @@ impl Evaluation<'_> {
         subject.filter(|_| !self.state.settings.contains_key(&key(subject)))
     }
 
-    fn config_view(&self, subject: Option<&str>) -> Value {
-        let mut view = json!({ LEVEL: self.level(subject) });
-        for name in ["normalize", VALIDATE_NEW, POLICY] {
-            if let Some(value) = self.config(subject, name) {
+    /// The config fields of `subject` that have an effect. Those of the global config are included if `inherits` is set.
+    fn config_view(&self, subject: Option<&str>, inherits: bool) -> Value {
+        let (mut view, key) = (json!({ LEVEL: self.level(subject) }), self.nearest_config(subject));
+        for name in INHERITED.into_iter().chain(METADATA) {
+            let is_merged = inherits && INHERITED.contains(&name);
+            let value = if is_merged { self.config(subject, name) } else { self.field(&key, name) };
+            if let Some(value) = value {
                 view[name] = value.clone();
             }
+        }
+        if let Some(alias) = subject.and_then(|it| self.state.alias(it)) {
+            view[ALIAS] = alias.into();
         }
         view
     }
 
     pub(super) fn set_config(&self, subject: Option<&str>) -> Result<Decision> {
-        let invalid = || {
-            Code::InvalidLevel.because("Invalid compatibility level. Valid values are none, backward, forward, full, backward_transitive, forward_transitive, and full_transitive")
-        };
-        let (mut changes, mut answer) = (Map::new(), Map::new());
-        for (name, value) in self.fields()? {
-            match (name.as_str(), &value) {
-                (_, Value::Null) => {}
-                ("compatibility" | LEVEL, _) => {
-                    let level = choice(&LEVELS, Some(&value)).ok_or_else(invalid)?;
-                    // A client that changes what it has read sends both, and means the first.
-                    changes.entry(LEVEL).or_insert(level.into());
-                    answer.entry("compatibility").or_insert(level.into());
-                }
-                (POLICY, _) => {
-                    let policy = choice(&POLICIES, Some(&value)).ok_or_else(|| {
-                        Code::InvalidLevel.because(
-                            "Invalid compatibility policy. Valid values are strict and lenient",
-                        )
-                    })?;
-                    changes.insert(name.clone(), policy.into());
-                    answer.insert(name, policy.into());
-                }
-                ("normalize" | VALIDATE_NEW, Value::Bool(_)) => {
-                    changes.insert(name.clone(), value.clone());
-                    answer.insert(name, value);
-                }
-                (_, Value::Bool(false)) => {}
-                ("defaultRuleSet" | "overrideRuleSet", _) => {
-                    return Err(unsupported(&format!("rule sets ({name})")));
-                }
-                _ => return Err(unsupported(&format!("the config {name}={value}"))),
-            }
+        let (mut fields, mut changes, mut answer) = (self.fields()?, Map::new(), Map::new());
+        // A client that changes what it has read sends both names, and means this one.
+        if let Some(level) = fields.remove("compatibility")
+            && !(level.is_null() && fields.contains_key(LEVEL))
+        {
+            fields.insert(LEVEL.to_owned(), level);
         }
-        if changes.is_empty() {
-            return Err(invalid());
+        if fields.is_empty() {
+            return Err(invalid_level());
+        }
+        for (name, sent) in fields {
+            let value = read_field(&name, &sent)?;
+            if name == ALIAS && subject.is_none() && !value.is_null() {
+                return Err(Code::NotPermitted.because("Only a subject can have an alias"));
+            }
+            let is_stored = self.has_level_8() || [LEVEL, NORMALIZE].contains(&name.as_str());
+            // Another registry may have stored the field, and a neutral value would then have an effect.
+            if !is_stored
+                && !(is_neutral(&name, &value)
+                    && (value.is_null()
+                        || self.config(subject, &name).is_none_or(|it| *it == value)))
+            {
+                return Err(Code::NotPermitted.because(format!(
+                    "The config {name} needs format level 8; run `kontiki cluster upgrade finalize`"
+                )));
+            }
+            let shown = if value.is_null() { sent } else { value.clone() };
+            if !shown.is_null() {
+                answer
+                    .insert(if name == LEVEL { "compatibility" } else { &name }.to_owned(), shown);
+            }
+            if is_stored || value.is_null() {
+                changes.insert(name, value);
+            }
         }
         self.check_writable(subject)?;
         self.update(&config_key(subject), changes, answer.into())
@@ -180,7 +205,7 @@ impl Evaluation<'_> {
         self.check_writable(subject)?;
         Ok(Decision {
             records: self.state.tombstones(&config_key(subject)),
-            ..self.config_view(subject).into()
+            ..self.config_view(subject, false).into()
         })
     }
 
@@ -195,7 +220,11 @@ impl Evaluation<'_> {
     }
 
     pub(super) fn set_mode(&self, subject: Option<&str>) -> Result<Decision> {
-        let mode = choice(&MODES, self.fields()?.get("mode"));
+        let fields = self.fields()?;
+        if choice(&["FORWARD"], fields.get("mode")).is_some() {
+            return Err(Code::InvalidMode.because(unsupported("the mode FORWARD")));
+        }
+        let mode = choice(&MODES, fields.get("mode"));
         let mode = mode.ok_or_else(|| {
             Code::InvalidMode
                 .because(format!("Invalid mode. Valid values are {}", MODES.join(", ")))
@@ -233,21 +262,32 @@ impl Evaluation<'_> {
         self.request.body()
     }
 
-    /// Merges `changes` into the config or mode stored under `key`, keeping its other fields.
+    /// Merges `changes` into the config or mode stored under `key`, keeping its other fields. A null removes its field.
     /// Writes no record if nothing changes.
     fn update(&self, key: &Key, changes: Map<String, Value>, answer: Value) -> Result<Decision> {
         let stored = self.state.settings.get(key);
+        let has_text = [ALIAS, GROUP]
+            .iter()
+            .chain(&METADATA)
+            .any(|it| changes.get(*it).is_some_and(|it| !it.is_null()));
         let mut value = stored.cloned().unwrap_or_default();
         value.extend(changes);
+        value.retain(|_, it| !it.is_null());
+        // Confluent's records repeat the subject of their key.
+        if value.keys().all(|it| it == "subject") {
+            return Ok(Decision { records: self.state.tombstones(key), ..answer.into() });
+        }
+        // Other registries expect a level in every config.
+        if let Key::Config(subject) = key {
+            let level =
+                if subject.is_some() { self.level(None) } else { self.context.default_level };
+            value.entry(LEVEL).or_insert_with(|| level.into());
+        }
         if stored == Some(&value) {
             return Ok(answer.into());
         }
-        // Other registries expect a level in every config.
-        if matches!(key, Key::Config(_)) {
-            value.entry(LEVEL).or_insert_with(|| self.level(None).into());
-        }
         let record = key.record(&value);
-        if stored.is_none() {
+        if stored.is_none() || has_text {
             self.check_room(&record)?;
         }
         Ok(Decision { records: vec![record], ..answer.into() })

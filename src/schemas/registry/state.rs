@@ -8,8 +8,8 @@ use imbl::{OrdMap, OrdSet};
 use serde_json::{Map, Value};
 
 use super::call::LATEST;
+use super::guid::parse_guid;
 use super::record::{Key, size_in_memory};
-use super::version::parse_guid;
 use super::{Record, Version};
 
 /// The most tombstones that one batch adds for keys which another registry deleted incompletely, so that the batch
@@ -33,6 +33,8 @@ pub struct State {
     versions: OrdMap<(Arc<str>, i32), Arc<Version>>,
     by_id: Index<i32>,
     by_guid: Index<u128>,
+    /// The versions by the second of their [`Version::guids`], if it differs from the first.
+    by_other_guid: Index<u128>,
     by_family: Index<u64>,
     by_referenced_subject: Index<Arc<str>>,
     /// The values of the records that are not schema versions or retired ids, such as configs and modes.
@@ -57,11 +59,11 @@ fn find<K: Ord + Clone>(index: &Index<K>, key: K) -> impl DoubleEndedIterator<It
 }
 
 impl State {
-    pub fn replay(&mut self, offset: i64, key: &[u8], value: Option<&[u8]>) {
+    pub fn replay(&mut self, offset: i64, time_ms: i64, key: &[u8], value: Option<&[u8]>) {
         self.has_foreign_end = true;
         // Karapace deletes with an empty value.
         let value = value.filter(|it| !it.is_empty());
-        if let Err(reason) = self.apply(offset, key, value) {
+        if let Err(reason) = self.apply(offset, time_ms, key, value) {
             self.skipped.get_or_insert((offset, reason));
         }
     }
@@ -69,6 +71,7 @@ impl State {
     fn apply(
         &mut self,
         offset: i64,
+        time_ms: i64,
         spelling: &[u8],
         value: Option<&[u8]>,
     ) -> Result<(), &'static str> {
@@ -87,7 +90,13 @@ impl State {
         if let Key::Schema(subject, version) = &key
             && let Ok(read) = serde_json::from_slice(value)
         {
-            self.insert(Version { subject: subject.clone(), version: *version, offset, ..read });
+            self.insert(Version {
+                subject: subject.clone(),
+                version: *version,
+                offset,
+                time_ms,
+                ..read
+            });
             return Ok(());
         }
         let malformed = "its value is malformed";
@@ -150,7 +159,11 @@ impl State {
         }
         self.highest_id = self.highest_id.max(it.id);
         self.by_id.insert((it.id, offset), it.clone());
-        self.by_guid.insert((it.guid(), offset), it.clone());
+        let [guid, other] = it.guids();
+        self.by_guid.insert((guid, offset), it.clone());
+        if other != guid {
+            self.by_other_guid.insert((other, offset), it.clone());
+        }
         self.by_family.insert((it.family(), offset), it.clone());
         for reference in it.references() {
             self.by_referenced_subject.insert((reference.subject.clone(), offset), it.clone());
@@ -161,7 +174,9 @@ impl State {
     fn remove(&mut self, subject: &Arc<str>, number: i32) {
         let Some(it) = self.versions.remove(&(subject.clone(), number)) else { return };
         self.by_id.remove(&(it.id, it.offset));
-        self.by_guid.remove(&(it.guid(), it.offset));
+        let [guid, other] = it.guids();
+        self.by_guid.remove(&(guid, it.offset));
+        self.by_other_guid.remove(&(other, it.offset));
         self.by_family.remove(&(it.family(), it.offset));
         for reference in it.references() {
             self.by_referenced_subject.remove(&(reference.subject.clone(), it.offset));
@@ -179,8 +194,13 @@ impl State {
         find(&self.by_id, id)
     }
 
+    /// The versions that `guid` names. A lookup by GUID returns the last one.
     pub fn with_guid(&self, guid: u128) -> impl DoubleEndedIterator<Item = &Version> {
-        find(&self.by_guid, guid)
+        let holder = find(&self.by_guid, guid).next_back().map(|it| it.id);
+        let others = find(&self.by_other_guid, guid);
+        others
+            .filter(move |it| holder.is_none_or(|id| id == it.id))
+            .chain(find(&self.by_guid, guid))
     }
 
     pub(super) fn of_family(&self, family: u64) -> impl Iterator<Item = &Version> {

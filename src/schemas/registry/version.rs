@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::Record;
-use super::body::Metadata;
+use super::body::number;
+use super::guid::format_guid;
+use super::metadata::{Metadata, NONE};
 use super::record::Key;
 use crate::language::{AVRO, PROTOBUF};
 
@@ -15,6 +17,7 @@ use crate::language::{AVRO, PROTOBUF};
 pub(super) struct Reference {
     pub(super) name: String,
     pub(super) subject: Arc<str>,
+    #[serde(deserialize_with = "number")]
     pub(super) version: i32,
 }
 
@@ -47,6 +50,9 @@ pub struct Version {
     pub(super) others: Map<String, Value>,
     #[serde(skip)]
     pub(super) offset: i64,
+    /// The timestamp of the version's record.
+    #[serde(skip)]
+    pub(super) time_ms: i64,
     /// The digests by which equal schemas are recognized, without and with normalization. Like `record_names`, they are
     /// cached once the schema has been parsed.
     #[serde(skip)]
@@ -82,18 +88,29 @@ impl Version {
         self.key().record(self)
     }
 
-    /// Hashes `text` together with the other attributes that determine a schema id: type, references, metadata and
-    /// rule set. GUIDs in records are derived from this digest, so its definition must never change.
+    pub(super) fn metadata(&self) -> &Metadata {
+        self.metadata.as_ref().unwrap_or(&NONE)
+    }
+
+    /// Hashes `text` together with the schema's type, references and rule set. Metadata is compared separately.
     pub(super) fn digest(&self, text: &str) -> u128 {
+        self.digest_with(None, text)
+    }
+
+    /// Hashes `text` together with all other attributes that determine a schema id. GUIDs and the records of retired
+    /// ids hold this digest, so its definition must never change.
+    pub(super) fn fingerprint(&self, text: &str) -> u128 {
+        self.digest_with(
+            self.metadata.clone().and_then(Metadata::without_empty_parts).as_ref(),
+            text,
+        )
+    }
+
+    fn digest_with(&self, metadata: Option<&Metadata>, text: &str) -> u128 {
         let references = Vec::from_iter(std::collections::BTreeSet::from_iter(self.references()));
-        let metadata = self.metadata.clone().and_then(Metadata::without_empty_parts);
         let rest = json!([self.schema_type(), references, metadata, self.others.get("ruleSet")]);
         let digest = digest(&SHA256, (rest.to_string() + text).as_bytes());
         u128::from_be_bytes(*digest.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
-    }
-
-    pub(super) fn guid(&self) -> u128 {
-        self.guid.as_deref().and_then(parse_guid).unwrap_or_else(|| self.digest(&self.schema))
     }
 
     /// A hash that is computed without parsing and is equal for canonical texts of the same schema, to narrow the
@@ -115,8 +132,8 @@ impl Version {
     }
 
     /// The schema as the REST API returns it. `text` is the schema text in the requested format.
-    pub(super) fn schema_view(&self, text: &str) -> Value {
-        let mut view = json!({ "schema": text, "guid": format_guid(self.guid()) });
+    pub(super) fn schema_view(&self, text: &str, guid: u128) -> Value {
+        let mut view = json!({ "schema": text, "guid": format_guid(guid) });
         let optional = [
             ("schemaType", json!(self.schema_type.as_ref().filter(|it| *it != AVRO))),
             ("references", json!(self.references.as_ref().filter(|it| !it.is_empty()))),
@@ -129,8 +146,8 @@ impl Version {
         view
     }
 
-    pub(super) fn view(&self, text: &str) -> Value {
-        let mut view = self.schema_view(text);
+    pub(super) fn view(&self, text: &str, guid: u128) -> Value {
+        let mut view = self.schema_view(text, guid);
         view["subject"] = json!(self.subject);
         view["version"] = self.version.into();
         view["id"] = self.id.into();
@@ -139,13 +156,4 @@ impl Version {
         }
         view
     }
-}
-
-pub(super) fn parse_guid(text: &str) -> Option<u128> {
-    u128::from_str_radix(&text.replace('-', ""), 16).ok().filter(|_| text.len() == 36)
-}
-
-pub(super) fn format_guid(guid: u128) -> String {
-    let hex = format!("{guid:032x}");
-    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
