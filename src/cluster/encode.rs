@@ -40,14 +40,14 @@ impl ClusterService {
         context: &RequestContext,
         topic: &str,
         records: Vec<Record>,
-        encoding: Encoding,
+        mut encoding: Encoding,
     ) -> Result<Vec<Record>> {
         self.policy.authorize(context, AclOperation::Write, Resource::Topic(topic))?;
         let registry = self.registry().ok_or_else(|| {
             refused(ErrorCode::InvalidRequest, "schema.registry.url is not set on this node")
         })?;
         if let (None, Selector::Subject { name, .. }) =
-            (&self.policy.schema_registry, &encoding.selector)
+            (&self.policy.schema_registry, &mut encoding.selector)
         {
             // Routing removes the name of the default context.
             let request = Request::route(Call::get(format!("/subjects/{}/versions", escape(name))));
@@ -57,6 +57,12 @@ impl ClusterService {
                 AclOperation::Describe,
                 topic_of(request.subject().unwrap_or(name)),
             )?;
+            // The config cannot be read in an outage, in which numbered versions are still served.
+            let alias = Box::pin(self.subject_setting(context, name, "config", "alias")).await;
+            if let Some(target) = alias.ok().filter(|it| !it.is_empty()) {
+                self.policy.authorize(context, AclOperation::Describe, topic_of(&target))?;
+                *name = target;
+            }
         }
         self.policy.workers.run(Load::Encode, Box::pin(encode(registry, records, encoding))).await?
     }

@@ -67,9 +67,12 @@ impl ClusterService {
     pub async fn subject_view(&self, context: &RequestContext, name: &str) -> Result<Subject> {
         self.policy.authorize(context, AclOperation::Describe, topic_of(name))?;
         let target = format!("/subjects/{}/versions", escape(name));
+        let versions = parsed(self.read_registry(context, &target).await?)?;
+        let alias = self.subject_setting(context, name, "config", "alias").await?;
+        let (shown, name) = (name.to_owned(), if alias.is_empty() { name } else { &alias });
         Ok(Subject {
-            name: name.to_owned(),
-            versions: parsed(self.read_registry(context, &target).await?)?,
+            name: shown,
+            versions,
             compatibility: self
                 .subject_setting(context, name, "config", "compatibilityLevel")
                 .await?,
@@ -89,7 +92,7 @@ impl ClusterService {
         parsed(self.read_registry(context, &target).await?)
     }
 
-    async fn subject_setting(
+    pub(super) async fn subject_setting(
         &self,
         context: &RequestContext,
         name: &str,

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, value_parser};
-use kontiki_schemas::registry::Call;
+use kontiki_schemas::registry::{Call, Code};
 use kontiki_server::schema::Selector;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::rehearsal::Rehearsal;
 use super::remote::{LEVEL, Remote, refused};
 use super::version::{
-    LATEST, Reference, SchemaType, Version, deletion, parse_subject, path, setting,
+    LATEST, Reference, SchemaType, Version, deletion, level_reset, parse_subject, path, setting,
 };
 use crate::cli::error::Failure;
 use crate::cli::output::{Output, escape};
@@ -32,7 +32,15 @@ async fn change<T: DeserializeOwned>(
     remote.authorize(&call).await?;
     let mut rehearsal = Rehearsal::of(remote, &remote.versions("", true).await?).await?;
     rehearsal.load_settings(remote, subject).await?;
-    rehearsal.ask(&call).map_err(refused)
+    match rehearsal.ask(&call) {
+        Err(alias) if alias.is(Code::Alias) => {
+            let request = call.redirected(&alias).map_err(refused)?;
+            remote.authorize(&request.call).await?;
+            rehearsal.load_settings(remote, request.subject()).await?;
+            rehearsal.execute(&request).map_err(refused)
+        }
+        answer => answer.map_err(refused),
+    }
 }
 
 #[derive(Debug, Args)]
@@ -92,10 +100,13 @@ impl Candidate {
         dry_run: bool,
     ) -> Result<(), Failure> {
         let (sent, query) = (self.read()?, format!("?normalize={}", self.normalize));
-        let is_new = remote.find::<Value>(sent.post(&query)).await?.is_none();
+        let latest = Call::get(path("subjects", Some(&self.subject)) + "/versions/latest");
+        let latest = remote.find::<Version>(latest).await?;
         let Version { subject, version, id, .. } =
             change(remote, Some(&self.subject), sent.post(&format!("/versions{query}")), dry_run)
                 .await?;
+        // A look-up cannot tell: configured metadata makes a new version of a known schema.
+        let is_new = latest.is_none_or(|it| it.version < version);
         let view = json!({
             "subject": subject,
             "version": version,
@@ -122,7 +133,9 @@ impl Candidate {
         let Verdict { is_compatible, messages } = remote.ask(call).await?;
         let numbers = Call::get(path("subjects", Some(&self.subject)) + "/versions");
         let exists = remote.find::<Value>(numbers).await?.is_some();
-        let (level, _) = Setting::Level.read(remote, Some(&self.subject)).await?;
+        let config = remote.setting("config", Some(&self.subject)).await?.unwrap_or_default();
+        let governing = config["alias"].as_str().unwrap_or(&self.subject);
+        let (level, _) = Setting::Level.read(remote, Some(governing)).await?;
         let view = json!({
             "subject": self.subject,
             "subject_exists": exists,
@@ -152,7 +165,7 @@ pub(super) struct DeleteArgs {
     /// Subject name
     #[arg(value_parser = parse_subject)]
     subject: String,
-    /// Only this version [default: all, and the subject's level and mode]
+    /// Only this version [default: all]
     #[arg(value_name = "VERSION", value_parser = value_parser!(i32).range(1..))]
     number: Option<i32>,
     /// Remove what has been deleted before; its records can no longer be decoded
@@ -260,6 +273,10 @@ impl Scope {
         let new = new.map(|it| it.to_uppercase());
         if new.is_some() || !is_inherited {
             let mut call = setting(root, subject, new.as_ref().map(|it| json!({ name: it })));
+            if let (Setting::Level, None) = (which, &new) {
+                call =
+                    level_reset(subject, &remote.setting(root, subject).await?.unwrap_or_default());
+            }
             // Import mode deletes nothing here, so existing subjects are no obstacle.
             call.target += if new.as_deref() == Some("IMPORT") { "?force=true" } else { "" };
             change::<Value>(remote, subject, call, self.dry_run).await?;

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::remote::{Remote, parse};
 use super::version::{Versions, path};
 use crate::client::Error;
+use crate::metadata::FORMAT_LEVEL_MAX;
 
 #[derive(Default)]
 pub(in crate::cli) struct Rehearsal {
@@ -75,6 +76,7 @@ impl Rehearsal {
         self.offset += 1;
         self.state.replay(
             self.offset,
+            0,
             key.to_string().as_bytes(),
             Some(value.to_string().as_bytes()),
         );
@@ -88,7 +90,11 @@ impl Rehearsal {
     /// Executes a call on the copy and applies its changes. A new schema may get a different id than it would in the
     /// cluster.
     pub(in crate::cli) fn ask<T: DeserializeOwned>(&mut self, call: &Call) -> Result<T, Failure> {
-        let Decision { body, records } = self.decide(call)?;
+        self.execute(&Request::route(call.clone())?)
+    }
+
+    pub(super) fn execute<T: DeserializeOwned>(&mut self, request: &Request) -> Result<T, Failure> {
+        let Decision { body, records } = self.evaluate(request)?;
         if let Some(Constraints { read_only: Some(cause), .. }) = &self.constraints
             && !records.is_empty()
         {
@@ -96,26 +102,34 @@ impl Rehearsal {
         }
         for record in records {
             self.offset += 1;
-            self.state.replay(self.offset, &record.key, record.value.as_deref());
+            self.state.replay(self.offset, 0, &record.key, record.value.as_deref());
         }
         parse(&body)
     }
 
     /// Returns the response and the records that a call would produce, without changing the copy.
     pub(super) fn decide(&self, call: &Call) -> Result<Decision, Failure> {
-        let request = Request::route(call.clone())?;
+        self.evaluate(&Request::route(call.clone())?)
+    }
+
+    fn evaluate(&self, request: &Request) -> Result<Decision, Failure> {
         let decide = || {
             let context = Context {
                 default_level: "BACKWARD",
                 writer: "",
                 may_lack_ids: false,
                 read_only: &|| None,
+                cluster_id: "",
+                format_level: self
+                    .constraints
+                    .as_ref()
+                    .map_or(FORMAT_LEVEL_MAX, |it| it.format_level),
                 wall_ms: 0,
                 size_max: self.constraints.as_ref().map_or(usize::MAX, |it| it.size_max),
                 is_visible: &|_| true,
                 is_cancelled: &|| false,
             };
-            self.state.decide(&request, &context)
+            self.state.decide(request, &context)
         };
         thread::scope(|scope| {
             let thread = thread::Builder::new().stack_size(STACK_SIZE).spawn_scoped(scope, decide);

@@ -66,14 +66,17 @@ impl Remote {
         self.find(Call::get(path(root, subject))).await
     }
 
-    /// Returns the schema versions of all subjects that start with `prefix` and that the user may
-    /// describe.
+    /// Returns the schema versions of all subjects that the user may describe, and whose name or
+    /// alias starts with `prefix`.
     pub(in crate::cli) async fn versions(
         &self,
         prefix: &str,
         with_deleted: bool,
     ) -> Result<Versions, Error> {
-        let list = format!("/schemas?subjectPrefix={}&deleted={with_deleted}", escape(prefix));
+        let list = format!(
+            "/schemas?subjectPrefix={}&deleted={with_deleted}&aliases=true",
+            escape(prefix)
+        );
         let (mut all, mut limit) = (Versions::new(), PAGE_SIZE);
         loop {
             let last = all.keys().next_back();

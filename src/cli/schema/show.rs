@@ -36,7 +36,7 @@ pub(super) async fn list(
         // Fails for a subject that is unknown or hidden.
         let numbers = format!("{}/versions?deleted={deleted}", path("subjects", subject));
         remote.ask::<Value>(Call::get(numbers)).await?;
-        versions.retain(|it| it.subject == name);
+        versions.retain(|it| it.subject == name || it.aliases.iter().any(|it| it == name));
     } else {
         versions.sort_by_key(|it| !it.deleted);
         let mut latest = BTreeMap::new();
@@ -59,6 +59,8 @@ pub(super) async fn get(
     let found: Version = match selector {
         Selector::Id(id) => Version {
             id: id.cast_signed(),
+            // Several subjects can have the id.
+            version: 0,
             ..remote.ask(Call::get(format!("/schemas/ids/{id}"))).await?
         },
         Selector::Subject { name, version } => {

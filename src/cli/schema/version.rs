@@ -7,8 +7,10 @@ use clap::ValueEnum;
 use kontiki_schemas::language::{AVRO, JSON, PROTOBUF};
 use kontiki_schemas::registry::{Call, Request, escape};
 use kontiki_server::schema::{Format, format_of, read_schema};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
+
+use super::remote::LEVEL;
 
 pub(in crate::cli) const LATEST: i32 = -1;
 
@@ -34,6 +36,13 @@ pub(in crate::cli) struct Version {
     pub(in crate::cli) metadata: Option<Value>,
     pub(in crate::cli) rule_set: Option<Value>,
     pub(in crate::cli) deleted: bool,
+    /// The aliases of the subject. Only a list has them.
+    #[serde(skip_serializing, deserialize_with = "or_empty")]
+    pub(in crate::cli) aliases: Vec<String>,
+}
+
+fn or_empty<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
+    Option::deserialize(input).map(Option::unwrap_or_default)
 }
 
 /// Identifies a schema version by subject and version number.
@@ -106,6 +115,17 @@ pub(in crate::cli) fn setting(root: &str, subject: Option<&str>, body: Option<Va
         Some(body) => Call::new("PUT", path(root, subject), body.to_string()),
         None => Call::new("DELETE", path(root, subject), ""),
     }
+}
+
+/// Whether `config` has more than a compatibility level and `normalize`, which a reset of the level must keep.
+pub(in crate::cli) fn has_other_configs(config: &Value) -> bool {
+    let mut names = config.as_object().into_iter().flat_map(|it| it.keys());
+    names.any(|it| it != LEVEL && it != "normalize")
+}
+
+/// Builds the call that resets the compatibility level of `subject`, whose own config is `config`.
+pub(in crate::cli) fn level_reset(subject: Option<&str>, config: &Value) -> Call {
+    setting("config", subject, has_other_configs(config).then(|| json!({ "compatibility": null })))
 }
 
 /// Builds the call that deletes one version of a subject, or the whole subject if `version` is

@@ -60,7 +60,7 @@ pub use operations::{
     ReplicaChange, VOTER_LEAVES, move_warnings, vote_warnings, voters_wanted,
 };
 pub use preferred::misplaced;
-pub use producer_ids::next_era as next_producer_id_era;
+pub use producer_ids::{era as quorum_recovery_count, next_era as next_producer_id_era};
 pub use request::*;
 pub use security::{NewToken, QuotaChange, SecurityReply, SecurityRequest, UserChange, UserSeed};
 pub use security::{check_acl, check_user_name};

@@ -23,6 +23,11 @@ pub fn next_era(image: &MetadataImage) -> Option<MetadataRecord> {
     (next < ERAS_END).then_some(MetadataRecord::ProducerIds { next })
 }
 
+/// How many recoveries of the quorum this metadata has been through.
+pub fn era(image: &MetadataImage) -> i64 {
+    image.next_producer_id / ERA
+}
+
 fn era_start(image: &MetadataImage) -> i64 {
     image.next_producer_id - image.next_producer_id % ERA
 }
@@ -82,8 +87,10 @@ mod tests {
         apply(&mut survivor, known);
         let lost = first(&survivor, ahead_ms);
         assert_eq!(first(&survivor, now_ms), lost, "without a new era");
-        let era = next_era(&survivor).unwrap();
-        apply(&mut survivor, vec![era]);
+        assert_eq!(era(&survivor), 0);
+        let next = next_era(&survivor).unwrap();
+        apply(&mut survivor, vec![next]);
+        assert_eq!(era(&survivor), 1);
         assert!(first(&survivor, now_ms) >= lost + BLOCK);
         assert_eq!(first(&survivor, now_ms + 1), first(&survivor, now_ms) + BLOCK);
     }

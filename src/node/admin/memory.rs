@@ -90,9 +90,11 @@ impl Memory {
     /// Reserves memory for a schema registry request, waiting if necessary. Most such requests reserve so little that
     /// slow ones cannot exhaust the pool.
     pub(super) async fn reserve_for_schemas(&self, path: &str) -> Result<Grant, Problem> {
+        let path = path.trim_matches('/');
+        let in_context = path.strip_prefix("contexts/").and_then(|it| it.split_once('/'));
         take(
             &self.views,
-            if ["schemas", "subjects"].contains(&path.trim_matches('/')) {
+            if ["schemas", "subjects"].contains(&in_context.map_or(path, |it| it.1)) {
                 GROUPS_SIZE
             } else {
                 FREE_SIZE / 4

@@ -56,8 +56,8 @@ const CLOCK_ID_MAX: i64 = 1 << 30;
 pub struct Context<'a> {
     /// The default compatibility level: the value of `schema.compatibility.level`.
     pub default_level: &'a str,
-    /// Identifies the current writer of `_schemas`. The value changes after a restore, a cluster link cut-over or an
-    /// unclean leader election.
+    /// Identifies the current writer of `_schemas`. The value changes after a restore, a cluster link cut-over, an
+    /// unclean leader election or a recovery of the quorum.
     pub writer: &'a str,
     /// True if `_schemas` may be missing schema ids that were assigned: it has any record, or may have lost records.
     /// Consulted only if no record identifies the registry that last wrote the topic.

@@ -132,11 +132,12 @@ impl Service {
                 for topic in topics.iter_mut() {
                     topic.topic_id = random::uuid();
                 }
-                if self.allows(context, Create, Resource::Cluster) {
-                    return Ok(Denied::none());
-                }
+                let creates_any = self.allows(context, Create, Resource::Cluster);
                 Ok(Denied::remove(topics, |it| {
-                    self.authorize(context, Create, Resource::Topic(&it.name))
+                    if !creates_any {
+                        self.authorize(context, Create, Resource::Topic(&it.name))?;
+                    }
+                    self.shape_schemas(it)
                 }))
             }
             ControllerRequest::DeleteTopics { topics } => {

@@ -11,7 +11,7 @@ use super::envelope::ClientCall;
 use super::{AclOperation, BrokerService, RequestContext, Resource, Service};
 use crate::broker::Broker;
 use crate::controller::envelope::Access;
-use crate::controller::{ConfigChange, ConfigOperation, Refusal, TopicSelector};
+use crate::controller::{ConfigChange, ConfigOperation, CreatableTopic, Refusal, TopicSelector};
 use crate::metadata::config::schemas::{self, SCHEMAS_LEVEL, SCHEMAS_TOPIC};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
@@ -33,14 +33,15 @@ impl OwnRegistry {
     }
 
     /// A client of the built-in registry, for decoding and encoding records. `None` while the registry is off.
-    /// The client checks no permissions.
+    /// The client checks no permissions, and therefore follows no alias.
     pub fn source(&self) -> Option<Arc<Registry>> {
         let broker = Arc::downgrade(&self.broker().filter(|it| schemas::is_on(&it.image()))?);
         let ask = move |call| {
             let broker = broker.upgrade().ok_or(Code::Unavailable.because("The broker stops"))?;
             let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
             let runtime = runtime.map_err(|it| Code::Unavailable.because(it))?;
-            runtime.block_on(broker.call_registry(Request::route(call)?, Arc::new(|_| true)))
+            runtime
+                .block_on(broker.call_registry(Request::route(call)?.direct(), Arc::new(|_| true)))
         };
         Some(self.1.get_or_init(|| Registry::built_in(Box::new(ask))).clone())
     }
@@ -64,13 +65,26 @@ pub fn operation_of(request: &Request) -> (AclOperation, Option<&'static str>) {
 }
 
 impl Service {
-    /// Authorizes, audits and serves one request of Confluent's REST API. Returns the response body.
+    /// Authorizes, audits and serves one request of Confluent's REST API. Returns the response body. A request for an
+    /// alias needs the same permission on both subjects.
     pub async fn call_registry(
         &self,
         context: &RequestContext,
         call: Call,
     ) -> Result<String, Failure> {
-        let request = Request::route(call)?;
+        match self.serve_registry(context, Request::route(call.clone())?).await {
+            Err(alias) if alias.is(Code::Alias) => {
+                Box::pin(self.serve_registry(context, call.redirected(&alias)?)).await
+            }
+            answer => answer,
+        }
+    }
+
+    async fn serve_registry(
+        &self,
+        context: &RequestContext,
+        request: Request,
+    ) -> Result<String, Failure> {
         let (operation, event) = operation_of(&request);
         let mut trail = self.trail(context, || event.map(|it| change(it, &request)));
         let resource = request.subject().map(topic_of).or(event.map(|_| Resource::Cluster));
@@ -88,6 +102,9 @@ impl Service {
             None => Err(Code::Unavailable
                 .because("Only a broker that has started serves the schema registry")),
         };
+        if answer.as_ref().is_err_and(|it| it.is(Code::Alias)) {
+            trail.discard();
+        }
         trail.finish(answer.as_ref().err().map(|it| match it {
             _ if it.is(Code::TimedOut) => ErrorCode::RequestTimedOut,
             _ if it.is(Code::Unavailable) => ErrorCode::LeaderNotAvailable,
@@ -97,6 +114,59 @@ impl Service {
             self.log_subject_deletion(context, &subject);
         }
         answer
+    }
+
+    /// Completes a request that creates `_schemas` for the built-in schema registry with that topic's shape and configs.
+    /// Fails if the request names values with which the registry could not work or could lose ids.
+    pub(super) fn shape_schemas(&self, topic: &mut CreatableTopic) -> Result<(), Refusal> {
+        if topic.name != SCHEMAS_TOPIC {
+            return Ok(());
+        }
+        let image = self.node.image();
+        let own = |key: &str| Some(topic.configs.iter().find(|it| it.0 == key)?.1.as_ref()?.trim());
+        let is_restore = schemas::KEEP_ALL.iter().all(|(key, value)| own(key) == Some(value));
+        // Otherwise, another registry or a restore owns the topic.
+        if !schemas::is_on(&image)
+            || !schemas::takes_over(&image)
+            || is_restore
+            || image.topic(SCHEMAS_TOPIC).is_some()
+        {
+            return Ok(());
+        }
+        let needed = [("cleanup.policy", "compact")].into_iter().chain(schemas::SAFE_CONFIGS);
+        let has_several = topic.partition_count > 1 || topic.assignments.len() > 1;
+        let unmet = needed
+            .clone()
+            .find(|(key, value)| own(key).is_some_and(|it| !it.eq_ignore_ascii_case(value)));
+        let unmet = unmet.map(|(key, value)| format!("{key}={value}"));
+        if let Some(need) = unmet.or(has_several.then(|| "one partition".to_owned())) {
+            let message = format!("{SCHEMAS_TOPIC} needs {need} while the schema registry is on");
+            return Err(Refusal::new(ErrorCode::PolicyViolation, message));
+        }
+        let (factor, defaults) = match self.schemas_topic() {
+            Some(it) => (it.replication_factor, it.configs),
+            None => {
+                (-1, needed.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).collect())
+            }
+        };
+        let missing = Vec::from_iter(
+            defaults.into_iter().filter(|(key, _)| topic.configs.iter().all(|it| it.0 != *key)),
+        );
+        topic.configs.extend(missing);
+        if topic.assignments.is_empty() && topic.partition_count == -1 {
+            topic.partition_count = 1;
+        }
+        if topic.assignments.is_empty() && topic.replication_factor == -1 {
+            topic.replication_factor = factor;
+        }
+        Ok(())
+    }
+
+    /// `_schemas` as the built-in schema registry creates it. `None` if the registry is off, or this node is no broker.
+    pub(crate) fn schemas_topic(&self) -> Option<CreatableTopic> {
+        let image = self.node.image();
+        let broker = self.policy.own_registry.broker().filter(|_| schemas::is_on(&image))?;
+        Some(broker.schemas_topic(&image))
     }
 
     /// Fails if `topic` is the built-in schema registry's topic and is protected because the registry is on.

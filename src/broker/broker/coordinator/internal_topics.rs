@@ -103,17 +103,15 @@ impl Broker {
             let min_isr = self.settings.transactions_min_isr;
             configs.extend(min_isr.map(|count| ("min.insync.replicas", count.to_string())));
         }
-        self.create_compacted(topic.name(), self.internal_topics.of(topic), configs, image).await
+        self.create_own_topic(Self::compacted_topic(topic.name(), self.internal_topics.of(topic), configs, image)).await
     }
 
-    /// Succeeds too if the topic exists.
-    pub(in crate::broker) async fn create_compacted(
-        &self,
+    pub(in crate::broker) fn compacted_topic(
         name: &str,
         config: &InternalTopicConfig,
         more: Vec<(&str, String)>,
         image: &MetadataImage,
-    ) -> Result<(), Refusal> {
+    ) -> CreatableTopic {
         let brokers = i16::try_from(image.placeable_brokers().count()).unwrap_or(i16::MAX);
         let mut configs = vec![
             ("cleanup.policy", "compact".to_owned()),
@@ -124,14 +122,19 @@ impl Broker {
         ];
         configs.extend(more);
         let configs = configs.into_iter().map(|(key, value)| (key.to_owned(), Some(value)));
-        let wanted = CreatableTopic {
+        CreatableTopic {
             name: name.to_owned(),
             topic_id: random::uuid(),
             partition_count: config.partition_count,
             replication_factor: config.replication_factor.min(brokers).max(1),
             assignments: BTreeMap::new(),
             configs: configs.collect(),
-        };
+        }
+    }
+
+    /// Succeeds too if the topic exists.
+    pub(in crate::broker) async fn create_own_topic(&self, wanted: CreatableTopic) -> Result<(), Refusal> {
+        let name = wanted.name.clone();
         let create = ControllerRequest::CreateTopics { topics: vec![wanted], validate_only: false };
         let unavailable = |refusal: &Refusal| {
             let message = format!("cannot create {name}: {refusal}");

@@ -115,7 +115,12 @@ impl Progress {
                 let record = record.map_err(damaged)?;
                 count += i64::from(record.offset >= from);
                 if record.offset >= from && !batch.header.is_control() {
-                    self.state.replay(record.offset, record.key.unwrap_or_default(), record.value);
+                    self.state.replay(
+                        record.offset,
+                        record.timestamp_ms,
+                        record.key.unwrap_or_default(),
+                        record.value,
+                    );
                 }
                 if self.state.size() / SIZE_LIMIT_FACTOR > size_max {
                     return Err(format!(

@@ -161,7 +161,9 @@ impl Broker {
         Box::pin(async move {
             let answer = timeout(TIMEOUT, broker.answer(&request, &is_visible)).await;
             let answer = answer.unwrap_or_else(|_| Err(unconfirmed("it timed out")));
-            broker.metrics.schemas.count(&answer);
+            if !answer.as_ref().is_err_and(|it| it.is(Code::Alias)) {
+                broker.metrics.schemas.count(&answer);
+            }
             answer
         })
     }
@@ -196,7 +198,7 @@ impl Broker {
             Err(outage) if request.accepts_old_state() => self
                 .decide(self.schemas.snapshot(), request, is_visible)
                 .await
-                .map_err(|_| outage)?,
+                .map_err(|it| if it.is(Code::Alias) { it } else { outage })?,
             Err(outage) => return Err(outage),
         };
         if decision.records.is_empty() {

@@ -104,16 +104,22 @@ impl Validator {
     }
 
     fn accepts(&self, part: usize, id: SchemaId) -> bool {
-        versions(&self.snapshot.state, id).any(|it| {
-            let is_record = |name: &str| {
-                it.record_names().is_some_and(|names| names.iter().any(|it| it == name))
-            };
-            let after_topic =
-                it.subject.strip_prefix(&*self.topic).and_then(|it| it.strip_prefix('-'));
+        let (state, topic) = (&self.snapshot.state, &self.topic);
+        versions(state, id).any(|it| {
+            let means_it =
+                |name: &str| name == &*it.subject || state.alias(name) == Some(&it.subject);
+            let mut records = it.record_names().into_iter().flatten();
             match self.rules[part].strategy {
-                SubjectStrategy::Topic => after_topic == Some(PARTS[part]),
-                SubjectStrategy::Record => is_record(&it.subject),
-                SubjectStrategy::TopicAndRecord => after_topic.is_some_and(is_record),
+                // Every batch is checked, so the usual case allocates nothing.
+                SubjectStrategy::Topic => {
+                    let rest =
+                        it.subject.strip_prefix(&**topic).and_then(|it| it.strip_prefix('-'));
+                    rest == Some(PARTS[part]) || means_it(&format!("{topic}-{}", PARTS[part]))
+                }
+                SubjectStrategy::Record => records.any(|name| means_it(name)),
+                SubjectStrategy::TopicAndRecord => {
+                    records.any(|name| means_it(&format!("{topic}-{name}")))
+                }
             }
         })
     }

@@ -11,6 +11,7 @@ use super::peer_calls::Leader;
 use super::write::obstacle;
 use super::{Schemas, Snapshot, Visibility, unavailable};
 use crate::broker::Broker;
+use crate::controller::quorum_recovery_count;
 use crate::metadata::config::schemas::{self, SCHEMAS_TOPIC};
 use crate::metadata::link::Mirror;
 use crate::types::tasks::spawn_blocking;
@@ -49,7 +50,10 @@ impl Broker {
         let loss = cut_over.max(partition.and_then(|it| image.unclean.get(&it).copied()));
         let [cluster, topic] = [self.identity.cluster_id(), partition.map(|it| it.topic_id)]
             .map(|it| it.unwrap_or(Uuid::ZERO));
-        let writer = format!("{cluster}/{topic}/{}", loss.unwrap_or(LeaderEpoch::NONE));
+        // A recovered quorum may have forgotten `_schemas`, or which of its replicas are complete.
+        let recoveries = quorum_recovery_count(&image);
+        let era = if recoveries > 0 { format!("/{recoveries}") } else { String::new() };
+        let writer = format!("{cluster}/{topic}/{}{era}", loss.unwrap_or(LeaderEpoch::NONE));
         let (level, size_max) = (schemas::default_level(&image), self.settings.schemas_size_max);
         let (is_quick, request, is_visible) =
             (request.is_quick(), request.clone(), is_visible.clone());
@@ -60,7 +64,11 @@ impl Broker {
             let context = Context {
                 default_level: &level,
                 writer: &writer,
-                may_lack_ids: loss.is_some() || snapshot.end.is_some_and(|it| it.offset > 0),
+                may_lack_ids: loss.is_some()
+                    || recoveries > 0
+                    || snapshot.end.is_some_and(|it| it.offset > 0),
+                cluster_id: &cluster.to_string(),
+                format_level: image.format_level(),
                 wall_ms,
                 size_max,
                 read_only: &|| match image.following_mirror(SCHEMAS_TOPIC) {

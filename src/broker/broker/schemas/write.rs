@@ -10,6 +10,7 @@ use kontiki_schemas::registry::{Call, Code, Failure, Record, Request};
 use super::peer_calls::{AwaitSchemas, Leader, WriteSchemas};
 use super::{PATIENCE, Position, Snapshot, TIMEOUT, Visibility, unavailable, unconfirmed};
 use crate::broker::{Broker, InternalTopicConfig, Partition, ProduceOutcome};
+use crate::controller::CreatableTopic;
 use crate::link::source::fence_of;
 use crate::metadata::MetadataImage;
 use crate::metadata::config::schemas::{self, SCHEMAS_TOPIC};
@@ -23,17 +24,21 @@ use crate::types::{NodeId, time};
 const SPREAD_WAIT: Duration = Duration::from_millis(250);
 
 impl Broker {
+    /// The partition count, replication factor and configs with which `_schemas` is created.
+    #[doc(hidden)]
+    pub fn schemas_topic(&self, image: &MetadataImage) -> CreatableTopic {
+        let config =
+            InternalTopicConfig { partition_count: 1, ..self.internal_topics.offsets.clone() };
+        let safe = schemas::SAFE_CONFIGS.map(|(key, value)| (key, value.to_owned()));
+        Self::compacted_topic(SCHEMAS_TOPIC, &config, safe.into(), image)
+    }
+
     /// Forwards a write request to the leader of `_schemas`. Only the first write creates that topic, so that an unused
     /// registry leaves the name free for a link or a restore.
     pub(super) async fn forward(&self, request: &Request) -> Result<String, Failure> {
         let image = self.image();
         if image.topic(SCHEMAS_TOPIC).is_none() {
-            let config =
-                InternalTopicConfig { partition_count: 1, ..self.internal_topics.offsets.clone() };
-            // Whatever the cluster's defaults: an id that is lost would be given again.
-            let safe = [("unclean.leader.election.enable", "false"), ("log.durability", "fsync")];
-            let safe = safe.map(|(key, value)| (key, value.to_owned()));
-            self.create_compacted(SCHEMAS_TOPIC, &config, safe.into(), &image)
+            self.create_own_topic(self.schemas_topic(&image))
                 .await
                 .map_err(|it| unavailable(it.message))?;
         }
@@ -49,7 +54,8 @@ impl Broker {
         leader: Leader,
         call: Call,
     ) -> Result<String, Failure> {
-        let request = Arc::new(Request::route(call)?);
+        // The sender has authorized the request for its subject, and for no other.
+        let request = Arc::new(Request::route(call)?.direct());
         let turn = self.schemas.writing.lock().await;
         let (partition, mut end) = leader.committed(self).map_err(|it| unavailable(it.message))?;
         let (snapshot, image) = (self.schemas.reach(end).await?, self.image());

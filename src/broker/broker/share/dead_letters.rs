@@ -161,6 +161,9 @@ impl Broker {
                 "{name_key}={name} does not start with {prefix_key}={prefix}"
             )));
         }
+        if self.is_registry_topic(name) {
+            return Err(Trouble::Drop(format!("topic {name} belongs to the schema registry")));
+        }
         if self.image().topic(name).is_none() {
             if !settings.creates_topic {
                 let key = DeadLetterValues::CREATES_TOPIC;

@@ -14,7 +14,8 @@ use crate::cli::apply::steps::Step;
 use crate::cli::schema::rehearsal::Rehearsal;
 use crate::cli::schema::remote::{LEVEL, Remote};
 use crate::cli::schema::version::{
-    LATEST, Reference, Version, Versions, deletion, in_order, path, setting,
+    LATEST, Reference, Version, Versions, deletion, has_other_configs, in_order, level_reset, path,
+    setting,
 };
 use crate::client::Error;
 use crate::service::review::names;
@@ -54,10 +55,6 @@ pub(in crate::cli::apply) async fn plan(
     let mut planner = Planner::run(wanted, rehearsal, options.prune);
     planner.prune(&present, topics);
     Ok(planner.plan)
-}
-
-fn set_level(subject: &str, level: Option<&str>) -> Call {
-    setting("config", Some(subject), level.map(|it| json!({ "compatibility": it })))
 }
 
 impl<'a> Planner<'a> {
@@ -116,16 +113,18 @@ impl<'a> Planner<'a> {
         self.plan.changes.push(Change { action, subject, details: vec![detail], line, step });
     }
 
-    fn own_level(&self, name: &str) -> Option<String> {
-        Some(self.rehearsal.setting("config", Some(name))?[LEVEL].as_str()?.to_owned())
-    }
-
     fn level(&mut self, name: &str, line: u64, new: Option<&str>, prunes: bool) {
-        let (old, call) = (self.own_level(name), set_level(name, new));
-        let [from, to] = [old.as_deref(), new].map(|it| it.unwrap_or("inherited"));
-        if from == to {
+        let [own, global] =
+            [Some(name), None].map(|it| self.rehearsal.setting("config", it).unwrap_or_default());
+        let [from, to] = [own[LEVEL].as_str(), new].map(|it| it.unwrap_or("inherited"));
+        // Every config has a level, so one that is kept for its other fields has the global level.
+        if from == to || new.is_none() && has_other_configs(&own) && own[LEVEL] == global[LEVEL] {
             return;
         }
+        let call = match new {
+            Some(level) => setting("config", Some(name), Some(json!({ "compatibility": level }))),
+            None => level_reset(Some(name), &own),
+        };
         if new.is_none() && !prunes {
             return self.plan.warnings.push(format!(
                 "subject {name} keeps compatibility {from}, which the file lacks; --prune resets it"
@@ -153,6 +152,8 @@ impl<'a> Planner<'a> {
             );
         }
         let mut schema = wanted.schema.clone();
+        // Inherited metadata would depend on the versions that the registry has, and the entry would not be found again.
+        schema.metadata.get_or_insert_with(|| json!({}));
         for it in schema.references.iter_mut().flatten() {
             if let Some(target) = self.entry_of(it)
                 && (it.version == LATEST || self.at(target).label == Some(it.version))
@@ -176,10 +177,10 @@ impl<'a> Planner<'a> {
             }
             return Ok(version);
         }
-        let mut route = "/versions";
+        let mut route = "/versions?stamp=false";
         let mut registered = self.rehearsal.ask::<Version>(&schema.post(route));
         if wanted.is_unchecked && registered.as_ref().is_err_and(|it| it.is(Code::Incompatible)) {
-            route = "/versions?unchecked=true";
+            route = "/versions?stamp=false&unchecked=true";
             registered = self.rehearsal.ask(&schema.post(route));
             self.incompatible.insert(entry);
         }
@@ -204,12 +205,17 @@ impl<'a> Planner<'a> {
             in_order(needs.keys().cloned(), |it| needs.get(it).cloned().unwrap_or_default());
         let mut referenced = BTreeSet::new();
         for name in order.iter().rev().filter(|it| needs.contains_key(*it)) {
-            let review = names::deleted_subject(
-                name,
-                topics.iter().map(|(topic, configs)| (topic.as_str(), configs)),
-            );
-            let reason = review
-                .first(&KEPT)
+            let aliases = unwanted.range((name.clone(), 0)..).next().map(|(_, it)| &it.aliases);
+            let reviews =
+                Vec::from_iter([name].into_iter().chain(aliases.into_iter().flatten()).map(|it| {
+                    names::deleted_subject(
+                        it,
+                        topics.iter().map(|(topic, configs)| (topic.as_str(), configs)),
+                    )
+                }));
+            let reason = reviews
+                .iter()
+                .find_map(|it| it.first(&KEPT))
                 .or(referenced.contains(name).then_some("a kept subject references it"));
             if let Some(reason) = reason {
                 self.plan.warnings.push(format!("--prune keeps subject {name}: {reason}; to delete it, use `kontiki schema delete`"));

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use kontiki_schemas::registry::{Call, Code, Failure, RESERVATION};
+use kontiki_schemas::registry::{Call, Code, Failure, RESERVATION, is_neutral};
 use serde::Serialize;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::modes::{self, Modes};
 use super::source::{Source, max_id};
@@ -58,8 +58,18 @@ impl Plan {
         modes: &Modes,
     ) -> Result<Self, Error> {
         let here = &remote.versions("", true).await?;
-        let rehearsal = Rehearsal::of_import(remote, here).await?;
-        let plan = Self { left_out: source.left_out.clone(), ..Self::default() };
+        let mut rehearsal = Rehearsal::of_import(remote, here).await?;
+        // Before the versions: those of a name that is an alias here would go to another subject.
+        for name in source.subjects.keys() {
+            if let Some(own) = remote.setting("config", Some(name)).await? {
+                rehearsal.assume("config", Some(name), &own);
+            }
+        }
+        let plan = Self {
+            left_out: source.left_out.clone(),
+            warnings: source.warnings.clone(),
+            ..Self::default()
+        };
         let mut planner = Planner { remote, source, here, rehearsal, plan };
         planner.clear_reservation();
         let start = planner.plan.changes.len();
@@ -68,7 +78,7 @@ impl Plan {
         if let Some(change) = planner.reservation(highest_copied).await? {
             planner.plan.changes.insert(start, change);
         }
-        planner.settings(modes).await?;
+        planner.settings(modes);
         let mut plan = planner.plan;
         for it in &modes.read_only {
             if plan.changes.iter().any(|change| it.is_none() || change.subject == *it) {
@@ -218,7 +228,7 @@ impl Planner<'_> {
         }
     }
 
-    async fn settings(&mut self, modes: &Modes) -> Result<(), Error> {
+    fn settings(&mut self, modes: &Modes) {
         let Source { global, subjects, .. } = self.source;
         let mut inherited = self.supported(None, &global.config);
         // The cluster's own subjects keep their rules. The imported ones then get theirs one by one.
@@ -229,12 +239,10 @@ impl Planner<'_> {
         inherited.retain(|key, value| differs(&ours, key, value));
         for (name, settings) in subjects {
             let (subject, mut config) = (Some(name.as_str()), inherited.clone());
-            config.extend(self.supported(subject, &settings.config));
-            if !config.is_empty()
-                && let Some(own) = self.remote.setting("config", subject).await?
-            {
-                self.rehearsal.assume("config", subject, &own);
+            if !settings.config.is_empty() {
+                config.retain(|key, _| !key.ends_with("Metadata"));
             }
+            config.extend(self.supported(subject, &settings.config));
             self.configure(subject, config);
             // A whole registry is made read-only for its move, and some then report that for each subject.
             if settings.is_read_only
@@ -244,7 +252,6 @@ impl Planner<'_> {
                 self.set(subject, "mode READONLY".to_owned(), modes::set(subject, "READONLY"));
             }
         }
-        Ok(())
     }
 
     fn supported(
@@ -253,25 +260,38 @@ impl Planner<'_> {
         config: &Map<String, Value>,
     ) -> Map<String, Value> {
         let mut kept = Map::new();
+        let present = self.rehearsal.setting("config", subject).unwrap_or_default();
         for (key, value) in config {
             match (key.as_str(), value) {
                 (LEVEL | "compatibility", Value::String(_)) => {
                     _ = kept.insert(LEVEL.to_owned(), value.clone())
                 }
-                ("normalize", Value::Bool(_)) => _ = kept.insert(key.clone(), value.clone()),
-                (_, Value::Null | Value::Bool(false)) => {}
-                _ => self
-                    .plan
-                    .left_out
-                    .push(format!("{}: Kontiki does not support the config {key}", label(subject))),
+                (_, Value::Null) => {}
+                _ => {
+                    let trial = setting("config", subject, Some(json!({ key: value })));
+                    match self.rehearsal.decide(&trial) {
+                        // The registry accepts the value, but has no use for it.
+                        Ok(it) if it.records.is_empty() && present.get(key).is_none() => {}
+                        Ok(_) => _ = kept.insert(key.clone(), value.clone()),
+                        Err(_) if is_neutral(key, value) => {}
+                        Err(reason) => {
+                            self.plan.left_out.push(format!("{}: {reason}", label(subject)))
+                        }
+                    }
+                }
             }
         }
         kept
     }
 
     fn configure(&mut self, subject: Option<&str>, mut config: Map<String, Value>) {
-        let old = self.rehearsal.setting("config", subject).unwrap_or_default();
-        config.retain(|key, value| old.is_null() || differs(&old, key, value));
+        let [old, global] =
+            [subject, None].map(|it| self.rehearsal.setting("config", it).unwrap_or_default());
+        config.retain(|key, value| {
+            old.is_null()
+                || differs(&old, key, value)
+                || old.get(key).is_none() && differs(&global, key, value)
+        });
         let details = Vec::from_iter(config.iter().map(|(key, new)| {
             let old = old.get(key).map_or("unset".to_owned(), Value::to_string);
             format!("{} {old} -> {new}", key.trim_end_matches("Level")).replace('"', "")
@@ -289,5 +309,5 @@ impl Planner<'_> {
 }
 
 fn differs(config: &Value, key: &str, value: &Value) -> bool {
-    config.get(key).unwrap_or(&Value::Bool(false)) != value
+    config.get(key).map_or_else(|| !is_neutral(key, value), |it| it != value)
 }

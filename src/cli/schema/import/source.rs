@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, stream};
 use kontiki_server::schema::{self, RegistrySettings, RestReader};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
@@ -20,6 +21,19 @@ pub(super) struct Settings {
     pub(super) is_read_only: bool,
 }
 
+impl Settings {
+    fn is_alias(&self) -> bool {
+        self.config.get("alias").and_then(Value::as_str).is_some_and(|it| !it.is_empty())
+    }
+}
+
+/// An entry of `/schemas?aliases=true`.
+#[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+struct Aliased {
+    subject: String,
+    aliases: Option<Vec<String>>,
+}
+
 #[derive(Default)]
 pub(super) struct Source {
     pub(super) global: Settings,
@@ -29,6 +43,7 @@ pub(super) struct Source {
     /// them.
     pub(super) highest_id: i32,
     pub(super) left_out: Vec<String>,
+    pub(super) warnings: Vec<String>,
 }
 
 fn unreadable(reason: impl std::fmt::Display) -> Failure {
@@ -50,6 +65,13 @@ impl Source {
         source
             .left_out
             .extend(contexts.map(|it| format!("context {it}: Kontiki does not support contexts")));
+        let listed = names.clone();
+        match list::<Aliased>(rest, "/schemas?aliases=true&latestOnly=true").await {
+            Ok(all) => names.extend(all.into_iter().flatten().flat_map(|it| it.aliases).flatten()),
+            Err(_) => source.warnings.push(
+                "the other registry does not list its aliases, so they are not copied".to_owned(),
+            ),
+        }
         names.retain(|name| {
             // A proxy may unescape the path before it resolves dots.
             let has_dots = name.split(['/', '\\']).any(|it| it == "..");
@@ -64,6 +86,11 @@ impl Source {
         let mut reads = reads.buffered(SUBJECTS_AT_ONCE);
         while let Some((name, read)) = reads.next().await {
             let (settings, versions) = read?;
+            if settings.is_alias() && listed.contains(name) {
+                source
+                    .left_out
+                    .push(format!("subject {name}: its own versions, which its alias hides"));
+            }
             source.subjects.insert(name.clone(), settings);
             source.versions.extend(versions.into_iter().map(|it| (it.place(), it)));
             progress.advance(1);
@@ -130,6 +157,10 @@ async fn read_settings(
 }
 
 async fn read_subject(rest: &RestReader, name: &str) -> Result<(Settings, Vec<Version>), Failure> {
+    let settings = read_settings(rest, Some(name)).await.map_err(unreadable)?;
+    if settings.is_alias() {
+        return Ok((settings, Vec::new()));
+    }
     let base = path("subjects", Some(name)) + "/versions";
     let missing = |path: &str| {
         unreadable(format!(
@@ -152,5 +183,5 @@ async fn read_subject(rest: &RestReader, name: &str) -> Result<(Settings, Vec<Ve
             ..found
         });
     }
-    Ok((read_settings(rest, Some(name)).await.map_err(unreadable)?, versions))
+    Ok((settings, versions))
 }

@@ -70,6 +70,10 @@ pub fn takes_over(image: &MetadataImage) -> bool {
     !image.static_values(REGISTRY_TAKEOVER).any(|it| it.trim().eq_ignore_ascii_case("false"))
 }
 
+/// The configs that `_schemas` gets whatever the cluster's defaults, because an id that is lost would be given again.
+pub const SAFE_CONFIGS: [(&str, &str); 2] =
+    [("unclean.leader.election.enable", "false"), ("log.durability", "fsync")];
+
 /// The configs that keep every record of a topic while it is being restored from a backup.
 pub const KEEP_ALL: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];

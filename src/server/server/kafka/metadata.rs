@@ -111,14 +111,15 @@ fn missing_names(image: &MetadataView<'_>, asked: &[MetadataRequestTopic]) -> Ve
 /// Creates topics with the cluster's defaults. Returns those that were refused, and why.
 async fn create(call: &Call, names: Vec<Text>) -> Vec<(Text, Refusal)> {
     let (partition_count, replication_factor) = call.service().auto_create_defaults();
-    let topics = names.iter().map(|name| CreatableTopic {
+    let schemas = call.service().schemas_topic();
+    let topics = names.iter().map(|name| schemas.as_ref().filter(|it| it.name == **name).cloned().unwrap_or_else(|| CreatableTopic {
         name: name.to_string(),
         topic_id: random::uuid(),
         partition_count,
         replication_factor,
         assignments: Default::default(),
         configs: Vec::new(),
-    });
+    }));
     let request =
         ControllerRequest::CreateTopics { topics: topics.collect(), validate_only: false };
     let results: Vec<Result<CreatedTopic, Refusal>> =

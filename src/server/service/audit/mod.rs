@@ -93,6 +93,11 @@ impl Trail<'_> {
         }
     }
 
+    /// Drops the pending changes, because they are audited as part of another request.
+    pub(super) fn discard(&mut self) {
+        self.changes.clear();
+    }
+
     /// Audits all pending changes with the same result: `error`, or success if it is `None`.
     pub(super) fn finish(&mut self, error: Option<ErrorCode>) {
         self.finish_each(iter::repeat(error));

@@ -26,6 +26,8 @@ impl Registry {
             writer: "test",
             may_lack_ids: false,
             read_only: &|| None,
+            cluster_id: "",
+            format_level: 8,
             wall_ms: 0,
             size_max: usize::MAX,
             is_visible: &|_| true,
@@ -34,7 +36,7 @@ impl Registry {
         let decision = self.state.decide(&Request::route(call.clone()).unwrap(), &context);
         let decision = decision.map_err(|it| it.error_code)?;
         for record in decision.records {
-            self.state.replay(self.end, &record.key, record.value.as_deref());
+            self.state.replay(self.end, 0, &record.key, record.value.as_deref());
             self.end += 1;
         }
         Ok(decision.body)
