@@ -27,6 +27,15 @@ async fn subjects_follow_the_acls_of_their_topics() {
         (&alice, "DELETE /subjects/orders-key", "", 403, "40301"),
         (&alice, "PUT /config/own", level, 200, "NONE"),
         (&alice, "PUT /config", level, 403, "40301"),
+        (&alice, "PUT /config/:.:", level, 403, "40301"),
+        (&alice, "GET /schemas/ids/1?subject=secret-value", "", 200, r#""subject":"orders-key""#),
+        (&alice, "PUT /config/own", r#"{"alias":"secret-value"}"#, 200, "secret-value"),
+        (&alice, "GET /subjects/own/versions/1", "", 403, "40301"),
+        (&alice, "POST /compatibility/subjects/own/versions", schema, 403, "40301"),
+        (&alice, "DELETE /subjects/own", "", 403, "40301"),
+        (&alice, "PUT /config/own", r#"{"alias":"orders-key"}"#, 200, "orders-key"),
+        (&alice, "GET /subjects/own/versions/1", "", 200, r#""subject":"orders-key""#),
+        (&alice, "DELETE /subjects/own/versions/1", "", 403, "40301"),
         (&alice, "GET /v1/topics", "", 404, "error_code"),
     ] {
         let answer = site.http_at(&address, caller, request, body);
@@ -39,4 +48,7 @@ async fn subjects_follow_the_acls_of_their_topics() {
         )
         .await;
     }
+    let through_alias =
+        json!({"operation": "DeleteSubject", "resource": "secret-value", "outcome": "denied"});
+    site.audited(BROKER, through_alias).await;
 }

@@ -117,6 +117,42 @@ schema get s:1
 }
 
 #[test]
+fn commands_respect_aliases_metadata_and_configs() {
+    scenario(&[r#"
+sr() { curl -sSf --noproxy '*' -H 'Content-Type: application/json' -X "$1" "$SCHEMA_REGISTRY_URL$2" ${3:+-d "$3"}; }
+export -f sr
+schema register s v1.avsc
+sr POST /subjects/s/versions '{"metadata": {"properties": {"owner": "a"}}, "version": 2}'
+sr PUT /config/s '{"compatibility": "FULL", "validateNewSchemas": false}'
+sr PUT /config/t-value '{"alias": "s"}'
+ends 0 'would register version 3 of subject s' schema register t-value v2.avsc --dry-run
+ends 0 'registered version 3 of subject s' schema register t-value v2.avsc
+ends 0 '"owner":"a"' schema get t-value --output json
+ends 0 '(FULL)' schema check t-value v2.avsc
+schema compatibility s --reset
+ends 0 '"validateNewSchemas":false' sr GET /config/s
+kontiki topic create t --partitions 1 --config confluent.value.schema.validation=true
+http POST /v1/topics/t/records '{"records": [{"value": "{\"n\": 1, \"note\": \"x\"}"}], "value_schema": {"schema": "t-value"}}'
+ends 0 '"offset"' http GET '/v1/topics/t/records?from=earliest'
+echo 'subjects: [{name: t-value, versions: [file: bad.avsc]}]' >file.yaml
+ends 1 'alias of s' kontiki apply file.yaml
+echo 'subjects: [{name: u, versions: [{file: v1.avsc, metadata: {properties: {a: b}}}, file: v2.avsc]}]' >file.yaml
+ends 0 'keeps subject s' kontiki apply file.yaml --prune
+ends 0 '"metadata":null' schema get u --output json
+kontiki export >all.yaml
+kontiki apply all.yaml --check
+export FROM=$SCHEMA_REGISTRY_URL ALL=$(everything)
+elsewhere 'kontiki apply all.yaml; kontiki apply all.yaml --check'
+elsewhere '
+schema import $FROM
+same "$(everything)" "$ALL"
+ends 0 validateNewSchemas sr GET /config/s
+same "$(sr GET /subjects/t-value/versions)" "[1,2,3]"
+ends 0 "Applied 0 changes" schema import $FROM'
+"#]);
+}
+
+#[test]
 fn a_list_has_the_versions_of_every_page() {
     scenario(&[r#"
 curl -sSf --noproxy '*' -H 'Content-Type: application/json' -d '{"schema":"\"int\""}' "$SCHEMA_REGISTRY_URL/subjects/page[1-300]/versions" >/dev/null

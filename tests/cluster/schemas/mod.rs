@@ -4,6 +4,7 @@ mod commands;
 mod dev;
 mod moving;
 mod server;
+mod topic;
 mod validation;
 
 use std::future::ready;

@@ -6,6 +6,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use kontiki::protocol::ErrorCode;
+use kontiki::protocol::kafka::MetadataRequest;
 use kontiki::record::{BatchBuilder, Compression};
 use kontiki::types::time;
 use parking_lot::Mutex;
@@ -14,7 +15,7 @@ use serde_json::json;
 
 use super::validation::produce;
 use super::{avro, call, port, register, start};
-use crate::harness::{Cluster, eventually, request};
+use crate::harness::{Cluster, eventually, kafka, request};
 
 fn batch(key: &str, value: &str) -> BatchBuilder {
     let mut batch = BatchBuilder::new(Compression::None);
@@ -97,6 +98,27 @@ async fn no_id_is_given_twice_while_leaders_are_paused_and_killed() {
     assert_eq!(get(all[0].0)["schema"], all[0].1);
     let unknown = || Some(get(999_999)).filter(|it| it["error_code"] == 50001).ok_or(String::new());
     eventually("an outage", || ready(unknown())).await;
+}
+
+#[tokio::test]
+async fn every_broker_names_the_cluster_and_gives_one_answer_by_id() {
+    let cluster = start(&[]).await;
+    let before = time::wall_ms();
+    assert_eq!(register(port(&cluster, 1), "s", r#""int""#).await, 1);
+    let first = call(port(&cluster, 1), "GET /contexts/./schemas/ids/1", Null).await;
+    assert_eq!((&first["subject"], &first["version"]), (&json!("s"), &json!(1)));
+    assert_eq!(first["guid"], "ef524ea1-b91e-7317-3d93-8ade36c1db32");
+    assert!((before..=time::wall_ms()).contains(&first["ts"].as_i64().unwrap()), "{first}");
+    for node in cluster.ids() {
+        let get = async |line| call(port(&cluster, node), line, Null).await;
+        assert_eq!(get("GET /schemas/ids/1").await, first);
+        assert_eq!(get("GET /contexts").await, json!(["."]));
+        assert_eq!(get("GET /v1/metadata/version").await["version"], env!("CARGO_PKG_VERSION"));
+        let address = format!("127.0.0.1:{}", cluster.client_port(node));
+        let cluster_id = kafka::call(&address, 4, &MetadataRequest::default()).cluster_id.unwrap();
+        let named = get("GET /v1/metadata/id").await;
+        assert_eq!(named["scope"]["clusters"]["kafka-cluster"], cluster_id.to_string());
+    }
 }
 
 #[tokio::test]

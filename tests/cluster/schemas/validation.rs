@@ -109,6 +109,14 @@ async fn only_ids_of_the_subject_pass() {
         assert_eq!(call(super::port(&cluster, id), "GET /subjects", Null).await, json!(["R"]));
     }
     assert_eq!(refused(&cluster, Compression::None, &good).await, [0, 2]);
+
+    call(port, "PUT /config/t-value", json!({"alias": "shared"})).await;
+    assert_eq!(register(port, "t-value", &avro("a")).await, 1);
+    assert_eq!(call(port, "GET /subjects", Null).await, json!(["R", "shared"]));
+    assert_eq!(
+        refused(&cluster, Compression::None, &[&good[..], &bad].concat()).await,
+        [3, 4, 5, 6, 7]
+    );
 }
 
 #[tokio::test]
