@@ -94,6 +94,27 @@ fn the_largest_transaction_timeout_is_accepted() {
 }
 
 #[test]
+fn a_producer_bumps_its_own_epoch_while_its_transaction_is_open() {
+    let server = start(1, &[]);
+    let InitProducerIdResponse { producer_id, producer_epoch, .. } = init_producer(&server, 60_000);
+    let (transactional_id, group_id) = ("g".into(), "g".into());
+    let add = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
+    assert_eq!(server.connect().call(3, &add).error_code, 0);
+    let request = InitProducerIdRequest {
+        transactional_id: Some("g".into()),
+        transaction_timeout_ms: 60_000,
+        producer_id,
+        producer_epoch,
+        ..Default::default()
+    };
+    let bumped = until("the abort", || {
+        let response = server.connect().call(4, &request);
+        (response.error_code != ErrorCode::ConcurrentTransactions.code()).then_some(response)
+    });
+    assert_eq!((bumped.error_code, bumped.producer_id, bumped.producer_epoch), (0, producer_id, 1));
+}
+
+#[test]
 fn a_throttle_is_deleted_on_a_dedicated_controller() {
     let one = Server::start();
     let two = one.add_node(DEDICATED);
@@ -175,8 +196,9 @@ fn a_forbidden_replication_factor_refuses_only_its_partition() {
         topics: vec![ReassignedTopic { name: "t".into(), partitions: partitions.collect() }],
         ..Default::default()
     };
-    let rows = server.connect().call(1, &request).responses.remove(0).partitions;
-    let codes = Vec::from_iter(rows.iter().map(|it| it.error_code));
+    let response = server.connect().call(1, &request);
+    assert!(!response.allow_replication_factor_change);
+    let codes = Vec::from_iter(response.responses[0].partitions.iter().map(|it| it.error_code));
     assert_eq!(codes, [ErrorCode::InvalidReplicationFactor.code(), 0]);
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Decision, Given, Producer, State, Transaction, Transactions, settle};
+use super::{Decision, EPOCH_BUMP_FROM, Given, Producer, State, Transaction, Transactions, settle};
 use crate::protocol::ErrorCode;
 
 impl Transactions {
@@ -45,6 +45,14 @@ impl Transactions {
             // Somebody else's by now: a late request must not abort it.
             State::Ongoing if expected.is_some_and(|expected| expected != current.producer) => {
                 Err(ErrorCode::ProducerFenced)
+            }
+            // The producer aborts its own transaction (KIP-360), and its retry gets the epoch that follows.
+            State::Ongoing if expected.is_some() => {
+                let mut next = current.prepared(false, EPOCH_BUMP_FROM, given.now_ms);
+                if current.is_exhausted() {
+                    next.next_producer_id = given.fresh()?;
+                }
+                Ok(Decision::write(next, Err(ErrorCode::ConcurrentTransactions)))
             }
             State::Ongoing => Ok(Decision::write(
                 current.fenced(given.now_ms),

@@ -80,6 +80,7 @@ fn respond(
         error_code,
         error_message,
         responses: responses.collect(),
+        allow_replication_factor_change: request.allow_replication_factor_change,
         ..Default::default()
     }
     .into()
