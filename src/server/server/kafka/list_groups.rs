@@ -7,7 +7,7 @@ use crate::protocol::kafka::{ListGroupsRequest, ListGroupsResponse, ListedGroup}
 pub(super) async fn handle(call: Call, request: ListGroupsRequest) -> Reply<ListGroupsResponse> {
     let mut response = all(call.service().list_groups(&call.context, &request).await);
     // Kafka writes the types in lower case. Kontiki's released clients expect a capital letter.
-    if call.context.client_id().is_none_or(|id| *id != *"kontiki") {
+    if call.context.client_id().is_none_or(|id| id.as_str() != "kontiki") {
         for group in &mut response.groups {
             group.group_type = group.group_type.to_ascii_lowercase().into();
         }
