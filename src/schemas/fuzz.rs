@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::language::common::Source;
+use crate::language::common::{Policy, Source};
 use crate::language::{PROTOBUF, Parsed};
 use crate::registry::{Call, Context, Request, State};
 
@@ -24,15 +24,20 @@ pub fn language(schema_type: &str, input: &[u8]) {
         for normalize in [false, true] {
             let stored = parse(&schema.text(normalize)).expect("a stored text is valid");
             assert_eq!(stored.text(normalize), schema.text(normalize));
-            assert_eq!(stored.identity(normalize), schema.identity(normalize));
+            if !(normalize && schema.counts_map_entries()) {
+                assert_eq!(stored.identity(normalize), schema.identity(normalize));
+            }
+        }
+        if let Parsed::Avro(avro) = &schema {
+            _ = (avro.validate(), avro.resolved(true));
         }
         if let Parsed::Protobuf(file) = &schema {
             parse(&file.serialized()).expect("a served descriptor is valid");
         }
-        assert_eq!(schema.incompatibilities(&schema), []);
+        assert_eq!(schema.incompatibilities(&schema, Policy::Strict), []);
         if let Some(earlier) = &earlier {
-            schema.incompatibilities(earlier);
-            earlier.incompatibilities(&schema);
+            schema.incompatibilities(earlier, Policy::Strict);
+            earlier.incompatibilities(&schema, Policy::Lenient);
         }
         (earlier, references) = (Some(schema), vec![("ref".to_owned(), text.to_owned())]);
     }

@@ -1,6 +1,7 @@
 """Compares a registry with Java's Avro on generated pairs: validity, text and compatibility.
 
 The registry's compatibility level must be BACKWARD. Each pair leaves a subject behind.
+Validity is compared with validateNewSchemas on and off, and the rest with it off.
 A schema whose meaning Java changes (see avro/Judge.java) must be refused, and is counted apart.
 """
 
@@ -171,9 +172,14 @@ class Generator(random.Random):
 
 def call(registry: http.client.HTTPConnection, path: str, schema: str | None = None) -> Any:
     """Returns the answer, or None for an invalid schema."""
-    body = None if schema is None else json.dumps({"schema": schema}).encode()
+    if schema is None:
+        return send(registry, "GET", path, None)
+    return send(registry, "POST", path, json.dumps({"schema": schema}))
+
+
+def send(registry: http.client.HTTPConnection, method: str, path: str, body: str | None) -> Any:
     registry.request(
-        "POST" if body else "GET",
+        method,
         path,
         body,
         {"Content-Type": "application/vnd.schemaregistry.v1+json"},
@@ -188,7 +194,11 @@ def call(registry: http.client.HTTPConnection, path: str, schema: str | None = N
 def difference(
     registry: http.client.HTTPConnection, reader: str, writer: str, java: dict[str, Any]
 ) -> str | None:
-    versions = f"/subjects/avro-{uuid.uuid4()}/versions"
+    subject = f"avro-{uuid.uuid4()}"
+    versions = f"/subjects/{subject}/versions"
+    if bool(call(registry, f"/compatibility{versions}", writer)) != java["validAsNew"]:
+        return f"as a new schema, the writer is {'refused' if java['validAsNew'] else 'accepted'}"
+    send(registry, "PUT", f"/config/{subject}", json.dumps({"validateNewSchemas": False}))
     registered = call(registry, versions, writer)
     text = registered and call(registry, f"/schemas/ids/{registered['id']}")["schema"]
     if text != java["writer"]:

@@ -24,6 +24,14 @@ import protobuf_corpus
 
 SITE = Path(str(importlib.metadata.distribution("grpcio-tools").locate_file("")))
 WELL_KNOWN = SITE / "grpc_tools/_proto"
+# Errors of protoc for files that Java can use, and that the registry therefore accepts.
+TOLERATED = (
+    "JSON name",
+    "if you ignore case and strip out the enum name prefix",
+    "enum values use C++ scoping rules",
+    "allow_alias = false",
+    "declares support for enum aliases but no enum values share",
+)
 
 
 class Difference(Exception):
@@ -131,27 +139,40 @@ def default_value(field: Any) -> object:
     return descriptor_pool.DescriptorPool().Add(file).message_types_by_name["M"].fields[0].default_value
 
 
+def counts_entries(messages: Any) -> bool:
+    """Whether a message follows a map entry, so that its index in the descriptor is not that in the text."""
+    entries = [it.options.map_entry for it in messages]
+    return entries != sorted(entries) or any(counts_entries(it.nested_type) for it in messages)
+
+
 def check(registry: Registry, compiler: Compiler, text: str, is_text_first: bool) -> bool:
     """Returns whether the file is valid."""
     try:
         *imports, file = compiler.compile(text, "--retain_options")
     except Refused as reason:
-        expect(f"protoc says {reason}The status", registry.post(text)[0], 422)
+        if not any(it in str(reason) for it in TOLERATED):
+            expect(f"protoc says {reason}The status", registry.post(text)[0], 422)
         return False
-    schema_id = registry.register(text if is_text_first else encode(file))
-    printed = registry.call(f"/schemas/ids/{schema_id}")[1]["schema"]
-    serialized = registry.call(f"/schemas/ids/{schema_id}?format=serialized")[1]["schema"]
+    registry.register(text if is_text_first else encode(file))
+    text_id, descriptor_id = registry.register(text), registry.register(encode(file))
+    expect("has two ids", text_id != descriptor_id, counts_entries(file.message_type))
     # Generated Python code has neither options with source retention nor default JSON names.
     generated = compiler.compile(text)[-1]
     for field in fields(generated.message_type):
         if f'json_name = "{field.json_name}"' not in text:
             field.ClearField("json_name")
-    for form in (encode(file) if is_text_first else text, encode(generated), printed, serialized):
-        expect(f"the id of {form}", registry.register(form), schema_id)
+    expect("the id of the generated descriptor", registry.register(encode(generated)), descriptor_id)
     expected = meaning(imports, file)
-    expect("printed", meaning(imports, compiler.compile(printed, "--retain_options")[-1]), expected)
-    served = descriptor_pb2.FileDescriptorProto.FromString(base64.b64decode(serialized))
-    expect("serialized", meaning(imports, served), expected)
+    for schema_id in {text_id, descriptor_id}:
+        printed = registry.call(f"/schemas/ids/{schema_id}")[1]["schema"]
+        serialized = registry.call(f"/schemas/ids/{schema_id}?format=serialized")[1]["schema"]
+        expect(f"the id of {printed}", registry.register(printed), schema_id)
+        expect(f"the id of {serialized}", registry.register(serialized), descriptor_id)
+        served = descriptor_pb2.FileDescriptorProto.FromString(base64.b64decode(serialized))
+        expect("serialized", meaning(imports, served), expected)
+        # protoc refuses the other text, which has map entries as messages.
+        if schema_id == text_id:
+            expect("printed", meaning(imports, compiler.compile(printed, "--retain_options")[-1]), expected)
     return True
 
 

@@ -16,6 +16,15 @@ pub struct Source<'a> {
     pub references: &'a [(String, String)],
 }
 
+/// The config `compatibilityPolicy`. Only JSON Schema has two policies.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Policy {
+    #[default]
+    Strict,
+    /// An object may gain and lose optional properties, whether it is open or closed.
+    Lenient,
+}
+
 /// The reason why a text is not a valid schema. It may quote the text, so escape it for display.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]

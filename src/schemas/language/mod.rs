@@ -7,7 +7,7 @@ pub mod common;
 pub mod json;
 pub mod protobuf;
 
-use self::common::{Incompatibility, Invalid, Source};
+use self::common::{Incompatibility, Invalid, Policy, Source};
 
 pub const AVRO: &str = "AVRO";
 pub const JSON: &str = "JSON";
@@ -50,9 +50,15 @@ impl Parsed {
     /// A text that is equal for all spellings of a schema that should get the same schema id.
     pub fn identity(&self, normalize: bool) -> String {
         match self {
-            Self::Protobuf(it) if !normalize => it.identity(),
+            Self::Protobuf(it) if normalize => it.normalized_identity(),
+            Self::Protobuf(it) => it.identity(),
             _ => self.text(normalize),
         }
+    }
+
+    /// Whether normalization would change the indexes by which records name a Protobuf message.
+    pub fn counts_map_entries(&self) -> bool {
+        matches!(self, Self::Protobuf(it) if it.counts_map_entries())
     }
 
     pub fn record_names(&self) -> Vec<String> {
@@ -64,10 +70,10 @@ impl Parsed {
     }
 
     /// The reasons why this schema cannot read all data written with `writer`. Empty if it can.
-    pub fn incompatibilities(&self, writer: &Self) -> Vec<Incompatibility> {
+    pub fn incompatibilities(&self, writer: &Self, policy: Policy) -> Vec<Incompatibility> {
         match (self, writer) {
             (Self::Avro(reader), Self::Avro(writer)) => reader.incompatibilities(writer),
-            (Self::Json(reader), Self::Json(writer)) => reader.incompatibilities(writer),
+            (Self::Json(reader), Self::Json(writer)) => reader.incompatibilities(writer, policy),
             (Self::Protobuf(reader), Self::Protobuf(writer)) => reader.incompatibilities(writer),
             _ => vec![Incompatibility::new(
                 "schemaType",

@@ -4,13 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::body::SchemaBody;
-use super::call::without_context;
+use super::call::{Operation, without_context};
 use super::failure::{invalid_schema, unsupported};
+use super::guid::format_guid;
 use super::metadata::Metadata;
 use super::version::Reference;
 use super::{Code, Evaluation, Result, State, Version};
 use crate::language::common::Source;
-use crate::language::{AVRO, Parsed};
+use crate::language::{AVRO, PROTOBUF, Parsed};
 
 const TEXT_SIZE_MAX: usize = 1 << 20;
 /// The size limit for a schema's text together with the texts of all its references.
@@ -24,8 +25,37 @@ pub(super) struct Candidate {
     /// gave them.
     pub(super) version: Version,
     pub(super) parsed: Parsed,
-    identities: [u128; 2],
+    identities: Identities,
     normalize: bool,
+}
+
+/// The digests by which equal schemas are recognized.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Identities {
+    exact: u128,
+    normalized: u128,
+    /// For Avro, the digest of the normalized text with the referenced types written out, and without references.
+    resolved: u128,
+}
+
+impl Identities {
+    fn of(version: &Version, parsed: &Parsed) -> Self {
+        let [exact, normalized] = [false, true].map(|it| version.digest(&parsed.identity(it)));
+        let resolved = match parsed {
+            Parsed::Avro(schema)
+                if !version.references().is_empty()
+                    && let Ok(text) = schema.resolved(true) =>
+            {
+                Version { references: None, ..version.clone() }.digest(&text)
+            }
+            _ => normalized,
+        };
+        Self { exact, normalized, resolved }
+    }
+
+    fn get(self, normalize: bool) -> u128 {
+        if normalize { self.normalized } else { self.exact }
+    }
 }
 
 impl State {
@@ -83,15 +113,21 @@ impl State {
     }
 
     pub(super) fn identity(&self, version: &Version, normalize: bool) -> Option<u128> {
+        Some(self.identities(version)?.get(normalize))
+    }
+
+    fn identities(&self, version: &Version) -> Option<Identities> {
         if version.identities.get().is_none() {
-            _ = version.identities.set(identities(version, &self.parse(version).ok()?));
+            _ = version.identities.set(Identities::of(version, &self.parse(version).ok()?));
         }
-        Some(version.identities.get()?[usize::from(normalize)])
+        version.identities.get().copied()
     }
 }
 
-fn identities(version: &Version, parsed: &Parsed) -> [u128; 2] {
-    [false, true].map(|normalize| version.digest(&parsed.identity(normalize)))
+/// Returns true if `version` has the kind of GUID that is given before format level 8, when every Protobuf map was printed
+/// as `map<>`. Its producers may have sent the entries as messages, and must still find it.
+fn may_have_lost_map_entries(version: &Version) -> bool {
+    version.guid == Some(format_guid(version.fingerprint(&version.schema)))
 }
 
 fn check_size(text: &str) -> Result<()> {
@@ -162,48 +198,88 @@ impl Evaluation<'_> {
     }
 
     pub(super) fn candidate(&self, mut version: Version) -> Result<Candidate> {
-        let normalize = self.request.flag("normalize")? || self.normalizes(&version.subject);
-        let parsed = self.state.parse(&version)?;
+        let mut parsed = self.state.parse(&version)?;
+        // A serializer leaves map entries out of its message indexes only if it asks for normalization itself.
+        let normalize = self.request.flag("normalize")?
+            || self.normalizes(&version.subject) && !parsed.counts_map_entries();
         version.schema = parsed.text(normalize).into();
         check_size(&version.schema)?;
-        let identities = identities(&version, &parsed);
+        if normalize && parsed.counts_map_entries() {
+            parsed = self.state.parse(&version)?;
+        }
+        let identities = Identities::of(&version, &parsed);
         Ok(Candidate { version, parsed, identities, normalize })
     }
 
+    /// Applies the checks that a stored schema need not pass, unless `validateNewSchemas` is false.
+    pub(super) fn validate_new(&self, candidate: &Candidate) -> Result<()> {
+        match &candidate.parsed {
+            Parsed::Avro(schema) if self.validates_new_schemas(&candidate.version.subject) => {
+                schema.validate().map_err(|reason| {
+                    invalid_schema(format!(
+                        "{reason} (the config validateNewSchemas=false allows this)"
+                    ))
+                })
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the first of `versions` whose schema equals `candidate` and is still the schema served under its id.
-    ///
-    /// If there is none, falls back to a version written by another registry that is equal after normalization,
-    /// because Karapace sorts the keys of a schema.
+    /// If there is none, returns the first that is equivalent.
     pub(super) fn find_equal<'v>(
         &self,
         candidate: &Candidate,
         versions: impl Iterator<Item = &'v Version>,
     ) -> Result<Option<&'v Version>> {
-        let mut reordered = None;
+        let Candidate { identities: sent, normalize, .. } = *candidate;
+        let is_avro = candidate.version.schema_type() == AVRO;
+        let is_look_up = matches!(self.request.operation, Operation::LookUp);
+        let with_maps = (is_look_up && candidate.parsed.counts_map_entries())
+            .then(|| candidate.version.digest(&candidate.parsed.text(true)));
+        let mut equivalent = None;
         for version in versions {
             self.check_not_cancelled()?;
-            let matches = |normalize: bool| {
-                let identity = candidate.identities[usize::from(normalize)];
-                let is_equal = |it: &Version| self.state.identity(it, normalize) == Some(identity);
+            let matches = |is_equal: &dyn Fn(Identities) -> bool| {
+                let is_equal = |it: &Version| self.state.identities(it).is_some_and(is_equal);
                 is_equal(version) && self.state.served(version.id).is_some_and(is_equal)
             };
-            if matches(candidate.normalize) {
+            if matches(&|it| it.get(normalize) == sent.get(normalize)) {
                 return Ok(Some(version));
             }
-            if version.guid.is_none() && matches(true) {
-                reordered.get_or_insert(version);
+            let is_own_avro = is_avro && version.subject == candidate.version.subject;
+            // Karapace, which writes no GUID, sorts the keys of a schema.
+            let may_be_reordered = is_own_avro || version.guid.is_none();
+            // Java's records carry their schema with its references written out. A deleted version does not lend its id
+            // to a new one in this way, because its references may be deleted too.
+            let may_be_resolved = is_own_avro && (is_look_up || !version.deleted);
+            let is_equivalent = matches(&|it| {
+                may_be_reordered && it.normalized == sent.normalized
+                    || may_be_resolved && it.resolved == sent.normalized
+                    || Some(it.normalized) == with_maps && may_have_lost_map_entries(version)
+            });
+            if is_equivalent {
+                equivalent.get_or_insert(version);
             }
         }
-        Ok(reordered)
+        Ok(equivalent)
     }
 
-    /// Finds the first of `versions` that has exactly the text and references of `sent`. Nothing is parsed, so this
-    /// also finds a schema that another registry stored and Kontiki cannot parse.
+    /// Finds the first of `versions` that has exactly the text and references of `sent`. This also finds a schema
+    /// that another registry stored and Kontiki cannot parse.
     pub(super) fn find_verbatim<'v>(
         &self,
         sent: &Version,
         mut versions: impl Iterator<Item = &'v Version>,
     ) -> Option<&'v Version> {
+        // The sender's message indexes are then those of the normalized text.
+        if self.request.flag("normalize").unwrap_or(false)
+            && sent.schema_type() == PROTOBUF
+            && sent.schema.contains("map_entry")
+            && self.state.parse(sent).is_ok_and(|it| it.counts_map_entries())
+        {
+            return None;
+        }
         let is_equal = |it: &Version| it.schema == sent.schema && it.digest("") == sent.digest("");
         versions.find(|it| is_equal(it) && self.state.served(it.id).is_some_and(is_equal))
     }

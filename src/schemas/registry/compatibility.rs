@@ -8,6 +8,7 @@ use super::candidate::Candidate;
 use super::failure::no_version;
 use super::submission::Purpose;
 use super::{Decision, Evaluation, Result, Version};
+use crate::language::common::Policy;
 
 impl Evaluation<'_> {
     /// Answers a compatibility check against version `number` of `subject`. If `number` is `None`,
@@ -19,6 +20,15 @@ impl Evaluation<'_> {
         }
         let sent = self.submission(subject, Purpose::Check)?;
         let candidate = self.candidate(sent.version.clone())?;
+        let is_stored = || {
+            let versions = self.state.of_subject(subject, false).filter(|it| sent.admits(it));
+            self.find_equal(&candidate, versions).map(|it| it.is_some())
+        };
+        if let Err(invalid) = self.validate_new(&candidate)
+            && !is_stored()?
+        {
+            return Err(invalid);
+        }
         let messages = match named {
             Some(version) => {
                 let mut messages = self.reserved_name_objections(&candidate, named);
@@ -27,15 +37,7 @@ impl Evaluation<'_> {
                 }
                 messages
             }
-            None if self
-                .find_equal(
-                    &candidate,
-                    self.state.of_subject(subject, false).filter(|it| sent.admits(it)),
-                )?
-                .is_some() =>
-            {
-                Vec::new()
-            }
+            None if is_stored()? => Vec::new(),
             None => self.objections(&candidate)?,
         };
         let mut verdict = json!({ "is_compatible": messages.is_empty() });
@@ -80,9 +82,11 @@ impl Evaluation<'_> {
                 )];
             }
         };
+        let policy =
+            if self.is_lenient(&version.subject) { Policy::Lenient } else { Policy::Strict };
         let mut objections = Vec::new();
         if !level.starts_with("FORWARD") {
-            let found = new.incompatibilities(&old).into_iter();
+            let found = new.incompatibilities(&old, policy).into_iter();
             objections.extend(
                 found.map(|it| {
                     format!("{level}: the new schema cannot read version {number}: {it}")
@@ -90,7 +94,7 @@ impl Evaluation<'_> {
             );
         }
         if !level.starts_with("BACKWARD") {
-            let found = old.incompatibilities(new).into_iter();
+            let found = old.incompatibilities(new, policy).into_iter();
             objections.extend(
                 found.map(|it| {
                     format!("{level}: version {number} cannot read the new schema: {it}")

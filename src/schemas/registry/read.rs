@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::call::{Id, LATEST, View, without_context};
-use super::failure::{no_subject, no_version, unsupported};
+use super::failure::{invalid_schema, no_subject, no_version, unsupported};
 use super::guid::format_guid;
 use super::submission::{Found, Purpose};
 use super::{Code, Decision, Evaluation, Result, Version};
@@ -184,9 +184,11 @@ impl Evaluation<'_> {
                 Ok(file.serialized())
             }
             Some("resolved")
-                if version.schema_type() == AVRO && !version.references().is_empty() =>
+                if version.schema_type() == AVRO
+                    && !version.references().is_empty()
+                    && let Parsed::Avro(schema) = self.state.parse(version)? =>
             {
-                Err(unsupported("format=resolved"))
+                schema.resolved(false).map_err(invalid_schema)
             }
             Some("ignore_extensions") if version.schema_type() == PROTOBUF => {
                 Err(unsupported("format=ignore_extensions"))

@@ -25,6 +25,7 @@ impl Evaluation<'_> {
             Found::Stored(found) => return Ok(self.view(found)?.into()),
             Found::New(candidate) => *candidate,
         };
+        self.validate_new(&candidate)?;
         self.check_writable(Some(subject))?;
         if is_import || id > 0 {
             let problem = if is_import {

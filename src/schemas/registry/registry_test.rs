@@ -2,6 +2,7 @@
 
 mod configs;
 mod guids;
+mod languages;
 mod metadata;
 mod routes;
 
@@ -494,16 +495,14 @@ fn a_second_takeover_skips_the_ids_that_were_given_and_deleted_meanwhile() {
 
 #[test]
 fn a_schema_is_found_although_another_registry_has_sorted_its_keys() {
-    let (sorted, written) = (r#"{"a":1,"b":2,"type":"int"}"#, r#"{"type":"int","b":2,"a":1}"#);
-    let body = |text| json!({"schema": text}).to_string();
+    let (sorted, written) = (r#"{"a":1,"b":2,"type":"null"}"#, r#"{"type":"null","b":2,"a":1}"#);
+    let body = |text| json!({"schemaType": "JSON", "schema": text}).to_string();
     let [mut taken_over, mut imported, mut own] = [(); 3].map(|()| Log::default());
-    taken_over.foreign_schema("s", 7, sorted);
+    let stored = json!({"schemaType": "JSON", "schema": sorted, "id": 7});
+    taken_over.foreign(json!({"keytype": "SCHEMA", "subject": "s", "version": 1}), stored.clone());
     imported.send("PUT /mode", json!({"mode": "IMPORT"}));
     for subject in ["r", "s"] {
-        imported.send(
-            &format!("POST /subjects/{subject}/versions"),
-            json!({"schema": sorted, "id": 7}),
-        );
+        imported.send(&format!("POST /subjects/{subject}/versions"), &stored);
     }
     imported.send("DELETE /mode", "");
     for log in [&mut taken_over, &mut imported] {

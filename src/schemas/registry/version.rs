@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::Record;
 use super::body::number;
+use super::candidate::Identities;
 use super::guid::format_guid;
 use super::metadata::{Metadata, NONE};
 use super::record::Key;
@@ -53,10 +54,10 @@ pub struct Version {
     /// The timestamp of the version's record.
     #[serde(skip)]
     pub(super) time_ms: i64,
-    /// The digests by which equal schemas are recognized, without and with normalization. Like `record_names`, they are
-    /// cached once the schema has been parsed.
+    /// The digests by which equal schemas are recognized. Like `record_names`, they are cached once the schema has been
+    /// parsed.
     #[serde(skip)]
-    pub(super) identities: OnceLock<[u128; 2]>,
+    pub(super) identities: OnceLock<Identities>,
     #[serde(skip)]
     pub(super) record_names: OnceLock<Vec<String>>,
 }

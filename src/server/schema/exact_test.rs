@@ -104,6 +104,17 @@ fn protobuf_is_read_as_registries_serve_it() {
             &b"\0\0\0\0\x01\x04\0\x02\x08\x07"[..],
             r#"{"b":7}"#,
         ),
+        (
+            "message O { repeated E m = 1; message E { option map_entry = true; string key = 1; int32 value = 2; }
+               message A { int32 a = 1; } message B { int32 b = 1; } }",
+            b"\0\0\0\0\x01\x04\0\x02\x08\x07",
+            r#"{"a":7}"#,
+        ),
+        (
+            "package my-db.public; message M { .my-db.public.N n = 1; } message N { int32 a = 1; }",
+            b"\x0a\x02\x08\x07",
+            r#"{"n":{"a":7}}"#,
+        ),
         (r#"message M { reserved 2, "b"; int32 reserved = 1; }"#, b"\x08\x07", r#"{"reserved":7}"#),
         (
             &format!("package google.protobuf; {wrappers}"),

@@ -5,6 +5,7 @@ import java.io.IOException;
 import java.util.ArrayList;
 import java.util.List;
 import org.apache.avro.AvroRuntimeException;
+import org.apache.avro.NameValidator;
 import org.apache.avro.Schema;
 import org.apache.avro.SchemaCompatibility;
 
@@ -17,7 +18,7 @@ public class Judge {
     for (String[] pair : JSON.readValue(System.in, String[][].class)) {
       var verdict = verdicts.addObject();
       String reader = canonical(pair[0], verdict), writer = canonical(pair[1], verdict);
-      verdict.put("reader", reader).put("writer", writer);
+      verdict.put("reader", reader).put("writer", writer).put("validAsNew", writer != null && isValidAsNew(pair[1]));
       if (reader == null || writer == null) continue;
       try {
         // A registry compares the texts that it stores.
@@ -32,7 +33,21 @@ public class Judge {
   }
 
   static Schema parse(String text) {
-    return new Schema.Parser().setValidateDefaults(false).parse(text);
+    return new Schema.Parser(NameValidator.NO_VALIDATION).setValidateDefaults(false).parse(text);
+  }
+
+  static boolean isValidAsNew(String text) {
+    try {
+      new Schema.Parser().parse(text);
+      return true;
+    } catch (RuntimeException invalid) {
+      return false;
+    }
+  }
+
+  /** Simple names are validated even where namespaces, aliases and defaults are not. */
+  static void checkName(String name) {
+    if (!NameValidator.UTF_VALIDATOR.validate(name).isOK()) throw new AvroRuntimeException(name);
   }
 
   /** Null if the text is invalid, or if Avro accepts it but prints a schema with another meaning. */
@@ -53,8 +68,13 @@ public class Judge {
     String name = schema.getType() + " " + schema.getFullName();
     boolean isNew = !names.contains(name);
     names.add(name);
+    if (schema.getType() != Schema.Type.UNION) checkName(schema.getName());
     switch (schema.getType()) {
-      case RECORD -> { if (isNew) schema.getFields().forEach(it -> names(it.schema(), names)); }
+      case RECORD -> {
+        schema.getFields().forEach(it -> checkName(it.name()));
+        if (isNew) schema.getFields().forEach(it -> names(it.schema(), names));
+      }
+      case ENUM -> schema.getEnumSymbols().forEach(Judge::checkName);
       case UNION -> schema.getTypes().forEach(it -> names(it, names));
       case ARRAY -> names(schema.getElementType(), names);
       case MAP -> names(schema.getValueType(), names);

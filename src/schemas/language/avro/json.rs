@@ -43,6 +43,26 @@ impl Json<'_> {
     pub(super) fn text(&self, key: &str) -> Option<&str> {
         self.get(key)?.as_str()
     }
+
+    fn sort(&mut self) {
+        match self {
+            Self::Array(items) => items.iter_mut().for_each(Self::sort),
+            Self::Object(members) => {
+                members.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+                members.iter_mut().for_each(|it| it.1.sort());
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns a printed JSON value with the keys of all its objects sorted.
+pub(super) fn sorted(text: &str) -> String {
+    let Some(Ok(mut value)) = text.contains('{').then(|| parse(text)) else {
+        return text.to_owned();
+    };
+    value.sort();
+    value.to_string()
 }
 
 pub(super) fn too_deep() -> Invalid {

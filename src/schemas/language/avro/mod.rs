@@ -1,13 +1,13 @@
 //! Avro schemas: validation, printing and schema resolution that match Avro's Java library.
-//!
-//! As in Confluent's registry, a field's default is not checked against its type.
 
 mod json;
 mod model;
 mod name;
 mod parse;
 mod print;
+mod repeat;
 mod resolve;
+mod validate;
 
 #[cfg(test)]
 mod resolve_test;
@@ -28,10 +28,10 @@ pub struct Schema {
 impl Schema {
     pub fn parse(source: Source<'_>) -> Result<Self, Invalid> {
         let model = parse::parse(source)?;
-        let canonical = print::print(&model, Form::Canonical)?;
+        let canonical = print::print(&model, Form::Canonical, model.first_own)?;
         // A definition moves to the first use of its name, which may lie deeper.
         json::parse(&canonical).map_err(|_| json::too_deep())?;
-        let normalized = print::print(&model, Form::Normalized)?;
+        let normalized = print::print(&model, Form::Normalized, model.first_own)?;
         Ok(Self { model, canonical, normalized })
     }
 
@@ -41,9 +41,19 @@ impl Schema {
         self.canonical.clone()
     }
 
-    /// The canonical text with properties and aliases sorted.
+    /// The canonical text with properties, aliases and the keys inside values sorted.
     pub fn normalized(&self) -> String {
         self.normalized.clone()
+    }
+
+    /// The canonical or normalized text with the referenced types defined in it. It can be too deep to print.
+    pub fn resolved(&self, normalize: bool) -> Result<String, Invalid> {
+        print::print(&self.model, if normalize { Form::Normalized } else { Form::Canonical }, 0)
+    }
+
+    /// Checks the namespaces, aliases and field defaults, which parsing does not.
+    pub fn validate(&self) -> Result<(), Invalid> {
+        validate::validate(&self.model)
     }
 
     /// The full name of the top-level type. Empty if that type has no name.

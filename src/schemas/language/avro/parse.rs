@@ -1,11 +1,11 @@
 //! Parses the text of an Avro schema into a `Model`. Rejects the schemas that Avro's Java parser
-//! rejects.
+//! rejects, except for what `validate` checks.
 
 use std::collections::HashSet;
 
 use super::json::{self, Json};
 use super::model::{Field, Model, Named, Properties, Shape, Type, TypeId};
-use super::name;
+use super::{name, repeat};
 use crate::language::common::{Invalid, Source};
 
 /// The limit on the estimated memory of a parsed schema, in bytes. The size of the text does not
@@ -119,15 +119,13 @@ impl Parser {
         let full = name::qualify(written, json.text("namespace").unwrap_or(namespace));
         let full = name::relative(&full, "");
         self.spend(full.len())?;
-        full.split('.').try_for_each(name::check)?;
+        name::check(name::split(full).1)?;
         if name::primitive(full).is_some() {
             return Err(Invalid::new(format!("'{full}' is the name of a primitive type")));
         }
         let namespace = name::split(full).0;
-        let aliases = self.aliases(json, |alias| {
-            name::check(name::split(alias).1)?;
-            Ok(name::qualify(name::relative(alias, namespace), namespace))
-        })?;
+        let aliases =
+            self.aliases(json, |it| name::qualify(name::relative(it, namespace), namespace))?;
         Ok(Named { name: full.to_owned(), aliases, doc: json.text("doc").map(Into::into) })
     }
 
@@ -139,21 +137,33 @@ impl Parser {
             "fixed" => Shape::Fixed(required(json, "size", "a number of bytes", fixed_size)?),
             _ => Shape::Record { fields: Box::default(), is_error },
         };
-        if self.model[id].shape != Shape::Undefined {
-            let twice =
-                || Invalid::new("it is defined twice: the second time, write only its name");
-            return may_repeat(&self.model[id], &shape).then_some(id).ok_or_else(twice);
+        let (is_new, count) = (self.model[id].shape == Shape::Undefined, self.model.types.len());
+        if !is_new && repeat::is_harmless(&self.model[id], &shape) {
+            return Ok(id);
+        }
+        if !is_new && id >= self.model.first_own {
+            return Err(Invalid::new("it is defined twice: the second time, write only its name"));
         }
         if let Shape::Record { .. } = shape {
-            // Its fields must find it defined.
-            self.model.types[id].shape = shape;
+            if is_new {
+                // Its fields must find it defined.
+                self.model.types[id].shape = shape;
+            }
             shape =
                 Shape::Record { fields: self.fields(json, name::split(&named.name).0)?, is_error };
         }
         let is_known =
             |key: &str| TYPE_KEYS.contains(&key) || (keyword, key) == ("enum", "default");
         let properties = self.properties(json, is_known)?;
-        self.model.types[id] = Type { shape, named: Some(named.into()), properties };
+        let defined = Type { shape, named: Some(named.into()), properties };
+        if is_new {
+            self.model.types[id] = defined;
+        } else if repeat::is_same(&self.model, &self.model[id], &defined) {
+            // An equal definition adds only unnamed types, which nothing else refers to.
+            self.model.types.truncate(count);
+        } else {
+            return Err(Invalid::new("a reference defines it differently"));
+        }
         Ok(id)
     }
 
@@ -198,21 +208,17 @@ impl Parser {
             doc: json.text("doc").map(Into::into),
             default,
             order: order.transpose()?.filter(|it| *it != "ascending"),
-            aliases: self.aliases(json, |it| Ok(it.to_owned()))?,
+            aliases: self.aliases(json, str::to_owned)?,
             properties: self.properties(json, |key| FIELD_KEYS.contains(&key))?,
         })
     }
 
-    fn aliases(
-        &mut self,
-        json: &Json,
-        full: impl Fn(&str) -> Result<String>,
-    ) -> Result<Vec<String>> {
+    fn aliases(&mut self, json: &Json, full: impl Fn(&str) -> String) -> Result<Vec<String>> {
         let mut aliases = Vec::new();
         if json.get("aliases").is_some() {
             let mut seen = HashSet::new();
             for alias in strings(json, "aliases")? {
-                let alias = full(alias)?;
+                let alias = full(alias);
                 self.spend(alias.len())?;
                 aliases.extend(seen.insert(alias.clone()).then_some(alias));
             }
@@ -238,18 +244,6 @@ impl Parser {
             false => Ok(()),
         }
     }
-}
-
-/// Returns true if `second` is an accepted redefinition of the named type `first`. Java compares
-/// the two before it has read the second's fields and properties, so only an identical enum or
-/// fixed type passes, and only if `first` has no properties.
-fn may_repeat(first: &Type, second: &Shape) -> bool {
-    let is_same = match (&first.shape, second) {
-        (Shape::Enum { symbols, .. }, Shape::Enum { symbols: again, .. }) => symbols == again,
-        (Shape::Fixed(size), Shape::Fixed(again)) => size == again,
-        _ => false,
-    };
-    is_same && first.properties.is_empty()
 }
 
 fn required<'a, T>(
@@ -291,6 +285,6 @@ fn check_unique<'a>(what: &str, mut names: impl Iterator<Item = &'a str>) -> Res
     repeated.map_or(Ok(()), |it| Err(Invalid::new(format!("the {what} '{it}' occurs twice"))))
 }
 
-fn within(what: &str, name: &str) -> impl Fn(Invalid) -> Invalid {
+pub(super) fn within(what: &str, name: &str) -> impl Fn(Invalid) -> Invalid {
     move |cause| Invalid::new(format!("{what} '{name}': {cause}"))
 }

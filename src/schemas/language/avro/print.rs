@@ -11,8 +11,9 @@ pub(super) enum Form {
     Normalized,
 }
 
-pub(super) fn print(model: &Model, form: Form) -> Result<String, Invalid> {
-    let defined = (0..model.types.len()).map(|id| id < model.first_own).collect();
+/// Types with ids below `first_printed` appear by name only.
+pub(super) fn print(model: &Model, form: Form, first_printed: TypeId) -> Result<String, Invalid> {
+    let defined = (0..model.types.len()).map(|id| id < first_printed).collect();
     let mut printer = Printer { model, form, defined, out: String::new() };
     printer.schema(model.root, "", 0)?;
     Ok(printer.out)
@@ -100,7 +101,7 @@ impl Printer<'_> {
         self.key("type").schema(field.type_id, namespace, depth)?;
         self.text("doc", field.doc.as_deref());
         if let Some(default) = &field.default {
-            self.key("default").out += default;
+            self.value("default", default);
         }
         self.text("order", field.order);
         self.aliases(field.aliases.iter().map(String::as_str));
@@ -111,7 +112,14 @@ impl Printer<'_> {
 
     fn properties(&mut self, properties: &Properties) {
         for (key, value) in self.ordered(properties.iter()) {
-            self.key(key).out += value;
+            self.value(key, value);
+        }
+    }
+
+    fn value(&mut self, key: &str, text: &str) {
+        match self.form {
+            Form::Canonical => self.key(key).out += text,
+            Form::Normalized => self.key(key).out += &json::sorted(text),
         }
     }
 

@@ -87,7 +87,7 @@ fn refusals_say_what_is_wrong() {
             "record 'R': field 'a': the union branch 'R' occurs twice",
         ),
         (
-            "{'type':'fixed','name':'F','size':1,'aliases':['a-b']}",
+            "{'type':'fixed','name':'a-b','size':1}",
             "'a-b' is not a valid name: use a letter or '_', then letters, digits or '_'",
         ),
         (
@@ -111,6 +111,22 @@ fn refusals_say_what_is_wrong() {
     }
     let error = parse("'int'", &["{}"]).unwrap_err();
     assert_eq!(error.to_string(), "reference 'r': 'type' is missing in {}");
+}
+
+#[test]
+fn validation_names_the_field_and_is_bounded() {
+    let refusal = |fields: &str| parse(&record("R", fields), &[]).unwrap().validate().unwrap_err();
+    assert_eq!(
+        refusal("{'name':'a','type':'string','default':null}").to_string(),
+        "record 'R': field 'a': the default null does not fit the field's string"
+    );
+    // Both branches are tried at each level.
+    let other = record("S", "{'name':'a','type':['R','S']}");
+    let value = "{'a':".repeat(40) + "1" + &"}".repeat(40);
+    assert_eq!(
+        refusal(&format!("{{'name':'a','type':['R',{other}],'default':{value}}}")).to_string(),
+        "record 'R': field 'a': the defaults are too complex to check"
+    );
 }
 
 #[test]

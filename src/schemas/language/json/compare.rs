@@ -1,8 +1,9 @@
 //! JSON Schema compatibility: tries to prove that the reader schema accepts every value that the
 //! writer schema accepts. Whatever cannot be proven is reported as incompatible.
 //!
-//! There is one exception: the alternatives of a `oneOf` are assumed to be mutually exclusive.
-//! Otherwise no event type could be added to a union of open objects.
+//! The exceptions follow Confluent's registry. The alternatives of a `oneOf` are assumed to be mutually exclusive, or no
+//! event type could be added to a union of open objects. A reader is assumed to fill in the default of a missing
+//! property, and to read Kafka Connect's bytes both as a string and as a number.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,16 +14,20 @@ use regex::bytes::Regex;
 
 use super::graph::{ALL, ARRAY, Graph, Id, Node, OBJECT, TYPE_NAMES, Types};
 use super::text::path;
-use crate::language::common::{INCOMPATIBILITIES_MAX, Incompatibility};
+use crate::language::common::{INCOMPATIBILITIES_MAX, Incompatibility, Policy};
 
 /// The work limit of one comparison. It is enough to compare the largest valid schema with itself.
 const STEPS_MAX: usize = 1_700_000;
 pub(super) const PAIR_STEPS: usize = 10;
 const DEPTH_MAX: usize = 500;
 
-pub(super) fn compare(reader: &Graph, writer: &Graph) -> Vec<Incompatibility> {
-    let mut comparison =
-        Comparison { reader: &reader.nodes, writer: &writer.nodes, ..Comparison::default() };
+pub(super) fn compare(reader: &Graph, writer: &Graph, policy: Policy) -> Vec<Incompatibility> {
+    let mut comparison = Comparison {
+        reader: &reader.nodes,
+        writer: &writer.nodes,
+        policy,
+        ..Comparison::default()
+    };
     if let Err(Stop::Exhausted) = comparison.roots(reader, writer) {
         let description = "the schemas are too complex to compare";
         comparison.found.push(Incompatibility::new("#", "TOO_COMPLEX", description));
@@ -46,6 +51,7 @@ type Claim = (Id, Id, Types);
 pub(super) struct Comparison<'a> {
     pub reader: &'a [Node],
     pub writer: &'a [Node],
+    pub policy: Policy,
     pub same: BTreeMap<(Id, Id), bool>,
     pub patterns: BTreeMap<&'a str, Option<Regex>>,
     /// The (reader, writer, types) triples whose compatibility is proven or being proven. Assuming the latter makes the
@@ -157,7 +163,8 @@ impl<'a> Comparison<'a> {
     fn split_writer(&mut self, claim @ (reader_id, writer_id, types): Claim) -> Outcome {
         let (reader, writer) = self.nodes(reader_id, writer_id);
         self.spend(PAIR_STEPS + reader.weight + writer.weight)?;
-        if let Some((name, _)) = TYPE_NAMES.iter().find(|it| it.1 & types & !reader.types != 0) {
+        let refused = types & !reader.accepted_types(writer);
+        if let Some((name, _)) = TYPE_NAMES.iter().find(|it| it.1 & refused != 0) {
             let rule = if types & reader.types == 0 { "TYPE_CHANGED" } else { "TYPE_NARROWED" };
             return self.refuse(
                 rule,
@@ -241,7 +248,8 @@ impl<'a> Comparison<'a> {
             while unread != 0
                 && let Some(index) = order.next()
             {
-                let shared = unread & self.reader[readers[index]].types;
+                let shared =
+                    unread & self.reader[readers[index]].accepted_types(&self.writer[writer]);
                 if self.reads(readers[index], writer, shared)? && shared != 0 {
                     unread &= !shared;
                     start = index;

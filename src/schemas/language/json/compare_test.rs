@@ -1,7 +1,7 @@
 //! Tests of the compatibility verdicts for pairs of JSON schemas.
 
 use super::parse_test::{joined, parse};
-use crate::language::common::STACK_SIZE;
+use crate::language::common::{Policy, STACK_SIZE};
 
 fn verdict(reader: &str, writer: &str) -> String {
     let schema = |text: &str| {
@@ -10,7 +10,7 @@ fn verdict(reader: &str, writer: &str) -> String {
             .replace("INT", "{'type':'integer'}");
         parse(&format!("{{{text}}}"), &[]).unwrap()
     };
-    let found = schema(reader).incompatibilities(&schema(writer));
+    let found = schema(reader).incompatibilities(&schema(writer), Policy::Strict);
     joined(found.len(), |n| format!("{} {}", found[n].path, found[n].rule))
 }
 
@@ -65,7 +65,7 @@ fn spellings_and_annotations_do_not_count() {
 #[test]
 fn a_change_inside_a_reference_counts() {
     let schema = |text| parse("{'not':{'$ref':'b'}}", &[("b", text)]).unwrap();
-    let found = schema("{'const':1}").incompatibilities(&schema("{'const':2}"));
+    let found = schema("{'const':1}").incompatibilities(&schema("{'const':2}"), Policy::Strict);
     assert_eq!(
         found[0].to_string(),
         "#/not: a change that affects 'not' cannot be judged (KEYWORD_CHANGED)"

@@ -6,7 +6,7 @@ use std::ptr;
 
 use url::{Url, form_urlencoded};
 
-use super::graph::{ALL, ANYTHING, Graph, Id, NOTHING, Node};
+use super::graph::{ALL, ANYTHING, Graph, Id, NOTHING, NUMBER, Node, STRING};
 use super::keywords::{DRAFT_4, Drafts, EVERY, declared_draft};
 use super::text::{Json, path};
 use crate::language::common::Invalid;
@@ -80,7 +80,12 @@ impl<'a> Compiler<'a> {
         let id = self.add(Node::of(ALL))?;
         self.compiled.insert(json, id);
         let scope = self.identify(id, json, scope)?;
-        self.nodes[id] = self.keywords(id, members, scope)?;
+        let is_bytes = json.text_of("connect.type") == Some("bytes");
+        self.nodes[id] = Node {
+            has_default: json.get("default").is_some(),
+            connect_bytes: if is_bytes { STRING | NUMBER } else { 0 },
+            ..self.keywords(id, members, scope)?
+        };
         Ok(id)
     }
 

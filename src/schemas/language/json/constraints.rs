@@ -6,6 +6,7 @@ use std::cmp::Ordering::{self, Equal, Greater, Less};
 use super::compare::{Comparison, Outcome, Stop};
 use super::decimal::Decimal;
 use super::graph::{ALL, ANYTHING, ARRAY, FRACTION, NUMBER, Node, OBJECT, STRING, Types, Value};
+use crate::language::common::Policy;
 
 /// The keywords that limit a value. Each entry has the keyword, the types it applies to, and the
 /// rule names reported when the reader adds it and when the reader tightens it.
@@ -61,7 +62,12 @@ impl Comparison<'_> {
         // These depend on all keywords beside and below them, some of which have changed.
         for (name, limited) in [("unevaluatedProperties", OBJECT), ("unevaluatedItems", ARRAY)] {
             if types & limited != 0 && self.is_limit(name, reader)? {
-                self.cannot_judge(name)?;
+                match (self.policy, limited) {
+                    (Policy::Lenient, OBJECT) => {
+                        self.at(name, |it| it.other_properties(name, reader, writer))?;
+                    }
+                    _ => self.cannot_judge(name)?,
+                }
             }
         }
         Ok(())

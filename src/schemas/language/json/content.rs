@@ -8,6 +8,7 @@ use regex::bytes::RegexBuilder;
 
 use super::compare::{Comparison, Outcome, Stop};
 use super::graph::{ALL, ANYTHING, DEPENDENCIES, Id, Node, OBJECT, STRING};
+use crate::language::common::Policy;
 
 const PROPERTIES: &str = "properties";
 const PATTERNS: &str = "patternProperties";
@@ -25,7 +26,9 @@ const OTHER_ITEMS: Rules = ["ADDITIONAL_ITEMS_NARROWED", "ADDITIONAL_ITEMS_REMOV
 impl<'a> Comparison<'a> {
     pub(super) fn properties(&mut self, reader: &'a Node, writer: &'a Node) -> Outcome {
         for name in reader.names("required") {
-            if writer.names("required").binary_search(name).is_err() {
+            let has_default =
+                reader.entry(PROPERTIES, name).is_some_and(|it| self.reader[it].has_default);
+            if !has_default && writer.names("required").binary_search(name).is_err() {
                 let description =
                     format_args!("the reader requires '{name}' and the writer does not");
                 self.at("required", |it| it.refuse("REQUIRED_ATTRIBUTE_ADDED", description))?;
@@ -37,9 +40,7 @@ impl<'a> Comparison<'a> {
             self.at(PROPERTIES, |it| it.at(name, |it| it.property(name, reader, writer)))?;
         }
         self.at(PATTERNS, |it| it.pattern_properties(reader, writer))?;
-        self.at(ADDITIONAL, |it| {
-            it.place(reader.schema(ADDITIONAL), writer.schema(ADDITIONAL), OTHER_PROPERTIES)
-        })?;
+        self.at(ADDITIONAL, |it| it.other_properties(ADDITIONAL, reader, writer))?;
         let name = "propertyNames";
         self.at(name, |it| it.read(reader.schema(name), writer.schema(name), STRING))
     }
@@ -87,6 +88,26 @@ impl<'a> Comparison<'a> {
         }
     }
 
+    /// Compares the schemas of `keyword`, which applies to the properties that no other keyword covers.
+    pub(super) fn other_properties(
+        &mut self,
+        keyword: &str,
+        reader: &Node,
+        writer: &Node,
+    ) -> Outcome {
+        self.undeclared(reader.schema(keyword), writer.schema(keyword), OTHER_PROPERTIES)
+    }
+
+    /// Compares the schemas for a property that at most one side declares. The lenient policy assumes that an open
+    /// writer does not write such a property, and that a closed reader skips it.
+    fn undeclared(&mut self, reader: Id, writer: Id, rules: Rules) -> Outcome {
+        if self.policy == Policy::Lenient && (writer == ANYTHING || self.reader[reader].types == 0)
+        {
+            return self.spend(2);
+        }
+        self.place(reader, writer, rules)
+    }
+
     fn property(&mut self, name: &str, reader: &'a Node, writer: &'a Node) -> Outcome {
         let (demands, doubtful) = self.applicable(name, reader)?;
         let (promises, _) = self.applicable(name, writer)?;
@@ -97,7 +118,10 @@ impl<'a> Comparison<'a> {
                     continue 'demands;
                 }
             }
-            self.place(demand, first, PROPERTY)?;
+            match reader.entry(PROPERTIES, name).and(writer.entry(PROPERTIES, name)) {
+                Some(_) => self.place(demand, first, PROPERTY)?,
+                None => self.undeclared(demand, first, PROPERTY)?,
+            }
         }
         Ok(())
     }
@@ -109,12 +133,12 @@ impl<'a> Comparison<'a> {
             self.at(pattern, |it| match writer.entry(PATTERNS, pattern) {
                 Some(twin) => it.read(demand, twin, ALL),
                 None => (writer.schemas(PATTERNS).iter().chain(&[writer.schema(ADDITIONAL)]))
-                    .try_for_each(|&promise| it.place(demand, promise, PROPERTY)),
+                    .try_for_each(|&promise| it.undeclared(demand, promise, PROPERTY)),
             })?;
         }
         for (pattern, promise) in writer.entries(PATTERNS) {
             if reader.entry(PATTERNS, pattern).is_none() {
-                self.at(pattern, |it| it.place(reader.schema(ADDITIONAL), promise, PROPERTY))?;
+                self.at(pattern, |it| it.undeclared(reader.schema(ADDITIONAL), promise, PROPERTY))?;
             }
         }
         Ok(())

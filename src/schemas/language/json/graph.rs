@@ -1,4 +1,4 @@
-//! The constraints of a JSON schema, as a graph of subschemas. Annotations are dropped, and
+//! The constraints of a JSON schema, as a graph of subschemas. Most annotations are dropped, and
 //! keywords are translated to those of draft 2020-12.
 
 use super::decimal::Decimal;
@@ -51,6 +51,10 @@ pub(super) struct Node {
     pub keywords: Vec<(&'static str, Value)>,
     /// The cost, in comparison steps, of visiting the names and values of this node's keywords.
     pub weight: usize,
+    pub has_default: bool,
+    /// The types whose values are all Kafka Connect bytes, marked by `"connect.type": "bytes"`. Connect writes a decimal
+    /// as a string or as a number, and reads both.
+    pub connect_bytes: Types,
 }
 
 /// The value of a keyword. The entries of `Names`, `Literals` and `Map` are sorted.
@@ -83,7 +87,9 @@ impl Graph {
             let node = &self.nodes[id];
             let types = |name| node.schemas(name).iter().map(|&it| self.nodes[it].types);
             let unions = ["anyOf", "oneOf"].map(|it| types(it).reduce(|a, b| a | b).unwrap_or(ALL));
-            self.nodes[id].types = types("allOf").chain(unions).fold(node.types, |a, b| a & b);
+            let allowed = types("allOf").chain(unions).fold(node.types, |a, b| a & b);
+            self.nodes[id].connect_bytes = self.connect_bytes(node) & allowed;
+            self.nodes[id].types = allowed;
             for &parent in &parents[id] {
                 waiting[parent] -= 1;
                 ready.extend((waiting[parent] == 0).then_some(parent));
@@ -96,11 +102,28 @@ impl Graph {
         }
         Ok(())
     }
+
+    /// The types that `node` marks as Connect bytes: itself, by one `allOf` part, or by all the alternatives that allow
+    /// them.
+    fn connect_bytes(&self, node: &Node) -> Types {
+        let parts = node.schemas("allOf").iter().map(|&it| self.nodes[it].connect_bytes);
+        let alternatives = node.alternatives().iter().map(|&it| &self.nodes[it]);
+        let (marked, unmarked) = alternatives.fold((0, 0), |(marked, unmarked), it| {
+            (marked | it.connect_bytes, unmarked | (it.types & !it.connect_bytes))
+        });
+        parts.fold(node.connect_bytes | (marked & !unmarked), |a, b| a | b)
+    }
 }
 
 impl Node {
     pub(super) fn of(types: Types) -> Self {
-        Self { types, keywords: Vec::new(), weight: 0 }
+        Self { types, keywords: Vec::new(), weight: 0, has_default: false, connect_bytes: 0 }
+    }
+
+    /// The types that this reader can accept from `writer`.
+    pub(super) fn accepted_types(&self, writer: &Self) -> Types {
+        let is_recoded = self.connect_bytes != 0 && self.connect_bytes & writer.connect_bytes == 0;
+        self.types | if is_recoded { writer.connect_bytes } else { 0 }
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&Value> {

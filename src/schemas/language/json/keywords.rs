@@ -204,9 +204,9 @@ impl<'a> Compiler<'a> {
                 (Form::NamesMap, _) | (Form::Dependencies, Json::Array(_)) => {
                     let names = self.value(Form::Names, value, scope)?;
                     self.add(Node {
-                        types: ALL,
                         weight: names.weight(),
                         keywords: vec![("required", names)],
+                        ..Node::of(ALL)
                     })?
                 }
                 _ => self.schema(value, scope)?,

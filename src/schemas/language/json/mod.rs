@@ -16,7 +16,7 @@ mod keywords;
 mod parse_test;
 mod text;
 
-use crate::language::common::{Incompatibility, Invalid, Source};
+use crate::language::common::{Incompatibility, Invalid, Policy, Source};
 use graph::Graph;
 use text::{Json, Style};
 
@@ -61,7 +61,7 @@ impl Schema {
 
     /// The reasons why this schema may reject a value that `writer` accepts. Empty if the schemas
     /// are compatible.
-    pub fn incompatibilities(&self, writer: &Self) -> Vec<Incompatibility> {
-        compare::compare(&self.graph, &writer.graph)
+    pub fn incompatibilities(&self, writer: &Self, policy: Policy) -> Vec<Incompatibility> {
+        compare::compare(&self.graph, &writer.graph, policy)
     }
 }

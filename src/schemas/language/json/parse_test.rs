@@ -2,7 +2,7 @@
 //! double quotes.
 
 use super::Schema;
-use crate::language::common::Source;
+use crate::language::common::{Policy, Source};
 
 pub(super) fn parse(text: &str, references: &[(&str, &str)]) -> Result<Schema, String> {
     let json = |text: &str| {
@@ -50,7 +50,7 @@ fn valid_schemas_read_themselves() {
         "{'$recursiveAnchor':true,'items':{'$id':'i','$recursiveAnchor':true}}",
     ] {
         let schema = parse(text, &references).expect(text);
-        assert_eq!(schema.incompatibilities(&schema), [], "{text}");
+        assert_eq!(schema.incompatibilities(&schema, Policy::Strict), [], "{text}");
     }
 }
 

@@ -1,9 +1,12 @@
 //! The rules of `protoc` that neither the grammar nor linking enforces.
+//!
+//! Left out are those that Confluent's Java code breaks, and Java's Protobuf library does not need: unique JSON names,
+//! the names of map entries and enum values, and a needless `allow_alias`.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 use super::model::{
-    Enum, Field, File, Label, Message, Range, Type, camel_case, is_numeric, join, plain, split,
+    Enum, Field, File, Label, Message, Range, Type, is_numeric, join, plain, split,
 };
 use super::pool::Pool;
 use super::wire::Flag;
@@ -66,29 +69,6 @@ impl Checker<'_> {
             ensure!(oneofs.insert(index), "the fields of a oneof must be consecutive");
         }
         ensure!(oneofs.len() == message.oneofs.len(), "a oneof has no field");
-        if Flag::LEGACY_JSON.is_in(&message.options) {
-            return Ok(());
-        }
-        self.json_names(&message.fields)
-    }
-
-    fn json_names(&self, fields: &[Field]) -> Result<()> {
-        let (mut defaults, mut names) = (HashSet::new(), HashSet::new());
-        for field in fields {
-            let (default, custom) = (camel_case(&field.name), field.custom_json_name());
-            let name = custom.unwrap_or(&default);
-            let is_invalid = name.starts_with('[') && name.ends_with(']') || name.contains('\0');
-            ensure!(!is_invalid, "invalid JSON name {name:?}");
-            if self.is_proto3 || custom.is_some() {
-                ensure!(names.insert(name.to_owned()), "two fields have the JSON name {name:?}");
-            }
-            if self.is_proto3 {
-                ensure!(
-                    defaults.insert(default.clone()),
-                    "two fields have the JSON name {default:?}"
-                );
-            }
-        }
         Ok(())
     }
 
@@ -145,9 +125,8 @@ impl Checker<'_> {
             );
         }
         if self.pool.message(&field.type_name)?.is_map_entry {
-            let is_own = parent == scope && name == camel_case(&format!("_{}_Entry", field.name));
             ensure!(
-                is_own && field.label() == Label::Repeated,
+                parent == scope && field.label() == Label::Repeated,
                 "{name} is not this field's map entry"
             );
         }
@@ -174,9 +153,7 @@ impl Checker<'_> {
         ensure!(!self.is_proto3 || it.values[0].number == 0, "in proto3 the first value must be 0");
         let reserved = Reserved::new(it.reserved_ranges.iter(), 0, &it.reserved_names)?;
         let has_aliases = Flag::ALLOW_ALIAS.is_in(&it.options);
-        let is_legacy = !self.is_proto3 && Flag::LEGACY_ENUM_JSON.is_in(&it.options);
-        let (mut numbers, mut stems) = (HashSet::new(), HashMap::new());
-        let prefix = it.name.replace('_', "").to_ascii_lowercase();
+        let mut numbers = HashSet::new();
         for value in &it.values {
             let (name, number) = (&value.name, value.number);
             reserved.check(name, number)?;
@@ -184,29 +161,9 @@ impl Checker<'_> {
                 numbers.insert(number) || has_aliases,
                 "number {number} is used twice without allow_alias"
             );
-            let other = stems.entry(stem(&prefix, name)).or_insert(value);
-            ensure!(
-                other.number == number || is_legacy,
-                "{} and {name} differ only in case or prefix",
-                other.name
-            );
         }
-        let is_needless = has_aliases && numbers.len() == it.values.len();
-        ensure!(
-            !is_needless && !Flag::NO_ALIAS.is_in(&it.options),
-            "allow_alias has no effect; remove it"
-        );
         Ok(())
     }
-}
-
-/// The name that some code generators give an enum value: `name` without the enum's `prefix`, in
-/// PascalCase.
-fn stem(prefix: &str, name: &str) -> String {
-    let name = name.to_ascii_lowercase();
-    let rest =
-        prefix.chars().try_fold(&*name, |rest, it| rest.trim_start_matches('_').strip_prefix(it));
-    camel_case(&format!("_{}", rest.filter(|it| it.contains(|it| it != '_')).unwrap_or(&name)))
 }
 
 struct Reserved<'a> {

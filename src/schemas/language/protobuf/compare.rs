@@ -1,6 +1,6 @@
 //! Protobuf compatibility: whether a reader schema can read data written with a writer schema.
 //!
-//! Messages are paired by name, and map entries by their map field, so the work is linear.
+//! Messages are paired by their name within their package, and map entries by their map field.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::fmt::Display;
@@ -10,6 +10,9 @@ use super::model::{Label, Type, is_numeric, join, plain};
 use super::pool::{Member, MessageType};
 use crate::language::common::{INCOMPATIBILITIES_MAX, Incompatibility};
 
+/// The limit on the fields that one comparison visits. A message can be paired with a namesake in each imported package.
+const FIELDS_MAX: usize = 500_000;
+
 pub(super) fn compare(reader: &Schema, writer: &Schema) -> Vec<Incompatibility> {
     if reader.package != writer.package {
         let text =
@@ -18,18 +21,23 @@ pub(super) fn compare(reader: &Schema, writer: &Schema) -> Vec<Incompatibility> 
     }
     let mut comparison = Comparison { reader, writer, pairs: VecDeque::new(), found: Vec::new() };
     let kept: HashSet<_> = reader.names.iter().map(String::as_str).collect();
-    for name in writer.records() {
+    for name in writer.names.iter().map(String::as_str) {
         match kept.contains(name) {
             true => comparison.pairs.push_back((name, name)),
             false => comparison.report(name, "MESSAGE_REMOVED", "the reader lacks this message"),
         }
     }
-    let mut seen = HashSet::new();
+    let (mut seen, mut count) = (HashSet::new(), 0);
     while let Some(pair) = comparison.pairs.pop_front() {
         if seen.insert(pair)
             && let Some(read) = reader.messages.get(pair.0)
             && let Some(written) = writer.messages.get(pair.1)
         {
+            count += read.fields.len() + written.fields.len();
+            if count > FIELDS_MAX {
+                comparison.report(pair.0, "TOO_COMPLEX", "the schemas are too complex to compare");
+                break;
+            }
             comparison.fields(pair.0, read, written);
             comparison.oneofs(pair.0, read, written);
         }
@@ -84,7 +92,10 @@ impl<'a> Comparison<'a> {
         ) {
             (false, true) => "FIELD_KIND_CHANGED",
             (false, false) => "FIELD_SCALAR_KIND_CHANGED",
-            (true, true) if are_maps || read.type_name == written.type_name => {
+            (true, true)
+                if are_maps
+                    || local_name(self.reader, read) == local_name(self.writer, written) =>
+            {
                 return self.pairs.push_back((&read.type_name, &written.type_name));
             }
             (true, true) => "FIELD_NAMED_TYPE_CHANGED",
@@ -139,6 +150,11 @@ impl<'a> Comparison<'a> {
             }
         }
     }
+}
+
+/// The name of the message that is the type of `field`, without its package.
+fn local_name<'a>(schema: &Schema, field: &'a Member) -> &'a str {
+    &field.type_name[schema.messages.get(&field.type_name).map_or(0, |it| it.package_size)..]
 }
 
 /// Maps a field type to one representative of its group of wire-compatible types. Types of the same

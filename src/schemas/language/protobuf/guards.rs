@@ -10,7 +10,7 @@ use prost_reflect::prost_types::FileDescriptorProto;
 use regex::{Match, Regex};
 
 use super::limits::check_name_size;
-use super::{Invalid, Result};
+use super::{Invalid, Result, packages};
 
 const MEMORY_MAX: usize = 32 << 20;
 /// An estimate of the memory for a token's syntax node and source location.
@@ -30,6 +30,15 @@ pub fn tokens(text: &str) -> impl Iterator<Item = Match<'_>> {
 
 /// Parses a text that has passed [`check_tokens`].
 pub fn parse_checked(text: &str) -> Result<FileDescriptorProto> {
+    parse_standard(text).or_else(|error| {
+        let (text, replaced) = packages::replace(text).ok_or(error)?;
+        let mut file = parse_standard(&text)?;
+        replaced.restore(&mut file);
+        Ok(file)
+    })
+}
+
+fn parse_standard(text: &str) -> Result<FileDescriptorProto> {
     let text = to_ascii(text);
     protox_parse::parse("", &text).map_err(|error| {
         let before = text.bytes().take(error.span().map_or(text.len(), |span| span.start));

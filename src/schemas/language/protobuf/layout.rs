@@ -7,9 +7,9 @@
 use std::collections::HashMap;
 
 use super::Result;
+use super::entries::Names;
 use super::model::{Field, Message, Type, split};
 use super::pool::Pool;
-use super::wire::Flag;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Style {
@@ -32,8 +32,10 @@ pub(super) enum Declaration<'a> {
     Enums,
 }
 
+/// The map entries in `written` are declared like other messages.
 pub(super) fn arrange<'a>(
     pool: &Pool,
+    written: &Names,
     style: Style,
     scope: &str,
     fields: &'a [Field],
@@ -41,8 +43,10 @@ pub(super) fn arrange<'a>(
     messages: &'a [Message],
 ) -> Result<Vec<Declaration<'a>>> {
     let by_name = messages.iter().map(|it| (&*it.name, it)).collect();
-    let mut lists =
-        [units(pool, scope, fields, &by_name)?, units(pool, scope, extensions, &by_name)?];
+    let mut lists = [
+        units(pool, written, scope, fields, &by_name)?,
+        units(pool, written, scope, extensions, &by_name)?,
+    ];
     sort(&mut lists[0], style);
     let mut owners = HashMap::new();
     for (list, units) in lists.iter().enumerate() {
@@ -58,11 +62,6 @@ pub(super) fn arrange<'a>(
     let (mut order, mut waiting, mut passed) = (Vec::new(), Vec::new(), [0, 0]);
     for message in messages {
         let Some(&(list, index)) = owners.get(&message.name) else {
-            ensure!(
-                !Flag::MAP_ENTRY.is_in(&message.options),
-                "no field uses the map entry {}",
-                message.name
-            );
             waiting.push(Declaration::Message(message));
             continue;
         };
@@ -82,6 +81,7 @@ pub(super) fn arrange<'a>(
 
 fn units<'a>(
     pool: &Pool,
+    written: &Names,
     scope: &str,
     fields: &'a [Field],
     messages: &HashMap<&str, &'a Message>,
@@ -91,7 +91,8 @@ fn units<'a>(
             return Ok((field, None));
         };
         let (name, _) = pool.find_type(scope, &field.type_name)?;
-        let is_map = pool.messages.get(&name).is_some_and(|it| it.is_map_entry);
+        let is_map =
+            pool.messages.get(&name).is_some_and(|it| it.is_map_entry) && !written.contains(&name);
         Ok((field, (is_map || field.kind() == Type::Group).then_some(*message)))
     };
     let runs = fields.chunk_by(|a, b| a.oneof.is_some() && a.oneof == b.oneof);

@@ -44,7 +44,8 @@ fn add(pool: &mut Pool, file: &mut File, references: &References) -> Result<BTre
     visible.insert(pool.current);
     exports.insert(pool.current);
     pool.visible = visible;
-    Linker { pool, is_proto3: file.is_proto3() }.file(file)?;
+    let package_size = join("", &file.package).len();
+    Linker { pool, is_proto3: file.is_proto3(), package_size }.file(file)?;
     Ok(exports)
 }
 
@@ -66,6 +67,7 @@ fn import(pool: &mut Pool, path: &str, references: &References) -> Result<BTreeS
 struct Linker<'a> {
     pool: &'a mut Pool,
     is_proto3: bool,
+    package_size: usize,
 }
 
 impl Linker<'_> {
@@ -102,13 +104,15 @@ impl Linker<'_> {
             }
             self.declare(&scope, &message.messages, &message.enums, &message.extensions)?;
         }
-        // The values of an enum are its siblings.
-        let values = enums.iter().flat_map(|it| &it.values).map(|it| &it.name);
-        for name in extensions.iter().map(|it| &it.name).chain(values) {
+        for Field { name, .. } in extensions {
             self.pool.declare(scope, name, Symbol::Member)?;
         }
         for Enum { name, values, .. } in enums {
             let name = self.pool.declare(scope, name, Symbol::Enum)?;
+            // As in Java. For `protoc`, the values are siblings of their enum.
+            for value in values {
+                self.pool.declare(&name, &value.name, Symbol::Member)?;
+            }
             let defined = EnumType {
                 numbers: values.iter().map(|it| (it.name.clone(), it.number)).collect(),
                 names: values.iter().rev().map(|it| (it.number, it.name.clone())).collect(),
@@ -153,9 +157,9 @@ impl Linker<'_> {
             "{} is not a valid map entry",
             plain(&name)
         );
-        self.pool
-            .messages
-            .insert(name, MessageType { fields, numbers, extension_ranges, is_map_entry });
+        let package_size = self.package_size;
+        let defined = MessageType { fields, numbers, extension_ranges, is_map_entry, package_size };
+        self.pool.messages.insert(name, defined);
         Ok(())
     }
 
@@ -208,6 +212,8 @@ impl Linker<'_> {
 fn has_entry_shape(message: &Message) -> bool {
     let fields = message.fields.iter().map(|it| (&*it.name, it.number, it.label()));
     fields.eq([("key", 1, Label::Optional), ("value", 2, Label::Optional)])
+        && message.fields[0].type_name.is_empty()
+        && !matches!(message.fields[0].kind(), Type::Bytes | Type::Double | Type::Float)
         && message.messages.is_empty()
         && message.enums.is_empty()
         && message.oneofs.is_empty()

@@ -33,6 +33,8 @@ pub(super) struct MessageType {
     /// The ranges of field numbers that are open to extensions, sorted.
     pub extension_ranges: Vec<std::ops::Range<i32>>,
     pub is_map_entry: bool,
+    /// The number of bytes that the package takes up in the message's full name.
+    pub package_size: usize,
 }
 
 impl MessageType {
@@ -100,7 +102,14 @@ impl Pool {
     /// Defines `name` in `scope` for the current file, and returns the full name. Fails if the name
     /// is invalid or already defined.
     pub(super) fn declare(&mut self, scope: &str, name: &str, symbol: Symbol) -> Result<String> {
-        ensure!(is_identifier(name), "{name:?} is not a valid name");
+        // Java does not validate the name of a package.
+        let is_valid = match symbol {
+            Symbol::Package => {
+                !name.is_empty() && is_identifier(&format!("_{}", name.replace('-', "_")))
+            }
+            _ => is_identifier(name),
+        };
+        ensure!(is_valid, "{name:?} is not a valid name");
         let name = join(scope, name);
         check_name_size(name.len())?;
         self.budget.spend(DEFINITION_SIZE + NAME_COPIES * name.len())?;

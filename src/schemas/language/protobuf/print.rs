@@ -1,5 +1,6 @@
 //! Prints a checked file as `.proto` text, in the layout of Confluent's registry.
 
+use super::entries::Names;
 use super::layout::{Declaration, Entry, Style, arrange};
 use super::literal::{Literal, Setting, quote};
 use super::model::{
@@ -11,14 +12,17 @@ use super::output::{Output, Section};
 use super::pool::Pool;
 use super::{Result, within};
 
-pub(super) fn print(pool: &Pool, file: &File, style: Style) -> Result<String> {
-    let mut printer = Printer { pool, style, is_proto3: file.is_proto3(), out: Output::default() };
+/// The map entries in `written` are printed as nested messages, and the others as `map<>` fields.
+pub(super) fn print(pool: &Pool, file: &File, style: Style, written: &Names) -> Result<String> {
+    let mut printer =
+        Printer { pool, written, style, is_proto3: file.is_proto3(), out: Output::default() };
     printer.file(file)?;
     Ok(printer.out.text)
 }
 
 struct Printer<'a> {
     pool: &'a Pool,
+    written: &'a Names,
     style: Style,
     is_proto3: bool,
     out: Output,
@@ -48,7 +52,15 @@ impl Printer<'_> {
             Target::File,
             &file.options,
         )?)?;
-        let order = arrange(self.pool, self.style, &scope, &[], &file.extensions, &file.messages)?;
+        let order = arrange(
+            self.pool,
+            self.written,
+            self.style,
+            &scope,
+            &[],
+            &file.extensions,
+            &file.messages,
+        )?;
         self.declarations(&scope, &order, &Message::default(), &file.enums)?;
         file.services.iter().try_for_each(|it| self.service(&scope, it))?;
         self.out.push("\n")
@@ -79,8 +91,15 @@ impl Printer<'_> {
         let name = join(scope, &it.name);
         self.reserved(&it.reserved_ranges, &it.reserved_names, field_range)?;
         self.options(&name, Target::Message, &it.options)?;
-        let order =
-            arrange(self.pool, self.style, &name, &it.fields, &it.extensions, &it.messages)?;
+        let order = arrange(
+            self.pool,
+            self.written,
+            self.style,
+            &name,
+            &it.fields,
+            &it.extensions,
+            &it.messages,
+        )?;
         self.declarations(&name, &order, it, &it.enums)?;
         self.out.close("}")
     }

@@ -70,7 +70,11 @@ fn text_is_printed_in_one_layout() {
     let schema = parse(&ORDER.replace('\n', " /* gone */ "));
     assert_eq!(schema.canonical(), ORDER);
     assert_eq!(schema.record_names(), ["shop.Order", "shop.Order.Line", "shop.Order.Card"]);
-    assert_eq!(parse(&schema.serialized()).identity(), schema.identity());
+    // In the descriptor, `Card` follows a map entry.
+    let descriptor = parse(&schema.serialized());
+    assert!(descriptor.counts_map_entries() && !schema.counts_map_entries());
+    assert_eq!(descriptor.normalized(), schema.normalized());
+    assert_eq!(parse(&descriptor.canonical()).identity(), descriptor.identity());
     assert_eq!(parse(&schema.normalized()).normalized(), schema.normalized());
 }
 
@@ -214,6 +218,22 @@ fn imported_messages_are_compared_if_they_are_used() {
         with("import 'both'; message M { optional A a = 1; }", &[("both", &both)]).unwrap()
     });
     assert_eq!(verdict(&reader, &writer), "A.a FIELD_SCALAR_KIND_CHANGED");
+}
+
+#[test]
+fn the_comparison_of_namesakes_is_bounded() {
+    // The fields of the two files pair each of 30 packages with each other.
+    let fields = String::from_iter((1..=300).map(|it| format!("optional bool f{it} = {it};")));
+    let files = Vec::from_iter(
+        (0..30).map(|it| (format!("p{it}"), format!("package p{it}; message M {{ {fields} }}"))),
+    );
+    let imports = String::from_iter(files.iter().map(|it| format!("import '{}';", it.0)));
+    let [reader, writer] = [1, 30].map(|step| {
+        let field = |it| format!("optional p{}.M f{it} = {it};", it / step % 30);
+        let text = format!("{imports} message A {{ {} }}", String::from_iter((1..=900).map(field)));
+        Schema::parse(Source { text: &text, references: &files }).unwrap()
+    });
+    assert!(verdict(&reader, &writer).ends_with(".M TOO_COMPLEX"));
 }
 
 fn verdict(reader: &Schema, writer: &Schema) -> String {

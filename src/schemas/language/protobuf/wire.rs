@@ -96,18 +96,18 @@ pub(super) struct Flag(&'static str, &'static str, u32, u64);
 
 impl Flag {
     pub(super) const ALLOW_ALIAS: Self = Self("allow_alias", "true", 2, 1);
-    pub(super) const NO_ALIAS: Self = Self("allow_alias", "false", 2, 0);
     pub(super) const JS_NUMBER: Self = Self("jstype", "JS_NUMBER", 6, 2);
     pub(super) const JS_STRING: Self = Self("jstype", "JS_STRING", 6, 1);
     pub(super) const LAZY: Self = Self("lazy", "true", 5, 1);
-    pub(super) const LEGACY_JSON: Self =
-        Self("deprecated_legacy_json_field_conflicts", "true", 11, 1);
-    pub(super) const LEGACY_ENUM_JSON: Self =
-        Self("deprecated_legacy_json_field_conflicts", "true", 6, 1);
     pub(super) const MAP_ENTRY: Self = Self("map_entry", "true", 7, 1);
     pub(super) const MESSAGE_SET: Self = Self("message_set_wire_format", "true", 1, 1);
     pub(super) const PACKED: Self = Self("packed", "true", 2, 1);
     pub(super) const SOURCE_ONLY: Self = Self("retention", "RETENTION_SOURCE", 17, 2);
+
+    /// Returns true if a `.proto` text spells the option out. The parser encodes those that it adds itself.
+    pub(super) fn is_spelled_in(&self, options: &[u8]) -> bool {
+        self.is_in(options) && items(options).flatten().all(|it| it.number != self.2)
+    }
 
     pub(super) fn is_in(&self, options: &[u8]) -> bool {
         let Self(name, word, number, bits) = *self;

@@ -6,7 +6,9 @@ mod reduce;
 mod scan;
 mod to_json;
 
-use kontiki_schemas::language::protobuf::guards::descriptor_bytes;
+use std::collections::HashSet;
+
+use kontiki_schemas::language::protobuf::guards::{descriptor_bytes, tokens};
 use prost::Message;
 use prost_reflect::{
     Cardinality, DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage, Value,
@@ -25,9 +27,9 @@ const ONEOF_FIELDS_MAX: usize = 1000;
 #[derive(Debug)]
 pub(super) struct Protobuf {
     file: FileDescriptor,
-    /// Whether message indexes count the implicit entry types of map fields. They do if the schema
-    /// is a descriptor, and not if it is `.proto` text.
-    counts_entries: bool,
+    /// The simple names of the map entries that message indexes count: all of a descriptor, and
+    /// those that a `.proto` text declares as messages.
+    counted_entries: HashSet<String>,
 }
 
 impl Protobuf {
@@ -37,16 +39,31 @@ impl Protobuf {
             return Err(Error::invalid("it defines no message"));
         }
         file.parent_pool().all_messages().try_for_each(|it| check_oneofs(&it))?;
-        Ok(Self { file, counts_entries: descriptor_bytes(&sources.root).is_some() })
+        let entries = file.parent_pool().all_messages().filter(MessageDescriptor::is_map_entry);
+        let mut counted_entries: HashSet<_> = entries.map(|it| it.name().to_owned()).collect();
+        if !counted_entries.is_empty() && descriptor_bytes(&sources.root).is_none() {
+            let words = || tokens(&sources.root).map(|it| it.as_str());
+            let declared: HashSet<_> = words()
+                .zip(words().skip(1))
+                .filter(|it| it.0 == "message")
+                .map(|it| it.1)
+                .collect();
+            counted_entries.retain(|it| declared.contains(it.as_str()));
+        }
+        Ok(Self { file, counted_entries })
     }
 
     pub(super) fn message_at(&self, indexes: &[usize]) -> Result<MessageDescriptor> {
         let found = indexes.split_first().and_then(|(first, rest)| {
             rest.iter().try_fold(self.file.messages().nth(*first)?, |parent, index| {
-                let at = |counts_entries| {
-                    counted(&parent, counts_entries).nth(*index).filter(|it| !it.is_map_entry())
+                let at = |is_counted: &dyn Fn(&MessageDescriptor) -> bool| {
+                    let mut siblings = parent.child_messages().filter(is_counted);
+                    siblings.nth(*index).filter(|it| !it.is_map_entry())
                 };
-                at(self.counts_entries).or_else(|| at(!self.counts_entries))
+                // The sender may have counted in another way than the schema's form suggests.
+                at(&|it| self.is_counted(it))
+                    .or_else(|| at(&|_| true))
+                    .or_else(|| at(&|it| !it.is_map_entry()))
             })
         });
         found.ok_or_else(|| Error::invalid(format!("the schema has no message at {indexes:?}")))
@@ -58,8 +75,13 @@ impl Protobuf {
             return Vec::from_iter(self.file.messages().position(|it| it == *message));
         };
         let mut indexes = self.indexes(&parent);
-        indexes.extend(counted(&parent, self.counts_entries).position(|it| it == *message));
+        let mut siblings = parent.child_messages().filter(|it| self.is_counted(it));
+        indexes.extend(siblings.position(|it| it == *message));
         indexes
+    }
+
+    fn is_counted(&self, message: &MessageDescriptor) -> bool {
+        !message.is_map_entry() || self.counted_entries.contains(message.name())
     }
 
     /// Finds a message that the file defines by its full name, with or without the package.
@@ -86,13 +108,6 @@ fn check_oneofs(message: &MessageDescriptor) -> Result<()> {
         )));
     }
     Ok(())
-}
-
-fn counted(
-    parent: &MessageDescriptor,
-    counts_entries: bool,
-) -> impl Iterator<Item = MessageDescriptor> {
-    parent.child_messages().filter(move |it| counts_entries || !it.is_map_entry())
 }
 
 pub(super) fn encode(descriptor: MessageDescriptor, json: &[u8]) -> Result<Vec<u8>> {

@@ -29,7 +29,8 @@ pub(super) fn reduce(
     let mut scope = 0;
     if !file.package().is_empty() {
         for part in file.package().split('.') {
-            scope = define(part, scope, budget)?;
+            // Kafka Connect derives packages with hyphens from topic names.
+            scope = define(&part.replace('-', "_"), scope, budget)?;
         }
     }
     Ok(FileDescriptorProto {
