@@ -158,7 +158,10 @@ fn a_member_is_described_with_what_it_has_yet_to_give_up() {
         ConsumerGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
     let group = server.connect().call(1, &request).groups.remove(0);
     assert_eq!(group.members[0].assignment.topic_partitions[0].partitions, [0, 1, 2, 3]);
-    let listed = server.connect().call(5, &ListGroupsRequest::default()).groups;
+    assert_eq!(group.members[0].subscribed_topic_regex.as_deref(), Some(""));
+    let request =
+        ListGroupsRequest { states_filter: vec![" Reconciling ".into()], ..Default::default() };
+    let listed = server.connect().call(5, &request).groups;
     assert_eq!(&*listed[0].group_type, "consumer");
 }
 

@@ -1,6 +1,6 @@
 //! The registry's read-only requests: lists of subjects, versions and schemas, and schema lookups.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -40,7 +40,7 @@ impl Evaluation<'_> {
         };
         let prefix = self.prefix()?;
         let aliases =
-            self.request.flag("aliases")?.then(|| self.aliases(prefix)).unwrap_or_default();
+            if self.request.flag("aliases")? { self.aliases(prefix) } else { BTreeMap::new() };
         let versions = self
             .selected(if aliases.is_empty() { prefix } else { "" })?
             .filter(|it| it.subject.starts_with(prefix) || aliases.contains_key(&*it.subject))

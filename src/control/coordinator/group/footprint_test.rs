@@ -60,7 +60,7 @@ fn new_members_are_refused_until_others_expire() {
     let refusal = heartbeat(&mut bench, count, 0).unwrap_err();
     assert_eq!(refusal.code, ErrorCode::CoordinatorLoadInProgress);
     assert!(refusal.message.contains("max.broker.member.bytes=65536"), "{refusal}");
-    assert_eq!(heartbeat(&mut bench, 0, 1).map(|it| it.member_epoch), Ok(1));
+    assert_eq!(heartbeat(&mut bench, 0, 2).map(|it| it.member_epoch), Ok(2));
     assert!(heartbeat(&mut bench, 0, 0).is_ok(), "a member may join again");
     bench.now_ms += HOUR_MS;
     let expired = bench.run(|shard, context| shard.on_time(context));
@@ -81,7 +81,7 @@ fn stored_members_are_loaded_and_counted_above_the_limit() {
     bench.shard = loaded;
     bench.run(|shard, context| shard.on_loaded(context));
     assert_eq!((quota.used(), lower.used() > MAX / 2), (0, true));
-    assert_eq!(heartbeat(&mut bench, 0, 1).map(|it| it.member_epoch), Ok(1));
+    assert_eq!(heartbeat(&mut bench, 0, 2).map(|it| it.member_epoch), Ok(2));
 }
 
 #[test]
@@ -90,15 +90,15 @@ fn members_keep_their_assignment_when_new_topics_do_not_fit() {
     let count = fill(&mut bench);
     apply(&mut bench.image, topic_records("new", 77, vec![partition(&[1, 2, 3]); 40]));
     let epochs: Vec<i32> = (0..count)
-        .map(|group| heartbeat(&mut bench, group, 1).expect("it keeps working").member_epoch)
+        .map(|group| heartbeat(&mut bench, group, 2).expect("it keeps working").member_epoch)
         .collect();
-    assert_eq!((epochs[0], epochs[count - 1]), (2, 1));
+    assert_eq!((epochs[0], epochs[count - 1]), (3, 2));
     assert!(quota.used() <= MAX + MAX / 4, "{}", quota.used());
 
     for group in 0..count / 2 {
         heartbeat(&mut bench, group, -1).expect("it leaves");
     }
-    assert_eq!(heartbeat(&mut bench, count - 1, 1).map(|it| it.member_epoch), Ok(2));
+    assert_eq!(heartbeat(&mut bench, count - 1, 2).map(|it| it.member_epoch), Ok(3));
 }
 
 #[test]

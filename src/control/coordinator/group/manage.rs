@@ -52,7 +52,7 @@ impl GroupShard {
     /// Those of these states and types; where none are named, all.
     pub fn list(&self, request: &ListGroupsRequest) -> Vec<ListedGroup> {
         let is_wanted = |wanted: &[Text], name: &str| {
-            wanted.is_empty() || wanted.iter().any(|it| it.eq_ignore_ascii_case(name))
+            wanted.is_empty() || wanted.iter().any(|it| it.trim().eq_ignore_ascii_case(name))
         };
         let ids = self.ids();
         let listed = ids.iter().filter_map(|id| {

@@ -137,9 +137,9 @@ fn a_group_changes_its_protocol_and_back_while_it_has_members() {
 fn requests_for_another_kind_of_group_are_refused() {
     let mut bench = Bench::quick();
     assert_eq!(bench.beat(&at("a", LEAVE_EPOCH)), Err(ErrorCode::GroupIdNotFound));
-    assert_eq!(bench.beat(&at("a", 3)), Err(ErrorCode::UnknownMemberId), "so that it joins again");
+    assert_eq!(bench.beat(&at("a", 4)), Err(ErrorCode::UnknownMemberId), "so that it joins again");
     let joined = bench.beat(&first("a")).expect("let in");
-    assert_eq!(joined.member_epoch, 1);
+    assert_eq!(joined.member_epoch, 2);
     assert_eq!(bench.listed("consumer"), [("Consumer".to_owned(), "Stable".to_owned())]);
     let refused = bench.shard.describe(GROUP).unwrap_err();
     assert_eq!(refused.message, "Group g is not a classic group.");
@@ -177,9 +177,9 @@ fn offsets_are_committed_and_read_at_the_epoch_of_the_member() {
     let mut bench = Bench::quick();
     bench.beat(&first("a")).expect("let in");
     let (a, nobody) = (Text::from("a"), Text::default());
-    assert_eq!(bench.commit(&a, 1, 5, None), Ok(()));
+    assert_eq!(bench.commit(&a, 2, 5, None), Ok(()));
     assert_eq!(bench.commit(&a, 0, 6, None), Err(ErrorCode::StaleMemberEpoch));
-    assert_eq!(bench.commit(&a, 2, 6, None), Err(ErrorCode::StaleMemberEpoch));
+    assert_eq!(bench.commit(&a, 3, 6, None), Err(ErrorCode::StaleMemberEpoch));
     assert_eq!(bench.commit(&nobody, -1, 6, None), Err(ErrorCode::UnknownMemberId));
     assert_eq!(bench.fetch(true), Ok(5));
     let mut fetch = |member_epoch| {
@@ -191,17 +191,17 @@ fn offsets_are_committed_and_read_at_the_epoch_of_the_member() {
         };
         bench.run(|shard, context| shard.fetch_offsets(&request, true, context)).error_code
     };
-    assert_eq!((fetch(1), fetch(2)), (0, ErrorCode::StaleMemberEpoch.code()));
+    assert_eq!((fetch(2), fetch(3)), (0, ErrorCode::StaleMemberEpoch.code()));
 }
 
 #[test]
 fn offsets_of_consumer_groups_expire_only_when_nobody_uses_them() {
     let mut bench = forgetful();
     bench.beat(&first("a")).expect("let in");
-    bench.commit(&"a".into(), 1, 7, None).expect("a member");
+    bench.commit(&"a".into(), 2, 7, None).expect("a member");
     for _ in 0..(120 * MINUTE_MS / 40_000) {
         bench.pass(40_000);
-        bench.beat(&at("a", 1)).expect("in its session");
+        bench.beat(&at("a", 2)).expect("in its session");
     }
     assert_eq!(bench.fetch(true), Ok(7));
     // Its session ends 45 s later.

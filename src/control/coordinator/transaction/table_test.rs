@@ -201,10 +201,17 @@ fn a_producer_begins() {
     // Fenced by one epoch, and the markers have the next.
     let fenced = |epoch| (Some((PrepareAbort, 7, epoch)), Err(ConcurrentTransactions));
     check(transaction(Ongoing, 7, 5), None, fenced(7));
-    check(transaction(Ongoing, 7, 5), Some((7, 5)), fenced(7));
     check(transaction(Ongoing, 7, 5), Some((7, 4)), refused(ProducerFenced));
     check(transaction(Ongoing, 7, EXHAUSTED - 1), None, fenced(i16::MAX));
     check(transaction(Ongoing, 7, EXHAUSTED), None, fenced(i16::MAX));
+    // A producer that asks for its own next epoch gets that of the markers, or a new id after its last epoch.
+    check(transaction(Ongoing, 7, 5), Some((7, 5)), fenced(6));
+    for (epoch, next) in [(5, producer(7, 6)), (EXHAUSTED, producer(FRESH, 0))] {
+        let (own, given) = (Some(producer(7, epoch)), given(&fresh));
+        let aborting = shard(transaction(Ongoing, 7, epoch)).init_producer("t", 5000, own, &given);
+        let aborted = aborting.record.expect("an abort").completed(NOW);
+        assert_eq!(shard(aborted).init_producer("t", 5000, own, &given).reply, Ok(next));
+    }
 
     let new = |id, timeout_ms, fresh: &dyn Fn() -> Option<ProducerId>| {
         summary(Transactions::default().init_producer(id, timeout_ms, None, &given(fresh)))

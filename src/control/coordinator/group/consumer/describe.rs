@@ -45,7 +45,7 @@ impl ConsumerGroup {
                 client_id: member.client_id.clone().into(),
                 client_host: member.client_host.clone().into(),
                 subscribed_topic_names: member.topics.iter().cloned().map(Text::from).collect(),
-                subscribed_topic_regex: optional(&member.regex),
+                subscribed_topic_regex: Some(optional(&member.regex).unwrap_or_default()),
                 assignment: described(BTreeSet::from_iter(current.held()).into_iter(), image),
                 target_assignment: described(self.target(id).iter(), image),
                 member_type: i8::from(member.classic.is_none()),

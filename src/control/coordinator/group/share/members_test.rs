@@ -59,25 +59,25 @@ fn a_new_member_gets_its_share_after_the_assignment_interval() {
     let first = beat(&mut bench, "a", 0).unwrap();
     assert_eq!(
         (first.member_epoch, first.heartbeat_interval_ms, partitions(&first)),
-        (1, 5000, Some(vec![0, 1, 2, 3]))
+        (2, 5000, Some(vec![0, 1, 2, 3]))
     );
-    assert_eq!(partitions(&beat(&mut bench, "a", 1).unwrap()), None, "nothing has changed");
+    assert_eq!(partitions(&beat(&mut bench, "a", 2).unwrap()), None, "nothing has changed");
     bench.pass(400);
     let early = beat(&mut bench, "b", 0).unwrap();
     assert_eq!(
         (early.member_epoch, early.heartbeat_interval_ms, partitions(&early)),
-        (1, 600, Some(vec![]))
+        (2, 600, Some(vec![]))
     );
     bench.pass(600);
-    assert_eq!(partitions(&beat(&mut bench, "b", 1).unwrap()), Some(vec![1, 3]));
+    assert_eq!(partitions(&beat(&mut bench, "b", 2).unwrap()), Some(vec![1, 3]));
     // The second time as after a lost response.
     for _ in 0..2 {
-        assert_eq!(partitions(&beat(&mut bench, "a", 1).unwrap()), Some(vec![0, 2]));
+        assert_eq!(partitions(&beat(&mut bench, "a", 2).unwrap()), Some(vec![0, 2]));
     }
-    beat(&mut bench, "a", 2).unwrap();
-    assert_eq!(beat(&mut bench, "a", 1), Err(ErrorCode::FencedMemberEpoch));
-    assert_eq!(beat(&mut bench, "a", 3), Err(ErrorCode::FencedMemberEpoch));
-    assert_eq!(beat(&mut bench, "x", 2), Err(ErrorCode::UnknownMemberId));
+    beat(&mut bench, "a", 3).unwrap();
+    assert_eq!(beat(&mut bench, "a", 2), Err(ErrorCode::FencedMemberEpoch));
+    assert_eq!(beat(&mut bench, "a", 4), Err(ErrorCode::FencedMemberEpoch));
+    assert_eq!(beat(&mut bench, "x", 3), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
