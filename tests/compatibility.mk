@@ -1,6 +1,6 @@
 # Tests with earlier releases, other clients and other systems.
 
-.PHONY: registry-test application-test release-check api-check upgrade-test compat security-test snippets-test ecosystem link-test bucket-test tier-test alerts-test api-test console-test exactly-once
+.PHONY: registry-test application-test release-check api-check upgrade-test compat security-test snippets-test ecosystem link-test differential-test bucket-test tier-test alerts-test api-test console-test exactly-once
 
 # Every suite that CI leaves out, against one release binary or BIN. SUITES selects some; ARGS=--install only installs.
 release-check:
@@ -34,6 +34,11 @@ ecosystem:
 # Cluster links from Apache Kafka 4.4, 3.9 and 2.8. ARGS=4.4 runs one case. Needs Python, Java and Maven. BIN skips the build.
 link-test:
 	tests/link/run $(ARGS)
+
+# The same generated requests to Kontiki and Apache Kafka 4.4: N sequences from SEED. ARGS=topics runs one subject. Needs Python,
+# Java and Maven. BIN skips the build.
+differential-test:
+	tests/differential/run $(ARGS)
 
 # Backups into SeaweedFS and Azurite. Needs Python, openssl, npm and micromamba. BIN skips the build.
 bucket-test:
