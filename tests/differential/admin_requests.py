@@ -47,15 +47,21 @@ def config(draw: Draw, resource: int, key: str) -> Choice:
         return {"Name": name, "Value": text, "ConfigOperation": operation}
 
     edges = {
-        "unknown config key": entry("no.such.key", "1", operation),
-        "empty config key": entry("", "1", operation),
+        "unknown config key": entry("no.such.key", "1"),
+        "empty config key": entry("", "1"),
         "null config value": entry(key, None),
-        "unknown config operation": entry(key, value, 9),
-        "appended config value": entry(key, value, APPEND),
-        "subtracted config value": entry(key, value, SUBTRACT),
     }
+    if draw.api == "IncrementalAlterConfigs":
+        edges |= {
+            "deletion of an unknown key": entry("no.such.key", None, DELETE),
+            "unknown config operation": entry(key, value, 9),
+            "appended config value": entry(key, value, APPEND),
+            "subtracted config value": entry(key, value, SUBTRACT),
+        }
     known = draw.configs.get(resource, {})
-    for other in draw.sample(sorted(known), min(2, len(known))):
+    # The request may have the other ordinary keys already.
+    others = [it for it in sorted(known) if it == key or it not in ORDINARY_CONFIGS[resource]]
+    for other in draw.sample(others, min(2, len(others))):
         kind, default = known[other]
         texts = {"empty": "", "malformed": "x y"}
         if default:
@@ -191,7 +197,8 @@ def describe_configs(draw: Draw) -> Message:
     def keys(kind: int) -> Any:
         ordinary = list(ORDINARY_CONFIGS[kind])
         if kind == BROKER:
-            return choice("config key", ordinary, unknown=["no.such.key"])
+            # The two servers' own settings differ by design.
+            return Choice([draw.name("config key", it) for it in ordinary], {})
         return [draw.name("config key", it) for it in ordinary] if draw.rarely(0.5) else None
 
     kinds = list(RESOURCES) if draw.is_opening else draw.some([*RESOURCES, BROKER])

@@ -43,7 +43,7 @@ class Difference:
         """Whether a change may have been made on one server only."""
         outcomes = f"{self.kafka} {self.kontiki}"
         if self.field.endswith("ErrorCode"):
-            return any(it in outcomes for it in (SUCCESS, "MEMBER_ID_REQUIRED", "no answer"))
+            return any(it in outcomes for it in (SUCCESS, "MEMBER_ID_REQUIRED", "UNKNOWN_SERVER_ERROR", "no answer"))
         return self.field in ("ProducerEpoch", "BaseOffset", "LowWatermark", "GenerationId") or "repeated" in outcomes
 
 

@@ -47,8 +47,8 @@ class Report:
                 if not any(row.covers(step.api.name, step.version, step.case, it) for row in self.accepted):
                     changes = [earlier for earlier in steps[:index] if not earlier.is_read_only]
                     self._record(seed, [*changes, step], it)
-            # Later differences would only follow from this one.
-            if not step.is_read_only and any(it.splits_state for it in found):
+            # Later differences would only follow from this one. InitProducerId can abort a transaction and then fail.
+            if not step.is_read_only and any(it.splits_state or step.api.name == "InitProducerId" for it in found):
                 self.cut_short += 1
                 return
 
@@ -121,7 +121,7 @@ def main() -> int:
     print(
         f"\n{len(chosen)} sequences, {report.compared.total()} responses compared in {len(report.compared)} API versions"
     )
-    print(f"{report.cut_short} sequences ended early, where a request succeeded on one server only")
+    print(f"{report.cut_short} sequences ended early, where the states of the servers parted")
     if is_incomplete:
         print(f"FAILED: never compared: {', '.join(uncompared)}")
     if report.findings:

@@ -178,8 +178,10 @@ def txn_offset_commit(draw: Draw) -> Message:
 def offset_fetch(draw: Draw) -> Message:
     def group(name: str) -> Message:
         topics = draw.topics("Name", "PartitionIndexes") if draw.rarely(0.8) else None
-        member = committer(draw, name)
-        identity = {"MemberId": member["MemberId"], "MemberEpoch": member["GenerationId"]} if draw.rarely() else {}
+        identity: Message = {"MemberId": choice("member id", None, empty="")}
+        if draw.rarely():
+            current = epoch("member epoch", Learned(f"epoch of @m1 in {name}", 5))
+            identity = {"MemberId": choice("member id", "@m1", unknown=draw.unused_name()), "MemberEpoch": current}
         return {"GroupId": draw.group_id(name), "Topics": topics, **identity}
 
     groups = [group(it) for it in (draw.groups if draw.is_opening else draw.some(draw.groups))]
@@ -195,9 +197,6 @@ def offset_delete(draw: Draw) -> Message:
 @template("DescribeShareGroupOffsets")
 def describe_share_group_offsets(draw: Draw) -> Message:
     topics = draw.topics("TopicName", "Partitions")
-    if draw.version >= 1:
-        # Kafka does not answer while it looks for the end of an absent partition, to compute the lag.
-        topics = [{**it, "Partitions": [0, 1]} for it in topics]
     return {"Groups": [{"GroupId": draw.group_id(draw.group("@share")), "Topics": topics}]}
 
 

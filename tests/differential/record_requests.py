@@ -134,8 +134,7 @@ def add_partitions_to_txn(draw: Draw) -> Message:
     if draw.is_opening:
         transaction["Topics"] = [{"Name": it, "Partitions": [0, 1]} for it in draw.topic_names()]
     old = {f"V3AndBelow{name}": value for name, value in transaction.items()}
-    # Not a plain list, which could become empty: Kafka never answers that.
-    return {**old, "Transactions": Choice([{**transaction, "VerifyOnly": draw.rarely()}], {})}
+    return {**old, "Transactions": [{**transaction, "VerifyOnly": draw.rarely()}]}
 
 
 @template("AddOffsetsToTxn", "EndTxn")
@@ -147,7 +146,7 @@ def add_offsets_or_end(draw: Draw) -> Message:
 def write_txn_markers(draw: Draw) -> Message:
     """An abort, as `kafka-transactions abort` sends it."""
     marker = {**producer(draw), "Topics": draw.topics("Name", "PartitionIndexes"), "CoordinatorEpoch": 0}
-    return {"Markers": Choice([marker], {})}
+    return {"Markers": [marker]}
 
 
 @template("DescribeTransactions")

@@ -3,13 +3,14 @@
 import copy
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from functools import partial
 from typing import Any
 
 import admin_requests  # noqa: F401 (registers templates)
 import group_requests  # noqa: F401 (registers templates)
 from protocol import Api, Field, Message
-from templates import TEMPLATES
+from templates import SKIPPED, TEMPLATES
 from values import Choice, Configs, Draw
 
 STEPS = 14
@@ -144,12 +145,15 @@ class Generator:
 
     def _step(self, draw: Draw, api: Api, served: range) -> Step:
         draw.version, draw.case = draw.choice(served) if draw.rarely(0.7) else served[-1], None
+        draw.api = api.name
         builder = _Builder(draw.version)
         request = builder.struct(api.request, TEMPLATES[api.name](draw))
-        if draw.case or not builder.edges or not draw.rarely(EDGE_PROBABILITY):
+        skipped = [case for name, case in SKIPPED if name == api.name]
+        cases = [case for case in builder.edges if not any(fnmatchcase(case, it) for it in skipped)]
+        if draw.case or not cases or not draw.rarely(EDGE_PROBABILITY):
             return Step(api, draw.version, request, draw.case or ORDINARY)
         # By name first, so that a case is not drawn more often for occurring in many items.
-        case = draw.choice(list(builder.edges))
+        case = draw.choice(cases)
         draw.choice(builder.edges[case])()
         return Step(api, draw.version, request, case)
 
@@ -186,8 +190,7 @@ class _Builder:
                 edges |= {f"empty {field.name}": [], f"repeated {field.name}": [*value, value[0]]}
         else:
             value = self.struct(field.fields, ordinary) if isinstance(ordinary, dict) else ordinary
-        # Kafka never answers a Produce request with null records.
-        if is_nullable and value is not None and not is_fixed and field.type != "records":
+        if is_nullable and value is not None and not is_fixed:
             edges[f"null {field.name}"] = None
         parent[key] = value
         for name, edge in edges.items():

@@ -3,7 +3,7 @@
 import re
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +11,7 @@ from cluster import DEADLINE, Nodes, run
 from libraries import jars
 from protocol import Api, Connection, Message, error_codes, load_apis
 from systems import SMALL_JVM, Kafka
-from values import CLIENT_METRICS, GROUP, INT32_MAX, NODE, TOPIC, Configs
+from values import BROKER, CLIENT_METRICS, GROUP, INT32_MAX, NODE, TOPIC, Configs
 
 # The name of the topic, group and quota with which the test waits for a server.
 MARKER = "marker"
@@ -51,7 +51,7 @@ KAFKA_SETTINGS = {
     "share.coordinator.append.linger.ms": 0,
     **{f"group.{it}.{INTERNAL_CONFIG}": "false" for it in GROUP_TYPES},
 }
-KONTIKI_SETTINGS = {"log.durability": "page-cache", "topic.undelete.window.ms": 1000}
+KONTIKI_SETTINGS = {"log.durability": "page-cache"}
 
 
 def until(what: str, condition: Callable[[], object]) -> None:
@@ -73,8 +73,7 @@ class Server:
         return self.connection.call(self.apis[api], version, request)
 
     def prepare(self) -> None:
-        """Waits until the node and its coordinators serve requests."""
-        until("the node accepts a topic", self._create_marker)
+        """Waits until the coordinators serve requests."""
         self.await_metadata()
         for key_type, key in enumerate((MARKER, MARKER, f"{MARKER}:{'A' * 21}Q:0")):
             self._await_success("FindCoordinator", 6, KeyType=key_type, CoordinatorKeys=[key])
@@ -84,11 +83,13 @@ class Server:
         self._await_success("AlterShareGroupOffsets", 0, GroupId=f"{MARKER}-share", Topics=offsets)
         self.log_directory = self.call("DescribeLogDirs", 4)["Results"][0]["LogDir"]
 
-    def _create_marker(self) -> bool:
+    def create_marker(self) -> None:
         topics = [{"Name": MARKER, "NumPartitions": 1, "ReplicationFactor": 1}]
-        with suppress(ConnectionError):
-            return not any(error_codes(self.call("CreateTopics", 7, Topics=topics)))
-        return False
+        try:
+            response = self.call("CreateTopics", 7, Topics=topics)
+        except ConnectionError as error:
+            raise AssertionError(f"{self.address}: {error!r}") from None
+        assert not any(error_codes(response)), response
 
     def _await_success(self, api: str, version: int, **request: Any) -> None:
         until(f"{api} succeeds", lambda: not any(error_codes(self.call(api, version, **request))))
@@ -225,6 +226,10 @@ def start(root: Path) -> Iterator[tuple[Server, Server]]:
         kafka.launch(SETTINGS | KAFKA_SETTINGS)
         kontiki.start(NODE, *(f"--set={key}={value}" for key, value in (SETTINGS | KONTIKI_SETTINGS).items()))
         servers = KafkaServer(kafka.bootstrap(), apis), Server(kontiki.bootstrap(), apis)
-        for server in reversed(servers):
+        for server, processes in ((servers[1], kontiki), (servers[0], kafka)):
+            processes.eventually(server.create_marker)
             server.prepare()
+        # Frees the deleted topics of each sequence. Releases that delete at once refuse the key.
+        window = {"ResourceType": BROKER, "Configs": [{"Name": "topic.undelete.window.ms", "Value": "1000"}]}
+        servers[1].call("IncrementalAlterConfigs", 1, Resources=[window])
         yield servers

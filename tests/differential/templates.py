@@ -22,6 +22,18 @@ EXCLUDED = {
     "DeleteShareGroupState": _SHARE_STATE,
     "ReadShareGroupStateSummary": _SHARE_STATE,
 }
+_UNANSWERED = "Kafka does not answer"
+# Edge cases that are never sent, by API and case.
+SKIPPED = {
+    ("Produce", "null Records"): _UNANSWERED,
+    ("AlterConfigs", "repeated Resources"): _UNANSWERED,
+    ("AddPartitionsToTxn", "empty Transactions"): _UNANSWERED,
+    ("WriteTxnMarkers", "repeated *"): _UNANSWERED,
+    ("DescribeShareGroupOffsets", "* partition"): _UNANSWERED,
+    ("JoinGroup", "repeated Protocols"): "Kafka fails, and does not answer the group's next join",
+    ("AlterClientQuotas", "repeated Entries"): "Kafka reports an error, but applies the first entry",
+    ("ShareGroupHeartbeat", "stale member epoch"): "Kafka's epochs depend on when it initialises share partitions",
+}
 
 
 def template(*apis: str) -> Callable[[Template], Template]:

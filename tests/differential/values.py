@@ -81,7 +81,7 @@ class Draw(random.Random):
         self.is_transactional = False
         # Whether the current request prepares a state, and should therefore succeed.
         self.is_opening = False
-        self.version = 0
+        self.api, self.version = "", 0
         # Set by a template whose ordinary values already make an edge case.
         self.case: str | None = None
         self.names = 0
