@@ -65,7 +65,10 @@ def config(draw: Draw, resource: int, key: str) -> Choice:
         kind, default = known[other]
         texts = {"empty": "", "malformed": "x y"}
         if default:
-            texts |= {"padded": f" {default} ", "upper-case": default.upper()}
+            texts["upper-case"] = default.upper()
+        # Kafka stores a padded number for a group, and its broker then does not list the group's configs.
+        if default and resource == TOPIC:
+            texts["padded"] = f" {default} "
         if kind in (INT, SHORT, LONG, DOUBLE):
             texts |= {"zero": "0", "negative": "-7", "largest": str(INT64_MAX if kind == LONG else INT32_MAX)}
         if kind == LIST and default:

@@ -44,7 +44,10 @@ class Difference:
         outcomes = f"{self.kafka} {self.kontiki}"
         if self.field.endswith("ErrorCode"):
             return any(it in outcomes for it in (SUCCESS, "MEMBER_ID_REQUIRED", "UNKNOWN_SERVER_ERROR", "no answer"))
-        return self.field in ("ProducerEpoch", "BaseOffset", "LowWatermark", "GenerationId") or "repeated" in outcomes
+        return (
+            self.field in ("ProducerEpoch", "BaseOffset", "LowWatermark", "GenerationId", "AcquiredRecords")
+            or "repeated" in outcomes
+        )
 
 
 def differences(kafka: Any, kontiki: Any, path: str = "", field: str = "") -> Iterator[Difference]:
@@ -86,15 +89,18 @@ def _item_differences(
 
 
 def _by_identity(items: list[Message]) -> dict[str, list[Message]]:
-    """Clients read a list into a map, so its order and exact repetitions do not count."""
+    """Clients read a list into a map, so its order, exact repetitions and the grouping by topic do not count."""
     groups: dict[str, list[Message]] = {}
     for position, item in enumerate(items):
-        if _is_hollow(item):
+        contents = _only_list(item)
+        if contents and not item[contents]:
             continue
         names = [it for it in IDENTITY if item.get(it) is not None] or [it for it in SECOND_IDENTITY if it in item]
         parts = (str(sorted(map(str, item[it])) if it == "Entity" else item[it]) for it in names)
         group = groups.setdefault(" ".join(parts) if names else str(position), [])
-        if item not in group:
+        if contents and group:
+            group[0] = {**item, contents: group[0][contents] + item[contents]}
+        elif item not in group:
             group.append(item)
             group.sort(key=_error)
     return groups
@@ -110,9 +116,10 @@ def _outcome(item: Message) -> str:
     return _error(item) if _error(item) != SUCCESS or inner <= {SUCCESS} else f"{'+'.join(sorted(inner))} in items"
 
 
-def _is_hollow(item: Message) -> bool:
-    """Whether it has only a name and an empty list, as a topic without partitions."""
-    return [value for name, value in item.items() if name not in (*IDENTITY, *SECOND_IDENTITY)] == [[]]
+def _only_list(item: Message) -> str | None:
+    """The name of its list, if an item has nothing else but its identity, as a topic with its partitions."""
+    names = [it for it in item if it not in (*IDENTITY, *SECOND_IDENTITY)]
+    return names[0] if len(names) == 1 and isinstance(item[names[0]], list) else None
 
 
 def _text(value: Any) -> str:

@@ -65,6 +65,8 @@ def until(what: str, condition: Callable[[], object]) -> None:
 class Server:
     """The test's own requests to a node, on a connection that generated requests do not use."""
 
+    name = "Kontiki"
+
     def __init__(self, address: str, apis: Mapping[str, Api]) -> None:
         self.address, self.apis, self.connection = address, apis, Connection(address)
         self.log_directory = ""
@@ -88,11 +90,11 @@ class Server:
         try:
             response = self.call("CreateTopics", 7, Topics=topics)
         except ConnectionError as error:
-            raise AssertionError(f"{self.address}: {error!r}") from None
+            raise AssertionError(f"{self.name}: {error!r}") from None
         assert not any(error_codes(response)), response
 
     def _await_success(self, api: str, version: int, **request: Any) -> None:
-        until(f"{api} succeeds", lambda: not any(error_codes(self.call(api, version, **request))))
+        until(f"{api} succeeds on {self.name}", lambda: not any(error_codes(self.call(api, version, **request))))
 
     def served(self) -> dict[str, range]:
         names = {api.key: name for name, api in self.apis.items()}
@@ -129,7 +131,7 @@ class Server:
             ]
             return not transaction["TransactionState"].startswith("Prepare")
 
-        until("the transaction is complete", is_complete)
+        until(f"{self.name} completes the transaction", is_complete)
 
     def topics(self) -> list[Message]:
         return [it for it in self.call("Metadata", 12, Topics=None)["Topics"] if not it["IsInternal"]]
@@ -172,6 +174,7 @@ class Server:
 class KafkaServer(Server):
     """Kafka answers when the controller has stored a change. Its broker applies the change later."""
 
+    name = "Kafka"
     applied = 0
 
     def await_metadata(self) -> None:

@@ -52,7 +52,10 @@ class Session:
         request = self._resolve(step.request)
         try:
             response = self.connection.call(step.api, step.version, request)
-            if step.api.name == "InitProducerId" and self.errors[response["ErrorCode"]] == "CONCURRENT_TRANSACTIONS":
+            aborts = (
+                step.api.name == "InitProducerId" and self.errors[response["ErrorCode"]] == "CONCURRENT_TRANSACTIONS"
+            )
+            if aborts:
                 # The server has begun to abort the open transaction, and expects the request again.
                 self.server.await_markers(request["TransactionalId"])
                 response = self.connection.call(step.api, step.version, request)
@@ -62,6 +65,8 @@ class Session:
             return {"ErrorCode": CLOSED}
         self._learn(step, response)
         self._settle(step.api.name, request, response)
+        if aborts and response["ErrorCode"]:
+            return {"ErrorCode": f"{self.errors[response['ErrorCode']]} after an abort"}
         return dict(self._normalise(step.api.name, "", response))
 
     def _resolve(self, value: Any) -> Any:
@@ -165,6 +170,8 @@ class Session:
             case dict() if api.startswith("ConsumerGroup") and name.endswith("Assignment"):
                 # Assignors are free to choose which partitions a member gets.
                 return f"{sum(len(it['Partitions']) for it in value['TopicPartitions'])} partitions"
+            case list() if api.startswith("StreamsGroup") and name == "Partitions":
+                return f"{len(value)} partitions"
             case dict():
                 kept = [it for it in value if not IGNORED.fullmatch(it) and it not in IGNORED_IN.get(api, ())]
                 return {it: self._normalise(api, it, value[it]) for it in kept}

@@ -23,6 +23,7 @@ EXCLUDED = {
     "ReadShareGroupStateSummary": _SHARE_STATE,
 }
 _UNANSWERED = "Kafka does not answer"
+_FENCES = "the marker fences that of the coordinator, so the transaction never completes"
 # Edge cases that are never sent, by API and case.
 SKIPPED = {
     ("Produce", "null Records"): _UNANSWERED,
@@ -30,6 +31,8 @@ SKIPPED = {
     ("AddPartitionsToTxn", "empty Transactions"): _UNANSWERED,
     ("WriteTxnMarkers", "repeated *"): _UNANSWERED,
     ("DescribeShareGroupOffsets", "* partition"): _UNANSWERED,
+    ("WriteTxnMarkers", "future producer epoch"): _FENCES,
+    ("WriteTxnMarkers", "largest producer epoch"): _FENCES,
     ("JoinGroup", "repeated Protocols"): "Kafka fails, and does not answer the group's next join",
     ("AlterClientQuotas", "repeated Entries"): "Kafka reports an error, but applies the first entry",
     ("ShareGroupHeartbeat", "stale member epoch"): "Kafka's epochs depend on when it initialises share partitions",

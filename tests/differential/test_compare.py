@@ -26,6 +26,15 @@ class Compare(unittest.TestCase):
             [("ErrorCode", "A", "absent"), ("ErrorCode", "B", "A")],
         )
 
+    def test_a_topic_may_be_split_or_left_out_when_empty(self) -> None:
+        def topics(*lists: Message) -> Message:
+            return {"Topics": [{"Name": "a", **it} for it in lists]}
+
+        split = topics(partitions((0, "A")), partitions((1, "B")))
+        self.assertEqual(found(split, topics(partitions((0, "A"), (1, "B")))), [])
+        self.assertEqual(found(split, topics(partitions((0, "A")))), [("ErrorCode", "B", "absent")])
+        self.assertEqual(found(topics(), topics(partitions())), [])
+
     def test_state_counts_only_without_an_error(self) -> None:
         for error, expected in (("NONE", [("Offset", "1", "2")]), ("A", [])):
             self.assertEqual(found({"ErrorCode": error, "Offset": 1}, {"ErrorCode": error, "Offset": 2}), expected)
