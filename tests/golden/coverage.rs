@@ -10,12 +10,13 @@ use crate::{files_under, repository};
 
 /// The modules that need no golden bytes, because they serialize to JSON, which identifies fields by
 /// name.
-const JSON_MODULES: [&str; 16] = [
+const JSON_MODULES: [&str; 17] = [
     "src/cli",
     "src/cluster",
     "src/node/admin",
     "src/schemas/registry/body.rs",
     "src/schemas/registry/constraints.rs",
+    "src/schemas/registry/metadata.rs",
     "src/schemas/registry/version.rs",
     "src/security/audit",
     "src/server/schema",

@@ -316,15 +316,21 @@ impl PartitionLog {
     /// Before the log is cut off: what is written there from now on is neither on disk nor committed, whatever the
     /// checkpoints say.
     pub(super) fn cut_durable_end(&self, end_offset: Offset) -> Result<()> {
+        self.cut_ends(end_offset, end_offset)
+    }
+
+    /// The same, for a log whose next record will have the offset `next`. The high watermark is lowered only to that, so
+    /// that a log on a full disk can skip ahead without a write.
+    pub(super) fn cut_ends(&self, end_offset: Offset, next: Offset) -> Result<()> {
         let stale = {
             let segments = self.segments.load();
             let mut flush = self.flush.lock();
             flush.on_truncated(end_offset, segments.last());
             self.durable_end_offset.fetch_min(end_offset, Ordering::AcqRel);
-            self.high_watermark.fetch_min(end_offset, Ordering::AcqRel);
+            self.high_watermark.fetch_min(next, Ordering::AcqRel);
             [
                 (flush.recovery_point_in_file_max > end_offset).then_some(Checkpoint::RecoveryPoints),
-                (flush.high_watermark_in_file_max > end_offset).then_some(Checkpoint::HighWatermarks),
+                (flush.high_watermark_in_file_max > next).then_some(Checkpoint::HighWatermarks),
             ]
         };
         self.void(end_offset..Offset::MAX)?;

@@ -114,10 +114,9 @@ impl PartitionLog {
         }
         // The files go one after the other: no flush that begins before they are gone counts for anything in them, and no
         // recovery expects one.
-        let high_watermark = self.high_watermark_checkpoint().min(end);
         self.end_offset.store(0, Ordering::Release);
         self.segments.store(segments[..1].to_vec().into());
-        self.cut_durable_end(0).map_err(|error| self.on_cut_failed(error))?;
+        self.cut_ends(0, end).map_err(|error| self.on_cut_failed(error))?;
         writer.producers.clear();
         *self.unstable.lock() = Unstable::default();
         let restart = || -> Result<()> {
@@ -137,9 +136,7 @@ impl PartitionLog {
         };
         fs::Change::of(self.path()).commit(restart).map_err(|error| self.on_cut_failed(error))?;
         self.epochs.lock().clear();
-        self.publish_cut(end, start)?;
-        self.set_high_watermark_checkpoint(high_watermark);
-        Ok(())
+        self.publish_cut(end, start)
     }
 
     /// Brings offsets and epochs in line with a log that ends at `end` now, and has that written down.
