@@ -154,6 +154,10 @@ impl<'a> Replay<'a> {
         for (_, _, entry) in journal.entries() {
             match entry {
                 Entry::Records { log, topic, place, batches: bytes } => {
+                    // A log is synced before it is renamed, so only the entries with its last name count.
+                    if logs.get(&log).is_some_and(|redo| *redo.name.topic != *topic) {
+                        logs.remove(&log);
+                    }
                     let redo = logs.entry(log).or_insert_with(|| Redo {
                         name: TopicPartition { topic: topic.into(), partition: log.partition },
                         topic_id: log.topic_id,
