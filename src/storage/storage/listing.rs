@@ -104,6 +104,9 @@ impl Lister<'_> {
                 Verdict::Unidentified => {
                     unfound.insert(name);
                 }
+                // Only this node gives a directory a hidden name. A crash came before its first file.
+                Verdict::Foreign
+                    if hidden_id(&name.topic).is_some() && fs::remove_empty_dir(&path).is_ok() => {}
                 Verdict::Foreign => {
                     if let Some(manifest) = &mut *self.dir.manifest.lock() {
                         manifest.copies.extend(find_topic_id(&path).map(|id| (name.clone(), id)));
@@ -268,6 +271,8 @@ pub(super) fn set_aside(dir: &LogDir, name: &TopicPartition) -> Result<()> {
     ownership::move_log(&path, &aside)?;
     if has_records {
         warn!(path = %aside.display(), "{SET_ASIDE}");
+    } else {
+        dir.chores.work.lock().doom(now(), [aside]);
     }
     Ok(())
 }

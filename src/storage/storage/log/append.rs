@@ -393,15 +393,16 @@ impl PartitionLog {
     ) -> Result<Arc<Segment>> {
         let metadata = self.path().join(PARTITION_METADATA);
         self.dir().forget_outdated(&self.name)?;
-        match fs::create_dir(&self.path()) {
-            Ok(()) => {}
+        let is_new = match fs::create_dir(&self.path()) {
+            Ok(()) => true,
             Err(error) if error.is_already_exists() => {
                 // An attempt that found no free descriptor may have left it. Nobody else's is written into.
                 ownership::check_usable(&self.path(), self.topic_id)?;
                 self.dir().note_device(&self.path());
+                false
             }
             Err(error) => return Err(self.dir().fail_unless_full(error)),
-        }
+        };
         let make = || -> Result<Arc<Segment>> {
             // As few new names as can be: a thousand partitions may get their first records at once.
             let file = fs::create(&metadata)?;
@@ -409,7 +410,14 @@ impl PartitionLog {
             let config = self.config.load();
             Ok(Arc::new(Segment::create(&self.path(), base_offset, &config, now_ms)?))
         };
-        let segment = make().map_err(|error| self.dir().fail_unless_full(error))?;
+        let segment = make().map_err(|error| {
+            // Without a topic id in it, neither a rename nor a deletion of the log would find the directory.
+            // If this fails too, the next start removes it.
+            if is_new {
+                let _ = ownership::remove(&self.path());
+            }
+            self.dir().fail_unless_full(error)
+        })?;
         self.flush.lock().on_directory_made(&segment);
         self.segments.store(Arc::new(vec![Arc::clone(&segment)]));
         Ok(segment)

@@ -111,6 +111,25 @@ fn no_crash_damages_an_empty_log_that_is_renamed_before_its_start_is_written() {
     }
 }
 
+/// The trim cancels every journaled record, so the rename finds none to cancel. The journal still has the old name.
+#[test]
+fn a_power_loss_keeps_what_was_written_after_the_rename_of_an_emptied_log() {
+    let root = temp();
+    let tape = Tape::record(root.path());
+    let (dirs, _) = open(root.path(), Durability::Fsync, false);
+    let log = create(&dirs, OLD, 2);
+    log.raise_start_offset(6).unwrap();
+    wait_until("the segment is deleted", || log.segment_bases() == [6]);
+    let log = rename(&dirs, &log, hidden_name(OLD));
+    // The first flush after a rename syncs the segment. Later ones use the journal.
+    (0..3).for_each(|_| write(&log, 1));
+    let after = temp();
+    tape.restore(tape.len(), Crash::PowerLost, after.path());
+    let (_dirs, logs) = open(after.path(), Durability::Fsync, false);
+    let found = Vec::from_iter(logs.iter().map(|it| (it.name().topic.clone(), it.end_offset())));
+    assert_eq!(found, [(hidden_name(OLD), 15)]);
+}
+
 /// A deletion, a new topic of the name, and an undelete that replaces it.
 #[test]
 fn every_crash_during_a_swap_of_names_leaves_each_log_once_and_whole() {
@@ -207,4 +226,37 @@ fn a_damaged_log_stays_damaged_under_its_new_name() {
     drop((dirs, logs));
     let (_dirs, logs) = open(root.path(), Durability::Fsync, false);
     assert!(logs.len() == 1 && logs[0].is_damaged(), "{logs:?}");
+}
+
+/// The names of the directories in `root` that are, or were, those of partitions.
+fn partition_directories(root: &Path) -> Vec<String> {
+    let entries = root.read_dir().unwrap().flatten().filter(|it| it.path().is_dir());
+    entries.map(|it| it.file_name().into_string().unwrap()).collect()
+}
+
+#[test]
+fn a_first_write_that_finds_no_room_leaves_no_directory_for_a_purge_to_miss() {
+    for (kind, after) in [(Kind::Create, 1), (Kind::Write, 0), (Kind::Create, 2)] {
+        let root = temp();
+        let (dirs, _) = open(root.path(), Durability::Fsync, false);
+        let (log, tape) = (create(&dirs, OLD, 0), Tape::record(root.path()));
+        tape.fail(Fault { kind, after, errno: Errno::NOSPC, is_partial: true });
+        append(&log, 3, idempotent_batch(9, 0, 3)).unwrap_err();
+        tape.mend();
+        assert_eq!(partition_directories(root.path()), [""; 0], "{kind:?} after {after}");
+        write(&log, 1);
+    }
+}
+
+#[test]
+fn a_start_removes_the_directories_that_a_crash_left_half_made() {
+    let root = temp();
+    drop(open(root.path(), Durability::Fsync, false));
+    for partition in 0..2 {
+        std::fs::create_dir(root.path().join(format!("{}-{partition}", hidden_name(OLD)))).unwrap();
+    }
+    std::fs::write(root.path().join(format!("{}-0/partition.metadata", hidden_name(OLD))), "")
+        .unwrap();
+    let _opened = open(root.path(), Durability::Fsync, false);
+    wait_until("both are removed", || partition_directories(root.path()).is_empty());
 }
