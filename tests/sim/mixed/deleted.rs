@@ -33,7 +33,8 @@ impl Driver<'_> {
     pub(super) fn follow_metadata(&mut self) {
         let is_newer = |index| index > self.newest.index || self.model.is_rolled_back();
         if let Some(image) = self.cluster.image().filter(|it| is_newer(it.index)) {
-            let breach = find_breach(&self.newest, &image).filter(|_| !self.model.is_rolled_back());
+            let breach = find_breach(&self.newest, &image, &self.late_unprotects)
+                .filter(|_| !self.model.is_rolled_back());
             self.findings.extend(breach.map(|text| Finding::new(Anomaly::Lost, None, text)));
             self.newest = image;
         }

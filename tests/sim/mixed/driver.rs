@@ -1,10 +1,12 @@
 //! Runs the mixed workload in rounds. A round executes random operations and faults (steps), heals all faults, and then
 //! checks the cluster.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_broker::broker::Broker;
+use kontiki_control::metadata::protection::Scope;
 use kontiki_control::metadata::{InternalTopic, MetadataDelta, MetadataImage};
 use kontiki_protocol::types::ConfigResource;
 use kontiki_protocol::types::tasks::sleep;
@@ -45,6 +47,8 @@ pub(super) struct Driver<'a> {
     pub(super) image: Arc<MetadataImage>,
     /// The newest image seen so far. Unlike `image`, it does not go back when a deposed controller is asked.
     pub(super) newest: Arc<MetadataImage>,
+    /// The protections that an unanswered request may still remove.
+    pub(super) late_unprotects: BTreeSet<Scope>,
 }
 
 impl<'a> Driver<'a> {
@@ -66,6 +70,7 @@ impl<'a> Driver<'a> {
             registrar: None,
             image: Arc::default(),
             newest: Arc::default(),
+            late_unprotects: BTreeSet::new(),
         }
     }
 

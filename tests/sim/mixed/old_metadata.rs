@@ -23,7 +23,7 @@ impl Driver<'_> {
         let led = partitions.iter().filter_map(|it| self.find_leader(it));
         let before = BTreeMap::from_iter(led.map(|it| (it, first(it.0, it.1))));
         for partition in &partitions {
-            let deadline = elapsed() + HEALED_WITHIN;
+            let (deadline, mut discards) = (elapsed() + HEALED_WITHIN, false);
             while !self.has_failed()
                 && let Some((id, leader)) = self.find_leader(partition)
             {
@@ -34,12 +34,16 @@ impl Driver<'_> {
                 let repaired = cluster
                     .at(
                         leader,
-                        move |broker| async move { Ok(broker.repair_tier(id, false).await) },
+                        move |broker| async move { Ok(broker.repair_tier(id, discards).await) },
                     )
                     .await;
                 let text =
                     format!("the repair of {partition:?} ends with {enabled:?} and {repaired:?}");
                 note(text.clone());
+                // Nobody has a sound copy of a root that was corrupted on its way to the bucket. The refusal then
+                // leaves only `--discard`, and the model still requires every acknowledged record.
+                let mut corrupt = self.tiering.iter().flat_map(|it| it.bucket.corrupt_roots());
+                discards = matches!(&repaired, Ok(Err(it)) if corrupt.any(|root| it.message.contains(&root)));
                 if matches!(repaired, Ok(Ok(false))) {
                     let starts =
                         before.get(&(id, leader)).copied().flatten().zip(first(id, leader));

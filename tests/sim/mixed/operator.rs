@@ -84,7 +84,10 @@ impl Cluster {
 
     /// Sends an admin request to the controller with retries, like [`Cluster::administer`], and returns the number of
     /// attempts.
-    async fn administer_counting(&self, request: ControllerRequest) -> Result<usize, Failed> {
+    pub(super) async fn administer_counting(
+        &self,
+        request: ControllerRequest,
+    ) -> Result<usize, Failed> {
         let once = request.must_happen_once().then(random::uuid);
         let call = ControllerCall { once, ..ControllerCall::new("operator", request) };
         let ask = move |broker: Arc<Broker>| async move {

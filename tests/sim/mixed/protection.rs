@@ -1,11 +1,14 @@
 //! Protects topics and lifts the protections, and checks that no step deletes a protected topic or lowers its retention.
 
+use std::collections::BTreeSet;
+
 use kontiki_control::controller::envelope::Request;
 use kontiki_control::controller::protection::ChangeProtection;
 use kontiki_control::metadata::MetadataImage;
 use kontiki_control::metadata::config::retention::RetentionRules;
 use kontiki_control::metadata::protection::{Protection, Scope};
 use kontiki_protocol::types::NodeId;
+use kontiki_verify::model::Outcome;
 
 use super::driver::Driver;
 use super::note;
@@ -40,16 +43,25 @@ impl Driver<'_> {
     async fn set_protection(&mut self, scope: Scope, is_protected: bool) {
         let request = ChangeProtection { scope, is_protected, dry_run: false };
         note(format!("> {}", request.summary()));
-        // The metadata tells whether it worked.
-        let _ = self.cluster.administer(request.to_request()).await;
+        let attempts = self.cluster.administer_counting(request.to_request()).await;
+        let is_settled = attempts.map_or_else(|it| it.outcome == Outcome::Refused, |it| it == 1);
+        if !is_protected && !is_settled {
+            self.late_unprotects.insert(request.scope);
+        }
         self.follow_metadata();
     }
 }
 
-/// Describes a topic that is protected in both images, and that `after` lacks or keeps less of.
-pub(super) fn find_breach(before: &MetadataImage, after: &MetadataImage) -> Option<String> {
+/// Describes a topic that is protected in both images, and that `after` lacks or keeps less of. Skips the scopes in
+/// `late_unprotects`: delayed requests may have removed and restored those between the two images.
+pub(super) fn find_breach(
+    before: &MetadataImage,
+    after: &MetadataImage,
+    late_unprotects: &BTreeSet<Scope>,
+) -> Option<String> {
     let [first, second] = [before, after].map(MetadataImage::rows::<Protection>);
-    let lasting = Vec::from_iter(first.keys().filter(|it| second.get(it).is_some()));
+    let is_lasting = |it: &Scope| second.get(it).is_some() && !late_unprotects.contains(it);
+    let lasting = Vec::from_iter(first.keys().filter(is_lasting));
     lasting.iter().flat_map(|scope| before.topics_in(scope)).find_map(|name| {
         let [old, new] = [before, after].map(|it| it.topic(name).map(|topic| topic.topic_id));
         if old != new {

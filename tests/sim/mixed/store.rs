@@ -266,6 +266,14 @@ impl Bucket {
         objects.stored.append(&mut objects.lost);
     }
 
+    /// The names of the roots (top-level object lists) that the bucket stored with other contents than were sent.
+    pub(super) fn corrupt_roots(&self) -> Vec<String> {
+        let objects = self.0.lock();
+        let roots = objects.stored.iter().filter(|(name, _)| name.contains("/roots/"));
+        let corrupt = roots.filter(|(name, bytes)| objects.sent.get(*name) != Some(bytes));
+        corrupt.map(|(name, _)| name.clone()).collect()
+    }
+
     /// Finds an object that `image` refers to, but that was only ever written while the bucket's volume was unmounted.
     pub(super) fn find_never_stored(&self, image: &MetadataImage) -> Option<String> {
         let objects = self.0.lock();
