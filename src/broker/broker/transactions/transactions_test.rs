@@ -465,7 +465,7 @@ async fn a_partition_that_its_coordinator_has_not_heard_of_is_not_enlisted_yet()
     assert_eq!(enlist("t", 0).await, Ok(vec![ErrorCode::None]));
 }
 
-/// G18, G20: time ends a transaction and fences its producer; so does an operator, by a marker.
+/// G18, G20: time aborts a transaction; so does an operator, by a marker.
 #[tokio::test]
 async fn transactions_that_are_left_open_are_ended() {
     let (nodes, topic_id) = cluster().await;
@@ -473,7 +473,7 @@ async fn transactions_that_are_left_open_are_ended() {
     left.write(&nodes, "nothing").await.expect("written");
     left.completes(&nodes).await;
     assert_eq!(left.state(&nodes).await, State::CompleteAbort);
-    assert_eq!(left.end(&nodes, true).await, Err(ErrorCode::ProducerFenced));
+    assert_eq!(left.end(&nodes, true).await, Err(ErrorCode::InvalidTxnState));
 
     let mut hanging = Client::begin(&nodes, topic_id, "hanging", EPOCH_BUMP_FROM).await;
     hanging.write(&nodes, "neither").await.expect("written");

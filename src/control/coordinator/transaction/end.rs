@@ -93,10 +93,7 @@ impl Transaction {
         if commit && self.state != State::Ongoing {
             return Err(ErrorCode::InvalidTxnState);
         }
-        let mut next = self.prepared(commit, version, given.now_ms);
-        if self.is_exhausted() {
-            next.next_producer_id = given.fresh()?;
-        }
+        let next = self.bumped(commit, version, given)?;
         let reply = next.producer_when_complete();
         Ok(Decision::write(next, Ok(reply)))
     }

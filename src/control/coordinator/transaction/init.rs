@@ -48,10 +48,7 @@ impl Transactions {
             }
             // The producer aborts its own transaction (KIP-360), and its retry gets the epoch that follows.
             State::Ongoing if expected.is_some() => {
-                let mut next = current.prepared(false, EPOCH_BUMP_FROM, given.now_ms);
-                if current.is_exhausted() {
-                    next.next_producer_id = given.fresh()?;
-                }
+                let next = current.bumped(false, EPOCH_BUMP_FROM, given)?;
                 Ok(Decision::write(next, Err(ErrorCode::ConcurrentTransactions)))
             }
             State::Ongoing => Ok(Decision::write(

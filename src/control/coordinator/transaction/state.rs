@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{EPOCH_BUMP_FROM, Ending, Producer};
+use super::{EPOCH_BUMP_FROM, Ending, Given, Producer};
+use crate::protocol::ErrorCode;
 use crate::types::{ProducerId, TimestampMs, TopicPartition};
 
 macro_rules! states {
@@ -110,9 +111,23 @@ impl Transaction {
 
     /// The outcome is an abort, and the producer is fenced by an epoch that nobody gets.
     pub(super) fn fenced(&self, now_ms: TimestampMs) -> Self {
-        let mut fenced = self.clone();
-        fenced.producer.epoch = self.producer.epoch.saturating_add(1);
-        fenced.prepared(false, EPOCH_BUMP_FROM, now_ms)
+        let mut next = self.prepared(false, EPOCH_BUMP_FROM, now_ms);
+        next.last_epoch = next.producer.epoch;
+        next
+    }
+
+    /// The outcome is an abort. As in Kafka, the producer gets the next epoch when it aborts too, unless none is left.
+    pub(super) fn timed_out(&self, now_ms: TimestampMs) -> Self {
+        if self.is_exhausted() { self.fenced(now_ms) } else { self.prepared(false, EPOCH_BUMP_FROM, now_ms) }
+    }
+
+    /// The outcome is decided by the producer, which goes on with the next epoch, or with a new id after its last one.
+    pub(super) fn bumped(&self, commit: bool, version: i16, given: &Given<'_>) -> Result<Self, ErrorCode> {
+        let mut next = self.prepared(commit, version, given.now_ms);
+        if self.is_exhausted() {
+            next.next_producer_id = given.fresh()?;
+        }
+        Ok(next)
     }
 
     /// Every partition knows the outcome.

@@ -198,11 +198,11 @@ fn a_producer_begins() {
         check(transaction(state, 7, 5), None, refused(ConcurrentTransactions));
         check(transaction(state, 7, 5), Some((7, 5)), refused(ConcurrentTransactions));
     }
-    // Fenced by one epoch, and the markers have the next.
+    // Fenced by the epoch of the markers.
     let fenced = |epoch| (Some((PrepareAbort, 7, epoch)), Err(ConcurrentTransactions));
-    check(transaction(Ongoing, 7, 5), None, fenced(7));
+    check(transaction(Ongoing, 7, 5), None, fenced(6));
     check(transaction(Ongoing, 7, 5), Some((7, 4)), refused(ProducerFenced));
-    check(transaction(Ongoing, 7, EXHAUSTED - 1), None, fenced(i16::MAX));
+    check(transaction(Ongoing, 7, EXHAUSTED - 1), None, fenced(EXHAUSTED));
     check(transaction(Ongoing, 7, EXHAUSTED), None, fenced(i16::MAX));
     // A producer that asks for its own next epoch gets that of the markers, or a new id after its last epoch.
     check(transaction(Ongoing, 7, 5), Some((7, 5)), fenced(6));
@@ -271,7 +271,7 @@ fn time_aborts_and_forgets() {
         assert_eq!(shard.time_out(open_ms).count(), 0);
         let aborted: Vec<_> = shard.time_out(open_ms + 1).map(|(_, record)| record).collect();
         let records: Vec<_> = aborted.iter().map(|it| (it.state, it.producer)).collect();
-        let expected = (*state == Ongoing).then_some((PrepareAbort, producer(7, 7)));
+        let expected = (*state == Ongoing).then_some((PrepareAbort, producer(7, 6)));
         assert_eq!(records, expected.into_iter().collect::<Vec<_>>());
 
         let from_future = |ahead_ms| shard.time_out(NOW - 1000 - ahead_ms).count();

@@ -16,7 +16,7 @@ impl Transactions {
             // A clock that was wrong has stamped it, and it would hold up consumers until that time comes.
             let is_from_future = transaction.started_ms > now_ms.saturating_add(FUTURE_MAX_MS);
             let is_late = transaction.state == State::Ongoing && (end_ms < now_ms || is_from_future);
-            is_late.then(|| (id, transaction.fenced(now_ms)))
+            is_late.then(|| (id, transaction.timed_out(now_ms)))
         })
     }
 
