@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::rehearsal::Rehearsal;
-use super::remote::{LEVEL, Remote, refused};
+use super::remote::{ALIAS, LEVEL, Remote, refused};
 use super::version::{
     LATEST, Reference, SchemaType, Version, deletion, level_reset, parse_subject, path, setting,
 };
@@ -41,6 +41,18 @@ async fn change<T: DeserializeOwned>(
         }
         answer => answer.map_err(refused),
     }
+}
+
+/// Refuses to change an alias. A deletion would hit the other subject, and a level or mode would have no effect.
+async fn refuse_alias(remote: &Remote, subject: &str) -> Result<(), Failure> {
+    // The caller may be allowed to change a subject, but not to read its config.
+    let config = remote.setting("config", Some(subject)).await.ok().flatten().unwrap_or_default();
+    config[ALIAS].as_str().map_or(Ok(()), |target| {
+        let (subject, target) = (escape(subject), escape(target));
+        Err(Failure::refused(format!(
+            "subject {subject} is an alias of {target}; name that subject, or first set the config `alias` of {subject} to null"
+        )))
+    })
 }
 
 #[derive(Debug, Args)]
@@ -134,7 +146,7 @@ impl Candidate {
         let numbers = Call::get(path("subjects", Some(&self.subject)) + "/versions");
         let exists = remote.find::<Value>(numbers).await?.is_some();
         let config = remote.setting("config", Some(&self.subject)).await?.unwrap_or_default();
-        let governing = config["alias"].as_str().unwrap_or(&self.subject);
+        let governing = config[ALIAS].as_str().unwrap_or(&self.subject);
         let (level, _) = Setting::Level.read(remote, Some(governing)).await?;
         let view = json!({
             "subject": self.subject,
@@ -183,8 +195,11 @@ impl DeleteArgs {
     pub(super) async fn run(self, remote: &Remote, output: Output) -> Result<(), Failure> {
         let Self { subject, number, permanent, dry_run, yes } = self;
         let (service, context) = ClusterService::remote(remote.admin().clone());
+        refuse_alias(remote, &subject).await?;
+        let mut names = remote.aliases(&subject).await.unwrap_or_default();
+        names.insert(0, subject.clone());
         let delete = async |dry_run| {
-            let review = service.review_subject_deletion(&context, &subject).await;
+            let review = service.review_subject_deletion(&context, &names).await;
             match change(remote, Some(&subject), deletion(&subject, number, permanent), dry_run)
                 .await
             {
@@ -271,6 +286,9 @@ impl Scope {
             return output.print(&view, || old + if is_inherited { " (inherited)" } else { "" });
         }
         let new = new.map(|it| it.to_uppercase());
+        if let Some(subject) = subject.filter(|_| new.is_some()) {
+            refuse_alias(remote, subject).await?;
+        }
         if new.is_some() || !is_inherited {
             let mut call = setting(root, subject, new.as_ref().map(|it| json!({ name: it })));
             if let (Setting::Level, None) = (which, &new) {

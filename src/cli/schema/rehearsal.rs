@@ -87,6 +87,11 @@ impl Rehearsal {
         parse(&self.decide(&Call::get(path(root, subject))).ok()?.body).ok()
     }
 
+    /// The different metadata of the live versions of `subject`, newest first.
+    pub(in crate::cli) fn metadata_of(&self, subject: &str) -> Vec<Value> {
+        self.state.metadata_of(subject)
+    }
+
     /// Executes a call on the copy and applies its changes. A new schema may get a different id than it would in the
     /// cluster.
     pub(in crate::cli) fn ask<T: DeserializeOwned>(&mut self, call: &Call) -> Result<T, Failure> {

@@ -14,6 +14,7 @@ use crate::service::Resource;
 use crate::service::schemas::{operation_of, topic_of};
 
 pub(in crate::cli) const LEVEL: &str = "compatibilityLevel";
+pub(in crate::cli) const ALIAS: &str = "alias";
 const PAGE_SIZE: usize = 256;
 
 pub(in crate::cli) struct Remote(ClusterRegistry);
@@ -94,6 +95,14 @@ impl Remote {
                 }
             }
         }
+    }
+
+    /// Returns the aliases of `subject` that the user may describe.
+    pub(super) async fn aliases(&self, subject: &str) -> Result<Vec<String>, Error> {
+        let before = format!("0:{}", escape(subject));
+        let list = format!("/schemas?aliases=true&deleted=true&after={before}&limit=1");
+        let first: Vec<Version> = self.ask(Call::get(list)).await?;
+        Ok(first.into_iter().filter(|it| it.subject == subject).flat_map(|it| it.aliases).collect())
     }
 
     /// Checks that the user is authorized for a registry call, without making the call.

@@ -36,7 +36,9 @@ pub(super) async fn list(
         // Fails for a subject that is unknown or hidden.
         let numbers = format!("{}/versions?deleted={deleted}", path("subjects", subject));
         remote.ask::<Value>(Call::get(numbers)).await?;
-        versions.retain(|it| it.subject == name || it.aliases.iter().any(|it| it == name));
+        let target = versions.iter().find(|it| it.aliases.iter().any(|it| it == name));
+        let shown = target.map_or(name, |it| &it.subject).to_owned();
+        versions.retain(|it| it.subject == shown);
     } else {
         versions.sort_by_key(|it| !it.deleted);
         let mut latest = BTreeMap::new();

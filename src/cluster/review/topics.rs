@@ -38,11 +38,17 @@ impl ClusterService {
         details.into_iter().map(plan_deletion).collect()
     }
 
-    /// Reviews the deletion of a subject, or of one of its versions.
-    pub async fn review_subject_deletion(&self, context: &RequestContext, subject: &str) -> Review {
+    /// Reviews the deletion of a subject, or of one of its versions. `subjects` has its name and its aliases.
+    pub async fn review_subject_deletion(
+        &self,
+        context: &RequestContext,
+        subjects: &[String],
+    ) -> Review {
         let view =
             within(DRY_RUN_TIMEOUT, self.visible_metadata(context)).await.unwrap_or_default();
-        names::deleted_subject(subject, view.topics.values().map(|it| (&*it.name, &it.configs)))
+        let topics = || view.topics.values().map(|it| (&*it.name, &it.configs));
+        let reviews = subjects.iter().map(|it| names::deleted_subject(it, topics()));
+        Review { findings: reviews.flat_map(|it| it.findings).collect() }
     }
 }
 

@@ -25,7 +25,10 @@ impl Evaluation<'_> {
             Found::Stored(found) => return Ok(self.view(found)?.into()),
             Found::New(candidate) => *candidate,
         };
-        self.validate_new(&candidate)?;
+        let is_unchecked = self.request.flag(super::call::UNCHECKED)?;
+        if !is_unchecked {
+            self.validate_new(&candidate)?;
+        }
         self.check_writable(Some(subject))?;
         if is_import || id > 0 {
             let problem = if is_import {
@@ -43,10 +46,8 @@ impl Evaluation<'_> {
             candidate.version.metadata =
                 Some(sent.version.metadata().clone().with_stamp(Some(version)));
         }
-        let objections = match self.request.flag(super::call::UNCHECKED)? {
-            true => String::new(),
-            false => self.objections(&candidate)?.join("; "),
-        };
+        let objections =
+            if is_unchecked { String::new() } else { self.objections(&candidate)?.join("; ") };
         if !objections.is_empty() {
             let message = format!(
                 "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{objections}]"

@@ -28,6 +28,8 @@ pub(super) const IMPORT: &str = "IMPORT";
 /// A read-only mode that, when set globally, overrides the modes of all subjects.
 const OVERRIDE: &str = "READONLY_OVERRIDE";
 const MODES: [&str; 4] = ["READWRITE", "READONLY", OVERRIDE, IMPORT];
+/// Marks a stored config whose level nobody has set. Other registries expect a level in every config, so it has one.
+const LEVEL_IS_INHERITED: &str = "kontikiLevelIsInherited";
 const BODY_SIZE_MAX: usize = 32 << 10;
 
 fn config_key(subject: Option<&str>) -> Key {
@@ -60,7 +62,9 @@ impl State {
 
 impl Evaluation<'_> {
     fn field(&self, key: &Key, name: &str) -> Option<&Value> {
-        self.state.settings.get(key)?.get(name).filter(|it| !it.is_null())
+        let fields = self.state.settings.get(key)?;
+        let is_inherited = name == LEVEL && fields.contains_key(LEVEL_IS_INHERITED);
+        fields.get(name).filter(|it| !it.is_null() && !is_inherited)
     }
 
     fn config(&self, subject: Option<&str>, name: &str) -> Option<&Value> {
@@ -271,17 +275,22 @@ impl Evaluation<'_> {
             .chain(&METADATA)
             .any(|it| changes.get(*it).is_some_and(|it| !it.is_null()));
         let mut value = stored.cloned().unwrap_or_default();
+        if value.remove(LEVEL_IS_INHERITED).is_some() {
+            value.remove(LEVEL);
+        }
         value.extend(changes);
         value.retain(|_, it| !it.is_null());
         // Confluent's records repeat the subject of their key.
         if value.keys().all(|it| it == "subject") {
             return Ok(Decision { records: self.state.tombstones(key), ..answer.into() });
         }
-        // Other registries expect a level in every config.
-        if let Key::Config(subject) = key {
+        if let Key::Config(subject) = key
+            && !value.contains_key(LEVEL)
+        {
             let level =
                 if subject.is_some() { self.level(None) } else { self.context.default_level };
-            value.entry(LEVEL).or_insert_with(|| level.into());
+            value.insert(LEVEL.to_owned(), level.into());
+            value.extend(self.has_level_8().then(|| (LEVEL_IS_INHERITED.to_owned(), true.into())));
         }
         if stored == Some(&value) {
             return Ok(answer.into());

@@ -219,6 +219,13 @@ impl State {
         })
     }
 
+    /// The different metadata of the live versions of `subject`, newest first.
+    pub fn metadata_of(&self, subject: &str) -> Vec<Value> {
+        let all = self.of_subject(subject, false).rev().map(|it| serde_json::json!(it.metadata()));
+        let mut seen = std::collections::HashSet::new();
+        all.filter(|it| seen.insert(it.to_string())).collect()
+    }
+
     /// The versions of `subject`, oldest first. Soft-deleted versions are included only if `with_deleted`
     /// is set.
     pub(super) fn of_subject<'a>(

@@ -138,7 +138,9 @@ echo 'subjects: [{name: t-value, versions: [file: bad.avsc]}]' >file.yaml
 ends 1 'alias of s' kontiki apply file.yaml
 echo 'subjects: [{name: u, versions: [{file: v1.avsc, metadata: {properties: {a: b}}}, file: v2.avsc]}]' >file.yaml
 ends 0 'keeps subject s' kontiki apply file.yaml --prune
-ends 0 '"metadata":null' schema get u --output json
+ends 0 '"a":"b"' schema get u --output json
+sr POST /subjects/u/versions '{"metadata": {}, "version": 3}'
+kontiki apply file.yaml --check
 kontiki export >all.yaml
 kontiki apply all.yaml --check
 export FROM=$SCHEMA_REGISTRY_URL ALL=$(everything)
@@ -149,6 +151,35 @@ same "$(everything)" "$ALL"
 ends 0 validateNewSchemas sr GET /config/s
 same "$(sr GET /subjects/t-value/versions)" "[1,2,3]"
 ends 0 "Applied 0 changes" schema import $FROM'
+"#]);
+}
+
+#[test]
+fn no_command_changes_a_subject_through_its_alias_or_skips_a_check_by_dropping_metadata() {
+    scenario(&[r#"
+sr() { curl -sSf --noproxy '*' -H 'Content-Type: application/json' -X "$1" "$SCHEMA_REGISTRY_URL$2" ${3:+-d "$3"}; }
+schema register old-value v2.avsc
+schema register new-value v1.avsc
+sr PUT /config/old-value '{"alias": "new-value"}'
+ends 1 'alias of new-value' schema delete old-value --yes
+ends 1 'alias of new-value' schema mode old-value --set readonly
+ends 1 '' grep old-value <(schema list old-value)
+kontiki topic create old --partitions 1 --config confluent.value.schema.validation=true
+ends 0 'topic old validates' schema delete new-value --dry-run
+
+sr PUT /config/g '{"compatibilityGroup": "major"}'
+sr POST /subjects/g/versions '{"schema": "\"int\"", "metadata": {"properties": {"major": "1"}}}'
+apply() { echo "subjects: [{name: g, versions: [{type: avro, schema: '\"$1\"'}]}]" >file.yaml; kontiki apply file.yaml "${@:2}"; }
+apply int --check
+ends 1 TYPE_MISMATCH apply string
+ends 0 'alias of new-value' apply int --prune --check
+
+sr PUT /config/lax '{"validateNewSchemas": false}'
+record ',{"name":"b","type":"string","default":null}' >lax.avsc
+schema register lax lax.avsc
+kontiki export >all.yaml
+kontiki apply all.yaml --check
+elsewhere 'kontiki apply all.yaml; schema get lax'
 "#]);
 }
 

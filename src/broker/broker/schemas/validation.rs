@@ -104,23 +104,24 @@ impl Validator {
     }
 
     fn accepts(&self, part: usize, id: SchemaId) -> bool {
-        let (state, topic) = (&self.snapshot.state, &self.topic);
-        versions(state, id).any(|it| {
-            let means_it =
-                |name: &str| name == &*it.subject || state.alias(name) == Some(&it.subject);
-            let mut records = it.record_names().into_iter().flatten();
-            match self.rules[part].strategy {
-                // Every batch is checked, so the usual case allocates nothing.
-                SubjectStrategy::Topic => {
-                    let rest =
-                        it.subject.strip_prefix(&**topic).and_then(|it| it.strip_prefix('-'));
-                    rest == Some(PARTS[part]) || means_it(&format!("{topic}-{}", PARTS[part]))
+        let (state, strategy) = (&self.snapshot.state, self.rules[part].strategy);
+        let prefix = match strategy {
+            SubjectStrategy::Record => ["", ""],
+            SubjectStrategy::Topic | SubjectStrategy::TopicAndRecord => [&self.topic, "-"],
+        };
+        let is_registered = |is_named: &dyn Fn(&str, &str) -> bool| {
+            versions(state, id).any(|it| match strategy {
+                SubjectStrategy::Topic => is_named(&it.subject, PARTS[part]),
+                _ => {
+                    it.record_names().into_iter().flatten().any(|name| is_named(&it.subject, name))
                 }
-                SubjectStrategy::Record => records.any(|name| means_it(name)),
-                SubjectStrategy::TopicAndRecord => {
-                    records.any(|name| means_it(&format!("{topic}-{name}")))
-                }
-            }
+            })
+        };
+        // Every batch is checked, so the usual case allocates nothing.
+        is_registered(&|subject, name| {
+            prefix.iter().try_fold(subject, |rest, it| rest.strip_prefix(it)) == Some(name)
+        }) || is_registered(&|subject, name| {
+            state.alias(&[prefix[0], prefix[1], name].concat()) == Some(subject)
         })
     }
 

@@ -10,7 +10,7 @@ use super::{Subject, Subjects, Wanted};
 use crate::cli::apply::file::{self, At};
 use crate::cli::output::warn;
 use crate::cli::schema::rehearsal::Rehearsal;
-use crate::cli::schema::remote::{LEVEL, Remote};
+use crate::cli::schema::remote::{ALIAS, LEVEL, Remote};
 use crate::cli::schema::version::Version;
 use crate::client::Error;
 
@@ -32,13 +32,23 @@ pub(in crate::cli::apply) async fn export(
             continue;
         }
         let label = referenced.contains(&place).then_some(it.version);
-        let schema = Version { id: 0, version: 0, guid: None, ..it };
+        let mut schema = Version { id: 0, version: 0, guid: None, ..it };
+        // Without the empty metadata, it would inherit that of an earlier version.
+        if subject.value.versions.iter().any(|it| it.schema.metadata.is_some()) {
+            schema.metadata.get_or_insert_with(|| serde_json::json!({}));
+        }
         subject.value.versions.push(Wanted { line: 0, label, is_unchecked: true, schema });
     }
+    let mut aliases = BTreeSet::new();
     for (name, it) in &mut subjects {
         let config = remote.setting("config", Some(name)).await?.unwrap_or_default();
         it.value.level = LEVELS.into_iter().find(|it| config[LEVEL] == *it);
+        if let Some(target) = config[ALIAS].as_str() {
+            warn([format!("subject {name} is missing, because it is an alias of {target}")]);
+            aliases.insert(name.clone());
+        }
     }
+    subjects.retain(|name, _| !aliases.contains(name));
     // Levels change and versions are deleted, so a history need not pass today's level.
     let trial = Planner::run(&subjects, Rehearsal::default(), false);
     warn(trial.plan.problems.iter().map(|it| format!("another cluster would refuse {it}")));

@@ -12,7 +12,7 @@ use crate::cli::apply::manifest::at;
 use crate::cli::apply::plan::{Action, Change, KEPT, Plan};
 use crate::cli::apply::steps::Step;
 use crate::cli::schema::rehearsal::Rehearsal;
-use crate::cli::schema::remote::{LEVEL, Remote};
+use crate::cli::schema::remote::{ALIAS, LEVEL, Remote};
 use crate::cli::schema::version::{
     LATEST, Reference, Version, Versions, deletion, has_other_configs, in_order, level_reset, path,
     setting,
@@ -29,7 +29,7 @@ pub(super) struct Planner<'a> {
     pub(super) plan: Plan,
     /// The version number that each entry has in the registry once the plan is applied.
     numbers: BTreeMap<Entry<'a>, i32>,
-    /// The incompatible entries, which are accepted only because they are marked `unchecked`.
+    /// The incompatible or invalid entries, which are accepted only because they are marked `unchecked`.
     pub(super) incompatible: BTreeSet<Entry<'a>>,
 }
 
@@ -152,8 +152,6 @@ impl<'a> Planner<'a> {
             );
         }
         let mut schema = wanted.schema.clone();
-        // Inherited metadata would depend on the versions that the registry has, and the entry would not be found again.
-        schema.metadata.get_or_insert_with(|| json!({}));
         for it in schema.references.iter_mut().flatten() {
             if let Some(target) = self.entry_of(it)
                 && (it.version == LATEST || self.at(target).label == Some(it.version))
@@ -166,7 +164,7 @@ impl<'a> Planner<'a> {
                 })?;
             }
         }
-        if let Ok(Version { version, .. }) = self.rehearsal.ask(&schema.post("")) {
+        if let Some(version) = self.look_up(&schema) {
             let latest = Call::get(path("subjects", Some(name)) + "/versions/latest");
             let latest = self.rehearsal.ask::<Version>(&latest)?.version;
             if version < latest && added.contains(name) {
@@ -179,19 +177,35 @@ impl<'a> Planner<'a> {
         }
         let mut route = "/versions?stamp=false";
         let mut registered = self.rehearsal.ask::<Version>(&schema.post(route));
-        if wanted.is_unchecked && registered.as_ref().is_err_and(|it| it.is(Code::Incompatible)) {
+        let remark = match &registered {
+            Err(it) if it.is(Code::Incompatible) => ", although it is incompatible",
+            Err(it) if it.is(Code::InvalidSchema) => ", although a new schema would be invalid",
+            _ => "",
+        };
+        if wanted.is_unchecked && !remark.is_empty() {
             route = "/versions?stamp=false&unchecked=true";
             registered = self.rehearsal.ask(&schema.post(route));
             self.incompatible.insert(entry);
         }
         // The registry then refuses it if the subject has changed since the plan.
         schema.version = registered?.version;
-        let remark =
-            if self.incompatible.contains(&entry) { ", although it is incompatible" } else { "" };
         let detail = format!("version {}: {}{remark}", schema.version, schema.type_name());
         self.add(Action::Create, name, Some(wanted.line), detail, schema.post(route));
         added.insert(name);
         Ok(schema.version)
+    }
+
+    /// Finds the number of the version that has `schema`. Without metadata it matches a version with any, because
+    /// it may have inherited that of an earlier one.
+    fn look_up(&mut self, schema: &Version) -> Option<i32> {
+        let found = self.rehearsal.ask::<Version>(&schema.post("")).ok().or_else(|| {
+            let stored =
+                schema.metadata.is_none().then(|| self.rehearsal.metadata_of(&schema.subject))?;
+            stored.into_iter().find_map(|it| {
+                self.rehearsal.ask(&Version { metadata: Some(it), ..schema.clone() }.post("")).ok()
+            })
+        });
+        found.map(|it| it.version)
     }
 
     /// Plans soft deletions of the unwanted subjects. A subject is deleted before the subjects that
@@ -213,6 +227,12 @@ impl<'a> Planner<'a> {
                         topics.iter().map(|(topic, configs)| (topic.as_str(), configs)),
                     )
                 }));
+            let config = self.rehearsal.setting("config", Some(name)).unwrap_or_default();
+            if let Some(target) = config[ALIAS].as_str() {
+                self.plan.warnings.push(format!("--prune keeps subject {name}: it is an alias of {target}, which hides its own versions"));
+                referenced.extend(&needs[name]);
+                continue;
+            }
             let reason = reviews
                 .iter()
                 .find_map(|it| it.first(&KEPT))

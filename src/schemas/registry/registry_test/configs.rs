@@ -39,7 +39,7 @@ fn a_config_is_stored_or_neutral_or_refused() {
         let (name, value) = stored.as_object().unwrap().iter().next().unwrap();
         assert_eq!(log.compacted().send("GET /config/s", "")[name], *value);
         log.send("PUT /config/s", json!({ name: null }));
-        assert_eq!(log.send("GET /config/s", ""), json!({"compatibilityLevel": "BACKWARD"}));
+        log.expect(&[("GET /config/s", "", "40408")]);
     }
     let count = log.records.len();
     for neutral in [
@@ -75,10 +75,10 @@ fn a_null_level_is_reset_and_the_other_configs_stay() {
     }
     for (target, config) in [
         ("", json!({"compatibilityLevel": "BACKWARD", "validateFields": true})),
-        ("/s", json!({"compatibilityLevel": "FULL", "alias": "t"})),
+        ("/s", json!({"compatibilityLevel": "BACKWARD", "alias": "t"})),
         (
             "/s?defaultToGlobal=true",
-            json!({"compatibilityLevel": "FULL", "alias": "t", "validateFields": true}),
+            json!({"compatibilityLevel": "BACKWARD", "alias": "t", "validateFields": true}),
         ),
     ] {
         assert_eq!(log.send(&format!("GET /config{target}"), ""), config);
