@@ -11,7 +11,7 @@ pub mod server;
 
 use kontiki_broker::{broker, link, quorum};
 use kontiki_client::client;
-use kontiki_control::{controller, coordinator, metadata};
+use kontiki_control::{controller, coordinator, metadata, replication};
 use kontiki_net as net;
 #[cfg(test)]
 use kontiki_protocol::codec;

@@ -96,10 +96,9 @@ fn the_largest_transaction_timeout_is_accepted() {
 #[test]
 fn a_producer_bumps_its_own_epoch_while_its_transaction_is_open() {
     let server = start(1, &[]);
-    let InitProducerIdResponse { producer_id, producer_epoch, .. } = init_producer(&server, 60_000);
-    let (transactional_id, group_id) = ("g".into(), "g".into());
-    let add = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
-    assert_eq!(server.connect().call(3, &add).error_code, 0);
+    let producer = init_producer(&server, 60_000);
+    assert_eq!(begin(&server, &producer), 0);
+    let InitProducerIdResponse { producer_id, producer_epoch, .. } = producer;
     let request = InitProducerIdRequest {
         transactional_id: Some("g".into()),
         transaction_timeout_ms: 60_000,
@@ -112,6 +111,49 @@ fn a_producer_bumps_its_own_epoch_while_its_transaction_is_open() {
         (response.error_code != ErrorCode::ConcurrentTransactions.code()).then_some(response)
     });
     assert_eq!((bumped.error_code, bumped.producer_id, bumped.producer_epoch), (0, producer_id, 1));
+}
+
+/// Opens a transaction of the producer that `init_producer` returned.
+fn begin(server: &Server, producer: &InitProducerIdResponse) -> i16 {
+    let InitProducerIdResponse { producer_id, producer_epoch, .. } = *producer;
+    let (transactional_id, group_id) = ("g".into(), "g".into());
+    let add = AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id };
+    server.connect().call(3, &add).error_code
+}
+
+fn end(server: &Server, producer: &InitProducerIdResponse, committed: bool) -> (ErrorCode, i16) {
+    let InitProducerIdResponse { producer_id, producer_epoch, .. } = *producer;
+    let request =
+        EndTxnRequest { transactional_id: "g".into(), producer_id, producer_epoch, committed };
+    until("the markers", || {
+        let response = server.connect().call(5, &request);
+        let code = ErrorCode::from_code(response.error_code);
+        (code != ErrorCode::ConcurrentTransactions).then_some((code, response.producer_epoch))
+    })
+}
+
+#[test]
+fn a_producer_whose_transaction_timed_out_cannot_commit_it_but_can_go_on() {
+    let server = start(1, &[]);
+    let producer = init_producer(&server, 1);
+    assert_eq!(begin(&server, &producer), 0);
+    until("the timeout", || (begin(&server, &producer) != 0).then_some(()));
+    assert_eq!(end(&server, &producer, true).0, ErrorCode::InvalidTxnState);
+    assert_eq!(end(&server, &producer, false), (ErrorCode::None, 1));
+}
+
+#[test]
+fn a_takeover_fences_the_old_producer_before_the_new_one_has_its_epoch() {
+    let server = start(1, &[]);
+    let old = init_producer(&server, 60_000);
+    assert_eq!(begin(&server, &old), 0);
+    let concurrent = ErrorCode::ConcurrentTransactions.code();
+    assert_eq!(init_producer(&server, 60_000).error_code, concurrent);
+    assert_eq!(end(&server, &old, false).0, ErrorCode::ProducerFenced);
+    let new = until("the abort", || {
+        Some(init_producer(&server, 60_000)).filter(|it| it.error_code != concurrent)
+    });
+    assert_eq!((new.error_code, new.producer_epoch), (0, 2));
 }
 
 #[test]
@@ -143,6 +185,11 @@ fn offsets_of_unknown_partitions_are_not_deleted() {
     let request = OffsetDeleteRequest { group_id: "g".into(), topics: topics.into() };
     let rows = server.connect().call(0, &request).topics;
     assert_eq!(Vec::from_iter(rows.iter().map(|it| it.partitions[0].error_code)), [3, 3, 3, 0]);
+
+    // The group outlives its last offset, so a script can go on to delete it.
+    let delete = DeleteGroupsRequest { groups_names: vec!["g".into()] };
+    let codes = [(); 2].map(|()| server.connect().call(2, &delete).results[0].error_code);
+    assert_eq!(codes, [0, ErrorCode::GroupIdNotFound.code()]);
 }
 
 #[test]
@@ -262,7 +309,7 @@ fn an_empty_group_id_is_invalid() {
     let streams = StreamsGroupDescribeRequest { group_ids: ids(), ..Default::default() };
     let codes = [
         connection.call(4, &HeartbeatRequest::default()).error_code,
-        connection.call(5, &SyncGroupRequest::default()).error_code,
+        connection.call(4, &SyncGroupRequest::default()).error_code,
         connection.call(2, &LeaveGroupRequest::default()).error_code,
         connection.call(0, &OffsetDeleteRequest::default()).error_code,
         connection.call(1, &consumers).groups[0].error_code,

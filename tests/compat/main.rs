@@ -4,6 +4,7 @@ mod admin_answers;
 mod controller_listener;
 mod edge_values;
 mod field_reports;
+mod followers;
 mod missing_listener;
 mod offset_commit;
 mod quorum;

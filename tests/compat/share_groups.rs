@@ -378,6 +378,19 @@ fn a_reset_reaches_a_leader_that_has_delivered_everything() {
 }
 
 #[test]
+fn an_absent_partition_does_not_hold_back_the_first_records_of_another() {
+    let server = start(&[]);
+    produce(&server, 2, None);
+    let mut consumer = Consumer::join(&server, "a");
+    let mut request = consumer.fetch_request(&[], 50_000);
+    let absent = SharePartitionAcknowledgements { partition_index: 9, ..Default::default() };
+    request.topics[0].partitions.push(absent);
+    let rows = consumer.connection.call(2, &request).responses.remove(0).partitions;
+    let found = Vec::from_iter(rows.iter().map(|it| (it.error_code, it.acquired_records.len())));
+    assert_eq!(found, [(0, 1), (ErrorCode::UnknownTopicOrPartition.code(), 0)]);
+}
+
+#[test]
 fn share_sessions_are_ordered_and_limited() {
     let server = start(&[]);
     let topic_id = Consumer::join(&server, "a").topic_id;

@@ -10,7 +10,7 @@ use super::records::{Contents, Outline, SizeLimits, visit_outlines};
 use super::rewrite::rewrite;
 use super::schema_ids::IdCheck;
 use super::{
-    Batch, BatchHeader, Compression, DECOMPRESSED_SIZE_MAX, RecordError, Refusal, STORED_SIZE_MAX,
+    Batch, BatchHeader, Compression, DECOMPRESSED_SIZE_MAX, HEADER_SIZE, RecordError, Refusal, STORED_SIZE_MAX,
 };
 use crate::types::TimestampMs;
 
@@ -54,7 +54,12 @@ pub fn validate_with(
     rules: &ProduceRules,
     ids: Option<IdCheck<'_>>,
 ) -> Result<Validated, Refusal> {
-    let (batch, rest) = Batch::split_first(bytes)?;
+    // The header of a batch without records has a negative offset range. Clients would retry a corrupt batch.
+    let is_empty = || bytes.len() == HEADER_SIZE && bytes.ends_with(&[0; 4]);
+    let (batch, rest) = Batch::split_first(bytes).map_err(|refusal| match refusal {
+        Refusal::Corrupt(_) if is_empty() => Refusal::Invalid("no records"),
+        refusal => refusal,
+    })?;
     let header = batch.header;
     if !rest.is_empty() {
         return Err(Refusal::Invalid("more than one batch"));

@@ -82,6 +82,7 @@ impl BrokerService {
         let (shards, group) = (&self.broker.coordinators().groups, request.group_id.clone());
         let (producer, guard) = match transaction {
             None => (None, None),
+            Some(_) if group.is_empty() => return Err(ErrorCode::InvalidGroupId),
             Some(OffsetTransaction { id, producer, protocol }) => {
                 let partition =
                     shards.partition_of(&group).ok_or(ErrorCode::CoordinatorNotAvailable)?;

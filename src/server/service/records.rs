@@ -19,6 +19,7 @@ use crate::metadata::{BrokerImage, InternalTopic};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{ListedOffset, OffsetQuery, PartitionError, Produced};
 use crate::record::BatchHeader;
+use crate::replication::check_leader_epoch;
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition};
 
 type Batches = Vec<(TopicIdPartition, BytesMut)>;
@@ -178,6 +179,33 @@ impl BrokerService {
         Ok(self.broker.find_offset(id, query, leader_epoch, committed_only))
     }
 
+    /// As [`BrokerService::list_offset`], in this broker's replica whether or not it leads.
+    pub(crate) fn replica_offset(
+        &self,
+        context: &RequestContext,
+        id: TopicIdPartition,
+        query: OffsetQuery,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<ListedOffset, PartitionError> {
+        self.authorize_partition(context, Describe, id)?;
+        match self.broker.partition(id) {
+            Some(replica) => replica.list_replica_offset(query, leader_epoch),
+            None => self.broker.list_offset(id, query, leader_epoch, false),
+        }
+    }
+
+    /// Returns the error `code` of a request that names the leader epoch `asked`. As in Kafka, a follower reports a wrong
+    /// epoch rather than that it does not lead.
+    pub(crate) fn with_epoch_checked(
+        &self,
+        id: TopicIdPartition,
+        asked: LeaderEpoch,
+        code: ErrorCode,
+    ) -> ErrorCode {
+        let follower = self.broker.partition(id).filter(|_| code == ErrorCode::NotLeaderOrFollower);
+        follower.and_then(|it| check_leader_epoch(asked, it.leader_epoch()).err()).unwrap_or(code)
+    }
+
     pub(crate) fn tier_offset(
         &self,
         context: &RequestContext,
@@ -204,8 +232,10 @@ impl BrokerService {
         }
         let image = self.broker.image();
         let topic = image.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        match self.broker.partition(TopicIdPartition { topic_id: topic.topic_id, partition }) {
-            Some(replica) => replica.end_offset_for_epoch(asked, current).map_err(|it| it.code),
+        let id = TopicIdPartition { topic_id: topic.topic_id, partition };
+        match self.broker.partition(id) {
+            Some(replica) => (replica.end_offset_for_epoch(asked, current))
+                .map_err(|it| self.with_epoch_checked(id, current, it.code)),
             // librdkafka would give the topic up if it were reported as unknown.
             None if topic.partition(partition).is_some() => Err(ErrorCode::NotLeaderOrFollower),
             None => Err(ErrorCode::UnknownTopicOrPartition),

@@ -26,7 +26,12 @@ impl BrokerService {
         context: &RequestContext,
     ) -> Result<Vec<DescribedDir>, Refusal> {
         self.authorize(context, Describe, Resource::Cluster)?;
-        Ok(self.broker.describe_log_dirs())
+        let (mut dirs, image) = (self.broker.describe_log_dirs(), self.broker.image());
+        // A deleted topic's logs get their hidden name in the background.
+        for dir in &mut dirs {
+            dir.logs.retain(|it| image.any_topic(&it.name.topic).is_some());
+        }
+        Ok(dirs)
     }
 
     /// Starts to move a replica to the log directory at `path`.

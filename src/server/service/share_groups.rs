@@ -85,7 +85,7 @@ impl BrokerService {
             let mut row = ShareOffset {
                 partition_index: partition,
                 start_offset: -1,
-                leader_epoch: -1,
+                leader_epoch: 0,
                 ..Default::default()
             };
             match topic_id {
@@ -93,7 +93,7 @@ impl BrokerService {
                     let id = TopicIdPartition { topic_id: *topic_id, partition };
                     let Some(progress) = progress.get(&id) else { return row };
                     (row.start_offset, row.leader_epoch) =
-                        (progress.start_offset, progress.leader_epoch);
+                        (progress.start_offset, progress.leader_epoch.max(0));
                     let lag =
                         ends.get(&id).zip(progress.position()).map(|(end, at)| (end - at).max(0));
                     row.lag = lag.unwrap_or(-1);

@@ -197,7 +197,28 @@ impl Partition {
         committed_only: bool,
         waiting: &mut Waiting,
     ) -> Result<ListedOffset, PartitionError> {
-        let served = self.served(leader_epoch, false)?;
+        self.list_served(query, &self.served(leader_epoch, false)?, committed_only, waiting)
+    }
+
+    /// As [`Partition::list_offset`], for tools that compare replicas: also on a follower, and up to the log end offset.
+    #[doc(hidden)]
+    pub fn list_replica_offset(
+        &self,
+        query: OffsetQuery,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<ListedOffset, PartitionError> {
+        let served = self.served(leader_epoch, true)?;
+        let served = Served { high_watermark: self.log.end_offset(), settled: true, ..served };
+        self.list_served(query, &served, false, &mut Waiting::default())
+    }
+
+    fn list_served(
+        &self,
+        query: OffsetQuery,
+        served: &Served,
+        committed_only: bool,
+        waiting: &mut Waiting,
+    ) -> Result<ListedOffset, PartitionError> {
         let stable = |end| if committed_only { self.log.last_stable_offset(end) } else { end };
         let upper = stable(served.high_watermark);
         let not_available = || {

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::task::yield_now;
@@ -80,6 +81,8 @@ struct Pass<'a> {
     /// share-partition's state or tiered records.
     is_last: bool,
     waiter: Arc<FetchWaiter>,
+    /// Set if the state of a share-partition is being loaded. The errors of other partitions wait for its records.
+    awaits_load: AtomicBool,
 }
 
 /// The batches of one partition from which a share fetch can acquire records.
@@ -111,10 +114,12 @@ impl Broker {
                 has_records: false,
                 is_last,
                 waiter,
+                awaits_load: AtomicBool::new(false),
             };
             if is_last || query.bytes_min <= 1 || pass.has_enough(partitions).await {
                 let found = pass.acquire_all(partitions).await;
-                if is_last || !found.is_empty() {
+                let is_complete = pass.has_records || !pass.awaits_load.load(Ordering::Relaxed);
+                if is_last || (is_complete && !found.is_empty()) {
                     return found;
                 }
             }
@@ -185,8 +190,9 @@ impl Pass<'_> {
             (window.trim(log_start), window.wanted(self.left.records_max, limits))
         });
         let Some(wanted) = wanted.map(|(wanted, _)| wanted) else {
-            let failure = shared.state.lock().load_failure.filter(|_| self.is_last);
-            return match failure {
+            let failure = shared.state.lock().load_failure;
+            self.awaits_load.fetch_or(failure.is_none(), Ordering::Relaxed);
+            return match failure.filter(|_| self.is_last) {
                 Some(ErrorCode::GroupIdNotFound | ErrorCode::UnknownTopicOrPartition) => {
                     let group = &self.member.group;
                     let message =

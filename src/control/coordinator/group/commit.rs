@@ -187,9 +187,7 @@ impl GroupShard {
             return match version {
                 _ if generation < 0 => Ok(()),
                 // A group that has only offsets is an empty one.
-                _ if self.offsets.of(&request.group_id).is_some() => {
-                    Err(ErrorCode::UnknownMemberId)
-                }
+                _ if self.exists(&request.group_id) => Err(ErrorCode::UnknownMemberId),
                 Some(MEMBER_EPOCH_FROM..) => Err(ErrorCode::GroupIdNotFound),
                 _ => Err(ErrorCode::IllegalGeneration),
             };

@@ -37,7 +37,7 @@ impl GroupShard {
             client_host: member.client_host.clone(),
             // Before that, nothing is agreed on.
             member_metadata: if is_stable { group.metadata(member) } else { Bytes::new() },
-            member_assignment: if is_stable { member.assignment.clone() } else { Bytes::new() },
+            member_assignment: member.assignment.clone(),
         });
         Ok(DescribedGroup {
             group_id: id.to_owned().into(),
@@ -161,6 +161,14 @@ impl GroupShard {
         if records.is_empty() {
             // A barrier: no topic has an empty name.
             records.push(offset_record(&key(id, "", 0), None));
+        } else if self.consumer.find(id).is_none()
+            && self.type_of(id).is_none()
+            && records.len() >= self.offsets.count(id)
+        {
+            // As in Kafka, the group outlives its last offset until the next expiry check.
+            let name = self.id(id);
+            records.extend(self.groups.entry(name).or_default().first_record(id));
+            self.arm(id);
         }
         (Changes::of(records), OffsetDeleteResponse { topics, ..Default::default() })
     }

@@ -223,7 +223,12 @@ impl GroupShard {
             return (turn.changes, results);
         }
         let results = match self.groups.get_mut(group_id) {
-            Some(group) => group.leave(members, &mut turn),
+            Some(group) => {
+                let results = group.leave(members, &mut turn);
+                // As in Kafka, a group outlives a member that left before its first generation.
+                turn.changes.records.extend(group.first_record(group_id));
+                results
+            }
             None => members.iter().map(|_| Err(ErrorCode::UnknownMemberId)).collect(),
         };
         let changes = turn.changes;

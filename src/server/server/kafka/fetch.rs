@@ -26,7 +26,7 @@ const IDS_FROM: i16 = 13;
 const HINTS_FROM: i16 = 16;
 
 /// The id under which tools compare replicas: they want each as it is.
-const DEBUGGING: i32 = -2;
+pub(super) const DEBUGGING: i32 = -2;
 
 /// Asks for nothing of open transactions, and which of the others were aborted.
 pub(super) const READ_COMMITTED: i8 = 1;
@@ -150,7 +150,7 @@ fn known_to(version: i16, code: ErrorCode) -> ErrorCode {
 fn entry(partition: TopicIdPartition, asked: &FetchPartition) -> broker::FetchPartition {
     broker::FetchPartition {
         partition,
-        leader_epoch: LeaderEpoch(asked.current_leader_epoch),
+        leader_epoch: LeaderEpoch(asked.current_leader_epoch).max(LeaderEpoch::NONE),
         last_fetched_epoch: LeaderEpoch(asked.last_fetched_epoch),
         fetch_offset: asked.fetch_offset,
         bytes_max: usize::try_from(asked.partition_max_bytes).unwrap_or(0),

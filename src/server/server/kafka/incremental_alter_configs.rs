@@ -11,7 +11,7 @@ use crate::metadata::config::{KEEP_THROTTLE, MIN_ISR, THROTTLED_REPLICAS};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     AlterConfigsResource, AlterConfigsResult, AlterableConfig, IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse, RESOURCE_BROKER, Text,
+    IncrementalAlterConfigsResponse, RESOURCE_BROKER, RESOURCE_TOPIC, Text,
 };
 use crate::types::repeats::repeated;
 
@@ -51,9 +51,16 @@ pub(super) async fn alter(
 ) -> Vec<AlterConfigsResult> {
     let (mut resources, mut checked) = (Vec::new(), Vec::new());
     for (resource_type, resource_name, change) in asked {
-        // For brokers Kafka reports INVALID_REQUEST, except for the minimum ISR of a single broker.
+        let change = change.and_then(|it| match resource_type == RESOURCE_TOPIC && resource_name.is_empty() {
+            true => Err(Refusal::new(ErrorCode::InvalidRequest, "the topic name must not be empty")),
+            false => Ok(it),
+        });
+        // For brokers Kafka reports INVALID_REQUEST, except for lists and the minimum ISR of a single broker.
         let mut operations = change.iter().flat_map(|change| &change.operations);
-        let is_exception = !resource_name.is_empty() && operations.any(|(key, _)| key == MIN_ISR);
+        let is_exception = operations.any(|(key, operation)| {
+            matches!(operation, ConfigOperation::Append(_) | ConfigOperation::Subtract(_))
+                || (key == MIN_ISR && !resource_name.is_empty())
+        });
         let invalid = match resource_type == RESOURCE_BROKER && !is_exception {
             true => ErrorCode::InvalidRequest,
             false => ErrorCode::InvalidConfig,

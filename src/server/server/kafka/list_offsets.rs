@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use tokio::task::yield_now;
 
 use super::dispatch::{Call, Reply};
-use super::fetch::READ_COMMITTED;
+use super::fetch::{DEBUGGING, READ_COMMITTED};
 use super::view;
 use crate::broker::{Search, TierQuery};
 use crate::protocol::ErrorCode;
@@ -23,7 +23,6 @@ const NOT_AVAILABLE_FROM: i16 = 5;
 
 pub(super) async fn handle(call: Call, request: ListOffsetsRequest) -> Reply<ListOffsetsResponse> {
     let image = call.service().view(&call.context);
-    let committed_only = request.isolation_level == READ_COMMITTED;
     let repeated = repeated(&request.topics);
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut searches = Vec::new();
@@ -38,7 +37,7 @@ pub(super) async fn handle(call: Call, request: ListOffsetsRequest) -> Reply<Lis
                 _ if repeated.contains(&(topic.name.as_str(), partition_index)) => {
                     Err(ErrorCode::InvalidRequest)
                 }
-                Ok(topic) => look_up(&call, topic.topic_id, partition, asked, committed_only),
+                Ok(topic) => look_up(&call, topic.topic_id, partition, asked, &request),
                 Err(code) => Err(*code),
             };
             let answer = match answer {
@@ -90,18 +89,22 @@ fn look_up(
     topic_id: Uuid,
     partition: &ListOffsetsPartition,
     asked: Result<Query, ErrorCode>,
-    committed_only: bool,
+    request: &ListOffsetsRequest,
 ) -> Result<Begun, ErrorCode> {
     let id = TopicIdPartition { topic_id, partition: partition.partition_index };
     let (service, epoch) = (call.service(), LeaderEpoch(partition.current_leader_epoch));
     let begun = match asked? {
         Query::Tier(query) => service.tier_offset(&call.context, id, query, epoch).map(Begun::Done),
+        Query::Log(query) if request.replica_id == DEBUGGING => {
+            service.replica_offset(&call.context, id, query, epoch).map(Begun::Done)
+        }
         Query::Log(query) => {
+            let committed_only = request.isolation_level == READ_COMMITTED;
             let search = service.list_offset(&call.context, id, query, epoch, committed_only);
             search.and_then(|it| it.into_answer().map_or_else(|it| Ok(Begun::Search(it)), |it| it.map(Begun::Done)))
         }
     };
-    begun.map_err(|error| error.code)
+    begun.map_err(|error| service.with_epoch_checked(id, epoch, error.code))
 }
 
 fn row(version: i16, partition_index: i32, answer: Result<ListedOffset, ErrorCode>) -> ListOffsetsPartitionResponse {

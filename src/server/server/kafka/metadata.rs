@@ -29,6 +29,9 @@ const CREATE_TIMEOUT_MS: i32 = 5_000;
 /// From here on, clients know LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND_FROM: i16 = 6;
 
+/// An error code that only version 0 uses.
+const REPLICA_NOT_AVAILABLE: i16 = 9;
+
 pub(super) async fn handle(call: Call, request: MetadataRequest) -> Reply<MetadataResponse> {
     let service = call.service();
     let asked = match request.topics {
@@ -176,7 +179,7 @@ fn known(image: &MetadataView<'_>, topic: &TopicImage, version: i16) -> Metadata
             Err(_) => (ErrorCode::LeaderNotAvailable, NodeId::NONE),
         };
         let id = TopicIdPartition { topic_id: topic.topic_id, partition: partition_index };
-        MetadataPartition {
+        let mut row = MetadataPartition {
             error_code: error.code(),
             partition_index,
             leader_id: leader.0,
@@ -184,7 +187,17 @@ fn known(image: &MetadataView<'_>, topic: &TopicImage, version: i16) -> Metadata
             replica_nodes: view::ids(&partition.replicas),
             isr_nodes: view::ids(&partition.isr),
             offline_replicas: image.offline_replicas(id, partition),
+        };
+        // Clients of version 0 look every replica up in the list of brokers.
+        if version == 0 && !row.offline_replicas.is_empty() {
+            for nodes in [&mut row.replica_nodes, &mut row.isr_nodes] {
+                nodes.retain(|it| !row.offline_replicas.contains(it));
+            }
+            if error == ErrorCode::None {
+                row.error_code = REPLICA_NOT_AVAILABLE;
+            }
         }
+        row
     });
     MetadataTopic {
         name: Some(topic.name.clone().into()),

@@ -15,6 +15,8 @@ use crate::types::Uuid;
 
 /// From here on, a request names many groups.
 const GROUPS_FROM: i16 = 8;
+/// From here on, topics are named by id.
+const IDS_FROM: i16 = 10;
 /// From here on, the response has an error of the whole group.
 const GROUP_ERROR_FROM: i16 = 2;
 /// Kafka answers every repeat of a partition. Each copies its metadata, so further ones get no row.
@@ -51,6 +53,10 @@ fn groups(version: i16, request: OffsetFetchRequest) -> Vec<OffsetFetchGroup> {
 fn response(version: i16, mut groups: Vec<OffsetFetchGroupResponse>) -> OffsetFetchResponse {
     for group in groups.iter_mut().filter(|it| it.error_code != 0 && version >= GROUP_ERROR_FROM) {
         group.topics.clear();
+    }
+    let topics = groups.iter_mut().filter(|_| version >= IDS_FROM).flat_map(|it| &mut it.topics);
+    for row in topics.filter(|it| it.name.is_empty() && it.topic_id.is_zero()).flat_map(|it| &mut it.partitions) {
+        row.error_code = ErrorCode::UnknownTopicId.code();
     }
     if version < GROUPS_FROM {
         groups.pop().map(|group| of_one_group(version, group)).unwrap_or_default()

@@ -8,11 +8,19 @@ use crate::protocol::kafka::{SyncGroupRequest, SyncGroupResponse};
 use crate::server::memory::Share;
 use crate::service::GroupAnswer;
 
+/// From this version on, a request must name the protocol of its group (KIP-559).
+const PROTOCOL_FROM: i16 = 5;
+
 pub(super) fn handle(call: Call, request: SyncGroupRequest) -> Parked<SyncGroupResponse> {
     Parked::new(|share| synced(call, request, share))
 }
 
 async fn synced(call: Call, request: SyncGroupRequest, share: Share) -> Reply<SyncGroupResponse> {
+    let names_protocol = request.protocol_type.is_some() && request.protocol_name.is_some();
+    if call.version >= PROTOCOL_FROM && !names_protocol {
+        let error_code = ErrorCode::InconsistentGroupProtocol.code();
+        return SyncGroupResponse { error_code, ..Default::default() }.into();
+    }
     let code = match sync(call, request, share).await {
         Ok(Late::Synced(response)) => return response.into(),
         Ok(Late::Joined(_)) => ErrorCode::UnknownServerError,

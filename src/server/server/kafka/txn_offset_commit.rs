@@ -41,6 +41,8 @@ pub(super) async fn handle(
                 partition.error_code = ErrorCode::IllegalGeneration.code();
             }
         }
+    } else {
+        super::offset_commit::refuse_zero_ids(&mut topics);
     }
     let topics = topics.into_iter().map(|topic| TxnOffsetCommitResponseTopic {
         name: topic.name,

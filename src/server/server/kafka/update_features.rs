@@ -58,11 +58,7 @@ async fn finalize(
         _ => return invalid(ErrorCode::InvalidRequest, "listed more than once"),
     };
     let level = asked.max_version_level;
-    let is_downgrade = match asked.upgrade_type {
-        UPGRADE => asked.allow_downgrade,
-        SAFE_DOWNGRADE | UNSAFE_DOWNGRADE => true,
-        _ => return invalid(ErrorCode::InvalidUpdateVersion, "unknown upgrade type"),
-    };
+    let is_downgrade = asked.upgrade_type != UPGRADE || asked.allow_downgrade;
     if is_downgrade && level > current {
         return invalid(ErrorCode::InvalidUpdateVersion, "cannot downgrade to a newer level");
     }
@@ -85,6 +81,9 @@ fn respond(updates: &[FeatureUpdate], has_group_types: bool) -> UpdateFeaturesRe
 fn update(asked: &FeatureUpdate, has_group_types: bool) -> Outcome {
     let (name, level) = (&*asked.feature, asked.max_version_level);
     let hint = format!("to finalize an upgrade, use --feature {KAFKA_FORMAT_FEATURE}=LEVEL");
+    if ![UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE].contains(&asked.upgrade_type) {
+        return refused(ErrorCode::InvalidUpdateVersion, format!("{name}: unknown upgrade type"));
+    }
     let is_group_type = GROUP_TYPE_FEATURES.iter().any(|(known, ..)| *known == name);
     match FEATURES.iter().chain(GROUP_TYPE_FEATURES).find(|(known, ..)| *known == name) {
         Some(_) if is_group_type && !has_group_types => match level {

@@ -24,6 +24,10 @@ pub(super) async fn handle(
         let topics = asked.topics.into_iter().map(|topic| {
             let found =
                 image.as_ref().map_err(|code| *code).and_then(|it| it.topic(Write, &topic.name));
+            let found = found.and_then(|it| match asked.producer_epoch {
+                0.. => Ok(it),
+                _ => Err(ErrorCode::InvalidProducerEpoch),
+            });
             let partitions = topic.partition_indexes.into_iter().map(|partition_index| {
                 if let Ok(topic) = &found {
                     markers.push(Marker {

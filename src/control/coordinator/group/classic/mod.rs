@@ -199,6 +199,13 @@ impl Classic {
         turn.changes.records.push(record);
     }
 
+    /// The record to write for an empty group that the log does not have yet.
+    pub(super) fn first_record(&mut self, group: &str) -> Option<CoordinatorRecord> {
+        let is_empty = self.phase == Phase::Empty && self.is_vacant();
+        let is_first = is_empty && !std::mem::replace(&mut self.is_recorded, true);
+        is_first.then(|| self.record(group))
+    }
+
     /// The record of the group as it is.
     fn record(&self, group: &str) -> CoordinatorRecord {
         super::record::group_record(group, Some(&self.value(self.protocol.as_ref())))

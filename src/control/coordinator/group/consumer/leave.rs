@@ -116,7 +116,7 @@ impl Plan<'_> {
         self.advance_epoch(true);
         if self.group.is_empty() {
             // From now on its offsets grow old.
-            let since = (self.group.assignment_epoch, self.context.wall_ms);
+            let since = (self.group.epoch.epoch, self.context.wall_ms);
             self.write(ConsumerRecord::TargetEpoch(Some(since)));
         }
     }

@@ -125,6 +125,10 @@ impl GroupShard {
         topics: &[TopicId],
         context: &Context<'_>,
     ) -> (Changes<Self>, Results) {
+        if name.is_empty() {
+            let refusal = Refusal::new(ErrorCode::InvalidGroupId, "the group id must not be empty");
+            return (Changes::none(), Err(refusal));
+        }
         let checked = check_enabled(context.image).and(self.share_group(name).map(drop));
         if let Err(refusal) = checked.and(self.check_no_members(name)) {
             return (Changes::none(), Err(refusal));

@@ -187,6 +187,7 @@ impl Heartbeat<'_> {
             joins || current.assigned != *before || owned.is_some_and(|it| *it != current.assigned);
         let endpoint_epoch = plan.group.endpoint_epoch(layout);
         let sends_endpoints = joins || endpoint_epoch != request.endpoint_information_epoch;
+        let endpoints = sends_endpoints.then(|| plan.group.endpoints(layout));
         let lag = settings.acceptable_recovery_lag;
         Response {
             member_id: id.clone().into(),
@@ -199,7 +200,7 @@ impl Heartbeat<'_> {
             standby_tasks: sends_tasks.then(|| to_list(&current.assigned, Role::Standby)),
             warmup_tasks: sends_tasks.then(Vec::new),
             endpoint_information_epoch: endpoint_epoch,
-            partitions_by_user_endpoint: sends_endpoints.then(|| plan.group.endpoints(layout)),
+            partitions_by_user_endpoint: endpoints.filter(|it| !joins || !it.is_empty()),
             ..Default::default()
         }
     }
