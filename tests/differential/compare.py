@@ -46,6 +46,7 @@ class Difference:
             return any(it in outcomes for it in (SUCCESS, "MEMBER_ID_REQUIRED", "UNKNOWN_SERVER_ERROR", "no answer"))
         return (
             self.field in ("ProducerEpoch", "BaseOffset", "LowWatermark", "GenerationId", "AcquiredRecords")
+            or self.field == "MemberEpoch"
             or "repeated" in outcomes
         )
 

@@ -48,7 +48,8 @@ class Report:
                     changes = [earlier for earlier in steps[:index] if not earlier.is_read_only]
                     self._record(seed, [*changes, step], it)
             # Later differences would only follow from this one. InitProducerId can abort a transaction and then fail.
-            if not step.is_read_only and any(it.splits_state or step.api.name == "InitProducerId" for it in found):
+            splits = any(it.splits_state or step.api.name == "InitProducerId" for it in found)
+            if (splits and not step.is_read_only) or step.may_split_transaction:
                 self.cut_short += 1
                 return
 
