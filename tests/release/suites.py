@@ -83,6 +83,7 @@ SUITES = [
     with_libraries("compat", "tests/compat/run", [VENV, *JAVA], '"$BIN"'),
     with_libraries("registry", "tests/registry/run", [VENV, NODE, *JAVA, Need("go", conda="go")]),
     with_libraries("link", "tests/link/run", [*JAVA, *debian("openssl")]),
+    with_libraries("differential", "tests/differential/run", JAVA),
     with_libraries("bucket", "tests/bucket/run", [NODE, Need("micromamba"), *debian("openssl")]),
     with_libraries("tier", "tests/tier/run", [NODE, Need("micromamba"), *JAVA, *debian("openssl")]),
     with_libraries("ecosystem", "examples/integrations/run", [*JAVA, *debian("curl", "jq", "ss:iproute2")]),
