@@ -219,9 +219,12 @@ fn no_classic_member_joins_a_consumer_group_while_migration_is_disabled() {
     // A subscription of version 0 to the topic `t`, without user data.
     let metadata = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff".as_slice().into();
     let protocols = vec![JoinGroupProtocol { name: "range".into(), metadata }];
-    for group_instance_id in [None, Some("static".into())] {
+    // The last one got its id before the group became a consumer group.
+    for (member_id, group_instance_id) in [("", None), ("", Some("static".into())), ("early", None)]
+    {
         let request = JoinGroupRequest {
             group_id: "g".into(),
+            member_id: member_id.into(),
             session_timeout_ms: 30_000,
             rebalance_timeout_ms: 30_000,
             group_instance_id,

@@ -391,6 +391,24 @@ fn an_absent_partition_does_not_hold_back_the_first_records_of_another() {
 }
 
 #[test]
+fn a_partition_that_cannot_be_loaded_does_not_hold_back_the_error_of_another() {
+    let server = start(&[]);
+    let topic_id = Consumer::join(&server, "a").topic_id;
+    let mut stranger =
+        Consumer { connection: server.connect(), id: "b".into(), topic_id, epoch: 0 };
+    let mut request = ShareFetchRequest {
+        group_id: Some("unknown".into()),
+        ..stranger.fetch_request(&[], 50_000)
+    };
+    let absent = SharePartitionAcknowledgements { partition_index: 9, ..Default::default() };
+    request.topics[0].partitions.push(absent);
+    let rows = stranger.connection.call(2, &request).responses.remove(0).partitions;
+    // At the end of the wait, the first partition would have an error too.
+    let codes = Vec::from_iter(rows.iter().map(|it| it.error_code));
+    assert_eq!(codes, [0, ErrorCode::UnknownTopicOrPartition.code()]);
+}
+
+#[test]
 fn share_sessions_are_ordered_and_limited() {
     let server = start(&[]);
     let topic_id = Consumer::join(&server, "a").topic_id;

@@ -362,7 +362,16 @@ impl Broker {
         leader_epoch: LeaderEpoch,
         committed_only: bool,
     ) -> Search {
-        let asked = (query, leader_epoch, committed_only);
+        self.search(id, (query, leader_epoch, Some(committed_only)))
+    }
+
+    /// As [`Broker::find_offset`], for tools that compare replicas: also on a follower, and up to the log end offset.
+    #[doc(hidden)]
+    pub fn find_replica_offset(&self, id: TopicIdPartition, query: OffsetQuery, leader_epoch: LeaderEpoch) -> Search {
+        self.search(id, (query, leader_epoch, None))
+    }
+
+    fn search(&self, id: TopicIdPartition, asked: (OffsetQuery, LeaderEpoch, Option<bool>)) -> Search {
         let deadline = Instant::now() + self.tiering.settings().list_timeout;
         let mut search = Search { partition: self.find_partition(id), asked, deadline, state: Err(Arc::default()) };
         search.look();
@@ -486,7 +495,8 @@ pub(super) fn unresponsive(partition: &Partition) -> PartitionError {
 /// A look-up of an offset that may need the bucket.
 pub struct Search {
     partition: Result<Arc<Partition>, PartitionError>,
-    asked: (OffsetQuery, LeaderEpoch, bool),
+    /// The last part is `committed_only` for a consumer, and `None` for a tool that compares replicas.
+    asked: (OffsetQuery, LeaderEpoch, Option<bool>),
     deadline: Instant,
     /// The answer, or what the next load wakes.
     state: Result<Result<ListedOffset, PartitionError>, Arc<FetchWaiter>>,
@@ -496,7 +506,10 @@ impl Search {
     fn look(&mut self) {
         let ((query, epoch, committed_only), mut waiting) = (self.asked, Waiting::default());
         let answer = self.partition.as_ref().map_err(Clone::clone).and_then(|partition| {
-            disk_watch::on_log(partition.log(), || partition.list_waiting(query, epoch, committed_only, &mut waiting))
+            disk_watch::on_log(partition.log(), || match committed_only {
+                Some(committed_only) => partition.list_waiting(query, epoch, committed_only, &mut waiting),
+                None => partition.list_replica_offset(query, epoch, &mut waiting),
+            })
         });
         self.state = waiting.waiter.filter(|_| Instant::now() < self.deadline).map_or(Ok(answer), Err);
     }

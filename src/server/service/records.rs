@@ -186,12 +186,9 @@ impl BrokerService {
         id: TopicIdPartition,
         query: OffsetQuery,
         leader_epoch: LeaderEpoch,
-    ) -> Result<ListedOffset, PartitionError> {
+    ) -> Result<Search, PartitionError> {
         self.authorize_partition(context, Describe, id)?;
-        match self.broker.partition(id) {
-            Some(replica) => replica.list_replica_offset(query, leader_epoch),
-            None => self.broker.list_offset(id, query, leader_epoch, false),
-        }
+        Ok(self.broker.find_replica_offset(id, query, leader_epoch))
     }
 
     /// Returns the error `code` of a request that names the leader epoch `asked`. As in Kafka, a follower reports a wrong

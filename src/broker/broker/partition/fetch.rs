@@ -200,16 +200,16 @@ impl Partition {
         self.list_served(query, &self.served(leader_epoch, false)?, committed_only, waiting)
     }
 
-    /// As [`Partition::list_offset`], for tools that compare replicas: also on a follower, and up to the log end offset.
-    #[doc(hidden)]
-    pub fn list_replica_offset(
+    /// As [`Partition::list_waiting`], but also on a follower, and up to the log end offset.
+    pub(in crate::broker) fn list_replica_offset(
         &self,
         query: OffsetQuery,
         leader_epoch: LeaderEpoch,
+        waiting: &mut Waiting,
     ) -> Result<ListedOffset, PartitionError> {
         let served = self.served(leader_epoch, true)?;
         let served = Served { high_watermark: self.log.end_offset(), settled: true, ..served };
-        self.list_served(query, &served, false, &mut Waiting::default())
+        self.list_served(query, &served, false, waiting)
     }
 
     fn list_served(

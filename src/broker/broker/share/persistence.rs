@@ -62,9 +62,11 @@ impl Task<'_> {
         while let Err(code) = Box::pin(self.load(self.while_leading()?)).await {
             let is_wanted = {
                 let mut state = self.shared.state.lock();
-                if state.load_failure.replace(code) != Some(code)
-                    && code == ErrorCode::PolicyViolation
-                {
+                let previous = state.load_failure.replace(code);
+                if previous.is_none() {
+                    state.wake_fetches();
+                }
+                if previous != Some(code) && code == ErrorCode::PolicyViolation {
                     let group = shortened(&self.shared.group);
                     warn!(
                         group,

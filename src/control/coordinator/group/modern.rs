@@ -241,7 +241,8 @@ impl GroupShard {
     ) {
         let is_new = request.member_id.is_empty();
         let policy = turn.config.migration;
-        if is_new && !policy.upgrades && !policy.downgrades {
+        let is_member = self.consumer.find(&request.group_id).is_some_and(|it| it.has_member(&request.member_id));
+        if !is_member && !policy.upgrades && !policy.downgrades {
             let id = request.member_id.clone();
             return turn.refuse_join(ticket, id, ErrorCode::InconsistentGroupProtocol);
         }

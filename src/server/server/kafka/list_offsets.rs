@@ -95,12 +95,12 @@ fn look_up(
     let (service, epoch) = (call.service(), LeaderEpoch(partition.current_leader_epoch));
     let begun = match asked? {
         Query::Tier(query) => service.tier_offset(&call.context, id, query, epoch).map(Begun::Done),
-        Query::Log(query) if request.replica_id == DEBUGGING => {
-            service.replica_offset(&call.context, id, query, epoch).map(Begun::Done)
-        }
         Query::Log(query) => {
             let committed_only = request.isolation_level == READ_COMMITTED;
-            let search = service.list_offset(&call.context, id, query, epoch, committed_only);
+            let search = match request.replica_id {
+                DEBUGGING => service.replica_offset(&call.context, id, query, epoch),
+                _ => service.list_offset(&call.context, id, query, epoch, committed_only),
+            };
             search.and_then(|it| it.into_answer().map_or_else(|it| Ok(Begun::Search(it)), |it| it.map(Begun::Done)))
         }
     };

@@ -202,6 +202,10 @@ impl ConsumerGroup {
         self.members.is_empty()
     }
 
+    pub(super) fn has_member(&self, id: &str) -> bool {
+        self.members.contains_key(id)
+    }
+
     /// Since when, by the wall clock; only of an empty group.
     pub fn empty_since_ms(&self) -> Option<TimestampMs> {
         self.is_empty().then_some(self.assigned_ms)
