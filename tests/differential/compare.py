@@ -150,6 +150,10 @@ class Accepted:
             any(fnmatchcase(value, it) for it in cell) for cell, value in cells
         )
 
+    def splits_state(self, api: str, case: str) -> bool:
+        """Whether this row says that the servers' states differ after such a request, although their answers agree."""
+        return self.fields == ["state"] and api in self.requests and any(fnmatchcase(case, it) for it in self.cases)
+
 
 def read_accepted(page: str) -> list[Accepted]:
     section = page.split(f"\n{HEADING}\n")[1].split("\n#")[0]

@@ -49,7 +49,8 @@ class Report:
                     self._record(seed, [*changes, step], it)
             # Later differences would only follow from this one. InitProducerId can abort a transaction and then fail.
             splits = any(it.splits_state or step.api.name == "InitProducerId" for it in found)
-            if (splits and not step.is_read_only) or step.may_split_transaction:
+            is_listed = any(row.splits_state(step.api.name, step.case) for row in self.accepted)
+            if (splits and not step.is_read_only) or is_listed:
                 self.cut_short += 1
                 return
 

@@ -10,7 +10,7 @@ from typing import Any
 import admin_requests  # noqa: F401 (registers templates)
 import group_requests  # noqa: F401 (registers templates)
 from protocol import Api, Field, Message
-from templates import MAY_JOIN_TRANSACTION, SKIPPED, TEMPLATES
+from templates import SKIPPED, TEMPLATES
 from values import Choice, Configs, Draw
 
 STEPS = 14
@@ -32,11 +32,6 @@ class Step:
     @property
     def is_read_only(self) -> bool:
         return self.api.name in _READ_ONLY or "Describe" in self.api.name or self.api.name.startswith("List")
-
-    @property
-    def may_split_transaction(self) -> bool:
-        cases = MAY_JOIN_TRANSACTION.get(self.api.name, ()) if self.request.get("TransactionalId") else ()
-        return any(fnmatchcase(self.case, it) for it in cases)
 
 
 @dataclass(frozen=True)

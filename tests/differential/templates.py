@@ -37,12 +37,6 @@ SKIPPED = {
     ("AlterClientQuotas", "repeated Entries"): "Kafka reports an error, but applies the first entry",
     ("ShareGroupHeartbeat", "stale member epoch"): "Kafka's epochs depend on when it initialises share partitions",
 }
-# After these edge cases of a transactional request, its partitions may be in the transaction on one server only: the
-# servers add them at different points of their checks. The request itself is compared, and the sequence ends.
-MAY_JOIN_TRANSACTION = {
-    "Produce": ("unknown acks", "two batches", "batch without records"),
-    "TxnOffsetCommit": ("* topic", "* topic id", "* partition"),
-}
 
 
 def template(*apis: str) -> Callable[[Template], Template]:
