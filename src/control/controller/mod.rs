@@ -44,6 +44,7 @@ mod sweep;
 mod test_support;
 mod throttles;
 pub mod tier;
+pub mod topic_use;
 mod topics;
 mod turn;
 

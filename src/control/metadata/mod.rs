@@ -36,6 +36,7 @@ mod tables;
 #[cfg(any(test, feature = "testing"))]
 pub mod test_support;
 pub mod tier;
+pub mod topic_use;
 pub mod wanted_factor;
 mod well_formed;
 

@@ -87,6 +87,11 @@ impl<K: Serialize + DeserializeOwned, V> Table<K, V> {
         self.rows.as_ref().map_or(0, Rows::len)
     }
 
+    /// The bytes of the encoded keys and values. Visits every row.
+    pub(crate) fn size(&self) -> usize {
+        self.rows.iter().flatten().map(|(key, value)| key.len() + value.len()).sum()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.rows.is_none()
     }

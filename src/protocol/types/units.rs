@@ -143,6 +143,23 @@ impl fmt::Display for Size {
     }
 }
 
+/// A measured time span in milliseconds, displayed with its two largest units, such as `3h 12m`.
+#[derive(Debug, Clone, Copy)]
+pub struct Span(pub i64);
+
+impl fmt::Display for Span {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (ms, units) = (self.0.max(0).unsigned_abs(), &DURATIONS[..4]);
+        let at = units.iter().position(|it| ms >= it.1).unwrap_or(units.len() - 1);
+        let (name, size) = units[at];
+        write!(f, "{}{name}", ms / size)?;
+        match units.get(at + 1).map(|(name, smaller)| (name, ms % size / smaller)) {
+            Some((name, amount @ 1..)) => write!(f, " {amount}{name}"),
+            _ => Ok(()),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -178,6 +195,12 @@ mod tests {
         for text in ["7d", "1G", "1,5GB", "1MB/s", "0.1KiB"] {
             assert!(without_unit("retention.bytes", text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_span_has_at_most_two_units() {
+        let shown = [-5, 999, 61_000, 3_600_000, 90_061_000].map(|ms| Span(ms).to_string());
+        assert_eq!(shown, ["0s", "0s", "1m 1s", "1h", "1d 1h"]);
     }
 
     #[test]

@@ -13,6 +13,7 @@ use super::Refusal;
 use crate::metadata::config::schemas::SCHEMAS_TOPIC;
 use crate::metadata::deleted::{FormerTopics, SoftDeletion};
 use crate::metadata::link::{Intent, MirrorTopic};
+use crate::metadata::topic_use::TopicUse;
 use crate::metadata::wanted_factor::WantedFactor;
 use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
@@ -22,7 +23,7 @@ use crate::types::{TimestampMs, TopicId};
 const FORMER_MAX: usize = 100;
 
 /// Whether the cluster itself reads and writes the topic of this name. Such a topic cannot be renamed.
-fn is_system_topic(name: &str) -> bool {
+pub fn is_system_topic(name: &str) -> bool {
     InternalTopic::of_name(name).is_some() || name == SCHEMAS_TOPIC
 }
 
@@ -65,6 +66,7 @@ fn removal(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
     let mut records = super::link::removed_rows(image, topic);
     records.extend(super::tier::deletion(image, topic, true));
     records.extend(WantedFactor::replace(image, topic.topic_id, None));
+    records.extend(TopicUse::removal(image, topic.topic_id));
     records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });
     records
 }

@@ -28,6 +28,7 @@ use super::operations::CheckRemoval;
 use super::protection::ChangeProtection;
 use super::request::refuse;
 use super::tier::{ChangeTiers, NoteBackup, ReportDamage};
+use super::topic_use::ReportUses;
 use super::{
     ControllerReply, ControllerRequest, Decision, DecisionContext, OperationReply, RECORDS_MAX,
     Refusal, ReportOfflineRequest, StopCheck,
@@ -56,6 +57,7 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<ChangeProtection>(),
     request::<KeepLink>(),
     request::<SyncSettings>(),
+    request::<ReportUses>(),
     #[cfg(any(test, feature = "testing"))]
     request::<testing::PutNote>(),
 ]);

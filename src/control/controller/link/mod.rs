@@ -23,6 +23,7 @@ pub use self::upkeep::{KeepLink, Upkeep};
 use super::Refusal;
 use super::request::refuse;
 use crate::metadata::link::{Link, LinkOptions, Mirror, MirrorTopic, Truncation};
+use crate::metadata::topic_use::TopicUse;
 use crate::metadata::wanted_factor::WantedFactor;
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
@@ -85,6 +86,7 @@ fn setting_aside(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecor
     let mut records = removed_rows(image, topic);
     records.extend(super::tier::deletion(image, topic, false));
     records.extend(WantedFactor::replace(image, topic.topic_id, None));
+    records.extend(TopicUse::removal(image, topic.topic_id));
     records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });
     records
 }

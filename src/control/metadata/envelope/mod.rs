@@ -24,6 +24,7 @@ use super::tables::{self, Configs, Table};
 use super::tier::{
     BucketFault, BucketMark, DamagedObjects, LastBackup, OnceCompacted, Purge, Tier,
 };
+use super::topic_use::TopicUse;
 use super::wanted_factor::WantedFactor;
 use super::{FORMAT_LEVEL_MAX, MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed, malformed};
@@ -55,6 +56,7 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<RetentionChanged>(),
     table::<IncompleteReplicas>(),
     table::<WantedFactor>(),
+    table::<TopicUse>(),
     #[cfg(any(test, feature = "testing"))]
     table::<testing::NoteV1>(),
     #[cfg(any(test, feature = "testing"))]
