@@ -12,7 +12,7 @@ use super::session::Session;
 use super::{drain, log_dirs, plan};
 use crate::cluster::brokers::BrokerSummary;
 use crate::cluster::plans::Goal;
-use crate::types::units::Size;
+use crate::types::units::{Size, Span};
 use crate::types::{ConfigResource, NodeId};
 
 /// List, configure, drain and decommission brokers
@@ -26,7 +26,7 @@ pub(super) struct BrokerArgs {
 
 #[derive(Debug, Subcommand)]
 enum BrokerCommand {
-    /// List brokers with their state, leaders, replicas and disk use
+    /// List brokers with their state, leaders, replicas, disk use, and when their disks will be full
     #[command(after_help = "Example:\n  kontiki broker list --output json")]
     List,
     /// Show or change the configs of one broker, or the cluster-wide defaults
@@ -103,7 +103,7 @@ pub(super) async fn run(args: BrokerArgs) -> Result<(), Failure> {
             let running = latest.filter(|it| it.ended_ms.is_none());
             warn(running.map(|it| format!("operation {} is running: {}", it.id, it.description)));
             let disks = brokers.iter_mut().map(|it| (it.id, &mut it.disk)).collect();
-            service.add_disk_use(disks).await;
+            service.add_disk_use(Some(context), disks).await;
             output.print(&brokers, || to_text(&brokers))
         }
         BrokerCommand::Config { id, changes, yes } => {
@@ -126,11 +126,18 @@ fn to_text(brokers: &[BrokerSummary]) -> String {
     let live = brokers.iter().filter(|it| it.state != "fenced");
     let reasons: BTreeSet<_> = live.filter_map(|it| it.disk.as_ref()?.unknown.as_ref()).collect();
     warn(reasons.iter().map(|reason| format!("disk use is unknown: {reason}")));
-    let heading = ["id", "state", "address", "rack", "leads", "replicas", "offline", "logs", "free"];
-    table(heading, brokers.iter().map(to_row))
+    let heading = ["id", "state", "address", "rack", "leads", "replicas", "offline", "logs", "free", "full in"];
+    let growing = brokers.iter().filter_map(|broker| {
+        let it = broker.disk.as_ref()?.growth.as_ref().filter(|it| it.full_in_ms.is_some())?;
+        let topics = it.topics.iter().map(|it| format!("{} {}/s", it.name, Size(it.bytes_per_second)));
+        Some([broker.id.to_string(), it.path.clone(), format!("{}/s", Size(it.bytes_per_second)), Vec::from_iter(topics).join(", ")])
+    });
+    let growing = Vec::from_iter(growing);
+    let growth = (!growing.is_empty()).then(|| table(["id", "directory", "growth", "topics that grow most"], growing));
+    format!("{}\n\n{}", table(heading, brokers.iter().map(to_row)), growth.unwrap_or_default())
 }
 
-fn to_row(broker: &BrokerSummary) -> [String; 9] {
+fn to_row(broker: &BrokerSummary) -> [String; 10] {
     let disk = broker.disk.as_ref();
     let space = disk.and_then(|it| it.free_bytes.zip(it.total_bytes));
     [
@@ -143,6 +150,7 @@ fn to_row(broker: &BrokerSummary) -> [String; 9] {
         offline(broker),
         or_unknown(disk.and_then(|it| it.log_bytes).map(Size)),
         or_unknown(space.map(|(free, total)| format!("{} of {}", Size(free), Size(total)))),
+        or_unknown(disk.and_then(|it| it.growth.as_ref()).map(|it| it.full_in_ms.map_or_else(|| "-".to_owned(), |ms| Span(ms).to_string()))),
     ]
 }
 

@@ -1,5 +1,6 @@
 //! `kontiki group`.
 
+pub(super) mod backlog;
 mod offsets_file;
 
 use std::collections::BTreeMap;
@@ -31,7 +32,7 @@ enum GroupCommand {
     /// List groups with their state and type
     #[command(after_help = "Example:\n  kontiki group list --lag")]
     List {
-        /// Also show the total lag of each group, at the cost of one request for each
+        /// Also show each group's lag, its age, and the time until unread records are deleted
         #[arg(long)]
         lag: bool,
     },
@@ -104,8 +105,11 @@ pub(super) async fn run(args: GroupArgs) -> Result<(), Failure> {
         GroupCommand::List { lag: true } => {
             let mut groups = service.list_groups(context).await?;
             service.add_lag(context, &mut groups).await?;
-            let shown = ["name", "state", "type", "lag"].map(|field| (field, field));
-            output.print(&groups, || columns(&groups, shown))
+            let rows = groups.iter().map(|it| {
+                let [lag, age, loss, lost] = backlog::cells(it.lag.flatten(), it.backlog.flatten());
+                [it.name.clone(), it.state.clone(), it.r#type.clone(), lag, age, loss, lost]
+            });
+            output.print(&groups, || table(["name", "state", "type", "lag", "age", "loss in", "lost"], rows))
         }
         GroupCommand::List { lag: false } => {
             let groups = service.list_groups(context).await?;
@@ -157,14 +161,17 @@ fn to_text(group: &GroupDescription) -> String {
     let members = group.members.iter().map(|Member { id, client, host, assigned, .. }| {
         [id.clone(), client.clone(), host.clone(), by_topic(assigned)]
     });
-    let mut shown = ["topic", "partition", "offset", "end", "lag"].map(|field| (field, field));
-    if is_share(group.r#type) {
-        shown[2].0 = "start offset";
-    }
+    let offset = if is_share(group.r#type) { "start offset" } else { "offset" };
+    let offsets = group.offsets.iter().map(|it| {
+        let [offset, end] = [it.offset, it.end].map(|it| it.map_or_else(|| "-".to_owned(), |it| it.to_string()));
+        let [lag, age, loss, lost] = backlog::cells(it.lag, it.backlog);
+        [it.topic.to_string(), it.partition.to_string(), offset, end, lag, age, loss, lost]
+    });
+    let lost: i64 = group.offsets.iter().filter_map(|it| Some(it.backlog?.lost)).sum();
     let not_ready = group.not_ready.as_ref().map_or_else(String::new, |it| {
         format!("\ncause:  {} ({})\nremedy: {}", escape(&it.detail), it.status, it.remedy)
     });
-    let lag = match (group.lag, group.uncounted_partitions()) {
+    let lag = match (group.lag.map(|it| (it - lost).max(0)), group.uncounted_partitions()) {
         (None, _) => "-".to_owned(),
         (Some(lag), 0) => lag.to_string(),
         (Some(lag), others) => {
@@ -172,12 +179,13 @@ fn to_text(group: &GroupDescription) -> String {
         }
     };
     format!(
-        "{}: {} ({}){not_ready}\n\n{}\n\n{}\n\ntotal lag: {lag}",
+        "{}: {} ({}){not_ready}\n\n{}\n\n{}\n\ntotal lag: {lag}\n{}",
         escape(&group.name),
         group.state,
         group.r#type.to_lowercase(),
         table(["member", "client", "host", "partitions"], members),
-        columns(&group.offsets, shown),
+        table(["topic", "partition", offset, "end", "lag", "age", "loss in", "lost"], offsets),
+        backlog::loss_text(lost).unwrap_or_default(),
     )
 }
 

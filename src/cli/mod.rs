@@ -9,6 +9,7 @@ mod acl;
 mod apply;
 mod backup;
 mod broker;
+mod client;
 mod clone;
 mod cluster;
 mod config_check;
@@ -84,6 +85,7 @@ enum Command {
     Schema(schema::SchemaArgs),
     Partition(partition::PartitionArgs),
     Group(group::GroupArgs),
+    Client(client::ClientArgs),
     Txn(txn::TxnArgs),
     Tier(tier::TierArgs),
     Quota(quota::QuotaArgs),
@@ -132,6 +134,7 @@ pub fn run() -> ExitCode {
         Command::Schema(args) => block_on(schema::run(args)),
         Command::Partition(args) => block_on(partition::run(args)),
         Command::Group(args) => block_on(group::run(args)),
+        Command::Client(args) => block_on(client::run(args)),
         Command::Txn(args) => block_on(txn::run(args)),
         Command::Tier(args) => block_on(tier::run(args)),
         Command::Quota(args) => block_on(quota::run(args)),

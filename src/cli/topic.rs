@@ -1,6 +1,7 @@
 //! `kontiki topic`.
 
 mod deleted;
+mod last_use;
 mod protection;
 mod show;
 
@@ -39,13 +40,16 @@ enum TopicCommand {
     )]
     Create(CreateArgs),
     /// List topics with their record counts, sizes and rates
-    #[command(after_help = "Example:\n  kontiki topic list --output json")]
+    #[command(after_help = "Examples:\n  kontiki topic list --output json\n  kontiki topic list --unused 30d")]
     List {
         /// List the deleted topics that can still be undeleted
         #[arg(long)]
         deleted: bool,
+        /// List only the topics that no client has written or read for this long, such as 30d
+        #[arg(long, value_name = "PERIOD", value_parser = crate::cluster::usage::period_ms, conflicts_with = "deleted")]
+        unused: Option<i64>,
     },
-    /// Show each partition's replicas, offsets and size, and the topic's groups
+    /// Show each partition's replicas, offsets and size, and the topic's users and groups
     #[command(after_help = "Example:\n  kontiki topic describe orders")]
     Describe {
         /// Topic names
@@ -185,8 +189,9 @@ pub(super) async fn run(args: TopicArgs) -> Result<(), Failure> {
     let session = &Session::open(&args.connect).await?;
     match args.command {
         TopicCommand::Create(args) => create(session, args).await,
-        TopicCommand::List { deleted: false } => show::list(session).await,
-        TopicCommand::List { deleted: true } => deleted::list(session).await,
+        TopicCommand::List { unused: Some(period_ms), .. } => last_use::list_unused(session, period_ms).await,
+        TopicCommand::List { deleted: false, .. } => show::list(session).await,
+        TopicCommand::List { deleted: true, .. } => deleted::list(session).await,
         TopicCommand::Undelete(args) => deleted::undelete(session, args).await,
         TopicCommand::Purge(args) => deleted::purge(session, args).await,
         TopicCommand::Describe { names } => show::describe(session, &names).await,

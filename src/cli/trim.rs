@@ -46,6 +46,7 @@ pub(super) async fn run(session: &Session, args: TrimArgs) -> Result<(), Failure
     };
     let request = TrimRequest { topic: name, partitions, to, at_most: None, dry_run };
     let trim = session.service.trim(&session.context, request).await?;
+    super::output::warn(&trim.warnings);
     session.output.print(&trim, || {
         let (from, start) = match dry_run {
             true => ("starts at", "would start at"),

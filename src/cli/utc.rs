@@ -1,8 +1,9 @@
-//! Formats timestamps in the UTC form that `kontiki consume --from` accepts.
+//! Formats timestamps in the UTC form that `kontiki consume --from` accepts, or by their age.
 
 use time::UtcDateTime;
 
 use crate::types::TimestampMs;
+use crate::types::units::Span;
 
 /// Formats a timestamp as RFC 3339 in UTC, in whole seconds.
 pub(super) fn utc(ms: TimestampMs) -> String {
@@ -11,6 +12,11 @@ pub(super) fn utc(ms: TimestampMs) -> String {
     };
     let (hour, minute, second) = time.as_hms();
     format!("{}T{hour:02}:{minute:02}:{second:02}Z", time.date())
+}
+
+/// Formats a past time by its age, such as `3h 12m ago`.
+pub(super) fn ago(ms: TimestampMs) -> String {
+    format!("{} ago", Span(crate::types::time::wall_ms().saturating_sub(ms)))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{Error, Result, refused};
+use crate::broker::usage::{PROGRAM_BACKUP, PROGRAM_CONSOLE};
 use crate::client::{Admin, Client, ClientConfig, Protocol};
 use crate::metadata::security::SECURITY_LEVEL;
 use crate::net::Connector;
@@ -52,19 +53,28 @@ impl BrokerAccess {
     }
 
     /// Returns a copy whose requests the brokers authorize and audit as those of the caller in `context`. It shares the
-    /// connection limit with `self`.
-    pub fn on_behalf_of(&self, context: &RequestContext) -> Arc<Self> {
+    /// connection limit with `self`. The reads of the console count as no use of a topic.
+    pub fn on_behalf_of(&self, context: &RequestContext, is_console: bool) -> Arc<Self> {
+        let connector = self.connector.clone().as_program(if is_console {
+            PROGRAM_CONSOLE
+        } else {
+            "kontiki-http"
+        });
         let user = context.principal().as_str().strip_prefix("User:");
         let caller =
             user.map(|user| OnBehalf { user: Some(user.to_owned()), address: context.address() });
-        Arc::new(Self { caller, ..self.clone() })
+        Arc::new(Self { caller, connector, ..self.clone() })
     }
 
     /// Returns a copy for scheduled backups. Brokers allow it every read, provided that they authenticate
     /// the sender as a node.
     pub fn for_backups(&self) -> Arc<Self> {
         let caller = Some(OnBehalf { user: None, address: Ipv4Addr::LOCALHOST.into() });
-        Arc::new(Self { caller, ..self.clone() })
+        Arc::new(Self {
+            caller,
+            connector: self.connector.clone().as_program(PROGRAM_BACKUP),
+            ..self.clone()
+        })
     }
 
     pub(super) fn begin_wait(&self) -> Option<OwnedSemaphorePermit> {

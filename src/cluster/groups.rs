@@ -18,10 +18,12 @@ pub use self::reset::{ResetRequest, ResetTarget};
 use self::unread::{share_lags, with_siblings};
 use super::preflight::after_deleting;
 use super::{ClusterService, Result, refused};
+use crate::broker::usage::backlog::Backlog;
 use crate::client::share_groups::is_share;
 use crate::client::{Admin, ClusterView, OffsetQuery};
 use crate::protocol::ErrorCode;
 use crate::service::hidden_offsets::CountHiddenOffsets;
+use crate::service::usage::lag::ReportLag;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::tasks::boxed;
 use crate::types::text::count;
@@ -36,11 +38,14 @@ const GROUPS_IN_FLIGHT_MAX: usize = 8;
 pub struct GroupSummary {
     pub name: String,
     pub state: String,
-    r#type: String,
+    pub r#type: String,
     protocol_type: String,
     /// The group's total lag, as in the group's description. Present only with `lag=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    lag: Option<Option<i64>>,
+    pub lag: Option<Option<i64>>,
+    /// The worst backlog of its partitions. Present only with `lag=true`, and null if it is unknown or there is no offset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backlog: Option<Option<Backlog>>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -59,6 +64,8 @@ pub struct GroupDescription {
     /// The total lag over the partitions with a committed offset or, for a share group, over all partitions. Null if
     /// there is no such partition, if a leader does not answer, or if offsets are omitted.
     pub lag: Option<i64>,
+    /// The worst backlog of the partitions. Null if one is unknown, if there is no offset, or if offsets are omitted.
+    pub backlog: Option<Backlog>,
 }
 
 impl GroupDescription {
@@ -82,13 +89,16 @@ pub struct Member {
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct PartitionLag {
-    topic: Arc<str>,
-    partition: i32,
+    pub topic: Arc<str>,
+    pub partition: i32,
     /// The committed offset or, for a share group, the start offset. Null until the group commits.
-    offset: Option<Offset>,
+    pub offset: Option<Offset>,
     /// The high watermark. Null if no leader answers.
-    end: Option<Offset>,
-    lag: Option<i64>,
+    pub end: Option<Offset>,
+    /// It includes the records that were deleted unread, which `backlog` counts.
+    pub lag: Option<i64>,
+    /// Null if it is unknown, or if the group has no offset.
+    pub backlog: Option<Backlog>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -110,6 +120,7 @@ impl ClusterService {
             r#type: group.group_type.to_string(),
             protocol_type: group.protocol_type.to_string(),
             lag: None,
+            backlog: None,
         });
         Ok(summaries.collect())
     }
@@ -129,11 +140,30 @@ impl ClusterService {
         fetched - offsets.len() + Box::pin(admin.call_enveloped(&call)).await.unwrap_or(0_usize)
     }
 
-    /// Fills in the total lag, where the caller may describe all topics of the group. Costs two requests for each group.
+    /// Fills in the total lag and the backlog, where the caller may describe all topics of the group.
     pub async fn add_lag(
         &self,
         context: &RequestContext,
         groups: &mut [GroupSummary],
+    ) -> Result<()> {
+        let names = Some(groups.iter().map(|it| it.name.clone()).collect());
+        let lags =
+            Box::pin(self.lags(context, ReportLag { groups: names, ..ReportLag::default() })).await;
+        for group in groups.iter_mut() {
+            let (lag, backlog) = lags.total(&group.name);
+            (group.lag, group.backlog) = (Some(lag), Some(backlog));
+        }
+        let mut rest = Vec::from_iter(
+            groups.iter_mut().filter(|it| !lags.is_complete || is_share(&it.r#type)),
+        );
+        if rest.is_empty() { Ok(()) } else { self.ask_for_lag(context, &mut rest).await }
+    }
+
+    /// Fills in the total lag with two requests for each group. This works at any format level, and for share groups.
+    async fn ask_for_lag(
+        &self,
+        context: &RequestContext,
+        groups: &mut [&mut GroupSummary],
     ) -> Result<()> {
         let admin = self.source.admin().await?;
         let fetch = |name: String, is_share: bool| async move {
@@ -198,6 +228,18 @@ impl ClusterService {
             member.assigned.retain(is_visible);
             consumed.extend(member.assigned.iter().cloned());
         }
+        // Before the end offsets, so that the lag includes all that is lost.
+        let call = ReportLag {
+            groups: Some([name.to_owned()].into()),
+            topic: None,
+            with_partitions: true,
+        };
+        let (lags, mut backlogs) = (Box::pin(self.lags(context, call)).await, BTreeMap::new());
+        for row in lags.of_group(name) {
+            backlogs.extend(row.partitions.iter().map(|&(partition, _, it)| {
+                (TopicPartition { topic: row.topic.clone(), partition }, it)
+            }));
+        }
         let ends = end_offsets(admin, &cluster, &consumed).await;
         let shared = match shared {
             Some(progress) => {
@@ -209,7 +251,8 @@ impl ClusterService {
         let offsets = consumed.into_iter().map(|id| {
             let (offset, end) = (committed.get(&id).copied(), ends.get(&id).copied());
             let lag = shared.as_ref().map_or_else(|| lag(offset, end), |it| *it.get(&id)?);
-            PartitionLag { topic: id.topic, partition: id.partition, offset, end, lag }
+            let backlog = backlogs.get(&id).copied().flatten();
+            PartitionLag { topic: id.topic, partition: id.partition, offset, end, lag, backlog }
         });
         let members = group.members.into_iter().map(|member| Member {
             id: member.id,
@@ -227,6 +270,7 @@ impl ClusterService {
             members: members.collect(),
             offsets: offsets.collect(),
             omitted_offsets,
+            backlog: lags.total(name).1,
             lag: match &shared {
                 _ if omitted_offsets > 0 => None,
                 Some(shared) => sum(shared.values().copied()),

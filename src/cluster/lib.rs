@@ -50,6 +50,7 @@ pub mod topics;
 pub mod transactions;
 pub mod trim;
 pub mod upgrade;
+pub mod usage;
 mod users;
 
 pub mod backup;

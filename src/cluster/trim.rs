@@ -33,6 +33,9 @@ pub struct Trim {
     name: String,
     trimmed: bool,
     pub partitions: Vec<TrimmedPartition>,
+    /// Names the groups that had not read the deleted records.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -103,12 +106,18 @@ impl ClusterService {
         let targets = places.iter().map(|(partition, place)| {
             (*partition, place.at.min(limit(*partition).max(place.start)))
         });
-        let targets = targets.collect();
+        let targets: std::collections::BTreeMap<_, _> = targets.collect();
+        let lags = Box::pin(self.group_offsets(context, Some(&topic))).await;
+        let groups = super::review::unread_by(&lags, &topic, |it| {
+            Some((places.get(&it)?.start, *targets.get(&it)?))
+        });
+        let warnings =
+            Vec::from_iter(groups.map(|it| format!("the trim deletes records of {topic}; {it}")));
         let starts = if dry_run { targets } else { admin.delete_records(&topic, &targets).await? };
         let partitions = starts.into_iter().filter_map(|(partition, start)| {
             let place = places.get(&partition)?;
             Some(TrimmedPartition { partition, from: place.start, start, end: place.end })
         });
-        Ok(Trim { name: topic, trimmed: !dry_run, partitions: partitions.collect() })
+        Ok(Trim { name: topic, trimmed: !dry_run, partitions: partitions.collect(), warnings })
     }
 }

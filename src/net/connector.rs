@@ -33,6 +33,8 @@ pub struct Connector {
     /// may share a thread with Raft.
     is_node: bool,
     preamble: Option<Arc<[u8]>>,
+    /// The software name that a native client tells the broker.
+    pub(crate) program: &'static str,
     /// The advertised and the bound address of each listener of this process.
     own_listeners: Arc<[(HostPort, HostPort)]>,
 }
@@ -77,6 +79,7 @@ impl Connector {
             routes: Arc::new(Dial::default()),
             is_node: false,
             preamble: None,
+            program: "kontiki",
             own_listeners: Arc::default(),
         }
     }
@@ -101,6 +104,11 @@ impl Connector {
     /// checked against the advertised address.
     pub fn with_own_listeners(self, own_listeners: Arc<[(HostPort, HostPort)]>) -> Self {
         Self { own_listeners, ..self }
+    }
+
+    /// Makes brokers list the native connections under this software name.
+    pub fn as_program(self, program: &'static str) -> Self {
+        Self { program, ..self }
     }
 
     /// Makes each TLS or SASL connection start with a preamble that names `caller` as the user on

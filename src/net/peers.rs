@@ -344,7 +344,7 @@ impl Peers {
         let (mut preface, hello): (&[u8], _) = match &self.shared.identity {
             Some(identity) => (&[], identity.hello(purpose)),
             None => {
-                let software = SOFTWARE.to_owned();
+                let software = SOFTWARE.replacen("kontiki", self.shared.connector.program, 1);
                 (&CLIENT_PREFACE, Hello { cluster_id: None, node: None, purpose, software })
             }
         };

@@ -87,7 +87,16 @@ pub(super) fn broker_setup(
     let quotas = Some(settings.sizing.quotas.clone());
     let make_connector = crate::link::connect::connector;
     let bucket = settings.bucket.clone();
-    BrokerSetup { config, settings: settings.broker.clone(), quotas, make_connector, bucket }
+    let clients_max = BrokerSetup::CLIENTS_MAX
+        .min(usize::try_from(settings.sizing.memory_bytes >> 17).unwrap_or(usize::MAX));
+    BrokerSetup {
+        config,
+        settings: settings.broker.clone(),
+        quotas,
+        clients_max,
+        make_connector,
+        bucket,
+    }
 }
 
 pub(super) fn server_config(

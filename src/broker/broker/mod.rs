@@ -59,6 +59,7 @@ pub mod testing;
 mod ticks;
 pub mod tier;
 mod transactions;
+pub mod usage;
 mod wiring;
 
 use std::fmt;
@@ -146,6 +147,8 @@ pub struct Broker {
     /// `None`: the broker has no limits.
     quotas: Option<Quotas>,
     metrics: Metrics,
+    clients: Arc<usage::ClientTable>,
+    disk_forecasts: usage::disks::DiskForecasts,
     leader_streams: Arc<LeaderStreams>,
     data: Handle,
     /// The epoch of the clean shutdown before this start; NONE if there was none.

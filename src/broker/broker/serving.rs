@@ -17,6 +17,7 @@ use super::tier::Waiting;
 use super::{Broker, Enlisting, FetchQuery, cold_read, disk_watch, producer_limit};
 use crate::controller::protection;
 use crate::coordinator::InternalTopic;
+use crate::broker::usage::Client;
 use crate::metadata::BrokerImage;
 use crate::metadata::deleted::is_hidden;
 use crate::protocol::ErrorCode;
@@ -44,20 +45,21 @@ impl Broker {
         acks: i16,
         timeout: Duration,
     ) -> impl Future<Output = Vec<Result<Produced, PartitionError>>> + Send + 'static + use<> {
-        self.produce_as(entries, acks, timeout, false)
+        self.produce_as(None, entries, acks, timeout, false)
     }
 
     /// As [`Broker::produce`]. What a link's rollback returns was accepted by the other cluster, and passes the registry's guards.
     #[doc(hidden)]
     pub fn produce_as(
         &self,
+        client: Option<&Client>,
         entries: Vec<(TopicIdPartition, BytesMut)>,
         acks: i16,
         timeout: Duration,
         is_rollback: bool,
     ) -> impl Future<Output = Vec<Result<Produced, PartitionError>>> + Send + 'static + use<> {
         let admitted = |(id, batch)| (id, batch, Ok(Admission::default()));
-        counted(self.work.outcomes.clone(), self.append_all(entries.into_iter().map(admitted), acks, timeout, is_rollback))
+        counted(self.work.outcomes.clone(), self.append_all(client, entries.into_iter().map(admitted), acks, timeout, is_rollback))
     }
 
     /// As [`Broker::produce`], of batches that the coordinator of their transaction was asked about.
@@ -68,23 +70,41 @@ impl Broker {
         acks: i16,
         timeout: Duration,
     ) -> impl Future<Output = Vec<Result<Produced, PartitionError>>> + Send + 'static + use<> {
+        self.produce_enlisted_as(None, entries, enlisting, acks, timeout)
+    }
+
+    /// As [`Broker::produce_enlisted`], and counts the bytes for `client`.
+    #[doc(hidden)]
+    pub fn produce_enlisted_as(
+        &self,
+        client: Option<&Client>,
+        entries: Vec<(TopicIdPartition, BytesMut)>,
+        enlisting: Enlisting,
+        acks: i16,
+        timeout: Duration,
+    ) -> impl Future<Output = Vec<Result<Produced, PartitionError>>> + Send + 'static + use<> {
         let admitted = |((id, batch), enlisted): (_, Result<_, _>)| {
             (id, batch, enlisted.map(|guard| Admission { guard, ..Admission::default() }))
         };
         let entries = entries.into_iter().zip(enlisting).map(admitted);
-        counted(self.work.outcomes.clone(), self.append_all(entries, acks, timeout, false))
+        counted(self.work.outcomes.clone(), self.append_all(client, entries, acks, timeout, false))
     }
 
     fn append_all(
         &self,
+        client: Option<&Client>,
         entries: impl Iterator<Item = (TopicIdPartition, BytesMut, Result<Admission, PartitionError>)>,
         acks: i16,
         timeout: Duration,
         is_rollback: bool,
     ) -> Vec<(TopicIdPartition, Attempt)> {
         let deadline = time::now() + timeout;
+        let (mut writes, mut unseen) = (client.map(Client::writes), client);
         let outcomes = entries.map(|(id, batch, admission)| {
             let size = batch.len() as u64;
+            if let Some(client) = unseen.take() {
+                client.on_produce(acks, &batch);
+            }
             let (outcome, validator) = admission
                 .and_then(|admission| {
                     let attempt = self.append(id, batch, acks, deadline, admission, is_rollback);
@@ -99,6 +119,7 @@ impl Broker {
             } else {
                 self.metrics.produced_batches.inc();
                 self.metrics.produced_bytes.inc_by(size);
+                writes.iter_mut().for_each(|it| it.add(id.topic_id, size));
             }
             (id, (outcome, validator))
         });

@@ -76,6 +76,7 @@ impl Broker {
             spawn_on(&broker.data, boxed(link::supervise(Arc::downgrade(&broker))));
             spawn_on(&broker.data, boxed(schemas::follow(Arc::downgrade(&broker))));
             spawn_on(&broker.data, boxed(super::deleted::keep_purging(Arc::downgrade(&broker))));
+            spawn_on(&broker.data, boxed(super::usage::last_use::keep_reported(Arc::downgrade(&broker))));
             spawn_on(control, boxed(keep_replicated(Arc::downgrade(&broker))));
             if let Some(quotas) = broker.quotas.clone() {
                 let (registry, metrics) = (Arc::downgrade(&broker.registry), broker.metrics.clone());
@@ -93,7 +94,8 @@ impl Broker {
     /// configured bound. Nothing is served afterwards.
     pub async fn shut_down(&self) {
         self.signals.stop();
-        self.signals.wait_for(|phase| *phase == Phase::Stopped).await;
+        let stopped = self.signals.wait_for(|phase| *phase == Phase::Stopped);
+        futures_util::future::join(stopped, Box::pin(self.report_last_uses())).await;
         let thread = self.partitions_thread.lock().take();
         let Some(thread) = thread else { return };
         self.tiering.stop();

@@ -297,6 +297,12 @@ impl<'a> Wiring<'a> {
             settings: self.setup.settings.clone(),
             live_settings,
             quotas: self.setup.quotas.clone(),
+            clients: super::usage::ClientTable::new(
+                self.setup.clients_max,
+                self.setup.settings.series_max,
+                self.clock.clone(),
+            ),
+            disk_forecasts: super::usage::disks::DiskForecasts::default(),
             leader_streams: Arc::new(leader_streams),
             departures: self.departures.clone(),
             recent_writes: self.recent_writes.clone(),

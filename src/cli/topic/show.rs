@@ -132,6 +132,7 @@ fn topic_text(topic: &TopicDescription) -> String {
     ];
     let rows = partitions.iter().map(|it| partition_row(it, contents));
     let mut sections = vec![facts.join("\n"), table(heading, rows)];
+    sections.extend(summary.last_use.iter().flat_map(super::last_use::sections));
     sections.extend(consumers.iter().flat_map(consumer_sections));
     sections.join("\n\n")
 }
@@ -165,10 +166,20 @@ fn partition_row(partition: &PartitionView, topic: &TopicContents) -> [String; 1
 }
 
 fn consumer_sections(TopicConsumers { groups, unknown }: &TopicConsumers) -> Vec<String> {
-    let rows = groups
-        .iter()
-        .map(|it| [it.name.clone(), it.r#type.clone(), it.state.clone(), or_unknown(it.lag)]);
-    let listed = (!groups.is_empty()).then(|| table(["group", "type", "state", "lag"], rows));
+    let rows = groups.iter().map(|it| {
+        let [lag, age, loss, lost] = crate::cli::group::backlog::cells(it.lag, it.backlog);
+        [
+            it.name.clone(),
+            it.r#type.clone(),
+            it.state.clone(),
+            or_unknown(it.lag.map(|_| lag)),
+            age,
+            loss,
+            lost,
+        ]
+    });
+    let listed = (!groups.is_empty())
+        .then(|| table(["group", "type", "state", "lag", "age", "loss in", "lost"], rows));
     let note = match unknown {
         Some(reason) => Some(format!("groups may be missing: {}", escape(reason))),
         None => groups

@@ -28,7 +28,10 @@ impl ClusterService {
         for GroupReport { name, kind, state, lag } in reports.into_values().flat_map(|it| it.groups)
         {
             if self.may_describe(context, Resource::Group(&name)) {
-                groups.insert(name.clone(), TopicGroup { name, r#type: kind, state, lag });
+                groups.insert(
+                    name.clone(),
+                    TopicGroup { name, r#type: kind, state, lag, backlog: None },
+                );
             }
         }
         TopicConsumers {

@@ -21,6 +21,7 @@ use crate::types::{ClusterId, HostPort, NodeId};
 /// of calls to all brokers; the later calls skip it.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
+#[derive(Clone)]
 pub(crate) struct Survey {
     /// The admin client and the cluster's id, or the reason why no broker can be asked.
     client: Result<(Admin, Option<ClusterId>), String>,
@@ -28,6 +29,7 @@ pub(crate) struct Survey {
     /// earlier call to it failed.
     brokers: BTreeMap<NodeId, Result<HostPort, String>>,
     denial: Option<Refusal>,
+    patience: Duration,
 }
 
 impl Survey {
@@ -37,14 +39,25 @@ impl Survey {
             Ok::<_, Error>((admin.clone(), admin.refresh().await?))
         });
         let mut brokers = BTreeMap::new();
-        let client = in_time(connect).await.map(|(admin, view)| {
+        let client = in_time(TIMEOUT, connect).await.map(|(admin, view)| {
             for (id, broker) in &view.brokers {
                 let address = (!broker.fenced).then(|| broker.endpoints.client.clone());
                 brokers.insert(*id, address.ok_or_else(|| "fenced".to_owned()));
             }
             (admin, view.cluster_id)
         });
-        Self { client, brokers, denial: None }
+        Self { client, brokers, denial: None, patience: TIMEOUT }
+    }
+
+    /// Waits this long for each answer, for calls that make a broker ask others.
+    pub(crate) fn set_patience(&mut self, patience: Duration) {
+        self.patience = patience;
+    }
+
+    /// The reason why some broker is missing from the answers so far, if one is.
+    pub(crate) fn gap(&self, lack: &str) -> Option<String> {
+        (self.client.is_err() || self.brokers.values().any(Result::is_err))
+            .then(|| self.explain(lack))
     }
 
     pub(super) fn limit_to(&mut self, brokers: &[NodeId]) {
@@ -55,12 +68,24 @@ impl Survey {
         &mut self,
         call: impl ClientCall<Reply = BrokerAnswer<T>>,
     ) -> BTreeMap<NodeId, T> {
+        let call = Sealed::new(&call);
+        self.ask_each(|_| Some(&call)).await
+    }
+
+    /// Sends each broker its own call, if it has one. The reply to every call must be a `BrokerAnswer<T>`.
+    pub(crate) async fn ask_each<'a, T: DeserializeOwned>(
+        &mut self,
+        call_of: impl Fn(NodeId) -> Option<&'a Sealed>,
+    ) -> BTreeMap<NodeId, T> {
         let Ok((admin, cluster_id)) = &self.client else { return BTreeMap::new() };
-        let (call, mut ids, mut asked) = (Sealed::new(&call), Vec::new(), Vec::new());
+        let (mut ids, mut asked) = (Vec::new(), Vec::new());
         for (id, address) in &self.brokers {
-            let Ok(address) = address else { continue };
+            let (Ok(address), Some(call)) = (address, call_of(*id)) else { continue };
             ids.push(*id);
-            asked.push(in_time(admin.call_enveloped_at::<BrokerAnswer<T>>(address, &call)));
+            asked.push(in_time(
+                self.patience,
+                admin.call_enveloped_at::<BrokerAnswer<T>>(address, call),
+            ));
         }
         let answers = join_all(asked).await;
         let mut reports = BTreeMap::new();
@@ -97,7 +122,7 @@ impl Survey {
 
     /// Builds the explanation for a missing value: the text `lack`, followed by the brokers that
     /// did not answer and why.
-    pub(super) fn explain(&self, lack: &str) -> String {
+    pub(crate) fn explain(&self, lack: &str) -> String {
         let mut silent = BTreeMap::<&str, Vec<NodeId>>::new();
         for (id, address) in &self.brokers {
             if let Err(problem) = address {
@@ -113,7 +138,10 @@ impl Survey {
     }
 }
 
-async fn in_time<T>(asked: impl Future<Output = Result<T, Error>>) -> Result<T, String> {
-    let silence = |_| format!("no answer within {} s", TIMEOUT.as_secs());
-    timeout(TIMEOUT, asked).await.map_err(silence)?.map_err(|error| error.to_string())
+async fn in_time<T>(
+    limit: Duration,
+    asked: impl Future<Output = Result<T, Error>>,
+) -> Result<T, String> {
+    let silence = |_| format!("no answer within {} s", limit.as_secs());
+    timeout(limit, asked).await.map_err(silence)?.map_err(|error| error.to_string())
 }

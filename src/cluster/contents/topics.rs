@@ -2,13 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::join;
+
 use super::survey::Survey;
 use crate::ClusterService;
 use crate::broker::contents::TopicReport;
 use crate::service::RequestContext;
 use crate::service::content_calls::ReportTopics;
 use crate::service::inventory::{PartitionContents, TopicContents, TopicDetail, TopicSummary};
+use crate::service::usage::lag::ReportLag;
 use crate::types::{NodeId, TopicId};
+use crate::usage::last_uses;
 
 /// The most topics that a request lists by id. For more, the brokers are asked to report all topics.
 const NAMED_MAX: usize = 1000;
@@ -56,16 +60,19 @@ impl ClusterService {
     }
 
     /// Fills in the sizes and offsets of the topics and their partitions. `with_groups` also adds their
-    /// consumer groups, at one more request per topic to each broker.
+    /// last use and consumer groups, at two more requests per topic to each broker.
     pub async fn add_details(
         &self,
         context: &RequestContext,
         topics: Vec<&mut TopicDetail>,
         with_groups: bool,
     ) {
-        let ids = topics.iter().map(|topic| topic.summary.id).collect();
+        let ids: BTreeSet<_> = topics.iter().map(|topic| topic.summary.id).collect();
         let mut survey = Survey::start(self).await;
-        let reports = Reports::gather(&mut survey, ids).await;
+        let (mut second, used) =
+            (survey.clone(), if with_groups { ids.clone() } else { BTreeSet::new() });
+        let (reports, mut uses) =
+            join(Reports::gather(&mut survey, ids), last_uses(&mut second, used)).await;
         for topic in topics {
             for (partition, contents) in
                 topic.partitions.iter_mut().zip(reports.fill(&mut topic.summary))
@@ -73,7 +80,18 @@ impl ClusterService {
                 partition.contents = Some(contents);
             }
             if with_groups {
-                topic.consumers = Some(self.consumers(context, &mut survey, topic).await);
+                let call =
+                    ReportLag { topic: Some(topic.summary.name.clone()), ..ReportLag::default() };
+                let (mut consumers, lags) = join(
+                    self.consumers(context, &mut survey, topic),
+                    self.lags_from(context, &mut second, call),
+                )
+                .await;
+                for group in &mut consumers.groups {
+                    group.backlog = lags.of_group(&group.name).next().and_then(|it| it.backlog);
+                }
+                (topic.consumers, topic.summary.last_use) =
+                    (Some(consumers), uses.remove(&topic.summary.id));
             }
         }
     }

@@ -285,7 +285,7 @@ impl ClusterService {
     ) -> Result<()> {
         let mut disks: Vec<_> =
             calls.admin.refresh().await?.brokers.keys().map(|id| (*id, None)).collect();
-        self.add_disk_use(disks.iter_mut().map(|(id, disk)| (*id, disk)).collect()).await;
+        self.add_disk_use(None, disks.iter_mut().map(|(id, disk)| (*id, disk)).collect()).await;
         let factors = factors
             .iter()
             .copied()

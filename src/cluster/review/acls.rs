@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::victims::Activity;
 use crate::ClusterService;
 use crate::metadata::security::AclPermission::{Allow, Deny};
 use crate::metadata::security::{AclBinding, PatternType, ResourceType};
@@ -69,6 +70,43 @@ impl ClusterService {
                 _ => {}
             }
             all.insert(acl.clone(), review);
+        }
+        let restricts = !removed.is_empty()
+            || added.iter().any(|it| it.permission == Deny)
+            || settings.allow_if_no_acl;
+        let activities =
+            if restricts { Box::pin(self.activities(context)).await } else { BTreeSet::new() };
+        let mut victims = BTreeMap::<&AclBinding, BTreeSet<String>>::new();
+        for it in &activities {
+            let Activity { principal, address, operation, resource_type, .. } = it;
+            let access = Access {
+                principal,
+                address: *address,
+                operation: *operation,
+                resource_type: *resource_type,
+            };
+            let cause = match (
+                before.decide(&settings, access, &it.name),
+                after.decide(&settings, access, &it.name),
+            ) {
+                (old, new) if !old.is_allowed() || new.is_allowed() => None,
+                (_, Decision::Denied(deny)) => added.get(deny),
+                (Decision::Allowed(allow), _) => removed.get(allow),
+                // It relied on allow.everyone.if.no.acl.found.
+                _ => added.iter().find(|acl| {
+                    AclIndex::from_iter([(*acl).clone()]).protects(*resource_type, &it.name)
+                }),
+            };
+            if let Some(acl) = cause {
+                victims.entry(acl).or_default().insert(format!("{principal} {}", it.deed()));
+            }
+        }
+        for (acl, deeds) in victims {
+            let text = format!(
+                "recent clients lose access: {}",
+                super::listed(Vec::from_iter(deeds), ", ")
+            );
+            all.entry(acl.clone()).or_default().add(Concern::Disruption, [text]);
         }
         // The principal is empty if the cluster cannot report it.
         for (acl, review) in all.iter_mut().filter(|_| !caller.principal.is_empty()) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::{listed, within};
+use super::{listed, unread_by, within};
 use crate::client::StartAt;
 use crate::metadata::InternalTopic;
 use crate::metadata::tier::ENABLE;
@@ -18,6 +18,7 @@ use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
 use crate::types::units::Size;
 use crate::types::{ConfigResource, time};
+use crate::usage::Lags;
 use crate::{ClusterService, Result};
 
 /// How many topics are counted at a time.
@@ -35,6 +36,10 @@ pub(super) type Settings = BTreeMap<&'static str, Setting>;
 
 fn records(counts: impl Iterator<Item = i64>) -> Option<String> {
     usize::try_from(counts.sum::<i64>()).ok().filter(|it| *it > 0).map(|it| count(it, "record"))
+}
+
+fn and(text: String, more: Option<String>) -> String {
+    more.map(|it| format!("{text}; {it}")).unwrap_or(text)
 }
 
 /// Whether the config `key` has an effect under the cleanup policy. An unknown policy may be any.
@@ -84,12 +89,13 @@ impl ClusterService {
             }
             _ => topics.retain(|it| inherits(it)),
         }
-        let mut losses = Vec::new();
+        let only = if let ConfigResource::Topic(name) = resource { Some(&**name) } else { None };
+        let (lags, mut losses) = (self.group_offsets(context, only).await, Vec::new());
         let counting = async {
             for chunk in topics.chunks(CONCURRENCY) {
                 let mut asked = Vec::new();
                 for topic in chunk {
-                    asked.push(Box::pin(self.topic_loss(context, &topic.name, key, new)));
+                    asked.push(Box::pin(self.topic_loss(context, &topic.name, key, new, &lags)));
                 }
                 losses.extend(join_all(asked).await);
             }
@@ -126,13 +132,16 @@ impl ClusterService {
         topic: &str,
         key: &str,
         new: Option<&str>,
+        lags: &Lags,
     ) -> Result<Option<String>> {
+        // Ends the sentence with the number of records, and the groups that have not read them.
         let before = async |at| -> Result<_> {
             let admin =
                 self.admin_for(context, AclOperation::Describe, Resource::Topic(topic)).await?;
-            Ok(records(
-                admin.find_places(topic, &[], at).await?.values().map(|it| it.at - it.start),
-            ))
+            let places = admin.find_places(topic, &[], at).await?;
+            let groups =
+                unread_by(lags, topic, |number| places.get(&number).map(|it| (it.start, it.at)));
+            Ok(records(places.values().map(|it| it.at - it.start)).map(|it| and(it, groups)))
         };
         Ok(match (key, limit(new)) {
             (RETENTION_MS, Some(ms)) => before(StartAt::Time((time::wall_ms() - ms).max(0)))
@@ -150,7 +159,18 @@ impl ClusterService {
                 });
                 match beyond.sum::<Option<u64>>() {
                     Some(0) => None,
-                    Some(bytes) => Some(format!("retention deletes up to {}", Size(bytes))),
+                    Some(total) => {
+                        let groups = unread_by(lags, topic, |number| {
+                            let it =
+                                detail.partitions.get(usize::try_from(number).ok()?)?.contents?;
+                            let size = i128::from(it.size_bytes? + it.remote_bytes.unwrap_or(0));
+                            let doomed = i128::from(it.record_count?)
+                                * (size - i128::from(bytes)).max(0)
+                                / size.max(1);
+                            Some((it.start_offset?, it.start_offset? + i64::try_from(doomed).ok()?))
+                        });
+                        Some(and(format!("retention deletes up to {}", Size(total)), groups))
+                    }
                     None => Some("it may delete records; a partition's size is unknown".to_owned()),
                 }
             }
@@ -172,7 +192,7 @@ impl ClusterService {
             }
             _ => before(StartAt::Latest)
                 .await?
-                .map(|it| format!("compaction may delete some of {it} earlier")),
+                .map(|it| format!("earlier compaction may delete some of {it}")),
         })
     }
 }

@@ -8,6 +8,7 @@ mod configs;
 mod losses;
 mod topics;
 mod users;
+mod victims;
 
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ pub use self::acls::AclFindings;
 pub use self::configs::{ConfigPlan, PlannedConfig};
 pub use self::topics::DeletionPlan;
 pub(crate) use self::topics::plan_deletion;
+pub(crate) use self::victims::unread_by;
 use super::ClusterService;
 use super::source::Source;
 use crate::service::RequestContext;

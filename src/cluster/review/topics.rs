@@ -1,12 +1,17 @@
 //! Reviews the deletion of topics and of subjects.
 
+use super::victims::recent_users;
 use super::{DRY_RUN_TIMEOUT, listed, within};
 use crate::ClusterService;
 use crate::service::RequestContext;
 use crate::service::inventory::{PartitionView, TopicDetail, TopicSummary};
 use crate::service::review::{Concern, Review, names};
 use crate::types::text::count;
+use crate::types::time;
 use crate::types::units::Size;
+
+/// A topic that was read this recently has a waiting consumer.
+const WAITING_MS: i64 = 10_000;
 
 /// What the deletion of one topic takes away.
 #[derive(Debug)]
@@ -89,5 +94,11 @@ pub(crate) fn plan_deletion(TopicDetail { summary, consumers, .. }: TopicDetail)
         cause => cause.map(|it| format!("topic {name} may be in use: {it}")),
     };
     review.add(Concern::Disruption, finding);
+    if let Some(used) = summary.last_use {
+        // A consumer that waits for records has no rate, and may have no group.
+        let is_read = used.last_read_ms >= Some(time::wall_ms() - WAITING_MS);
+        let concern = if is_read { Concern::Disruption } else { Concern::Warning };
+        review.add(concern, recent_users(&used).map(|it| format!("topic {name} has users: {it}")));
+    }
     DeletionPlan { name, records, review }
 }

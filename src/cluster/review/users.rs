@@ -1,6 +1,9 @@
 //! Reviews the deletion of SCRAM users.
 
-use super::{TIMEOUT, within};
+use std::collections::BTreeSet;
+
+use super::victims::Activity;
+use super::{TIMEOUT, listed, within};
 use crate::ClusterService;
 use crate::metadata::security::ScramMechanism;
 use crate::service::review::{Concern, Review};
@@ -31,6 +34,7 @@ impl ClusterService {
             settings =
                 within(TIMEOUT, async { Ok(self.widest_settings(context).await) }).await.flatten();
         }
+        let activities = Box::pin(self.activities(context)).await;
         let review = |name: &&str| {
             let mut review = Review::default();
             review.add(
@@ -38,6 +42,14 @@ impl ClusterService {
                 (own == Some(name)).then(|| {
                     format!("{name} is your own user, so the deletion would lock you out")
                 }),
+            );
+            let own_activities =
+                activities.iter().filter(|it| it.principal.strip_prefix("User:") == Some(name));
+            let deeds = Vec::from_iter(BTreeSet::from_iter(own_activities.map(Activity::deed)));
+            review.add(
+                Concern::Warning,
+                (!deeds.is_empty())
+                    .then(|| format!("{name} is in use: it {}", listed(deeds, ", "))),
             );
             let remedy = match &settings {
                 _ if mechanism.is_some() => String::new(),

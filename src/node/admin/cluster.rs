@@ -53,7 +53,7 @@ pub(super) async fn brokers(
     let Json(mut list) = BrokerList::page(brokers, &page);
     if wanted.disk {
         let disks = list.brokers.iter_mut().map(|it| (NodeId(it.node_id), &mut it.disk)).collect();
-        call.cluster.add_disk_use(disks).await;
+        call.cluster.add_disk_use(Some(&call.context), disks).await;
     }
     Ok(Json(list))
 }
@@ -61,7 +61,9 @@ pub(super) async fn brokers(
 pub(super) async fn broker(call: Call, Query(wanted): Query<WithDisk>) -> Reply<BrokerView> {
     let mut broker = call.node.broker_view(&call.context, &call.name)?;
     if wanted.disk {
-        call.cluster.add_disk_use(vec![(NodeId(broker.node_id), &mut broker.disk)]).await;
+        call.cluster
+            .add_disk_use(Some(&call.context), vec![(NodeId(broker.node_id), &mut broker.disk)])
+            .await;
     }
     Ok(Json(broker))
 }

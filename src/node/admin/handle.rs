@@ -79,12 +79,13 @@ where
         false => None,
     };
     let node = front.service.clone();
+    let is_console = head.headers.get("x-requested-with").is_some_and(|it| it == "kontiki-console");
     let call = Call {
         accepts_openmetrics: exposition::accepts_openmetrics(&head.headers),
         takes_passwords: front.access.takes_logins(&context),
         cluster: ClusterService::local(
             front.service.clone(),
-            front.brokers.map(|it| it.on_behalf_of(&context)),
+            front.brokers.map(|it| it.on_behalf_of(&context, is_console)),
         ),
         node: front.service,
         registry: front.registry,

@@ -12,6 +12,7 @@ mod acls;
 mod body;
 mod brokers;
 mod call;
+mod clients;
 mod cluster;
 mod configs;
 mod connection;

@@ -9,7 +9,7 @@ use super::openapi::{self, Description};
 use super::output::Output;
 use super::problem::Problem;
 use super::{
-    acls, brokers, cluster, configs, deleted_topics, groups, health, links, loggers, moves, operations, protections, quotas, records, subjects,
+    acls, brokers, clients, cluster, configs, deleted_topics, groups, health, links, loggers, moves, operations, protections, quotas, records, subjects,
     topics, users,
 };
 use crate::net::BoxFuture;
@@ -142,6 +142,8 @@ routes! {
     DELETE "/v1/groups/{group}" DeleteGroup groups::delete, "Deletes a group without members, and its offsets";
     GET "/v1/groups/{group}/configs" GroupConfigs configs::of_group, "The effective configs of a group";
     POST "/v1/groups/{group}/reset-offsets" ResetOffsets groups::reset_offsets, "Sets the offsets of a group without members";
+
+    GET "/v1/clients" Clients clients::list, "Lists the clients of all brokers with their rates, as `kontiki client list`";
 
     GET "/v1/transactions" Transactions groups::transactions, "Lists transactional ids";
     GET "/v1/transactions/{transactional_id}" Transaction groups::transaction, "The state and partitions of a transaction";

@@ -19,6 +19,7 @@ use crate::cluster::explain::Diagnosis;
 use crate::cluster::tiers::TieredStorage;
 use crate::cluster::topics::PartitionIncrease;
 use crate::cluster::trim::{Trim, TrimRequest};
+use crate::cluster::usage::period_ms;
 use crate::service::inventory::{CreatedView, PartitionView, TopicSummary, TopicView};
 use crate::service::review::{Concern, Review, names};
 use crate::types::{NodeId, TopicId};
@@ -42,6 +43,11 @@ pub(super) struct TopicFilter {
     /// Only topics with an under-replicated or leaderless partition.
     #[serde(default)]
     under_replicated: bool,
+    /// Only topics that no client has written or read for this long, such as `30d`. Fails if a broker does not answer.
+    unused: Option<String>,
+    /// Also ask the coordinators for the worst lag of each topic on the page.
+    #[serde(default)]
+    lag: bool,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -60,7 +66,15 @@ pub(super) async fn list(
         contains(&topic.name, filter.name.as_ref())
             && (!filter.under_replicated || topic.under_replicated_partitions > 0)
     });
-let Json(mut list) = TopicList::page(topics, &page);
+    if let Some(text) = &filter.unused {
+        let period_ms = period_ms(text).map_err(Problem::bad_request)?;
+        let unused = call.cluster.find_unused(topics.iter_mut().collect(), period_ms).await?;
+        topics.retain(|it| unused.ids.contains(&it.id));
+    }
+    let Json(mut list) = TopicList::page(topics, &page);
+    if filter.lag {
+        call.cluster.add_topic_lag(&call.context, &mut list.topics).await;
+    }
 if wanted.contents { call.cluster.add_contents(list.topics.iter_mut().collect()).await; }
 Ok(Json(list))
 }

@@ -25,6 +25,7 @@ use super::memory::work::{Lane, ROW_SIZE, Reservation, Unsent};
 use super::memory::{Share, SharedMemory};
 use super::request_latency::RequestLatency;
 use super::{HALF_CLOSE_WAIT, ServerConfig, UNREAD_REPLY};
+use crate::broker::usage::Client;
 use crate::broker::{FetchPartition, FetchQuery, FetchedSlice, cold_read, disk_watch};
 use crate::controller::{ControllerCall, Refusal};
 use crate::net::login::accept_login;
@@ -86,7 +87,11 @@ async fn serve_calls(
     let (mut reader, mut writer) = stream.into_frames(limits.frame_size_max);
     let claim = context.claim();
     if let Some(login) = &mut login {
-        accept_login(&mut reader, &mut writer, login).await?;
+        let accepted = accept_login(&mut reader, &mut writer, login).await;
+        if login.authenticated().is_none() {
+            operations.count_failed_login(&context, OWN_CLIENT_ID);
+        }
+        accepted?;
         let identity = login.authenticated().ok_or(io::ErrorKind::PermissionDenied)?;
         context = RequestContext::of_login(identity, context.listener().clone(), context.address());
     }
@@ -98,6 +103,10 @@ async fn serve_calls(
     if hello.software == FIRST_RELEASE {
         context = context.without_denial_codes();
     }
+    // The form is `kontiki/0.3.0+acls`.
+    let software = hello.software.split('+').next().and_then(|it| it.split_once('/'));
+    let context = operations.count_client(&context, OWN_CLIENT_ID, software);
+    let client = context.client().cloned();
     operations.wait_for_acls(&context).await.map_err(io::Error::other)?;
 
     let (replies, mut to_write) = mpsc::channel::<Outgoing>(REPLIES_MAX);
@@ -131,7 +140,7 @@ async fn serve_calls(
     };
     let frames = stream::try_unfold(reader, |mut reader| async {
         reader.wait_idle().await?;
-        wait_for_quota(&mut reader, &meter).await?;
+        wait_for_quota(&mut reader, &meter, client.as_deref()).await?;
         Ok::<_, io::Error>(admission.next_call(&mut reader).await?.map(|it| (it, reader)))
     });
     let mut frames = pin!(frames);
@@ -173,13 +182,15 @@ async fn serve_calls(
 }
 
 /// Leaves the next call in the socket until its quotas admit it. Replies have no throttle time.
-async fn wait_for_quota(reader: &mut FrameReader, meter: &ConnectionMeter) -> io::Result<()> {
+async fn wait_for_quota(reader: &mut FrameReader, meter: &ConnectionMeter, client: Option<&Client>) -> io::Result<()> {
     if let Some(header) = reader.read_header().await?
         && let Some(meter) = meter.of_client(OWN_CLIENT_ID)
     {
         let has_records = matches!(header.kind, Kind::ClientProduce | Kind::ClientImport);
         let produced = has_records.then_some(header.body_size + header.payload_size);
+        let began = crate::types::time::now();
         timeout(QUOTA_WAIT_MAX, Box::pin(meter.admit(produced))).await?;
+        client.inspect(|it| it.on_held(crate::types::time::now() - began));
     }
     Ok(())
 }
@@ -216,12 +227,17 @@ impl Service {
         let (kind, request_id) = (frame.kind, frame.request_id);
         let service = self;
         let stopwatch = service.latency.start_native(kind);
+        service.context.client().inspect(|it| it.on_request([None; 2]));
         if kind == Kind::ClientProduce {
             let produced = start_produce(&service, &frame);
             drop((frame, share));
             calls.spawn(async move {
                 let answer = match produced {
-                    Ok(produced) => Ok(Reply::new(&ProduceReply { results: produced.await })),
+                    Ok(produced) => {
+                        let results = produced.await;
+                        service.count_error("Produce", &results);
+                        Ok(Reply::new(&ProduceReply { results }))
+                    }
                     Err(error) => Err(error),
                 };
                 drop(stopwatch);
@@ -247,6 +263,12 @@ impl Service {
             }
             drop(stopwatch);
         });
+    }
+
+    fn count_error<T>(&self, request: &'static str, results: &[Result<T, PartitionError>]) {
+        if let Some((client, error)) = self.context.client().zip(results.iter().find_map(|it| it.as_ref().err())) {
+            client.on_error(request, None, error.code);
+        }
     }
 
     async fn read_replica(&self, frame: Frame, held: Reservation) {
@@ -411,6 +433,7 @@ impl Service {
             _ = shutdown.wait_for(|stop| *stop) => return,
         };
         found.rotate_right(first.unwrap_or(0));
+        self.count_error("Fetch", &found);
         let fetched = found.iter().flatten().map(|fetched| fetched.slice.size).sum();
         if !held.pause.is_zero() && fetched < size(request.bytes_min) {
             self.admission.pause_next_fetch();

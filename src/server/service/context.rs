@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use super::Claim;
+use crate::broker::usage::Client;
 use crate::protocol::kafka::Text;
 use crate::security::quota::Meter;
 use crate::security::sasl::{Authenticated, Mechanism};
@@ -74,6 +75,7 @@ struct Connection {
     address: IpAddr,
     knows_denial_codes: bool,
     socket: Option<Arc<ClientSocket>>,
+    client: Option<Arc<Client>>,
 }
 
 /// The properties of a Kafka connection that client metrics subscriptions can match on. They are kept across
@@ -101,6 +103,7 @@ impl RequestContext {
             address,
             knows_denial_codes: true,
             socket: None,
+            client: None,
         };
         Self {
             connection: Arc::new(connection),
@@ -126,6 +129,17 @@ impl RequestContext {
     pub(crate) fn on_socket(mut self, socket: Arc<ClientSocket>) -> Self {
         Arc::make_mut(&mut self.connection).socket = Some(socket);
         self
+    }
+
+    pub(super) fn counted_by(mut self, client: Client) -> Self {
+        Arc::make_mut(&mut self.connection).client = Some(Arc::new(client));
+        self
+    }
+
+    /// The handle that counts this connection's requests for `kontiki client list`. Only brokers have one.
+    #[inline]
+    pub(crate) fn client(&self) -> Option<&Arc<Client>> {
+        self.connection.client.as_ref()
     }
 
     pub(super) fn socket(&self) -> Option<&ClientSocket> {

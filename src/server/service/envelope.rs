@@ -26,6 +26,8 @@ use super::schemas::CallRegistry;
 use super::share_lag::MeasureShareLag;
 use super::streams_readiness::ExplainStreamsGroup;
 use super::tier_calls::{CheckTier, FindRoot, RepairTier, ReportTiers, RestoreTier};
+use super::usage::calls::{DescribeUses, ForecastDisks, ReportClients};
+use super::usage::lag::ReportLag;
 use super::{AclOperation, BrokerService, RequestContext, Resource, Service};
 use crate::broker::link::inspect::{InspectSource, InspectSourceV2};
 use crate::broker::link::sync::AwaitSync;
@@ -77,6 +79,10 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<CallRegistry>(),
     call::<ListDeletedTopics>(),
     call::<MeasureDeletedTopics>(),
+    call::<ReportClients>(),
+    call::<DescribeUses>(),
+    call::<ReportLag>(),
+    call::<ForecastDisks>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),
 ]);

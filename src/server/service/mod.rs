@@ -63,6 +63,7 @@ mod tls_stores;
 mod tokens;
 pub mod traffic;
 mod transactions;
+pub mod usage;
 pub mod user_edit;
 mod visible_image;
 mod voters;

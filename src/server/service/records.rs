@@ -13,7 +13,9 @@ use serde_json::json;
 use super::AclOperation::{self, Alter, ClusterAction, Delete, Describe, Read, Write};
 use super::denied::Denied;
 use super::metadata_view::broker_address;
+use super::usage::count_fetch;
 use super::{BrokerService, RequestContext, Resource};
+use crate::broker::usage::Client;
 use crate::broker::{FetchQuery, FetchedSlice, Search, TierQuery, TransactionProtocol, TrimResult};
 use crate::metadata::{BrokerImage, InternalTopic};
 use crate::protocol::ErrorCode;
@@ -57,7 +59,13 @@ impl BrokerService {
         // The client id only states the intent. The authority is that of an import, which is not checked either.
         let is_rollback = context.client_id().is_some_and(|it| it.as_str() == LINK_CLIENT_ID)
             && batches.iter().all(|it| self.authorize_partition(context, Alter, it.0).is_ok());
-        let produced = self.broker.produce_as(batches, acks, timeout, is_rollback);
+        let produced = self.broker.produce_as(
+            context.client().map(Arc::as_ref),
+            batches,
+            acks,
+            timeout,
+            is_rollback,
+        );
         produced.map(|results| denied.merge(results))
     }
 
@@ -75,15 +83,16 @@ impl BrokerService {
         impl Future<Output = impl Acknowledgement + use<>> + Send + use<>,
     > {
         let denied = self.remove_denied_batches(context, Some(&id), &mut batches);
-        let merge = |results| denied.merge(results);
+        let (merge, client) = (|results| denied.merge(results), context.client().cloned());
         let Some(enlisting) = self.broker.enlist(id, &batches, protocol) else {
             return TransactionalWrite::Appended(
-                self.broker.produce(batches, acks, timeout).map(merge),
+                self.broker.produce_as(client.as_deref(), batches, acks, timeout, false).map(merge),
             );
         };
         let broker = self.broker.clone();
-        let append =
-            move |guards| broker.produce_enlisted(batches, guards, acks, timeout).map(merge);
+        let append = move |guards| {
+            broker.produce_enlisted_as(client.as_deref(), batches, guards, acks, timeout).map(merge)
+        };
         TransactionalWrite::Enlisting(enlisting.map(append))
     }
 
@@ -123,6 +132,16 @@ impl BrokerService {
     pub async fn fetch(
         &self,
         context: &RequestContext,
+        query: FetchQuery,
+    ) -> Vec<Result<FetchedSlice, PartitionError>> {
+        self.fetch_for(context, context.client(), query).await
+    }
+
+    /// As [`BrokerService::fetch`], and counts the bytes for `client`.
+    pub(super) async fn fetch_for(
+        &self,
+        context: &RequestContext,
+        client: Option<&Arc<Client>>,
         mut query: FetchQuery,
     ) -> Vec<Result<FetchedSlice, PartitionError>> {
         let mut check = self.partition_check(context, Read);
@@ -141,6 +160,7 @@ impl BrokerService {
                 *result = Err(denial);
             }
         }
+        count_fetch(client, &query.entries, &results);
         denied.merge(results)
     }
 

@@ -227,6 +227,18 @@ impl BrokerService {
             let delivered = fetched.iter().filter_map(|(_, result)| result.as_ref().ok()?.as_ref());
             meter.charge_read(delivered.map(|it| it.slice.size).sum());
         }
+        if let Some(mut reads) = context.client().map(|it| it.reads()) {
+            // Partitions without records have no result.
+            partitions
+                .iter()
+                .filter(|id| self.broker.partition(**id).is_some())
+                .for_each(|id| reads.add(id.topic_id, 0));
+            for (id, delivered) in
+                fetched.iter().filter_map(|(id, it)| Some((id, it.as_ref().ok()?.as_ref()?)))
+            {
+                reads.add(id.topic_id, delivered.slice.size as u64);
+            }
+        }
         fetched.append(&mut denied);
         fetched
     }

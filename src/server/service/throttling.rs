@@ -35,16 +35,18 @@ impl BrokerService {
         query.bytes_max = query.bytes_max.min(size_max);
         // Whole batches may not fill the limit.
         query.bytes_min = query.bytes_min.min(size_max.div_ceil(2));
-        let offsets: Vec<_> = query.entries.iter().map(|entry| entry.fetch_offset).collect();
-        let mut results = self.fetch(context, query).await;
+        let entries = query.entries.clone();
+        let mut results = self.fetch_for(context, None, query).await;
         let size: usize = results.iter().flatten().map(|fetched| fetched.slice.size).sum();
         if size > 0 && !Box::pin(meter.admit_fetched(size)).await {
-            for (result, offset) in results.iter_mut().zip(offsets) {
+            for (result, entry) in results.iter_mut().zip(&entries) {
                 if let Ok(fetched) = result {
-                    (fetched.slice, fetched.aborted) = (Slice::empty(offset), Vec::new());
+                    (fetched.slice, fetched.aborted) =
+                        (Slice::empty(entry.fetch_offset), Vec::new());
                 }
             }
         }
+        super::usage::count_fetch(context.client(), &entries, &results);
         results
     }
 }

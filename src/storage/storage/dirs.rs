@@ -537,6 +537,12 @@ impl LogDirs {
         online.any(|it| it.refuses_replication.load(Ordering::Relaxed))
     }
 
+    /// The value of `log.dirs.min.free`, if it is set.
+    #[doc(hidden)]
+    pub fn min_free(&self) -> Option<u64> {
+        self.inner.dirs.first().and_then(|it| it.dir.room.min_free)
+    }
+
     /// The online directories in which clients cannot write now. Asks the disks.
     #[doc(hidden)]
     pub fn full(&self) -> Vec<(PathBuf, Shortage)> {

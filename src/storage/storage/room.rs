@@ -35,7 +35,7 @@ pub(super) enum Writer {
 #[derive(Debug)]
 pub(super) struct Room {
     /// As configured.
-    min_free: Option<u64>,
+    pub(super) min_free: Option<u64>,
     /// Bytes that may be written without a look.
     credit: AtomicU64,
     is_full: AtomicBool,

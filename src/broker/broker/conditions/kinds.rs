@@ -121,6 +121,12 @@ kinds! {
         "free 16 MiB or more on that disk; the node stops following metadata changes when its preallocated space is used up";
     STORAGE_EXHAUSTED = warning "storage-exhausted",
         "check `df`, `df -i` and the open-file limit; writes that need a new file fail meanwhile";
+    DISK_FILLING = warning "disk-filling",
+        "`kontiki broker list` shows the time and the topics; shorten their retention, add space, or move replicas";
+    GROUP_LOST_RECORDS = warning "group-lost-records",
+        "`kontiki group describe GROUP` shows the partitions until its consumers skip ahead; delete the group if it is abandoned";
+    GROUP_NEAR_LOSS = warning "group-near-loss",
+        "`kontiki group describe GROUP` shows the time left; start its consumers, raise the retention, or delete the group";
     EXPIRY_SUSPENDED = warning "expiry-suspended",
         "correct the clocks, and start the stopped nodes; disks fill meanwhile";
     COMPACTION_FAILING = warning "compaction-failing",
@@ -128,7 +134,7 @@ kinds! {
     LIMIT_NEAR = warning "limit-near",
         "delete what is unused, or raise the limit";
     CLIENTS_REFUSED = warning "clients-refused",
-        "find the clients that use the limit up, or raise it";
+        "find the clients that use the limit up with `kontiki client list`, or raise it";
     CERTIFICATE_EXPIRING = warning "certificate-expiring",
         "replace the key store; the node loads it without a restart";
     TLS_RELOAD_FAILING = warning "tls-reload-failing",

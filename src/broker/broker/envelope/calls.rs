@@ -14,6 +14,7 @@ use crate::broker::metrics::traffic::ReadTraffic;
 use crate::broker::schemas::freshness::ConfirmSchemasLeader;
 use crate::broker::schemas::peer_calls::{AwaitSchemas, FindSchemasEnd, ReadSchemas, WriteSchemas};
 use crate::broker::transactions::FindOwners;
+use crate::broker::usage::backlog::MeasureBacklogs;
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
 use crate::net::{self, BoxFuture, Reply};
@@ -36,6 +37,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<WriteSchemas>(),
     call::<AwaitSchemas>(),
     call::<ConfirmSchemasLeader>(),
+    call::<MeasureBacklogs>(),
     #[cfg(test)]
     call::<super::envelope_test::AskNodeId>(),
 ]);

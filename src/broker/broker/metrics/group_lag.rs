@@ -15,6 +15,8 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 
 use super::sampled::Sampled;
+use crate::broker::usage::backlog::Backlogs;
+use crate::broker::usage::group_risks::GroupRisks;
 use crate::broker::{Broker, cold_read};
 use crate::coordinator::group::positions::Positions;
 use crate::protocol::native::{Kind, ListOffsetsReply, ListOffsetsRequest, OffsetQuery, WireError};
@@ -23,12 +25,15 @@ use crate::types::metrics::{gauges, label_value};
 use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// The timeout for reading a coordinator shard's offsets, and for a partition leader's answer.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(in crate::broker) const TIMEOUT: Duration = Duration::from_secs(2);
 /// The most partitions in one ListOffsets request to a leader.
 const PARTITIONS_MAX: usize = 1000;
 
 #[derive(Debug, Default)]
-pub(in crate::broker) struct GroupLag(Sampled<Lags>);
+pub(in crate::broker) struct GroupLag {
+    sampled: Sampled<Lags>,
+    pub(in crate::broker) risks: GroupRisks,
+}
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Lags {
@@ -42,16 +47,22 @@ struct Lags {
 type Ends = HashMap<TopicIdPartition, Option<Offset>>;
 
 impl GroupLag {
-    pub(in crate::broker) async fn keep(&self, broker: Weak<Broker>, series_max: usize) {
+    /// Samples the lag every `interval`, and more often while metrics are scraped.
+    pub(in crate::broker) async fn keep(
+        &self,
+        broker: Weak<Broker>,
+        series_max: usize,
+        interval: Duration,
+    ) {
         let sample = || {
             let broker = broker.upgrade();
-            async move { Some(broker?.measure_lag(series_max).await) }
+            async move { Some(broker?.measure_lag(series_max, &self.risks).await) }
         };
-        self.0.refresh(sample).await;
+        self.sampled.refresh(Some(interval), sample).await;
     }
 
     pub(in crate::broker) fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let lags = self.0.scrape();
+        let lags = self.sampled.scrape();
         let highest = lags.iter().flat_map(|lags| &lags.highest);
         let series = highest.map(|(Reverse(lag), group, topic)| {
             ([("group", label_value(group)), ("topic", label_value(topic))], *lag)
@@ -88,15 +99,19 @@ impl Lags {
 impl Broker {
     /// Measures the lag of the groups that this broker coordinates. Reads one shard at a time, to bound the
     /// offsets copied in memory.
-    async fn measure_lag(&self, series_max: usize) -> Lags {
+    async fn measure_lag(&self, series_max: usize, risks: &GroupRisks) -> Lags {
         let (mut lags, mut ends, mut silent) = (Lags::default(), Ends::new(), BTreeSet::new());
         // An older release tells ends, but no starts.
         let mut silent_on_starts = BTreeSet::new();
-        let shards = &self.coordinators.groups;
+        let (shards, mut backlogs) = (&self.coordinators.groups, Backlogs::default());
         for number in shards.led() {
             let read = shards.read_on(Some(number), |it, context| it.positions(context.image));
-            let Ok(Ok(mut shard)) = timeout(TIMEOUT, read).await else { continue };
+            let Ok(Ok(mut shard)) = timeout(TIMEOUT, read).await else {
+                risks.mark_unknown(number);
+                continue;
+            };
             self.locate_starts(&mut shard, &mut silent_on_starts).await;
+            self.sample_risks(risks, number, &shard, &mut backlogs).await;
             let partitions = shard.iter().flat_map(|Positions { topic_id, offsets, .. }| {
                 let topic_id = *topic_id;
                 offsets.iter().map(move |&(partition, _)| TopicIdPartition { topic_id, partition })

@@ -1,4 +1,4 @@
-//! A value that is too slow to compute during a scrape. A task refreshes it, but only while metrics are being scraped.
+//! A value that is too slow to compute during a scrape. A task refreshes it while metrics are being scraped.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,25 +31,28 @@ impl<T> Sampled<T> {
         latest.filter(|(at, _)| time::now() < *at + AGE_MAX).map(|(_, value)| value)
     }
 
-    /// Keeps the value up to date by calling `sample` while metrics are being scraped. Ends
-    /// when `sample` returns `None`.
+    /// Keeps the value up to date by calling `sample` while metrics are being scraped, and otherwise every
+    /// `idle_interval`, if there is one. Ends when `sample` returns `None`.
     pub(in crate::broker) async fn refresh<F: Future<Output = Option<T>>>(
         &self,
+        idle_interval: Option<Duration>,
         sample: impl Fn() -> F,
     ) {
+        let (mut last_scrape, mut took) = (None::<Instant>, Duration::ZERO);
         loop {
-            self.scraped.notified().await;
-            let mut last_scrape = time::now();
-            while time::now() < last_scrape + IDLE_AFTER {
-                let start = time::now();
-                let Some(value) = sample().await else { return };
-                *self.latest.lock() = Some((time::now(), Arc::new(value)));
-                // A large broker spends at most a tenth of the time on this.
-                sleep((start.elapsed() * 9).clamp(PAUSE_MIN, 3 * INTERVAL)).await;
-                if timeout(INTERVAL - PAUSE_MIN, self.scraped.notified()).await.is_ok() {
-                    last_scrape = time::now();
-                }
+            let is_watched = last_scrape.is_some_and(|at| time::now() < at + IDLE_AFTER);
+            // Unwatched, a large broker spends at most a hundredth of the time on this.
+            let idle_pause = idle_interval.map_or(Duration::MAX, |it| it.max(took * 100));
+            let pause = if is_watched { idle_pause.min(INTERVAL - PAUSE_MIN) } else { idle_pause };
+            if timeout(pause, self.scraped.notified()).await.is_ok() {
+                last_scrape = Some(time::now());
             }
+            let start = time::now();
+            let Some(value) = sample().await else { return };
+            *self.latest.lock() = Some((time::now(), Arc::new(value)));
+            took = start.elapsed();
+            // Watched, it spends at most a tenth.
+            sleep((took * 9).clamp(PAUSE_MIN, 3 * INTERVAL)).await;
         }
     }
 }

@@ -125,7 +125,7 @@ impl TopicMetrics {
                 tokio::task::spawn_blocking(measure).await.ok()
             }
         };
-        self.sizes.refresh(sample).await;
+        self.sizes.refresh(None, sample).await;
     }
 
     pub(in crate::broker) fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {

@@ -24,7 +24,7 @@ pub(in crate::broker) struct WorkloadMetrics {
     pub(in crate::broker) clients: Arc<ClientMetrics>,
     pub(in crate::broker) shares: Arc<Shares>,
     pub(in crate::broker) topics: Arc<TopicMetrics>,
-    lag: Arc<GroupLag>,
+    pub(in crate::broker) lag: Arc<GroupLag>,
     links: Arc<LinkMetrics>,
     series_max: Arc<AtomicUsize>,
 }
@@ -40,10 +40,12 @@ impl WorkloadMetrics {
         }
         let (topics, registry) = (self.topics.clone(), Arc::downgrade(&broker.registry));
         broker.data.spawn(boxed(async move { topics.keep_sizes(registry, series_max).await }));
-        if series_max > 0 {
-            let (lag, weak) = (self.lag.clone(), Arc::downgrade(broker));
-            broker.data.spawn(boxed(async move { lag.keep(weak, series_max).await }));
-        }
+        let (lag, weak) = (self.lag.clone(), Arc::downgrade(broker));
+        let interval = broker.settings.usage_interval;
+        broker.data.spawn(boxed(async move { lag.keep(weak, series_max, interval).await }));
+        broker
+            .data
+            .spawn(boxed(crate::broker::usage::disks::keep_forecast(Arc::downgrade(broker))));
     }
 
     pub(in crate::broker) fn traffic<'a>(&self, partition: &'a Partition) -> &'a Traffic {
@@ -59,6 +61,12 @@ impl Collector for WorkloadMetrics {
         self.links.encode(&mut encoder)?;
         let broker = self.links.0.get().and_then(std::sync::Weak::upgrade);
         crate::broker::tier::metrics::encode(broker.as_deref(), &mut encoder)?;
+        if let Some(broker) = &broker {
+            broker.clients.encode(&mut encoder)?;
+            broker.disk_forecasts.encode(&mut encoder)?;
+            self.lag.risks.keep_shards(&broker.coordinators.groups.led());
+            self.lag.risks.encode(broker.settings.series_max, &mut encoder)?;
+        }
         self.shares.encode(&mut encoder)?;
         self.rebalances.encode(&mut encoder)
     }

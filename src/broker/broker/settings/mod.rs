@@ -16,9 +16,11 @@ use crate::link::source::MakeConnector;
 use crate::metadata::config::{StaticConfig, cluster_def, validate_cluster};
 use crate::net::bucket::Location;
 use crate::storage::journal;
+use crate::types::pattern::whole_match;
 use crate::types::settings::keys::*;
 use crate::types::settings::{self, INT_MAX, Reader, Support};
 
+const PATTERN_SIZE_MAX: usize = 1 << 20;
 const ID_CLEANUP_INTERVAL: &str = "transaction.remove.expired.transaction.cleanup.interval.ms";
 
 /// The configuration and resources needed to start a broker.
@@ -28,6 +30,8 @@ pub struct BrokerSetup {
     pub settings: BrokerSettings,
     /// The broker's limits on resources such as partitions, groups and producer ids. If `None`, it has no limits.
     pub quotas: Option<Quotas>,
+    /// The most entries in the table of clients.
+    pub clients_max: usize,
     /// Creates the connector with which a cluster link reaches its source.
     pub make_connector: MakeConnector,
     /// The location of the tiered storage bucket, if one is configured.
@@ -35,12 +39,21 @@ pub struct BrokerSetup {
 }
 
 impl BrokerSetup {
+    pub const CLIENTS_MAX: usize = 10_000;
+
     /// Builds the setup from a [`BrokerConfig`]. The error lists every invalid entry of `static_configs`.
     pub(super) fn parse(config: BrokerConfig) -> Result<Self, Vec<String>> {
         let read = |reader: &mut Reader<'_>| (BrokerSettings::read(reader), read_bucket(reader));
         let (settings, bucket) = Reader::read(&config.static_configs, read)?;
         let make_connector = |_: &_| Err("a broker runs links only as part of a node".to_owned());
-        Ok(Self { config, settings, quotas: None, make_connector, bucket })
+        Ok(Self {
+            config,
+            settings,
+            quotas: None,
+            clients_max: Self::CLIENTS_MAX,
+            make_connector,
+            bucket,
+        })
     }
 
     /// The static configuration as text, with the defaults that depend on other settings filled in.
@@ -86,6 +99,10 @@ pub struct BrokerSettings {
     pub(crate) replica_streams: u32,
     pub(crate) schemas_size_max: usize,
     pub(crate) tier: TierSettings,
+    /// How often lag and disks are sampled, and the use of topics is stored.
+    pub(crate) usage_interval: Duration,
+    /// The valid pattern of `group.lag.ignore`.
+    ignored_groups: String,
 }
 
 impl BrokerSettings {
@@ -110,9 +127,27 @@ impl BrokerSettings {
                 .map_or(1, |_| reader.clamped(REPLICA_STREAMS, 0, 0..=STREAMS_MAX.into())),
             schemas_size_max: reader.optional(REGISTRY_BYTES, 1..=i64::MAX).unwrap_or(64 << 20),
             tier: TierSettings::read(reader),
+            usage_interval: Duration::from_millis(
+                reader.number(settings::keys::USAGE_INTERVAL, 100..=3_600_000),
+            ),
+            ignored_groups: reader.text(settings::keys::LAG_IGNORE).trim().to_owned(),
         };
+        if let Err(error) = whole_match(&settings.ignored_groups, PATTERN_SIZE_MAX) {
+            let reason = error.to_string().lines().last().unwrap_or_default().to_owned();
+            reader.problems.push(format!(
+                "{}={}: {reason}",
+                settings::keys::LAG_IGNORE,
+                settings.ignored_groups
+            ));
+        }
         check_kafka_settings(reader);
         settings
+    }
+
+    /// Returns the test for the groups whose lag raises no condition.
+    pub(crate) fn ignored_groups(&self) -> impl Fn(&str) -> bool + use<> {
+        let pattern = whole_match(&self.ignored_groups, PATTERN_SIZE_MAX).ok();
+        move |group| pattern.as_ref().is_some_and(|it| it.is_match(group))
     }
 }
 
@@ -168,6 +203,8 @@ mod tests {
             commit_timeout: Duration::from_secs(61),
             transactions_min_isr: None,
             series_max: 7,
+            usage_interval: Duration::from_mins(1),
+            ignored_groups: "console-consumer-.*".to_owned(),
             client_series_max: 10_000,
             telemetry_bytes_max: 1 << 20,
             partition_count: Some(1),

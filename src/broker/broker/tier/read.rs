@@ -97,6 +97,17 @@ impl Replica {
         read.map_err(|miss| self.note_miss(miss, look.lacked, offsets.start))
     }
 
+    /// The largest timestamp in the block that holds `offset`. `None` while its list or index cannot be read.
+    pub(in crate::broker) fn block_timestamp(
+        &self,
+        row: &Tier,
+        offset: Offset,
+        waiting: &mut Waiting,
+    ) -> Option<i64> {
+        let (_, index, number) = self.look(Some(waiting)).locate(row, offset).ok()?;
+        Some(index.blocks[number].max_timestamp_ms)
+    }
+
     /// Records the failure of a read at `offset` for `kontiki tier describe`, and logs it. `key` is the cache entry
     /// that the read was missing.
     ///

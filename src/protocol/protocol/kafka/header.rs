@@ -65,6 +65,16 @@ pub fn encode_response<Q: Request>(
     correlation_id: i32,
     response: &Q::Response,
 ) -> Result<Encoded, Error> {
+    encode_response_with_code::<Q>(version, correlation_id, response).0
+}
+
+/// As [`encode_response`]. Also returns the first error code at any depth of the response, or 0.
+#[doc(hidden)]
+pub fn encode_response_with_code<Q: Request>(
+    version: i16,
+    correlation_id: i32,
+    response: &Q::Response,
+) -> (Result<Encoded, Error>, i16) {
     let mut writer = Writer::new(version, Q::API.is_flexible(version));
     // Enough for most responses to Produce and Fetch.
     writer.reserve(512);
@@ -73,7 +83,8 @@ pub fn encode_response<Q: Request>(
         writer.varint(0);
     }
     response.write(&mut writer);
-    writer.finish()
+    let error_code = writer.error_code;
+    (writer.finish(), error_code)
 }
 
 /// Reads what [`encode_response`] wrote.

@@ -115,6 +115,12 @@ macro_rules! message {
         }
     };
 
+    (@write $message:ident $writer:ident error_code) => {
+        if $writer.error_code == 0 {
+            $writer.error_code = $message.error_code;
+        }
+        $crate::protocol::kafka::Wire::write(&$message.error_code, $writer);
+    };
     (@write $message:ident $writer:ident $field:ident) => {
         $crate::protocol::kafka::Wire::write(&$message.$field, $writer);
     };

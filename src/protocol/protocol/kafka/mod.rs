@@ -24,7 +24,7 @@ mod sample;
 
 pub use api::api_table;
 pub use api::{Api, Request};
-pub use header::{RequestHeader, decode_body, decode_response, encode_request, encode_response};
+pub use header::{RequestHeader, decode_body, decode_response, encode_request, encode_response, encode_response_with_code};
 pub use message::ThrottleTime;
 pub use messages::*;
 pub use reader::{ELEMENTS_MAX, Error, Reader, STRING_SIZE_MAX};

@@ -21,6 +21,11 @@ impl Rows {
         self.count += 1;
     }
 
+    /// The first error code in the elements, or 0.
+    pub fn error_code(&self) -> i16 {
+        self.writer.error_code
+    }
+
     /// Returns the number of bytes encoded so far.
     pub fn size(&self) -> usize {
         self.writer.size()

@@ -27,11 +27,13 @@ pub struct Writer {
     pub(super) version: i16,
     pub(super) flexible: bool,
     error: Option<Error>,
+    /// The first error code that was written, or 0.
+    pub(super) error_code: i16,
 }
 
 impl Writer {
     pub fn new(version: i16, flexible: bool) -> Self {
-        Self { out: Vec::new(), gaps: Vec::new(), version, flexible, error: None }
+        Self { out: Vec::new(), gaps: Vec::new(), version, flexible, error: None, error_code: 0 }
     }
 
     /// Makes room for `size` more bytes.

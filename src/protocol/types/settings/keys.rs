@@ -90,7 +90,11 @@ keys! {
     AUDIT_FILES "audit.log.max.files" = "10", "Number of rotated audit files to keep.";
     LOG_FORMAT "logging.format" = "text", "Format of the node's own log on standard error: text or json.";
     METRICS_SERIES "metrics.max.series" = "1000",
-        "Maximum number of topics, and of pairs of group and topic, that get their own series in this broker's metrics.";
+        "Maximum number of topics, of principals, and of pairs of group and topic, that get their own series in this broker's metrics.";
+    USAGE_INTERVAL "usage.sample.interval.ms" = "60000",
+        "How often a broker samples the lag of its groups and the growth of its disks, and stores new uses of topics.";
+    LAG_IGNORE "group.lag.ignore" = "console-consumer-.*",
+        "Regular expression for the groups that raise no condition when they are about to lose records, or have lost some.";
     CLIENT_SERIES "metrics.max.client.series" = "10000",
         "Maximum number of series that this broker keeps of the metrics that clients push.";
     RACK "broker.rack" = "", "Rack of this node: replicas of a partition are spread over racks.";

@@ -56,7 +56,7 @@ pub(super) async fn handle(call: AdminCall, request: ApiVersionsRequest) -> Repl
 }
 
 /// Letters and digits, with dots and hyphens between them (KIP-511).
-fn check_software(request: &ApiVersionsRequest, version: i16) -> Result<(), ErrorCode> {
+pub(super) fn check_software(request: &ApiVersionsRequest, version: i16) -> Result<(), ErrorCode> {
     let is_valid = |text: &str| {
         let is_inner = |it: char| matches!(it, '.' | '-');
         !(text.is_empty() || text.starts_with(is_inner) || text.ends_with(is_inner))

@@ -56,6 +56,9 @@ pub(super) trait Service: Send + 'static {
     fn stuck_at(&self) -> Option<Instant> {
         None
     }
+
+    /// Called when a quota admits a request that it has held for so long.
+    fn on_held(&self, _held: Duration) {}
 }
 
 pub(super) type Work = BoxFuture<'static, Answer>;
@@ -276,6 +279,7 @@ impl<S: Service> Connection<S> {
             }
             admitted = timeout_at(hold.deadline.into(), &mut hold.admission) => {
                 admitted.map_err(|_| Ended::Refused("a request waited too long for its quota".into()))?;
+                self.service.on_held(time::now() - hold.since);
                 self.gate.admit();
                 return Ok(());
             }

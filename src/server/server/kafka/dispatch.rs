@@ -5,7 +5,7 @@ use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI32;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 
@@ -15,21 +15,25 @@ use super::connection::{Answer, Service, Started};
 use super::gate::Gate;
 use super::lookups::Lookups;
 use super::output::Response;
+use super::session::api_of;
 use super::stuck_commit::CommitWatch;
 use super::{Front, api_versions};
 use crate::broker::share::ShareConnection;
+use crate::broker::usage::Client;
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::net::BoxFuture;
+use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
-    Api, ApiVersionsRequest, Encoded, Reader, Request, RequestHeader, Rows, Text, ThrottleTime,
-    api_table, encode_response,
+    Api, ApiVersionsRequest, Encoded, Reader, Request, RequestHeader, Rows, Text, ThrottleTime, Wire,
+    api_table, encode_response_with_code,
 };
 use crate::security::quota::{ConnectionMeter, Meter, timed, timed_polls};
 use crate::server::faults;
-use crate::server::memory::Share;
+use crate::server::memory::{FREE_SIZE, Share};
 use crate::service::{BrokerService, RequestContext};
 use crate::storage::Slice;
 use crate::types::log::debug;
+use crate::types::metrics::shortened;
 
 /// A request's circumstances.
 #[derive(Debug, Clone)]
@@ -94,6 +98,10 @@ pub(super) struct Dispatcher {
     share_sessions: Arc<ShareConnection>,
     lookups: Lookups,
     offset_commit: CommitWatch,
+    /// The broker that lists this connection among its clients. `None` before the login, and on a controller listener.
+    counter: Option<Arc<BrokerService>>,
+    /// The client id under which `context` counts.
+    counted_id: Option<String>,
     pub(super) account: Arc<Account>,
 }
 
@@ -102,7 +110,35 @@ impl Dispatcher {
         let meter = Arc::new(front.admin_service.connection_meter(&context));
         let account = Account::new(&front.config.memory.work);
         let (fetch_session, share_sessions, lookups, offset_commit) = Default::default();
-        Self { front, context, meter, fetch_session, share_sessions, lookups, offset_commit, account }
+        Self { front, context, meter, fetch_session, share_sessions, lookups, offset_commit, counter: None, counted_id: None, account }
+    }
+
+    /// Counts the requests for `kontiki client list`.
+    pub(super) fn counted(self) -> Self {
+        Self { counter: self.front.service.clone(), ..self }
+    }
+
+    #[inline]
+    fn count_request(&mut self, name: &ClientName, api: Api, version: i16) {
+        let (Some(service), id) = (&self.counter, shortened(name.0.as_deref().unwrap_or_default())) else { return };
+        if self.counted_id.as_deref() != Some(id) {
+            (self.context, self.counted_id) = (service.count_client(&self.context, id, None), Some(id.to_owned()));
+        }
+        if let Some(client) = self.context.client() {
+            client.on_request([Api::Produce, Api::Fetch].map(|it| (it == api).then_some(version)));
+        }
+    }
+
+    /// Takes the software name from a connection's first request, because the client is listed before that is served.
+    fn note_software(&self, frame: &BytesMut) {
+        if api_of(frame) == Some(Api::ApiVersions)
+            && frame.len() <= FREE_SIZE
+            && let Ok(Route::Serve { version, mut body, .. }) = route(frame.clone())
+            && let Ok(request) = ApiVersionsRequest::read(&mut body)
+            && api_versions::check_software(&request, version).is_ok()
+        {
+            self.context.note_software(&request.client_software_name, &request.client_software_version);
+        }
     }
 
     /// Lets a request wait for the memory that it is expected to need.
@@ -129,10 +165,24 @@ impl Service for Dispatcher {
         self.offset_commit.stuck_at()
     }
 
+    fn on_held(&self, held: Duration) {
+        if let Some(client) = self.context.client() {
+            client.on_held(held);
+        }
+    }
+
     fn start(&mut self, frame: BytesMut) -> Started {
-        let (size, metrics) = (frame.len(), &self.front.config.metrics);
+        if self.counted_id.is_none() {
+            self.note_software(&frame);
+        }
+        let size = frame.len();
         let copy = (faults::are_active() && self.front.service.is_some()).then(|| frame.clone());
-        match route(frame) {
+        let route = route(frame);
+        if let Ok(Route::Serve { api, version, client, .. } | Route::Unsupported { api, version, client }) = &route {
+            self.count_request(client, *api, *version);
+        }
+        let metrics = &self.front.config.metrics;
+        match route {
             Ok(Route::Serve { api, client, .. }) if !self.front.serves(api) => {
                 let name = api.name();
                 Started::Close(format!(
@@ -168,6 +218,7 @@ impl Service for Dispatcher {
                     Err(error) => {
                         metrics.requests_unreadable.inc();
                         let name = api.name();
+                        self.context.client().inspect(|it| it.on_failure(name, Some(version), "malformed request"));
                         Started::Close(format!(
                             "{client} sent a malformed {name} version {version}: {error}"
                         ))
@@ -178,6 +229,12 @@ impl Service for Dispatcher {
                 let response = api_versions::unsupported_version();
                 let work = async move { encode::<ApiVersionsRequest>(0, correlation_id, response) };
                 Started::Alone(Box::pin(work))
+            }
+            Ok(Route::Unsupported { api, version, client }) => {
+                metrics.requests_unreadable.inc();
+                let (name, served) = (api.name(), api.advertised());
+                self.context.client().inspect(|it| it.on_error(name, Some(version), ErrorCode::UnsupportedVersion));
+                Started::Close(format!("{client} sent {name} version {version}; supported versions are {served:?}"))
             }
             Err(reason) => {
                 metrics.requests_unreadable.inc();
@@ -209,6 +266,8 @@ enum Route {
     /// ApiVersions in a version that is not served: answered in the first one, which every client can read, so that it
     /// can choose another.
     TellVersions { correlation_id: i32 },
+    /// Another request in a version that is not served. It has no answer.
+    Unsupported { api: Api, version: i16, client: ClientName },
 }
 
 /// What a client calls itself.
@@ -239,8 +298,7 @@ fn route(frame: BytesMut) -> Result<Route, String> {
     } else if api == Api::ApiVersions {
         Ok(Route::TellVersions { correlation_id })
     } else {
-        let (name, served) = (api.name(), api.advertised());
-        Err(format!("{client} sent {name} version {version}; supported versions are {served:?}"))
+        Ok(Route::Unsupported { api, version, client })
     }
 }
 
@@ -355,13 +413,13 @@ where
         // Kafka does not mind either.
         debug!("{} version {version}: {error}", Q::API.name());
     }
-    let meter = call.context.meter().cloned();
+    let (meter, client) = (call.context.meter().cloned(), call.context.client().cloned());
     let handled = handler(C::of(call), request);
     let started = handled.started(meter.clone(), move |mut reply| {
         if let Some(meter) = &meter {
-            reply = with_throttle_time(reply, meter.clone());
+            reply = with_throttle_time(reply, meter.clone(), client.clone());
         }
-        match timed(meter.as_deref(), || encode::<Q>(version, correlation_id, reply)) {
+        match timed(meter.as_deref(), || encode_for::<Q>(client, version, correlation_id, reply)) {
             Answer::Later(answer) => Answer::Later(Box::pin(async move {
                 let _stopwatch = stopwatch;
                 answer.await
@@ -372,22 +430,27 @@ where
     Ok((started, elements))
 }
 
-fn with_throttle_time<R: ThrottleTime + 'static>(reply: Reply<R>, meter: Arc<Meter>) -> Reply<R> {
+fn with_throttle_time<R: ThrottleTime + 'static>(reply: Reply<R>, meter: Arc<Meter>, client: Option<Arc<Client>>) -> Reply<R> {
+    let throttle_time_ms = || {
+        let ms = meter.throttle_time_ms();
+        client.as_ref().inspect(|it| it.on_throttled(ms.into()));
+        ms
+    };
     match reply {
         Reply::Response { mut response, slices } => {
-            response.set_throttle_time(meter.throttle_time_ms());
+            response.set_throttle_time(throttle_time_ms());
             Reply::Response { response, slices }
         }
         Reply::Rows(mut response, rows) => {
-            response.set_throttle_time(meter.throttle_time_ms());
+            response.set_throttle_time(throttle_time_ms());
             Reply::Rows(response, rows)
         }
         Reply::NoCoordinator(mut response) => {
-            response.set_throttle_time(meter.throttle_time_ms());
+            response.set_throttle_time(throttle_time_ms());
             Reply::NoCoordinator(response)
         }
         Reply::Later(later) => {
-            Reply::Later(Box::pin(async move { with_throttle_time(later.await, meter) }))
+            Reply::Later(Box::pin(async move { with_throttle_time(later.await, meter, client) }))
         }
         other => other,
     }
@@ -398,26 +461,42 @@ pub(super) fn encode<Q: Request<Response: 'static>>(
     correlation_id: i32,
     reply: impl Into<Reply<Q::Response>>,
 ) -> Answer {
-    match reply.into() {
-        Reply::Response { response, slices } => {
-            match encode_response::<Q>(version, correlation_id, &response) {
-                Ok(encoded) => Answer::Response(Response { encoded, slices }),
-                Err(error) => Answer::Close(format!("{}: {error}", Q::API.name())),
-            }
+    encode_for::<Q>(None, version, correlation_id, reply.into())
+}
+
+/// As [`encode`], and counts an error in the reply for `client`.
+fn encode_for<Q: Request<Response: 'static>>(
+    client: Option<Arc<Client>>,
+    version: i16,
+    correlation_id: i32,
+    reply: Reply<Q::Response>,
+) -> Answer {
+    let encode = |response: &Q::Response, rows_code: i16| {
+        let (encoded, code) = encode_response_with_code::<Q>(version, correlation_id, response);
+        if let Some((client, code)) = client.as_ref().zip([code, rows_code].into_iter().find(|it| *it != 0)) {
+            client.on_error(Q::API.name(), Some(version), ErrorCode::from_code(code));
         }
-        Reply::Rows(response, rows) => {
-            append_rows(Q::API, encode_response::<Q>(version, correlation_id, &response), *rows)
-        }
-        Reply::NoCoordinator(response) => match encode::<Q>(version, correlation_id, response) {
+        encoded
+    };
+    match reply {
+        Reply::Response { response, slices } => match encode(&response, 0) {
+            Ok(encoded) => Answer::Response(Response { encoded, slices }),
+            Err(error) => Answer::Close(format!("{}: {error}", Q::API.name())),
+        },
+        Reply::Rows(response, rows) => append_rows(Q::API, encode(&response, rows.error_code()), *rows),
+        Reply::NoCoordinator(response) => match encode_for::<Q>(client, version, correlation_id, response.into()) {
             Answer::Response(response) => Answer::NoCoordinator(response),
             answer => answer,
         },
         Reply::Silence => Answer::Silence,
         Reply::Later(reply) => {
-            let answer = async move { encode::<Q>(version, correlation_id, reply.await) };
+            let answer = async move { encode_for::<Q>(client, version, correlation_id, reply.await) };
             Answer::Later(Box::pin(answer))
         }
-        Reply::Close(reason) => Answer::Close(reason),
+        Reply::Close(reason) => {
+            client.inspect(|it| it.on_failure(Q::API.name(), Some(version), "connection closed"));
+            Answer::Close(reason)
+        }
     }
 }
 

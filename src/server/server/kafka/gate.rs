@@ -39,6 +39,7 @@ enum State {
 pub(super) struct Hold {
     /// Completes when the quotas admit the request. Then call [`Gate::admit`].
     pub(super) admission: BoxFuture<'static, ()>,
+    pub(super) since: Instant,
     pub(super) deadline: Instant,
     pub(super) saw_end_of_file: bool,
 }
@@ -98,14 +99,19 @@ impl Gate {
         if admission.as_mut().now_or_never().is_some() {
             return Some(State::Admitted);
         }
-        let deadline = time::now() + QUOTA_WAIT_MAX;
-        Some(State::Held(Hold { admission, deadline, saw_end_of_file: false }))
+        let since = time::now();
+        Some(State::Held(Hold {
+            admission,
+            since,
+            deadline: since + QUOTA_WAIT_MAX,
+            saw_end_of_file: false,
+        }))
     }
 }
 
 /// Reads the API key and the client id from the start of a request. `None` until both have arrived. A null client id
 /// is returned as empty.
-fn peek_header(head: &[u8]) -> Option<(i16, &[u8])> {
+pub(super) fn peek_header(head: &[u8]) -> Option<(i16, &[u8])> {
     let (&[k0, k1, .., l0, l1], rest) = head.split_first_chunk::<10>()?;
     let length = usize::try_from(i16::from_be_bytes([l0, l1])).unwrap_or(0);
     Some((i16::from_be_bytes([k0, k1]), rest.get(..length)?))

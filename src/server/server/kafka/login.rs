@@ -19,6 +19,7 @@ use super::session::{Session, api_of};
 use crate::net::Stream;
 use crate::protocol::kafka::Api;
 use crate::service::RequestContext;
+use crate::types::metrics::shortened;
 
 /// The number of ApiVersions requests allowed before the login. Clients repeat the request to find a supported version.
 const API_VERSIONS_MAX: usize = 8;
@@ -33,11 +34,20 @@ pub(super) async fn log_in(
     front: &Arc<Front>,
 ) -> Result<RequestContext, Ended> {
     let deadline = session.authenticator.limits().deadline;
-    let result = timeout(deadline, exchange(stream, first, session, anonymous, front)).await;
-    result.unwrap_or_else(|_| {
+    let mut client_id = None;
+    let result =
+        timeout(deadline, exchange(stream, first, session, anonymous, front, &mut client_id)).await;
+    let result = result.unwrap_or_else(|_| {
         let ms = deadline.as_millis();
         Err(abort(session, format!("no login within sasl.server.login.timeout.ms={ms}")))
-    })
+    });
+    // A client that leaves before it has begun to log in has not failed.
+    if let (Err(ended), Some(service)) = (&result, &front.service)
+        && (matches!(ended, Ended::Refused(_)) || !session.is_idle())
+    {
+        service.count_failed_login(anonymous, &client_id.unwrap_or_default());
+    }
+    result
 }
 
 async fn exchange(
@@ -46,6 +56,7 @@ async fn exchange(
     session: &mut Session,
     anonymous: &RequestContext,
     front: &Arc<Front>,
+    client_id: &mut Option<String>,
 ) -> Result<RequestContext, Ended> {
     let limits = session.authenticator.limits();
     let (mut output, limit) = (Output::new(limits.deadline), limits.message_size_max);
@@ -59,6 +70,12 @@ async fn exchange(
         let share = front.login_memory.take(size).await;
         let mut frame = BytesMut::zeroed(size);
         AsyncReadExt::chain(&mut first, &mut *stream).read_exact(&mut frame).await?;
+        // Later frames may have no header, and hold a password.
+        if let Some((_, id)) = super::gate::peek_header(&frame)
+            .filter(|_| session.is_idle() && api_of(&frame).is_some())
+        {
+            *client_id = Some(shortened(&String::from_utf8_lossy(id)).to_owned());
+        }
         let asks_versions = session.is_idle() && api_of(&frame) == Some(Api::ApiVersions);
         let answer = if asks_versions && versions_left > 0 {
             versions_left -= 1;

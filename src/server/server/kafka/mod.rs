@@ -231,7 +231,7 @@ pub(super) async fn serve(
     }
     let frames = Frames::new(front.config.request_size_max, front.config.memory.clone(), first);
     let idle_max = front.config.idle_max;
-    let dispatcher = Dispatcher::new(front, context);
+    let dispatcher = Dispatcher::new(front, context).counted();
     let (gate, account) = (dispatcher.gate(), dispatcher.account.clone());
     let dispatcher = Guarded::new(dispatcher, session);
     let connection = Connection::new(stream, frames, dispatcher, idle_max, shutdown);

@@ -197,6 +197,10 @@ impl<S: Service> Service for Guarded<S> {
         self.service.stuck_at()
     }
 
+    fn on_held(&self, held: std::time::Duration) {
+        self.service.on_held(held);
+    }
+
     fn start(&mut self, frame: BytesMut) -> Started {
         if let Some(session) = &self.session {
             let Ok(mut session) = session.clone().try_lock_owned() else {

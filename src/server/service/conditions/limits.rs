@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::{Observation, Observations, Scope, kinds};
+use crate::broker::usage::Excess;
 use crate::controller::config_limit;
 use crate::metadata::{MetadataImage, partition_limit};
 use crate::types::NodeId;
@@ -39,9 +40,24 @@ impl Refusals {
         &mut self,
         node: NodeId,
         quotas: &[&Quota],
+        largest_user: impl Fn(Excess) -> Option<String>,
         now: Instant,
         found: &mut Observations,
     ) {
+        let with_user = |cause: String, limit: &str| {
+            let excess = match limit {
+                "max.broker.producer.ids" => {
+                    Some((Excess::ProducerIds, "has made the most producers"))
+                }
+                _ if limit.contains("max.connections") => {
+                    Some((Excess::Connections, "has the most connections"))
+                }
+                _ => None,
+            };
+            let named = excess
+                .and_then(|(of, verb)| Some(format!("{cause}; {} {verb}", largest_user(of)?)));
+            named.unwrap_or(cause)
+        };
         let is_recent = |at: Instant| now < at + REMEMBERED_FOR;
         let refused =
             |limit: &str| format!("node {node} refused clients in the last minute: {limit}");
@@ -64,14 +80,13 @@ impl Refusals {
                     ),
                     (false, false) => continue,
                 };
-            found.add(Observation::new(kind, cause).on(node));
+            found.add(Observation::new(kind, with_user(cause, quota.setting)).on(node));
         }
         self.last.retain(|_, (at, _)| is_recent(*at));
         for (limit, (_, group)) in &self.last {
+            let cause = with_user(refused(limit), if group.is_some() { "" } else { limit });
             let scope = group.clone().map_or(Scope::Cluster, Scope::Group);
-            found.add(
-                Observation::new(&kinds::CLIENTS_REFUSED, refused(limit)).on(node).about(scope),
-            );
+            found.add(Observation::new(&kinds::CLIENTS_REFUSED, cause).on(node).about(scope));
         }
     }
 }
@@ -110,7 +125,7 @@ mod tests {
             refusals.note(&group, Some(&group), time::now());
         }
         refusals.note("max.connections", None, time::now());
-        refusals.observe(NodeId(1), &[], time::now(), &mut found);
+        refusals.observe(NodeId(1), &[], |_| None, time::now(), &mut found);
         let found = found.into_vec();
         assert_eq!(found.len(), LIMITS_MAX + 1);
         assert!(found.iter().any(|it| it.cause.ends_with("max.connections")));
@@ -122,7 +137,7 @@ mod tests {
         let mut refusals = Refusals::default();
         let mut codes = |at| {
             let mut found = Observations::default();
-            refusals.observe(NodeId(1), &[&quota], at, &mut found);
+            refusals.observe(NodeId(1), &[&quota], |_| None, at, &mut found);
             Vec::from_iter(found.into_vec().into_iter().map(|it| it.kind.code)).join(" ")
         };
         quota.try_add(8).unwrap();

@@ -253,7 +253,8 @@ impl Monitor {
         let (node, broker) = (self.node_id, self.broker());
         let quotas =
             Vec::from_iter(broker.iter().filter_map(|it| it.quotas()).flat_map(|it| it.counted()));
-        self.refusals.lock().observe(node, &quotas, time::now(), found);
+        let largest_user = |of| broker.as_ref()?.clients().largest_user(of);
+        self.refusals.lock().observe(node, &quotas, largest_user, time::now(), found);
         let mut add = |kind, cause: String| {
             found.add(Observation::new(kind, format!("node {node}: {cause}")).on(node))
         };

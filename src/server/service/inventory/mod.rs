@@ -13,7 +13,10 @@ mod topics;
 use std::time::Duration;
 
 pub use self::brokers::{BrokerView, ClusterView, QuorumView};
-pub use self::contents::{DiskUse, PartitionContents, TopicConsumers, TopicContents, TopicGroup};
+pub use self::contents::{
+    DiskGrowth, DiskUse, GrowingTopic, PartitionContents, TopicConsumers, TopicContents,
+    TopicGroup, TopicLag, TopicLastUse, TopicUser,
+};
 pub use self::permissions::Permissions;
 pub use self::topic_changes::CreatedView;
 pub use self::topics::{PartitionView, TopicDetail, TopicSummary, TopicView};

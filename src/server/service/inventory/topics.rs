@@ -12,7 +12,9 @@ use crate::metadata::TopicImage;
 use crate::metadata::protection::Scope;
 use crate::protocol::{ErrorCode, native};
 use crate::service::counts::PartitionCounts;
-use crate::service::inventory::{PartitionContents, TopicConsumers, TopicContents};
+use crate::service::inventory::{
+    PartitionContents, TopicConsumers, TopicContents, TopicLag, TopicLastUse,
+};
 use crate::service::{AclOperation, RequestContext, Resource, Service};
 use crate::types::units::with_unit;
 use crate::types::{ConfigResource, LeaderEpoch, NodeId, PartitionEpoch, TopicId, nearest};
@@ -40,6 +42,12 @@ pub struct TopicSummary {
     /// The topic's size, record count and traffic. Present only with `contents=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub contents: Option<TopicContents>,
+    /// Present only in the description of one topic with `contents=true`, and in a list with `unused`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_use: Option<TopicLastUse>,
+    /// Present only in a list with `lag=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lag: Option<TopicLag>,
 }
 
 impl TopicSummary {
@@ -68,6 +76,8 @@ impl TopicSummary {
             mirrored_by: None,
             protected_by: Vec::new(),
             contents: None,
+            last_use: None,
+            lag: None,
         }
     }
 }

@@ -1,0 +1,180 @@
+//! Names the users and groups that a change would hit.
+//!
+//! Times are rounded up to an hour, a day, a week or a month, so that the dry run and the change say the same.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use super::{TIMEOUT, listed, within};
+use crate::ClusterService;
+use crate::contents::Survey;
+use crate::metadata::security::ResourceType;
+use crate::service::inventory::{TopicLastUse, TopicUser};
+use crate::service::usage::clients::ClientFilter;
+use crate::service::usage::lag::ReportLag;
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::text::count;
+use crate::types::{Offset, TimestampMs, time};
+use crate::usage::{Lags, last_uses};
+
+const HOUR_MS: i64 = 3_600_000;
+const PERIODS: [(i64, &str); 4] = [
+    (HOUR_MS, "hour"),
+    (24 * HOUR_MS, "day"),
+    (7 * 24 * HOUR_MS, "week"),
+    (31 * 24 * HOUR_MS, "month"),
+];
+
+/// The shortest period that reaches back to `at_ms`. `None` if that is over a month ago.
+fn period(at_ms: Option<TimestampMs>) -> Option<&'static str> {
+    let age_ms = time::wall_ms().saturating_sub(at_ms?);
+    PERIODS.iter().find(|it| age_ms <= it.0).map(|it| it.1)
+}
+
+/// Says who has written and read a topic in the last month, as in `User:a wrote in the last hour`.
+pub(super) fn recent_users(used: &TopicLastUse) -> Option<String> {
+    let describe = |it: &TopicUser| {
+        let deeds = match (period(it.last_write_ms), period(it.last_read_ms)) {
+            (None, None) => return None,
+            (Some(wrote), Some(read)) if wrote == read => {
+                format!("wrote and read in the last {read}")
+            }
+            (Some(wrote), Some(read)) => {
+                format!("wrote in the last {wrote} and read in the last {read}")
+            }
+            (Some(wrote), None) => format!("wrote in the last {wrote}"),
+            (None, Some(read)) => format!("read in the last {read}"),
+        };
+        Some(format!("{} {deeds}", it.principal))
+    };
+    let users = Vec::from_iter(BTreeSet::from_iter(used.users.iter().filter_map(describe)));
+    match users.is_empty() {
+        true => period(used.last_write_ms.max(used.last_read_ms))
+            .map(|it| format!("clients used it in the last {it}")),
+        false => Some(listed(users, ", ")),
+    }
+}
+
+/// Names the groups that have not read some records of `topic` that go. `doomed` gives the range of the offsets that go in a
+/// partition.
+pub(crate) fn unread_by(
+    lags: &Lags,
+    topic: &str,
+    doomed: impl Fn(i32) -> Option<(Offset, Offset)>,
+) -> Option<String> {
+    let groups = lags.rows().filter(|it| &*it.topic == topic).filter_map(|row| {
+        // Only transaction markers may follow a group's offset.
+        let behind = row
+            .partitions
+            .iter()
+            .filter(|it| it.2.is_none_or(|it| it.age_ms != Some(0) || it.loss_cause.is_some()));
+        let unread = behind.filter_map(|&(partition, offset, _)| {
+            doomed(partition).map(|(start, end)| (end - offset.max(start)).max(0))
+        });
+        let unread = usize::try_from(unread.sum::<i64>()).ok().filter(|it| *it > 0)?;
+        Some(format!("{} (up to {})", row.group, count(unread, "record")))
+    });
+    let groups = Vec::from_iter(groups);
+    (!groups.is_empty())
+        .then(|| format!("these groups have not read them: {}", listed(groups, ", ")))
+}
+
+/// Something that a client has done lately, and needs a permission for.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Activity {
+    pub(super) principal: String,
+    pub(super) resource_type: ResourceType,
+    pub(super) name: String,
+    pub(super) operation: AclOperation,
+    /// `None` if no broker remembers the client.
+    pub(super) address: Option<IpAddr>,
+}
+
+impl Activity {
+    /// What it does, as in `writes topic orders`.
+    pub(super) fn deed(&self) -> String {
+        let deed = match (self.resource_type, self.operation) {
+            (ResourceType::Topic, AclOperation::Write) => "writes topic",
+            (ResourceType::Topic, _) => "reads topic",
+            (ResourceType::Group, _) => "is in group",
+            _ => "has transactional id",
+        };
+        format!("{deed} {}", self.name)
+    }
+}
+
+impl ClusterService {
+    /// The offsets of the groups that the caller may describe, in one topic or in all. Empty if the coordinators take too long.
+    pub(crate) async fn group_offsets(
+        &self,
+        context: &RequestContext,
+        topic: Option<&str>,
+    ) -> Lags {
+        let call =
+            ReportLag { groups: None, topic: topic.map(str::to_owned), with_partitions: true };
+        within(TIMEOUT, async { Ok(self.lags(context, call).await) }).await.unwrap_or_default()
+    }
+
+    /// The reads and writes of topics in the last month, and the groups and transactional ids of the last day. Has only what the
+    /// caller may describe, and what the brokers report in time.
+    pub(super) async fn activities(&self, context: &RequestContext) -> BTreeSet<Activity> {
+        let mut all = BTreeSet::new();
+        let gather = async {
+            let mut addresses = BTreeMap::<_, BTreeSet<_>>::new();
+            let listing = match self.may_describe(context, Resource::Cluster) {
+                true => self.list_clients(context, &ClientFilter::default()).await.ok(),
+                false => None,
+            };
+            for client in listing.into_iter().flat_map(|it| it.clients) {
+                let (principal, address) =
+                    (client.principal.to_string(), client.address.parse().ok());
+                let groups = client
+                    .groups
+                    .into_iter()
+                    .map(|it| (ResourceType::Group, it, AclOperation::Read));
+                let ids = client
+                    .transactional_ids
+                    .into_iter()
+                    .map(|it| (ResourceType::TransactionalId, it, AclOperation::Write));
+                for (resource_type, name, operation) in groups.chain(ids) {
+                    all.insert(Activity {
+                        principal: principal.clone(),
+                        resource_type,
+                        name,
+                        operation,
+                        address,
+                    });
+                }
+                for topic in client.topics {
+                    addresses.entry((principal.clone(), topic.name)).or_default().insert(address);
+                }
+            }
+            let names = self.topic_names(context).await?;
+            for (id, used) in
+                last_uses(&mut Survey::start(self).await, names.keys().copied().collect()).await
+            {
+                for TopicUser { principal, last_write_ms, last_read_ms } in used.users {
+                    let known = addresses
+                        .remove(&(principal.clone(), names[&id].clone()))
+                        .unwrap_or([None].into());
+                    for (operation, at_ms) in
+                        [(AclOperation::Write, last_write_ms), (AclOperation::Read, last_read_ms)]
+                    {
+                        all.extend(known.iter().filter(|_| period(at_ms).is_some()).map(
+                            |&address| Activity {
+                                principal: principal.clone(),
+                                resource_type: ResourceType::Topic,
+                                name: names[&id].to_string(),
+                                operation,
+                                address,
+                            },
+                        ));
+                    }
+                }
+            }
+            Ok(())
+        };
+        within(TIMEOUT, gather).await;
+        all
+    }
+}
