@@ -59,14 +59,20 @@ async fn contents_are_counted_and_become_unknown_with_their_broker() {
     writer.send("table", 0, &[(Some(b"k"), Some(b"v"))]).await.unwrap();
     writer.abort().await.unwrap();
 
-    let group = json!({ "name": "g", "type": "Classic", "state": "Empty", "lag": 3 });
+    let group =
+        json!({ "name": "g", "type": "Classic", "state": "Empty", "lag": 3, "backlog": null });
     let consumers = json!({ "groups": [group], "unknown": null });
-    let topic = served(&cluster, TOPIC, |it| it["consumers"] == consumers).await;
+    let has_consumers = |topic: &Value| {
+        // The backlog's age keeps changing.
+        let mut found = topic["consumers"].clone();
+        found.pointer_mut("/groups/0/backlog").is_some_and(|it| it.take().is_object())
+            && found == consumers
+    };
+    let topic = served(&cluster, TOPIC, has_consumers).await;
     // A batch with one such record has 69 bytes.
     let first = json!({ "start_offset": 1, "end_offset": 5, "record_count": 4, "size_bytes": 345, "remote_bytes": null });
     assert_eq!(topic["partitions"][0]["contents"], first);
-    let printed =
-        wait_for(&cluster, "topic describe t", |it| it[0]["consumers"] == consumers).await;
+    let printed = wait_for(&cluster, "topic describe t", |it| has_consumers(&it[0])).await;
     for field in ["/partitions", "/partition_count", "/contents/size_bytes"] {
         assert_eq!(printed[0].pointer(field), topic.pointer(field));
     }

@@ -80,6 +80,7 @@ mod tools;
 mod topics;
 mod truthful;
 mod undelete;
+mod usage;
 mod users;
 #[cfg(target_os = "linux")]
 mod workstation;

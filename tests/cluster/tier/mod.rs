@@ -1,5 +1,6 @@
 //! Tests of tiered storage, with a directory as the bucket.
 
+mod backlog;
 mod backups;
 mod conditions;
 mod copies;
