@@ -13,6 +13,16 @@ fn cli(cluster: &Cluster, arguments: &[&str]) -> (i32, Value) {
     run(&[arguments, &["--bootstrap", &cluster.bootstrap().join(",")]].concat())
 }
 
+/// Replaces each backlog by the cause of its loss, because its times differ from one request to the next.
+fn without_times(mut view: Value) -> Value {
+    for path in ["/backlog", "/offsets/0/backlog"] {
+        if let Some(backlog) = view.pointer_mut(path) {
+            *backlog = backlog["loss_cause"].clone();
+        }
+    }
+    view
+}
+
 /// Waits until the command's result is as expected and `nodes` serve the same JSON at `path`.
 async fn agree(
     cluster: &Cluster,
@@ -22,9 +32,13 @@ async fn agree(
 ) -> Value {
     eventually(path, || async {
         let (code, printed) = cli(cluster, command);
+        let printed = without_times(printed);
         for &id in nodes {
             let served = cluster.get(id, path)?;
-            if !is_expected(code, &printed) || served.status != 200 || served.json() != printed {
+            if !is_expected(code, &printed)
+                || served.status != 200
+                || without_times(served.json()) != printed
+            {
                 return Err(format!("exit code {code}, {printed}; node {id}: {served:?}"));
             }
         }
@@ -55,7 +69,7 @@ async fn health_and_lag_are_the_same_over_http_and_the_cli() {
     let _member = client.member(GROUP, "orders", Duration::from_secs(600)).await.expect("joined");
 
     let (status, describe) = (["cluster", "status"], ["group", "describe", GROUP]);
-    let offsets = json!([{ "topic": "orders", "partition": 0, "offset": 4, "end": 10, "lag": 6 }]);
+    let offsets = json!([{ "topic": "orders", "partition": 0, "offset": 4, "end": 10, "lag": 6, "backlog": "retention.ms" }]);
     let has_lag =
         |code, group: &Value| code == 0 && group["offsets"] == offsets && group["lag"] == 6;
     let group = agree(&cluster, &describe, (&[1, 2, 3], PATH), has_lag).await;

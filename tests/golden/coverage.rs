@@ -10,7 +10,7 @@ use crate::{files_under, repository};
 
 /// The modules that need no golden bytes, because they serialize to JSON, which identifies fields by
 /// name.
-const JSON_MODULES: [&str; 17] = [
+const JSON_MODULES: [&str; 18] = [
     "src/cli",
     "src/cluster",
     "src/node/admin",
@@ -24,6 +24,7 @@ const JSON_MODULES: [&str; 17] = [
     "src/server/service/inventory",
     "src/server/service/search",
     "src/server/service/traffic.rs",
+    "src/server/service/usage/clients.rs",
     "src/server/service/user_edit.rs",
     "src/testbed",
     "src/tools",

@@ -44,6 +44,7 @@ fn rule(route: &str) -> (Needs, &'static str) {
         | "GET /v1/health"
         | "GET /v1/cluster"
         | "GET /v1/cluster/traffic"
+        | "GET /v1/clients"
         | "GET /v1/quorum"
         | "GET /v1/tiered-storage"
         | "GET /v1/brokers"

@@ -17,7 +17,8 @@ kontiki backup create bk
 kontiki topic trim orders --to end
 kontiki produce orders <<<new
 kontiki produce other <<<foreign
-before=$(kontiki export; kontiki group describe billing)
+state() { kontiki export; kontiki group describe billing --output json | sed -E 's/"(age|loss_in)_ms":[0-9]+//g'; }
+before=$(state)
 
 ends 1 'still exist: orders; restore a copy beside one with --topic TOPIC --as NAME' restore --topic orders
 ends 1 'did you mean orders?' restore --topic oders --as copy
@@ -33,7 +34,7 @@ for said in 'copy (copy of orders)' 'groups read orders: "billing"' 'would resto
 done
 ends 0 'retention.ms=-1: copy' restore --topic orders --as copy --config retention.ms=1 --dry-run
 ends 0 'retention.bytes=-1: copy' restore --topic orders --as copy --config retention.bytes=1 --dry-run
-same "$(kontiki export; kontiki group describe billing)" "$before"
+same "$(state)" "$before"
 
 ends 0 '"original":"orders"' restore --topic orders --as copy --output json
 same "$(values copy) $(values orders)" '1 2 3 new'

@@ -531,9 +531,11 @@ mod tests {
                 let route = route(frame(api.key(), version));
                 assert!(matches!(route, Ok(Route::Serve { correlation_id: 7, .. })), "{route:?}");
             }
-            let refused = route(frame(api.key(), api.served().end() + 1)).expect_err("too new");
-            assert!(refused.contains(api.name()) && refused.contains("\"me\""), "{refused}");
-            assert!(route(frame(api.key(), -1)).is_err());
+            for version in [api.served().end() + 1, -1] {
+                let refused = route(frame(api.key(), version));
+                let Ok(Route::Unsupported { api: named, client, .. }) = refused else { panic!("{refused:?}") };
+                assert_eq!((named, client.to_string()), (api, "client \"me\"".to_owned()));
+            }
         }
         for key in [-1, 4, 5, 999] {
             assert!(route(frame(key, 0)).is_err(), "{key}");
