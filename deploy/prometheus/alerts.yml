@@ -66,7 +66,10 @@ groups:
           summary: "{{ $labels.job }} is unhealthy: {{ $labels.code }}"
           description: "`kontiki cluster status` gives the cause and the remedy."
       - alert: KontikiCondition
-        expr: max by (job, code, nodes) (kontiki_conditions) > 0
+        # An alert with the label `code` replaces this one while it fires.
+        expr: >-
+          max by (job, code, nodes) (kontiki_conditions) > 0
+          unless on (job, code) ALERTS{alertname!~"KontikiCondition.*", alertstate="firing"}
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -109,11 +112,14 @@ groups:
         expr: >-
           kontiki_disk_free_bytes / kontiki_disk_size_bytes < 0.15
           or (kontiki_disk_free_bytes / kontiki_disk_size_bytes < 0.4 and predict_linear(kontiki_disk_free_bytes[1h], 4 * 3600) < 0)
+          or (kontiki_disk_free_bytes / kontiki_disk_size_bytes
+          and on (job, instance, path) kontiki_disk_full_in_seconds < 86400
+          and on (job, instance) kontiki_conditions{code="disk-filling"} > 0)
         for: 2m
-        labels: {severity: warning}
+        labels: {severity: warning, code: disk-filling}
         annotations:
           summary: "{{ $labels.path }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free"
-          description: It is nearly full, or will be within four hours. Add space, lower retention, or move partitions.
+          description: It is nearly full, or will be within a day. `kontiki broker list` shows when, and which topics grow. Add space, lower retention, or move partitions.
       - alert: KontikiDiskFull
         expr: kontiki_broker_full_log_directories > 0
         for: 1m
@@ -155,6 +161,23 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} is {{ $value }} offsets behind in {{ $labels.topic }}, and falling further"
           description: Its consumers are stopped or too slow. Run `kontiki group describe`.
+      - alert: KontikiGroupNearLoss
+        # The age and the time left add up to the retention, so at most a fifth of that is left.
+        expr: >-
+          min by (job, group, topic) (kontiki_group_loss_in_seconds) <= max by (job, group, topic) (kontiki_group_lag_seconds) / 4
+          unless on (job, group, topic) kontiki_group_lost_records > 0
+        for: 2m
+        labels: {severity: warning, code: group-near-loss}
+        annotations:
+          summary: "Group {{ $labels.group }} may lose records of {{ $labels.topic }} in {{ $value | humanizeDuration }}"
+          description: Start its consumers, or raise the retention. Delete the group if it is abandoned.
+      - alert: KontikiGroupLostRecords
+        # The gauge stays for a day after the loss.
+        expr: max by (job, group, topic) (kontiki_group_lost_records) > 0
+        labels: {severity: warning, code: group-lost-records}
+        annotations:
+          summary: "{{ $value }} records of {{ $labels.topic }} were deleted before group {{ $labels.group }} read them"
+          description: "`kontiki group describe` shows the partitions until its consumers skip ahead. A backup may have the records."
       - alert: KontikiFrequentRebalances
         expr: sum by (job, cause) (increase(kontiki_group_rebalances_total{cause=~".*_timeout"}[15m])) > 10
         for: 15m

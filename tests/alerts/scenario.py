@@ -42,11 +42,11 @@ def start_prometheus(nodes):
     nodes.spawn("prometheus", root / "prometheus.log", "prometheus", *flags)
 
 
-def check_dashboard():
+def check_dashboard(produce):
     for panel in json.loads(pathlib.Path("deploy/grafana/kontiki.json").read_text())["panels"]:
         for target in panel.get("targets", []):
             expression = target["expr"].replace("$job", "kontiki").replace("$__rate_interval", "1m")
-            assert query(expression), f"the panel {panel['title']!r} has no data"
+            wait(f"the panel {panel['title']!r} has data", functools.partial(query, expression), produce)
 
 
 def check_names(address):
@@ -87,6 +87,11 @@ def scenario(nodes, source):
 
     kontiki("produce moved", "late\n", on=source)
     kontiki("topic delete dropped --yes", on=source)
+    for topic, group in (("small", "slow"), ("trimmed", "late")):
+        kontiki(f"topic create {topic} --partitions 1 --config retention.bytes=10000")
+        kontiki(f"group reset-offsets {group} --topic {topic} --to earliest")
+        kontiki(f"produce {topic}", "x" * 9000 + "\n")
+    kontiki("topic trim trimmed --to end")
     disk = os.statvfs(root / "1")
     (root / "1" / "filler").write_bytes(bytes((disk.f_bavail - disk.f_blocks // 8) * disk.f_frsize))
     found = wait("KontikiDiskFilling fires", lambda: alerts("KontikiDiskFilling"), produce)
@@ -94,7 +99,10 @@ def scenario(nodes, source):
     for name in ("KontikiLinkSourceWritten", "KontikiLinkMirrorFailed"):
         found = wait(f"{name} fires", functools.partial(alerts, name), produce)
         assert [it["link"] for it in found] == ["old"], found
-    check_dashboard()
+    for name, group in (("KontikiGroupNearLoss", "slow"), ("KontikiGroupLostRecords", "late")):
+        found = wait(f"{name} fires", functools.partial(alerts, name), produce)
+        assert [it["group"] for it in found] == [group], found
+    check_dashboard(produce)
     check_names(nodes.admin[1])
 
     nodes.kill(3)
