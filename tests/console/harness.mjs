@@ -204,8 +204,8 @@ export async function confirm(page, values, ...buttons) {
   await dialog.waitFor({ state: "detached" });
 }
 
-export async function screenshot(page, name) {
+export async function screenshot(page, name, options) {
   if (!SCREENSHOTS) return;
   await page.locator(".loading").first().waitFor({ state: "detached" });
-  await page.screenshot({ path: `${SCREENSHOTS}/${name}.png` });
+  await page.screenshot({ path: `${SCREENSHOTS}/${name}.png`, ...options });
 }

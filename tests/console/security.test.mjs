@@ -143,8 +143,13 @@ site.test("a user is offered only what its ACLs on that topic allow", async (pag
   await press(page, "Produce record");
   await confirm(page, { Value: "allowed" }, "Produce");
   assert.deepEqual(await actions(page), ["Produce record"]);
-  assert.deepEqual(await page.locator(".tabs a").allInnerTexts(), ["Partitions", "Consumer groups"]);
+  assert.deepEqual(await page.locator(".tabs a").allInnerTexts(), ["Partitions", "Consumer groups", "Users"]);
   await screenshot(page, "writer");
+  await page.locator(".tabs").getByText("Users").click();
+  await see(page.getByLabel("Users"), /No use has been observed|User:writer/);
+  assert.equal(await page.getByLabel("Users").getByRole("link").count(), 0);
+  await page.goto("/#/clients");
+  await see(page, "needs Describe on the cluster");
   await page.goto("/#/topics/scratch");
   await eventually(async () => assert.deepEqual(await actions(page), ["Trim", "Delete"]));
 });

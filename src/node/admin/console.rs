@@ -46,6 +46,7 @@ const FILES: &[(&str, &str)] = embed! {
     "pages/nodes.js" "pages/overview.js" "pages/partition.js" "pages/plan.js" "pages/produce.js"
     "pages/quotas.js" "pages/record.js" "pages/records.js" "pages/replicas.js" "pages/search.js"
     "pages/schemas.js" "pages/topic.js" "pages/topics.js" "pages/users.js" "pages/deleted.js"
+    "pages/backlog.js" "pages/clients.js"
     "style/controls.css" "style/data.css" "style/layout.css" "style/theme.css"
     "ui/chart.js" "ui/dialog.js" "ui/dom.js" "ui/fields.js" "ui/icons.js" "ui/payload.js"
     "ui/diff.js" "ui/table.js" "ui/widgets.js"

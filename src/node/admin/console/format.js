@@ -30,13 +30,17 @@ export function bytes(value) {
 /** @param {number | null | undefined} value */
 export const byteRate = (value) => (typeof value === "number" ? `${bytes(value)}/s` : UNKNOWN);
 
+/** @param {number | null | undefined} value */
+export const rate = (value) => (typeof value === "number" ? `${SHORT.format(value)}/s` : UNKNOWN);
+
 /** @param {number | null | undefined} ms */
 export function duration(ms) {
   if (typeof ms !== "number") return UNKNOWN;
   if (ms < 1000) return `${SHORT.format(ms)} ms`;
   if (ms < 120_000) return `${SHORT.format(ms / 1000)} s`;
   if (ms < 7_200_000) return `${number(ms / 60_000)} min`;
-  return `${number(ms / 3_600_000)} h`;
+  if (ms < 172_800_000) return `${number(ms / 3_600_000)} h`;
+  return `${SHORT.format(ms / 86_400_000)} d`;
 }
 
 /**

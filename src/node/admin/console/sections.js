@@ -3,7 +3,8 @@
 import { aclsPage } from "./pages/acls.js";
 import { brokerPage } from "./pages/broker.js";
 import { brokersPage } from "./pages/brokers.js";
-import { consumersPage } from "./pages/consumers.js";
+import { clientsPage } from "./pages/clients.js";
+import { consumersPage, topicUsersPage } from "./pages/consumers.js";
 import { deletedTopicsPage } from "./pages/deleted.js";
 import { groupPage } from "./pages/group.js";
 import { groupsPage } from "./pages/groups.js";
@@ -34,6 +35,7 @@ export const SECTIONS = [
   { route: "/brokers", name: "Brokers", symbol: "brokers", key: "b", needs: "Describe" },
   { route: "/topics", name: "Topics", symbol: "topics", key: "t" },
   { route: "/groups", name: "Groups", symbol: "groups", key: "g" },
+  { route: "/clients", name: "Clients", symbol: "clients", key: "i", needs: "Describe" },
   { route: "/schemas", name: "Schemas", symbol: "schemas", key: "c" },
   { route: "/moves", name: "Moves", symbol: "moves", key: "m", needs: "Describe" },
   { route: "/links", name: "Links", symbol: "links", key: "l", needs: "Describe" },
@@ -53,11 +55,13 @@ export const PAGES = {
   "/topics/*/records": recordsPage,
   "/topics/*/search": searchPage,
   "/topics/*/groups": consumersPage,
+  "/topics/*/users": topicUsersPage,
   "/topics/*/configs": topicConfigsPage,
   "/topics/*/partitions/*": partitionPage,
   "/deleted-topics": deletedTopicsPage,
   "/groups": groupsPage,
   "/groups/*": groupPage,
+  "/clients": clientsPage,
   "/schemas": schemasPage,
   "/schemas/*": subjectPage,
   "/moves": movesPage,

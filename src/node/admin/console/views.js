@@ -5,7 +5,8 @@
  * @typedef {{cluster_id: string, node_id: number, controller_id: number | null, stale: boolean, brokers: {registered: number, active: number}, topics: number, internal_topics: number, partitions: number, leaderless_partitions: number, under_replicated_partitions: number, under_min_isr_partitions: number}} Cluster
  * @typedef {{code: string, severity: "error" | "warning", topics: string[], message: string, remedy: string}} Condition
  * @typedef {{healthy: boolean, conditions: Condition[], remark: string | null}} Health
- * @typedef {{log_bytes: number | null, free_bytes: number | null, total_bytes: number | null, unknown: string | null}} DiskUse
+ * @typedef {{log_bytes: number | null, free_bytes: number | null, total_bytes: number | null, unknown: string | null, growth: DiskGrowth | null}} DiskUse
+ * @typedef {{path: string, bytes_per_second: number, full_in_ms: number | null, topics: {name: string, bytes_per_second: number}[]}} DiskGrowth
  * @typedef {{node_id: number, status: string, disk?: DiskUse, rack: string | null, client: string, peer: string, admin: string, broker_epoch: number, leaders: number, replicas: number, offline_replicas: number, offline_directories: Record<string, string>}} Broker
  * @typedef {{node_id: number, peer: string, lag: number | null}} QuorumMember
  * @typedef {{node_id: number, leader_id: number | null, term: number, last_log_index: number, applied_index: number, voters: QuorumMember[], learners: QuorumMember[]}} Quorum
@@ -19,7 +20,7 @@
 /**
  * @typedef {{size_bytes: number | null, remote_bytes: number | null, record_count: number | null, overcounts: string[], produced_bytes_per_second: number | null, fetched_bytes_per_second: number | null, unknown: string | null}} TopicContents
  * @typedef {{start_offset: number | null, end_offset: number | null, record_count: number | null, size_bytes: number | null}} PartitionContents
- * @typedef {{name: string, topic_id: string, mirrored_by?: string, protected_by?: {topic?: string, prefix?: string}[], contents?: TopicContents, partition_count: number, replication_factor: number, max_replication_factor?: number, leaderless_partitions: number, under_replicated_partitions: number}} Topic
+ * @typedef {{name: string, topic_id: string, mirrored_by?: string, protected_by?: {topic?: string, prefix?: string}[], contents?: TopicContents, lag?: TopicLag, partition_count: number, replication_factor: number, max_replication_factor?: number, leaderless_partitions: number, under_replicated_partitions: number}} Topic
  * @typedef {{partition: number, leader: number | null, leader_epoch: number, replicas: number[], isr: number[], elr: number[], contents?: PartitionContents}} Partition
  * @typedef {{node_id: number, is_leader: boolean, in_sync: boolean, may_lead: boolean, away_since_ms: number | null, reasons: string[]}} ReplicaVerdict
  * @typedef {{state: string, summary: string, replicas: ReplicaVerdict[], waits_for: string[], advice: string[], conditions: Condition[]}} Explanation
@@ -32,10 +33,24 @@
  */
 
 /**
- * @typedef {{name: string, state: string, type: string, lag?: number | null}} GroupSummary
+ * @typedef {{lost: number, age_ms: number | null, is_age_approximate: boolean, loss_in_ms: number | null, loss_cause: string | null, is_near_loss: boolean}} Backlog
+ * @typedef {{lag?: number | null, backlog?: Backlog | null}} Behind
+ * @typedef {{groups: number | null, unread: number | null, backlog: Backlog | null}} TopicLag
+ * @typedef {Behind & {name: string, state: string, type: string}} GroupSummary
  * @typedef {{id: string, instance: string | null, client: string, host: string, assigned: string[]}} Member
- * @typedef {{topic: string, partition: number, offset: number | null, end: number | null, lag: number | null}} PartitionLag
+ * @typedef {{topic: string, partition: number, offset: number | null, end: number | null, lag: number | null, backlog: Backlog | null}} PartitionLag
  * @typedef {GroupSummary & {protocol: string, members: Member[], offsets: PartitionLag[], omitted_offsets: number, not_ready: {detail: string, remedy: string} | null}} Group
+ */
+
+/**
+ * @typedef {{last_write_ms: number | null, last_read_ms: number | null}} LastUse
+ * @typedef {LastUse & {principal: string}} TopicUser
+ * @typedef {{observed_since_ms: number | null, users: TopicUser[], has_more_users: boolean, unknown: string | null}} TopicUsers
+ * @typedef {{total: number, per_second: number}} Counter
+ * @typedef {"bytes_in" | "bytes_out" | "requests" | "errors" | "new_producers" | "new_connections" | "throttled_ms"} ClientCount
+ * @typedef {LastUse & {name: string, bytes_in: Counter, bytes_out: Counter}} ClientTopic
+ * @typedef {{time_ms: number, request: string, version: number | null, error: string}} ClientError
+ * @typedef {Record<ClientCount, Counter> & {principal: string, client_id: string, latest_client_id: string, address: string, listener: string, software: string, software_version: string, brokers: number[], connections: number, last_seen_ms: number, last_error: ClientError | null, acks: number[], oldest_produce_version: number | null, oldest_fetch_version: number | null, groups: string[], transactional_ids: string[], topics: ClientTopic[], has_more_topics: boolean}} Client
  */
 
 /**

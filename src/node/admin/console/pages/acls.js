@@ -6,7 +6,7 @@ import { may } from "../permissions.js";
 import { confirmChange, openQuestion } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
 import { input, options, select, valuesOf } from "../ui/fields.js";
-import { listing } from "../ui/table.js";
+import { listing, minor } from "../ui/table.js";
 import { badge, button, code, list, muted, notice, warnings } from "../ui/widgets.js";
 import { securityFrame } from "./users.js";
 
@@ -111,19 +111,30 @@ function checkAccess() {
   });
 }
 
+/**
+ * What a phone shows in place of the columns Pattern and Host.
+ * @param {Acl} acl
+ */
+const scope = (acl) => [acl.pattern_type !== "Literal" && "as a prefix ", acl.host !== "*" && `from ${acl.host}`];
+
 /** @type {Column<Acl>[]} */
 const COLUMNS = [
-  { title: "Principal", kind: "name", cell: (it) => it.principal, order: (it) => it.principal },
-  { title: "Permission", cell: (it) => badge(it.permission), order: (it) => it.permission },
-  { title: "Operation", cell: (it) => it.operation, order: (it) => it.operation },
+  {
+    title: "Principal",
+    kind: "name",
+    cell: (it) => [it.principal, h("div", { class: "phone" }, badge(it.permission), " ", it.operation)],
+    order: (it) => it.principal,
+  },
+  minor({ title: "Permission", cell: (it) => badge(it.permission), order: (it) => it.permission }),
+  minor({ title: "Operation", cell: (it) => it.operation, order: (it) => it.operation }),
   {
     title: "Resource",
     kind: "wide",
-    cell: (it) => [muted(`${it.resource_type} `), code(it.resource_name)],
+    cell: (it) => [muted(`${it.resource_type} `), code(it.resource_name), h("small", { class: "phone" }, scope(it))],
     order: (it) => `${it.resource_type} ${it.resource_name}`,
   },
-  { title: "Pattern", cell: (it) => it.pattern_type },
-  { title: "Host", cell: (it) => it.host },
+  minor({ title: "Pattern", cell: (it) => it.pattern_type }),
+  minor({ title: "Host", cell: (it) => it.host }),
   {
     title: "Actions",
     kind: "actions",

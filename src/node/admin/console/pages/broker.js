@@ -6,7 +6,7 @@ import { may } from "../permissions.js";
 import { confirmChange } from "../ui/dialog.js";
 import { h, patch } from "../ui/dom.js";
 import { checkbox } from "../ui/fields.js";
-import { numberColumn, table } from "../ui/table.js";
+import { minor, numberColumn, table } from "../ui/table.js";
 import { badge, button, card, code, heading, list, live, notice, prose, row, stats } from "../ui/widgets.js";
 import { configsCard } from "./configs.js";
 import { confirmPlan } from "./plan.js";
@@ -18,8 +18,8 @@ import { confirmPlan } from "./plan.js";
 const DIRECTORIES = [
   { title: "Path", kind: "wide", cell: (it) => code(it.path) },
   { title: "State", cell: (it) => (it.offline ? badge("offline", "bad") : badge("online", "good")) },
-  numberColumn("Replicas", (it) => it.replicas),
-  { title: "Size", kind: "number", cell: (it) => bytes(it.bytes) },
+  minor(numberColumn("Replicas", (it) => it.replicas)),
+  minor({ title: "Size", kind: "number", cell: (it) => bytes(it.bytes) }),
   { title: "Free", kind: "number", cell: (it) => bytes(it.free_bytes) },
 ];
 

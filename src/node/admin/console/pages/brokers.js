@@ -1,17 +1,19 @@
-// The list of brokers, and the metadata quorum.
+// The list of brokers, the growth of their disks, and the metadata quorum.
 
 import { get, path, request } from "../api.js";
-import { bytes, count, number } from "../format.js";
+import { byteRate, bytes, count, duration, number } from "../format.js";
 import { may } from "../permissions.js";
 import { supplement } from "../poll.js";
 import { confirmChange } from "../ui/dialog.js";
-import { h } from "../ui/dom.js";
-import { listing, numberColumn, table } from "../ui/table.js";
+import { h, patch } from "../ui/dom.js";
+import { listing, minor, numberColumn, table } from "../ui/table.js";
 import { badge, button, card, code, heading, link, live, meter, muted, row, stats } from "../ui/widgets.js";
 import { balance } from "./plan.js";
 
 /** @import {Column} from "../ui/table.js" */
-/** @import {Broker, DiskUse, Quorum, QuorumMember} from "../views.js" */
+/** @import {Broker, DiskGrowth, DiskUse, Quorum, QuorumMember} from "../views.js" */
+
+const DAY_MS = 86_400_000;
 
 /** @type {Column<Broker>[]} */
 const COLUMNS = [
@@ -29,10 +31,10 @@ const COLUMNS = [
       ),
     order: (it) => it.status,
   },
-  { title: "Rack", kind: "name", cell: (it) => it.rack ?? muted("none"), order: (it) => it.rack ?? "" },
-  { title: "Address", kind: "wide", cell: (it) => code(it.client) },
-  numberColumn("Leaders", (it) => it.leaders),
-  numberColumn("Replicas", (it) => it.replicas),
+  minor({ title: "Rack", kind: "name", cell: (it) => it.rack ?? muted("none"), order: (it) => it.rack ?? "" }),
+  minor({ title: "Address", kind: "wide", cell: (it) => code(it.client) }),
+  minor(numberColumn("Leaders", (it) => it.leaders)),
+  minor(numberColumn("Replicas", (it) => it.replicas)),
 ];
 
 /**
@@ -49,10 +51,52 @@ function diskColumns(diskOf) {
       h("small", {}, `${bytes(free)} of ${bytes(total)} free`),
     ];
   };
+  /** @param {Broker} broker */
+  const fullIn = (broker) => {
+    const ms = diskOf(broker)?.growth?.full_in_ms;
+    if (typeof ms !== "number") return muted(ms === null ? "not filling" : "unknown");
+    return ms < DAY_MS ? badge(ms === 0 ? "now" : duration(ms), "warn") : duration(ms);
+  };
   return [
-    numberColumn("Log size", (it) => diskOf(it)?.log_bytes, bytes),
+    minor(numberColumn("Log size", (it) => diskOf(it)?.log_bytes, bytes)),
     { title: "Disk", cell: usage, order: (it) => diskOf(it)?.free_bytes ?? -1 },
+    {
+      title: "Full in",
+      kind: "deadline",
+      cell: fullIn,
+      order: (it) => diskOf(it)?.growth?.full_in_ms ?? Number.MAX_VALUE,
+    },
   ];
+}
+
+/** @type {Column<DiskGrowth & {id: number}>[]} */
+const GROWTH_COLUMNS = [
+  { title: "Broker", cell: (it) => it.id },
+  minor({ title: "Directory", kind: "name", cell: (it) => code(it.path) }),
+  numberColumn("Growth", (it) => it.bytes_per_second, byteRate),
+  {
+    title: "Topics that grow most",
+    kind: "wide",
+    cell: ({ topics }) =>
+      topics.map((it) =>
+        h("div", {}, link(path`/topics/${it.name}`, it.name), " ", muted(byteRate(it.bytes_per_second))),
+      ),
+  },
+];
+
+/** @param {Broker[]} brokers */
+function growthCard(brokers) {
+  const disks = brokers.flatMap(({ node_id: id, disk }) =>
+    disk?.growth?.bytes_per_second ? { ...disk.growth, id } : [],
+  );
+  return (
+    disks.length > 0 &&
+    card(
+      "Growing disks",
+      null,
+      table(GROWTH_COLUMNS, disks, (it) => it.id),
+    )
+  );
 }
 
 /** @param {AbortSignal} signal */
@@ -60,7 +104,8 @@ function brokerList(signal) {
   /** @type {(disk: boolean) => Promise<Broker[]>} */
   const load = async (disk) => (await get("v1/brokers", signal, { disk })).brokers;
   const more = supplement(signal, () => load(true));
-  return listing(signal, {
+  const growth = h("div", { class: "stack" });
+  const list = listing(signal, {
     noun: "brokers",
     columns: [...COLUMNS, ...diskColumns(({ node_id }) => more.value?.find((it) => it.node_id === node_id)?.disk)],
     key: (it) => String(it.node_id),
@@ -68,7 +113,9 @@ function brokerList(signal) {
     intervalMs: 1500,
     load: () => load(false),
     more,
+    ondraw: () => patch(growth, growthCard(more.value ?? [])),
   });
+  return [list, growth];
 }
 
 /** @param {number} id */
@@ -93,8 +140,8 @@ function quorumView(quorum) {
   const columns = [
     { title: "Node", cell: (it) => `Node ${it.node_id}` },
     { title: "Role", cell: (it) => badge(role(it), it.node_id === quorum.leader_id ? "info" : undefined) },
-    { title: "Peer address", kind: "wide", cell: (it) => code(it.peer) },
-    numberColumn("Entries behind", (it) => it.lag),
+    minor({ title: "Peer address", kind: "wide", cell: (it) => code(it.peer) }),
+    minor(numberColumn("Entries behind", (it) => it.lag)),
     {
       title: "Actions",
       kind: "actions",

@@ -6,7 +6,7 @@ import { parameter } from "../router.js";
 import { confirmChange } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
 import { checkbox, input, toggle } from "../ui/fields.js";
-import { listing } from "../ui/table.js";
+import { listing, minor } from "../ui/table.js";
 import { badge, button, code, muted, prose } from "../ui/widgets.js";
 
 /** @import {Values} from "../ui/dialog.js" */
@@ -74,7 +74,7 @@ export function configsCard(signal, resource, kind) {
   const columns = [
     { title: "Name", kind: "wide", cell: (it) => [code(it.name), h("small", {}, prose(it.documentation))] },
     { title: "Value", kind: "name", cell: valueOf },
-    { title: "Source", cell: (it) => (it.source === "default" ? muted(it.source) : badge(it.source, "info")) },
+    minor({ title: "Source", cell: (it) => (it.source === "default" ? muted(it.source) : badge(it.source, "info")) }),
     {
       title: "Actions",
       kind: "actions",

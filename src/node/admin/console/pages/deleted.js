@@ -5,7 +5,7 @@ import { bytes, duration, time } from "../format.js";
 import { navigate } from "../router.js";
 import { confirmChange } from "../ui/dialog.js";
 import { checkbox, input } from "../ui/fields.js";
-import { listing, numberColumn } from "../ui/table.js";
+import { listing, minor, numberColumn } from "../ui/table.js";
 import { button, code, heading, row } from "../ui/widgets.js";
 
 /** @import {Values} from "../ui/dialog.js" */
@@ -75,10 +75,10 @@ function purge({ name, topic_id }) {
 /** @type {Column<DeletedTopic>[]} */
 const COLUMNS = [
   { title: "Name", kind: "wide", cell: (it) => it.name, order: (it) => it.name },
-  { title: "Id", cell: (it) => code(it.topic_id) },
-  numberColumn("Size", (it) => it.size_bytes, bytes),
-  { title: "Deleted", cell: (it) => time(it.deleted_ms), order: (it) => it.deleted_ms },
-  { title: "By", cell: (it) => it.deleted_by, order: (it) => it.deleted_by },
+  minor({ title: "Id", cell: (it) => code(it.topic_id) }),
+  minor(numberColumn("Size", (it) => it.size_bytes, bytes)),
+  minor({ title: "Deleted", cell: (it) => time(it.deleted_ms), order: (it) => it.deleted_ms }),
+  minor({ title: "By", cell: (it) => it.deleted_by, order: (it) => it.deleted_by }),
   { title: "Kept until", cell: (it) => time(it.purge_ms), order: (it) => it.purge_ms },
   {
     title: "Actions",

@@ -6,7 +6,7 @@ import { poll } from "../poll.js";
 import { confirmChange } from "../ui/dialog.js";
 import { h, patch } from "../ui/dom.js";
 import { input, optionalNumber, select } from "../ui/fields.js";
-import { table } from "../ui/table.js";
+import { minor, table } from "../ui/table.js";
 import { button, card, muted } from "../ui/widgets.js";
 
 /** @import {Column} from "../ui/table.js" */
@@ -59,7 +59,7 @@ export function faultsCard(signal) {
   /** @type {Column<Fault>[]} */
   const columns = [
     { title: "Fault", cell: (it) => it.kind },
-    { title: "Requests", cell: (it) => it.apis },
+    minor({ title: "Requests", cell: (it) => it.apis }),
     { title: "Options", cell: (it) => optionsOf(it).join(" ") },
     { title: "Hits", kind: "number", cell: (it) => it.hits },
     { title: "Action", cell: clearButton },

@@ -1,14 +1,16 @@
-// One consumer group: lag by partition, members, resetting offsets and deleting it.
+// One consumer group: lag over time and by partition, members, resetting offsets and deleting it.
 
 import { get, path, request } from "../api.js";
 import { count, number } from "../format.js";
 import { may } from "../permissions.js";
 import { refresh } from "../poll.js";
 import { navigate } from "../router.js";
+import { HISTORY_MS } from "../traffic.js";
+import { chart } from "../ui/chart.js";
 import { confirmChange } from "../ui/dialog.js";
 import { h, patch } from "../ui/dom.js";
 import { input, options } from "../ui/fields.js";
-import { numberColumn, PAGE_SIZE, pager, pageStart, sorted, table } from "../ui/table.js";
+import { minor, numberColumn, PAGE_SIZE, pager, pageStart, sorted, table } from "../ui/table.js";
 import {
   badge,
   button,
@@ -28,6 +30,7 @@ import {
   warnings,
 } from "../ui/widgets.js";
 import { parsePartitions } from "../reader.js";
+import { age, backlogColumns, lossIn, lossNote, lossNotice, unread } from "./backlog.js";
 import { topicsOf, totalLag } from "./groups.js";
 
 /** @import {Values} from "../ui/dialog.js" */
@@ -36,6 +39,9 @@ import { topicsOf, totalLag } from "./groups.js";
 /** @typedef {{partition: number, offset: number}} NewOffset */
 
 const ASSIGNED_SHOWN = 8;
+const SPAN_MIN_MS = 60_000;
+/** A longer time between two answers, as in a hidden tab, is a gap in the chart. */
+const GAP_MS = 10_000;
 
 /** @param {Group} group */
 function resetOffsets(group) {
@@ -117,26 +123,33 @@ function lagTable({ offsets, members, type }) {
   }
   /** @type {(readers?: Member[]) => string | undefined} */
   const clients = (readers = []) => (readers.length > 1 ? count(readers.length, "member") : readers[0]?.client);
-  const lagMax = offsets.reduce((max, { lag }) => Math.max(max, lag ?? 0), 0);
+  const lagMax = offsets.reduce((max, it) => Math.max(max, unread(it) ?? 0), 0);
   /** @param {PartitionLag} it */
   const key = (it) => `${it.topic}-${it.partition}`;
   /** @param {PartitionLag} it */
-  const unread = (it) =>
-    path`/topics/${it.topic}/records?partitions=${it.partition}&start=offset&offset=${it.offset ?? 0}`;
+  const records = (it) => {
+    const offset = (it.offset ?? 0) + (it.backlog?.lost ?? 0);
+    const route = path`/topics/${it.topic}/records?partitions=${it.partition}&start=offset&offset=${offset}`;
+    return unread(it) !== 0 && may("Read", "topic") && link(route, "Unread records");
+  };
   /** @type {Column<PartitionLag>[]} */
   const columns = [
     { title: "Topic", kind: "wide", cell: (it) => link(path`/topics/${it.topic}`, it.topic), order: key },
     numberColumn("Partition", (it) => it.partition),
-    { title: "Client", kind: "name", cell: (it) => clients(owners.get(key(it))) ?? muted("none") },
-    numberColumn(type === "Share" ? "Start offset" : "Committed", (it) => it.offset),
-    numberColumn("End", (it) => it.end),
+    minor({ title: "Client", kind: "name", cell: (it) => clients(owners.get(key(it))) ?? muted("none") }),
+    minor(numberColumn(type === "Share" ? "Start offset" : "Committed", (it) => it.offset)),
+    minor(numberColumn("End", (it) => it.end)),
     {
       title: "Lag",
       kind: "number",
-      cell: (it) => row(number(it.lag), meter(it.lag ?? 0, lagMax, "Lag, relative to the largest")),
-      order: (it) => it.lag ?? -1,
+      cell: (it) => [
+        row(number(unread(it)), meter(unread(it) ?? 0, lagMax, "Lag, relative to the largest")),
+        lossNote(it.backlog),
+      ],
+      order: (it) => unread(it) ?? -1,
     },
-    { title: "Actions", kind: "actions", cell: (it) => may("Read", "topic") && link(unread(it), "Unread records") },
+    ...backlogColumns((/** @type {PartitionLag} */ it) => it),
+    { title: "Actions", kind: "actions", cell: records },
   ];
   const start = pageStart(offsets.length);
   const shown = sorted(columns, offsets).slice(start, start + PAGE_SIZE);
@@ -153,13 +166,13 @@ function memberTable(members) {
   ];
   /** @type {Column<Member>[]} */
   const columns = [
-    {
+    minor({
       title: "Member",
       kind: "name",
       cell: (it) => [code(it.id), it.instance && h("small", {}, `Instance ${it.instance}`)],
-    },
+    }),
     { title: "Client", kind: "name", cell: (it) => it.client },
-    { title: "Host", cell: (it) => it.host },
+    minor({ title: "Host", cell: (it) => it.host }),
     { title: "Assignment", kind: "wide", cell: assignment },
   ];
   const start = pageStart(members.length, "members");
@@ -170,11 +183,37 @@ function memberTable(members) {
 }
 
 /**
+ * Returns a function that adds a group's lag to the chart, and returns the chart's card.
+ * @param {AbortSignal} signal
+ */
+function lagChart(signal) {
+  /** @type {{time: number, lag: number | null}[]} */
+  let samples = [];
+  const { element, draw } = chart(signal, "Lag over time", number, () => {
+    const times = samples.map(({ time }) => time);
+    const spanMs = Math.max((times.at(-1) ?? 0) - (times[0] ?? 0), SPAN_MIN_MS);
+    return { times, series: [{ name: "Lag", values: samples.map(({ lag }) => lag) }], marks: [], spanMs };
+  });
+  const frame = h("div", { "data-key": "chart" }, card("Lag", muted("While this page is open"), element));
+  return (/** @type {Group} */ { offsets }) => {
+    const time = Date.now();
+    // A partition without a leader must not look like progress.
+    const lags = offsets.filter((it) => it.offset !== null || it.lag !== null).map(unread);
+    const lag = lags.length === 0 ? null : lags.reduce((sum, it) => (sum === null || it === null ? null : sum + it));
+    samples = samples.filter((it) => time - it.time < HISTORY_MS);
+    if (time - (samples.at(-1)?.time ?? time) > GAP_MS) samples.push({ time, lag: null });
+    samples.push({ time, lag });
+    draw();
+    return frame;
+  };
+}
+
+/**
  * @param {AbortSignal} signal
  * @param {string} name
  */
 export function groupPage(signal, name) {
-  const actions = row();
+  const [actions, plot] = [row(), lagChart(signal)];
   const load = async () => {
     /** @type {Group} */
     const group = await get(path`v1/groups/${name}`, signal);
@@ -190,13 +229,17 @@ export function groupPage(signal, name) {
           h("strong", {}, "Not ready. "),
           list([group.not_ready.detail, group.not_ready.remedy].map(prose)),
         ),
+      lossNotice(group.offsets.reduce((sum, it) => sum + (it.backlog?.lost ?? 0), 0)),
       stats([
         ["State", badge(group.state)],
         ["Total lag", totalLag(group)],
+        ["Age", age(group.backlog)],
+        ["Loss in", lossIn(group.backlog), group.backlog?.is_near_loss && "warn"],
         ["Members", number(group.members.length)],
         ["Protocol", group.type],
         ["Assignor", group.protocol || "None"],
       ]),
+      plot(group),
       card("Offsets", null, lagTable(group)),
       card("Members", null, memberTable(group.members)),
     ];

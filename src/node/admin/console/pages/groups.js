@@ -3,8 +3,9 @@
 import { get, path } from "../api.js";
 import { number } from "../format.js";
 import { parameter } from "../router.js";
-import { listing } from "../ui/table.js";
+import { listing, minor } from "../ui/table.js";
 import { badge, heading, link, muted } from "../ui/widgets.js";
+import { backlogColumns, lossNote, unread } from "./backlog.js";
 
 /** @import {Column} from "../ui/table.js" */
 /** @import {Group, GroupSummary} from "../views.js" */
@@ -15,7 +16,7 @@ import { badge, heading, link, muted } from "../ui/widgets.js";
  */
 export function totalLag({ offsets, omitted_offsets }) {
   if (offsets.every((it) => it.offset === null && it.lag === null)) return number(null);
-  const lag = number(offsets.reduce((sum, it) => sum + (it.lag ?? 0), 0));
+  const lag = number(offsets.reduce((sum, it) => sum + (unread(it) ?? 0), 0));
   const isPartial = omitted_offsets > 0 || offsets.some((it) => it.lag === null && it.end !== 0);
   return isPartial ? `at least ${lag}` : lag;
 }
@@ -27,10 +28,10 @@ export const topicsOf = (group) => [...new Set(group.offsets.map(({ topic }) => 
 export const GROUP_COLUMNS = [
   { title: "Group", kind: "wide", cell: (it) => link(path`/groups/${it.name}`, it.name), order: (it) => it.name },
   { title: "State", cell: (it) => badge(it.state), order: (it) => it.state },
-  { title: "Protocol", cell: (it) => it.type, order: (it) => it.type },
+  minor({ title: "Protocol", cell: (it) => it.type, order: (it) => it.type }),
 ];
 
-const isByLag = () => parameter("sort").endsWith("Lag");
+const isByLag = () => /^-?(Lag|Age|Loss in)$/.test(parameter("sort"));
 
 /** @param {AbortSignal} signal */
 export function groupsPage(signal) {
@@ -49,12 +50,19 @@ export function groupsPage(signal) {
     },
   });
   const lag = detail("Lag", "number", totalLag);
+  /** @param {GroupSummary} it */
+  const measured = (it) => (typeof it.lag === "number" ? it : (details.get(it.name) ?? it));
   /** @type {Column<GroupSummary>[]} */
   const columns = [
     ...GROUP_COLUMNS,
-    detail("Topics", "number", (it) => number(topicsOf(it).length)),
-    detail("Members", "number", (it) => number(it.members.length)),
-    { ...lag, cell: (it) => (typeof it.lag === "number" ? number(it.lag) : lag.cell(it)), order: (it) => it.lag ?? -1 },
+    minor(detail("Topics", "number", (it) => number(topicsOf(it).length))),
+    minor(detail("Members", "number", (it) => number(it.members.length))),
+    {
+      ...lag,
+      cell: (it) => [typeof it.lag === "number" ? number(unread(it)) : lag.cell(it), lossNote(measured(it).backlog)],
+      order: (it) => unread(it) ?? -1,
+    },
+    ...backlogColumns(measured),
   ];
   /** @type {(shown: GroupSummary[], draw: () => void) => Promise<void>} */
   const enrich = async (shown, draw) => {
@@ -71,7 +79,7 @@ export function groupsPage(signal) {
       noun: "groups",
       columns,
       key: (it) => it.name,
-      // The lag of all groups costs the node a request for each, so only sorting asks for it.
+      // The lag of all groups makes the brokers measure every offset, so only sorting asks for it.
       load: async () => (await get("v1/groups", signal, { lag: isByLag() })).groups,
       enrich,
       hint: "A group appears when a consumer joins it or commits an offset.",

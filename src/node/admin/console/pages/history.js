@@ -6,7 +6,7 @@ import { refresh } from "../poll.js";
 import { parameter, setParameters } from "../router.js";
 import { h } from "../ui/dom.js";
 import { search } from "../ui/fields.js";
-import { PAGE_SIZE, table } from "../ui/table.js";
+import { minor, PAGE_SIZE, table } from "../ui/table.js";
 import { button, code, empty, heading, live, muted, row } from "../ui/widgets.js";
 
 /** @import {Column} from "../ui/table.js" */
@@ -29,7 +29,7 @@ export function historyTable(entries, changesMax) {
   };
   /** @type {Column<LogEntry>[]} */
   const columns = [
-    { title: "Index", kind: "number", cell: (it) => muted(it.index) },
+    minor({ title: "Index", kind: "number", cell: (it) => muted(it.index) }),
     { title: "Time", cell: (it) => time(it.time_ms) },
     { title: "Request", kind: "request", cell: (it) => [sentence(it.request), h("small", {}, `by ${it.principal}`)] },
     { title: "Changes", kind: "wide", cell: changes },

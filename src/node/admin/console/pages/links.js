@@ -7,7 +7,7 @@ import { refresh } from "../poll.js";
 import { confirmChange } from "../ui/dialog.js";
 import { h, patch } from "../ui/dom.js";
 import { checkbox } from "../ui/fields.js";
-import { listing, numberColumn, PAGE_SIZE, pager, pageStart, sorted, table } from "../ui/table.js";
+import { listing, minor, numberColumn, PAGE_SIZE, pager, pageStart, sorted, table } from "../ui/table.js";
 import { badge, button, card, empty, heading, link, list, live, notice, prose, row, stats } from "../ui/widgets.js";
 import { follows, mirrorTopics, progress, stateBadge, urgency } from "./mirrors.js";
 
@@ -99,9 +99,9 @@ const LINKS = [
     order: (it) => it.name,
   },
   { title: "State", cell: (it) => stateBadge(it.state), order: (it) => urgency(it.state) },
-  numberColumn("Topics", (it) => it.topic_count),
+  minor(numberColumn("Topics", (it) => it.topic_count)),
   numberColumn("Lag", (it) => it.lag),
-  { title: "Progress", cell: progress },
+  minor({ title: "Progress", cell: progress }),
   {
     title: "Problems",
     kind: "number",
@@ -136,9 +136,9 @@ function topicsTable(name, topics) {
   const columns = [
     { title: "Topic", kind: "wide", cell: (it) => link(path`/topics/${it.name}`, it.name), order: (it) => it.name },
     { title: "State", cell: (it) => stateBadge(it.state), order: (it) => urgency(it.state) },
-    numberColumn("Partitions", (it) => it.partitions),
+    minor(numberColumn("Partitions", (it) => it.partitions)),
     numberColumn("Lag", (it) => it.lag),
-    { title: "Progress", cell: progress },
+    minor({ title: "Progress", cell: progress }),
     {
       title: "Actions",
       kind: "actions",

@@ -6,7 +6,7 @@ import { may } from "../permissions.js";
 import { refresh } from "../poll.js";
 import { confirmChange } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
-import { PAGE_SIZE, pager, pageStart, table } from "../ui/table.js";
+import { minor, PAGE_SIZE, pager, pageStart, table } from "../ui/table.js";
 import { badge, button, card, empty, heading, live, meter, partitionLink, row } from "../ui/widgets.js";
 import { balance, throttleField, throttleOf } from "./plan.js";
 
@@ -78,7 +78,7 @@ function progress(it) {
 
 /** @type {Column<Operation>[]} */
 const OPERATIONS = [
-  { title: "Id", kind: "number", cell: (it) => it.id },
+  minor({ title: "Id", kind: "number", cell: (it) => it.id }),
   {
     title: "Operation",
     kind: "wide",
@@ -86,14 +86,14 @@ const OPERATIONS = [
   },
   { title: "State", cell: (it) => badge(it.state) },
   { title: "Progress", cell: progress },
-  { title: "Throttle", cell: (it) => (it.throttle === null ? "none" : byteRate(it.throttle)) },
-  {
+  minor({ title: "Throttle", cell: (it) => (it.throttle === null ? "none" : byteRate(it.throttle)) }),
+  minor({
     title: "Started",
     cell: (it) => [
       time(it.started_ms),
       h("small", {}, `by ${it.principal}`, it.ended_ms !== null && `, took ${duration(it.ended_ms - it.started_ms)}`),
     ],
-  },
+  }),
   {
     title: "Actions",
     kind: "actions",
@@ -111,8 +111,8 @@ const OPERATIONS = [
 const REASSIGNMENTS = [
   { title: "Partition", kind: "wide", cell: (it) => partitionLink(it.topic, it.partition) },
   { title: "Adding", cell: (it) => it.adding.join(", ") },
-  { title: "Removing", cell: (it) => it.removing.join(", ") },
-  { title: "Waits for", cell: (it) => it.waits_for.join(", ") },
+  minor({ title: "Removing", cell: (it) => it.removing.join(", ") }),
+  minor({ title: "Waits for", cell: (it) => it.waits_for.join(", ") }),
   { title: "Left to copy", kind: "number", cell: (it) => bytes(it.bytes_left) },
   {
     title: "Actions",

@@ -127,7 +127,12 @@ const COLUMNS = [
       ),
     order: (it) => JSON.stringify(it.entity),
   },
-  { title: "Quota", cell: (it) => [code(it.key), h("small", {}, MEANINGS[it.key])], order: (it) => it.key },
+  {
+    title: "Quota",
+    kind: "name",
+    cell: (it) => [code(it.key), h("small", {}, MEANINGS[it.key])],
+    order: (it) => it.key,
+  },
   { title: "Limit", kind: "number", cell: (it) => it.display ?? it.value, order: (it) => it.value },
 ];
 

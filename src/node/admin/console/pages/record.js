@@ -5,7 +5,7 @@ import { preciseTime } from "../format.js";
 import { openDialog } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
 import { preview, viewer } from "../ui/payload.js";
-import { table } from "../ui/table.js";
+import { minor, table } from "../ui/table.js";
 import { button, link, muted, row } from "../ui/widgets.js";
 import { sendAgain } from "./produce.js";
 
@@ -76,8 +76,8 @@ export function recordTable(topic, records) {
   /** @type {Column<StoredRecord>[]} */
   const columns = [
     { title: "Offset", kind: "number", cell: open },
-    { title: "Partition", kind: "number", cell: (it) => it.partition },
-    { title: "Timestamp", cell: (it) => preciseTime(it.timestamp_ms) },
+    minor({ title: "Partition", kind: "number", cell: (it) => it.partition }),
+    minor({ title: "Timestamp", cell: (it) => preciseTime(it.timestamp_ms) }),
     { title: "Key", kind: "key", cell: (it) => preview(payloadOf(it, "key")) },
     { title: "Value", kind: "value", cell: (it) => preview(payloadOf(it, "value")) },
   ];

@@ -7,7 +7,7 @@ import { refresh, supplement } from "../poll.js";
 import { parameter, setParameters } from "../router.js";
 import { h } from "../ui/dom.js";
 import { toggle } from "../ui/fields.js";
-import { numberColumn, PAGE_SIZE, pager, pageStart, table } from "../ui/table.js";
+import { minor, numberColumn, PAGE_SIZE, pager, pageStart, table } from "../ui/table.js";
 import { badge, empty, link, live } from "../ui/widgets.js";
 import { topicFrame } from "./topic.js";
 
@@ -59,7 +59,7 @@ function replicaMap(topic, partitions, measured) {
   const brokerColumn = (id) => {
     const condition = state.brokers.find(({ node_id }) => node_id === id)?.status ?? "active";
     const title = condition === "active" ? `Broker ${id}` : `Broker ${id} (${condition})`;
-    return { title, kind: "centre", cell: (it) => it.replicas.includes(id) && replicaChip(it, id) };
+    return { title, kind: "centre", isMinor: true, cell: (it) => it.replicas.includes(id) && replicaChip(it, id) };
   };
   /** @param {Partition} it */
   const explain = (it) => path`/topics/${topic}/partitions/${it.partition}`;
@@ -67,13 +67,14 @@ function replicaMap(topic, partitions, measured) {
   const columns = [
     { title: "Partition", cell: (it) => link(explain(it), it.partition) },
     { title: "In sync", cell: health },
+    { title: "Led by", kind: "phone", cell: (it) => (it.leader === null ? "None" : `Broker ${it.leader}`) },
     ...brokers.map(brokerColumn),
-    { title: "Replica order", cell: (it) => it.replicas.join(", ") },
-    numberColumn("Leader epoch", (it) => it.leader_epoch),
-    numberColumn("Start offset", (it) => contents.get(it.partition)?.start_offset),
-    numberColumn("End offset", (it) => contents.get(it.partition)?.end_offset),
+    minor({ title: "Replica order", cell: (it) => it.replicas.join(", ") }),
+    minor(numberColumn("Leader epoch", (it) => it.leader_epoch)),
+    minor(numberColumn("Start offset", (it) => contents.get(it.partition)?.start_offset)),
+    minor(numberColumn("End offset", (it) => contents.get(it.partition)?.end_offset)),
     numberColumn("Size", (it) => contents.get(it.partition)?.size_bytes, bytes),
-    { title: "Actions", kind: "actions", cell: (it) => link(explain(it), "Explain") },
+    minor({ title: "Actions", kind: "actions", cell: (it) => link(explain(it), "Explain") }),
   ];
   return table(columns, partitions, (it) => it.partition);
 }

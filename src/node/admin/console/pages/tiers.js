@@ -3,7 +3,7 @@
 import { get, path } from "../api.js";
 import { bytes, duration, number, time } from "../format.js";
 import { h, patch } from "../ui/dom.js";
-import { listing, numberColumn, table } from "../ui/table.js";
+import { listing, minor, numberColumn, table } from "../ui/table.js";
 import { badge, card, heading, link, muted, partitionLink, prose, stats } from "../ui/widgets.js";
 
 /** @import {Column} from "../ui/table.js" */
@@ -15,24 +15,24 @@ const stateOf = ({ problem }) => (problem ? [badge("problem", "bad"), " ", prose
 /** @type {Column<BrokerBucket>[]} */
 const BROKERS = [
   { title: "Broker", cell: (it) => link(path`/brokers/${it.node_id}`, `Broker ${it.node_id}`) },
-  { title: "Bucket", cell: (it) => it.url ?? muted("None") },
+  { title: "Bucket", kind: "name", cell: (it) => it.url ?? muted("None") },
   { title: "State", kind: "wide", cell: (it) => (it.url || it.problem) && stateOf(it) },
 ];
 
 /** @type {Column<ScheduledBackups>[]} */
 const BACKUPS = [
   { title: "Newest complete", cell: (it) => (it.generation ? `Generation ${it.generation}` : muted("None yet")) },
-  { title: "Taken by broker", cell: (it) => link(path`/brokers/${it.node_id}`, String(it.node_id)) },
+  minor({ title: "Taken by broker", cell: (it) => link(path`/brokers/${it.node_id}`, String(it.node_id)) }),
   { title: "Last attempt", kind: "wide", cell: (it) => (it.generation || it.problem) && stateOf(it) },
 ];
 
 /** @type {Column<TieredPartition>[]} */
 const PARTITIONS = [
-  { title: "Partition", cell: (it) => partitionLink(it.topic, it.partition), order: (it) => it.topic },
+  { title: "Partition", kind: "name", cell: (it) => partitionLink(it.topic, it.partition), order: (it) => it.topic },
   numberColumn("In the bucket", (it) => it.remote_bytes, bytes),
-  numberColumn("Local", (it) => it.local_bytes, bytes),
+  minor(numberColumn("Local", (it) => it.local_bytes, bytes)),
   numberColumn("Upload lag", (it) => it.lag_bytes, bytes),
-  numberColumn("Objects", (it) => it.objects),
+  minor(numberColumn("Objects", (it) => it.objects)),
   { title: "State", kind: "wide", cell: stateOf, order: (it) => Number(!it.problem) },
 ];
 

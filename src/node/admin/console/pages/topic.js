@@ -87,13 +87,13 @@ function trim({ name }) {
    * @type {number[]}
    */
   let starts = [];
-  /** @type {(to: string, dry_run: boolean) => Promise<number>} */
+  /** @type {(to: string, dry_run: boolean) => Promise<{deleted: number, warnings?: string[]}>} */
   const send = async (to, dry_run) => {
     const body = { to, at_most: dry_run ? undefined : starts };
-    /** @type {{partitions: {from: number, start: number}[]}} */
-    const { partitions } = await request("POST", path`v1/topics/${name}/trim`, { query: { dry_run }, body });
+    /** @type {{partitions: {from: number, start: number}[], warnings?: string[]}} */
+    const { partitions, warnings } = await request("POST", path`v1/topics/${name}/trim`, { query: { dry_run }, body });
     starts = partitions.map((it) => it.start);
-    return partitions.reduce((sum, { from, start }) => sum + start - from, 0);
+    return { deleted: partitions.reduce((sum, { from, start }) => sum + start - from, 0), warnings };
   };
   confirmChange({
     title: `Trim ${name}`,
@@ -107,8 +107,11 @@ function trim({ name }) {
     ),
     isDestructive: true,
     typed: name,
-    preview: async ({ to }) => notice("warn", `Up to ${count(await send(to, true), "record")} will be deleted.`),
-    apply: async ({ to }) => `Trimmed ${count(await send(to, false), "offset")} from ${name}.`,
+    preview: async ({ to }) => {
+      const plan = await send(to, true);
+      return [notice("warn", `Up to ${count(plan.deleted, "record")} will be deleted.`), warnings(plan.warnings)];
+    },
+    apply: async ({ to }) => `Trimmed ${count((await send(to, false)).deleted, "offset")} from ${name}.`,
   });
 }
 
@@ -188,6 +191,7 @@ export function topicFrame(signal, name) {
       may("Read", "topic") && [`${route}/records`, "Records"],
       may("Read", "topic") && [`${route}/search`, "Search"],
       [`${route}/groups`, "Consumer groups"],
+      [`${route}/users`, "Users"],
       may("DescribeConfigs", "topic") && [`${route}/configs`, "Configs"],
     ]),
   ];

@@ -8,13 +8,14 @@ import { navigate, parameter } from "../router.js";
 import { confirmChange } from "../ui/dialog.js";
 import { h, patch } from "../ui/dom.js";
 import { input, optionalNumber, select, toggle } from "../ui/fields.js";
-import { listing, numberColumn } from "../ui/table.js";
+import { listing, minor, numberColumn } from "../ui/table.js";
 import { badge, button, heading, link, muted, stats } from "../ui/widgets.js";
+import { lossNote } from "./backlog.js";
 import { conditionTone, watchTopicConditions } from "./conditions.js";
 
 /** @import {Values} from "../ui/dialog.js" */
 /** @import {Column} from "../ui/table.js" */
-/** @import {Condition, Topic, TopicContents} from "../views.js" */
+/** @import {Condition, Topic, TopicContents, TopicLag} from "../views.js" */
 /** @typedef {(topic: Topic) => TopicContents | undefined} ContentsOf */
 
 /** @param {string} name */
@@ -54,8 +55,11 @@ function sizes(contents) {
  */
 const largestSize = (contents) => Math.max(contents?.size_bytes ?? -1, contents?.remote_bytes ?? -1);
 
-/** @type {(contentsOf: ContentsOf, conditionsOf: (topic: string) => Condition[]) => Column<Topic>[]} */
-const columns = (contentsOf, conditionsOf) => [
+/** @param {TopicLag} [lag] */
+const worstLag = (lag) => (lag?.groups === 0 ? muted("no group") : [number(lag?.unread), lossNote(lag?.backlog)]);
+
+/** @type {(contentsOf: ContentsOf, lagOf: (topic: Topic) => TopicLag | undefined, conditionsOf: (topic: string) => Condition[]) => Column<Topic>[]} */
+const columns = (contentsOf, lagOf, conditionsOf) => [
   {
     title: "Name",
     kind: "wide",
@@ -72,20 +76,24 @@ const columns = (contentsOf, conditionsOf) => [
     cell: (it) => topicHealth(it, conditionsOf(it.name)),
     order: (it) => -(it.leaderless_partitions * 1e6 + it.under_replicated_partitions + conditionsOf(it.name).length),
   },
-  numberColumn("Partitions", (it) => it.partition_count),
-  { ...numberColumn("Replication factor", (it) => it.replication_factor), cell: replicationFactor },
-  { ...numberColumn("Records", (it) => contentsOf(it)?.record_count), cell: (it) => recordCount(contentsOf(it)) },
-  {
+  minor(numberColumn("Partitions", (it) => it.partition_count)),
+  minor({ ...numberColumn("Replication factor", (it) => it.replication_factor), cell: replicationFactor }),
+  minor({
+    ...numberColumn("Records", (it) => contentsOf(it)?.record_count),
+    cell: (it) => recordCount(contentsOf(it)),
+  }),
+  minor({
     ...numberColumn("Size", (it) => largestSize(contentsOf(it))),
     cell: (it) => sizes(contentsOf(it)),
-  },
-  numberColumn("Produced", (it) => contentsOf(it)?.produced_bytes_per_second, byteRate),
-  numberColumn("Fetched", (it) => contentsOf(it)?.fetched_bytes_per_second, byteRate),
-  {
+  }),
+  minor(numberColumn("Produced", (it) => contentsOf(it)?.produced_bytes_per_second, byteRate)),
+  minor(numberColumn("Fetched", (it) => contentsOf(it)?.fetched_bytes_per_second, byteRate)),
+  { ...numberColumn("Lag", (it) => lagOf(it)?.unread), cell: (it) => worstLag(lagOf(it)) },
+  minor({
     title: "Actions",
     kind: "actions",
     cell: (it) => may("Read", "topic") && link(path`/topics/${it.name}/records`, "Browse"),
-  },
+  }),
 ];
 
 /**
@@ -159,16 +167,21 @@ function createTopic() {
 /** @param {AbortSignal} signal */
 export function topicsPage(signal) {
   const figures = h("div", { class: "stack" });
-  /** @type {(contents: boolean) => Promise<Topic[]>} */
-  const list = async (contents) => (await get("v1/topics", signal, { contents })).topics;
+  /** @type {(query?: {contents?: true, lag?: true}) => Promise<Topic[]>} */
+  const list = async (query) => (await get("v1/topics", signal, query)).topics;
   const conditionsOf = watchTopicConditions(signal, () => more.onchange());
   /** @param {Topic} it */
   const isShown = (it) =>
     (parameter("internal") || !isInternal(it.name)) &&
     (!parameter("problems") ||
       it.leaderless_partitions + it.under_replicated_partitions + conditionsOf(it.name).length > 0);
-  const load = async () => (await list(false)).filter(isShown);
-  const more = supplement(signal, async () => new Map((await list(true)).map((it) => [it.topic_id, it.contents])));
+  const load = async () => (await list()).filter(isShown);
+  const more = supplement(
+    signal,
+    async () => new Map((await list({ contents: true })).map((it) => [it.topic_id, it.contents])),
+  );
+  const lags = supplement(signal, async () => new Map((await list({ lag: true })).map((it) => [it.topic_id, it.lag])));
+  lags.onchange = () => more.onchange();
   /** @type {ContentsOf} */
   const contentsOf = (topic) => more.value?.get(topic.topic_id);
   return [
@@ -182,7 +195,7 @@ export function topicsPage(signal) {
     figures,
     listing(signal, {
       noun: "topics",
-      columns: columns(contentsOf, conditionsOf),
+      columns: columns(contentsOf, (it) => lags.value?.get(it.topic_id), conditionsOf),
       key: (it) => it.name,
       load,
       more,

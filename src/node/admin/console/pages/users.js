@@ -5,7 +5,7 @@ import { state } from "../cluster.js";
 import { may } from "../permissions.js";
 import { confirmChange } from "../ui/dialog.js";
 import { input } from "../ui/fields.js";
-import { listing } from "../ui/table.js";
+import { listing, minor } from "../ui/table.js";
 import { badge, button, heading, link, row, tabs, warnings } from "../ui/widgets.js";
 
 /** @import {Values} from "../ui/dialog.js" */
@@ -78,7 +78,7 @@ function remove({ name, principal }) {
 /** @type {Column<User>[]} */
 const COLUMNS = [
   { title: "User", kind: "wide", cell: (it) => it.name, order: (it) => it.name },
-  { title: "Mechanisms", cell: (it) => row(it.credentials.map(({ mechanism }) => badge(mechanism))) },
+  minor({ title: "Mechanisms", cell: (it) => row(it.credentials.map(({ mechanism }) => badge(mechanism))) }),
   {
     title: "Actions",
     kind: "actions",

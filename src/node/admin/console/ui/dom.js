@@ -68,7 +68,7 @@ const keyOf = (node) => (node instanceof Element ? node.getAttribute("data-key")
 /**
  * Makes the children of `parent` equal to `content`. It keeps the nodes that it can, so focus, selection and scroll
  * position survive a refresh. `content` is only a pattern: keep no reference to its nodes. `data-key` identifies an item
- * of a list.
+ * of a list. A keyed node that is passed itself, and not within a new parent, is kept as it is.
  * @param {Node} parent
  * @param {Child[]} content
  */
@@ -81,7 +81,7 @@ export function patch(parent, ...content) {
     const key = keyOf(pattern);
     const node = key === null ? unkeyed.shift() : keyed.get(key);
     keyed.delete(key);
-    if (node?.nodeName !== pattern.nodeName) return pattern;
+    if (node === pattern || node?.nodeName !== pattern.nodeName) return pattern;
     update(node, pattern);
     return node;
   });

@@ -8,6 +8,7 @@ const PATHS = {
   brokers: "M4 4h16v6H4zM4 14h16v6H4zM7.5 7h1M7.5 17h1",
   topics: "M12 4l9 4-9 4-9-4zM3 12l9 4 9-4M3 16l9 4 9-4",
   groups: "M6 8a3 3 0 1 0 6 0a3 3 0 1 0-6 0M3 20a6 6 0 0 1 12 0M16 5a3 3 0 0 1 0 6M18 15a6 6 0 0 1 3 5",
+  clients: "M5 5h14v10H5zM2 19h20",
   schemas: "M9 4C4 4 9 12 4 12c5 0 0 8 5 8M15 4c5 0 0 8 5 8-5 0 0 8-5 8",
   moves: "M4 8h15M15 4l4 4-4 4M20 16H5M9 12l-4 4 4 4",
   links: "M9 7H7a5 5 0 0 0 0 10h2M15 7h2a5 5 0 0 1 0 10h-2M8 12h8",

@@ -13,7 +13,8 @@ import { button, empty, failure, loading, muted, row } from "./widgets.js";
  * @typedef {object} Column
  * @property {string} title
  * @property {(item: T) => Child} cell
- * @property {string} [kind] A class: `number`, `wide`, `centre` or `actions`.
+ * @property {string} [kind] A class: `number`, `deadline`, `wide`, `name`, `centre` or `actions`.
+ * @property {boolean} [isMinor] A phone does not show it.
  * @property {(item: T) => string | number} [order] Makes the column sortable.
  */
 
@@ -28,8 +29,9 @@ const COLLATOR = new Intl.Collator("en", { numeric: true });
  * @param {() => void} [onsort]
  */
 export function table(columns, items, key, onsort) {
-  const head = columns.map(({ title, kind, order }) => {
-    if (!order || !onsort) return h("th", { class: kind, scope: "col" }, h("span", {}, title));
+  const classes = columns.map(({ kind = "", isMinor }) => (isMinor ? `${kind} minor` : kind));
+  const head = columns.map(({ title, kind, order }, at) => {
+    if (!order || !onsort) return h("th", { class: classes[at], scope: "col" }, h("span", {}, title));
     const direction = { [title]: "ascending", [`-${title}`]: "descending" }[parameter("sort")];
     const sort = () => {
       // Of amounts, the largest are of interest.
@@ -37,13 +39,17 @@ export function table(columns, items, key, onsort) {
       setParameters({ sort: isDescending ? `-${title}` : title, page: null });
       onsort();
     };
-    return h("th", { class: kind, scope: "col", "aria-sort": direction }, button(title, sort, { kind: "plain" }));
+    return h(
+      "th",
+      { class: classes[at], scope: "col", "aria-sort": direction },
+      button(title, sort, { kind: "plain" }),
+    );
   });
   const rows = items.map((item) =>
     h(
       "tr",
       { "data-key": key(item) },
-      columns.map(({ kind, cell }) => h("td", { class: kind }, cell(item))),
+      columns.map(({ cell }, at) => h("td", { class: classes[at] }, cell(item))),
     ),
   );
   return h("div", { class: "table" }, h("table", {}, h("thead", {}, h("tr", {}, head)), h("tbody", {}, rows)));
@@ -62,6 +68,13 @@ export const numberColumn = (title, value, format = number) => ({
   cell: (item) => format(value(item)),
   order: (item) => value(item) ?? -1,
 });
+
+/**
+ * @template T
+ * @param {Column<T>} column
+ * @returns {Column<T>}
+ */
+export const minor = (column) => ({ ...column, isMinor: true });
 
 /**
  * The index of the first item on the page that the address names.
