@@ -1,6 +1,6 @@
 # Tests with earlier releases, other clients and other systems.
 
-.PHONY: registry-test application-test release-check api-check upgrade-test compat security-test snippets-test ecosystem link-test differential-test bucket-test tier-test alerts-test api-test console-test exactly-once
+.PHONY: registry-test usage-test application-test release-check api-check upgrade-test compat security-test snippets-test ecosystem link-test differential-test bucket-test tier-test alerts-test api-test console-test exactly-once
 
 # Every suite that CI leaves out, against one release binary or BIN. SUITES selects some; ARGS=--install only installs.
 release-check:
@@ -75,3 +75,8 @@ application-test:
 # Node.js, Java and Maven. BIN skips the build.
 registry-test:
 	tests/registry/run $(ARGS)
+
+# The ranking and the bytes of `kontiki client list` with three clients, and a killed broker. ARGS=franz runs one client. Needs Python,
+# Go, Java and Maven. BIN skips the build.
+usage-test:
+	tests/usage/run $(ARGS)
