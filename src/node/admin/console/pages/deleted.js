@@ -75,7 +75,7 @@ function purge({ name, topic_id }) {
 /** @type {Column<DeletedTopic>[]} */
 const COLUMNS = [
   { title: "Name", kind: "wide", cell: (it) => it.name, order: (it) => it.name },
-  minor({ title: "Id", cell: (it) => code(it.topic_id) }),
+  minor({ title: "Id", kind: "name", cell: (it) => code(it.topic_id) }),
   minor(numberColumn("Size", (it) => it.size_bytes, bytes)),
   minor({ title: "Deleted", cell: (it) => time(it.deleted_ms), order: (it) => it.deleted_ms }),
   minor({ title: "By", cell: (it) => it.deleted_by, order: (it) => it.deleted_by }),
