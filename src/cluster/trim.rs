@@ -111,6 +111,8 @@ impl ClusterService {
         let groups = super::review::unread_by(&lags, &topic, |it| {
             Some((places.get(&it)?.start, *targets.get(&it)?))
         });
+        let groups = groups
+            .filter(|_| targets.iter().any(|(partition, start)| *start > places[partition].start));
         let warnings =
             Vec::from_iter(groups.map(|it| format!("the trim deletes records of {topic}; {it}")));
         let starts = if dry_run { targets } else { admin.delete_records(&topic, &targets).await? };

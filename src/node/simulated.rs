@@ -101,7 +101,11 @@ impl SimulatedNode {
             [self.idle.clone(), self.idle.clone()],
             self.metrics.clone(),
         );
-        let setup = BrokerSetup { make_connector: crate::link::simulated::connector, ..setup };
+        let setup = BrokerSetup {
+            make_connector: crate::link::simulated::connector,
+            clients_max: 16,
+            ..setup
+        };
         let control = Arc::new(self.parts.quorum.clone());
         let broker = Broker::start_with(setup, self.identity.clone(), control, peers).await?;
         broker.report_to(&self.parts.quorum);

@@ -116,6 +116,8 @@ impl Broker {
                 .unwrap_or_else(|error| (ProduceOutcome::Done(Err(error)), None));
             if matches!(outcome, ProduceOutcome::Done(Err(_))) {
                 self.metrics.produce_refusals.inc();
+                // A producer that is refused still depends on the topic.
+                writes.iter_mut().filter(|_| self.partition(id).is_some()).for_each(|it| it.add(id.topic_id, 0));
             } else {
                 self.metrics.produced_batches.inc();
                 self.metrics.produced_bytes.inc_by(size);

@@ -74,8 +74,13 @@ impl ClusterService {
         let restricts = !removed.is_empty()
             || added.iter().any(|it| it.permission == Deny)
             || settings.allow_if_no_acl;
-        let activities =
-            if restricts { Box::pin(self.activities(context)).await } else { BTreeSet::new() };
+        let (activities, gap) =
+            if restricts { Box::pin(self.activities(context)).await } else { Default::default() };
+        for (_, review) in
+            all.iter_mut().filter(|(acl, _)| (acl.permission == Deny) == added.contains(acl))
+        {
+            review.add(Concern::Warning, gap.clone());
+        }
         let mut victims = BTreeMap::<&AclBinding, BTreeSet<String>>::new();
         for it in &activities {
             let Activity { principal, address, operation, resource_type, .. } = it;

@@ -99,6 +99,10 @@ pub(crate) fn plan_deletion(TopicDetail { summary, consumers, .. }: TopicDetail)
         let is_read = used.last_read_ms >= Some(time::wall_ms() - WAITING_MS);
         let concern = if is_read { Concern::Disruption } else { Concern::Warning };
         review.add(concern, recent_users(&used).map(|it| format!("topic {name} has users: {it}")));
+        review.add(
+            Concern::Warning,
+            used.unknown.map(|it| format!("topic {name} may have further users: {it}")),
+        );
     }
     DeletionPlan { name, records, review }
 }

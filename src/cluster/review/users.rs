@@ -34,7 +34,7 @@ impl ClusterService {
             settings =
                 within(TIMEOUT, async { Ok(self.widest_settings(context).await) }).await.flatten();
         }
-        let activities = Box::pin(self.activities(context)).await;
+        let (activities, gap) = Box::pin(self.activities(context)).await;
         let review = |name: &&str| {
             let mut review = Review::default();
             review.add(
@@ -51,6 +51,7 @@ impl ClusterService {
                 (!deeds.is_empty())
                     .then(|| format!("{name} is in use: it {}", listed(deeds, ", "))),
             );
+            review.add(Concern::Warning, gap.clone());
             let remedy = match &settings {
                 _ if mechanism.is_some() => String::new(),
                 // With that setting, an ACL on every resource would also shut out all other users.

@@ -63,11 +63,7 @@ pub(crate) fn unread_by(
     doomed: impl Fn(i32) -> Option<(Offset, Offset)>,
 ) -> Option<String> {
     let groups = lags.rows().filter(|it| &*it.topic == topic).filter_map(|row| {
-        // Only transaction markers may follow a group's offset.
-        let behind = row
-            .partitions
-            .iter()
-            .filter(|it| it.2.is_none_or(|it| it.age_ms != Some(0) || it.loss_cause.is_some()));
+        let behind = row.partitions.iter().filter(|it| it.2.is_none_or(|it| it.has_unread));
         let unread = behind.filter_map(|&(partition, offset, _)| {
             doomed(partition).map(|(start, end)| (end - offset.max(start)).max(0))
         });
@@ -75,8 +71,11 @@ pub(crate) fn unread_by(
         Some(format!("{} (up to {})", row.group, count(unread, "record")))
     });
     let groups = Vec::from_iter(groups);
-    (!groups.is_empty())
-        .then(|| format!("these groups have not read them: {}", listed(groups, ", ")))
+    let named = (!groups.is_empty())
+        .then(|| format!("these groups have not read them: {}", listed(groups, ", ")));
+    let gap = (!lags.is_complete)
+        .then(|| "not all groups could be checked for unread records".to_owned());
+    named.into_iter().chain(gap).reduce(|named, gap| format!("{named}; {gap}"))
 }
 
 /// Something that a client has done lately, and needs a permission for.
@@ -104,7 +103,7 @@ impl Activity {
 }
 
 impl ClusterService {
-    /// The offsets of the groups that the caller may describe, in one topic or in all. Empty if the coordinators take too long.
+    /// The offsets of the groups that the caller may describe, in one topic or in all.
     pub(crate) async fn group_offsets(
         &self,
         context: &RequestContext,
@@ -112,12 +111,17 @@ impl ClusterService {
     ) -> Lags {
         let call =
             ReportLag { groups: None, topic: topic.map(str::to_owned), with_partitions: true };
-        within(TIMEOUT, async { Ok(self.lags(context, call).await) }).await.unwrap_or_default()
+        let mut survey = Survey::start(self).await;
+        survey.set_patience(TIMEOUT);
+        self.lags_from(context, &mut survey, call).await
     }
 
     /// The reads and writes of topics in the last month, and the groups and transactional ids of the last day. Has only what the
-    /// caller may describe, and what the brokers report in time.
-    pub(super) async fn activities(&self, context: &RequestContext) -> BTreeSet<Activity> {
+    /// caller may describe. Also returns a warning if some may be missing.
+    pub(super) async fn activities(
+        &self,
+        context: &RequestContext,
+    ) -> (BTreeSet<Activity>, Option<String>) {
         let mut all = BTreeSet::new();
         let gather = async {
             let mut addresses = BTreeMap::<_, BTreeSet<_>>::new();
@@ -125,6 +129,7 @@ impl ClusterService {
                 true => self.list_clients(context, &ClientFilter::default()).await.ok(),
                 false => None,
             };
+            let mut is_complete = listing.as_ref().is_some_and(|it| it.unknown.is_none());
             for client in listing.into_iter().flat_map(|it| it.clients) {
                 let (principal, address) =
                     (client.principal.to_string(), client.address.parse().ok());
@@ -153,6 +158,7 @@ impl ClusterService {
             for (id, used) in
                 last_uses(&mut Survey::start(self).await, names.keys().copied().collect()).await
             {
+                is_complete &= used.unknown.is_none();
                 for TopicUser { principal, last_write_ms, last_read_ms } in used.users {
                     let known = addresses
                         .remove(&(principal.clone(), names[&id].clone()))
@@ -172,9 +178,10 @@ impl ClusterService {
                     }
                 }
             }
-            Ok(())
+            Ok(is_complete)
         };
-        within(TIMEOUT, gather).await;
-        all
+        // Each of the two rounds can wait for a frozen broker.
+        let is_complete = within(2 * TIMEOUT, gather).await == Some(true);
+        (all, (!is_complete).then(|| "not all recent clients could be checked, so this may hit some that are not named".to_owned()))
     }
 }

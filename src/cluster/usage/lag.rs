@@ -47,7 +47,9 @@ impl Lags {
 impl ClusterService {
     /// Asks all coordinators. The result is empty and incomplete below format level 8.
     pub(crate) async fn lags(&self, context: &RequestContext, call: ReportLag) -> Lags {
-        self.lags_from(context, &mut Survey::start(self).await, call).await
+        let mut survey = Survey::start(self).await;
+        survey.set_patience(PATIENCE);
+        self.lags_from(context, &mut survey, call).await
     }
 
     pub(crate) async fn lags_from(
@@ -56,7 +58,6 @@ impl ClusterService {
         survey: &mut Survey,
         call: ReportLag,
     ) -> Lags {
-        survey.set_patience(PATIENCE);
         let reports = survey.ask(call).await;
         let covered: BTreeSet<_> = reports.values().flat_map(|it| &it.shards).collect();
         let shard_count = reports.values().map(|it| it.shard_count).max();

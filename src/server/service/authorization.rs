@@ -128,7 +128,9 @@ impl Policy {
         if self.acls_allow(context, operation, resource) {
             // Every request of a group member or of a transactional producer passes here.
             match (context.client(), operation, resource) {
-                (Some(client), AclOperation::Read, Resource::Group(id)) => client.on_group(id),
+                (Some(client), AclOperation::Read, Resource::Group(id)) if !id.is_empty() => {
+                    client.on_group(id)
+                }
                 (Some(client), AclOperation::Write, Resource::TransactionalId(id)) => {
                     client.on_transaction(id)
                 }

@@ -158,3 +158,21 @@ async fn verify_finds_a_changed_a_missing_and_an_uncopied_record() {
     target.ok("link verify l --topic changed");
     target.finish();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_is_not_unused_because_it_was_a_mirror() {
+    let (source, target) = Server::pair(&[("usage.sample.interval.ms", "200")]).await;
+    source.ok("topic create t");
+    target.ok(&format!("link create l --source {}", source.address));
+    let observed_since = |least_ms: i64| {
+        let target = &target;
+        crate::harness::eventually("an observation", move || async move {
+            let used = target.ok("topic describe t")[0]["last_use"].clone();
+            used["observed_since_ms"].as_i64().filter(|it| *it >= least_ms).ok_or(used.to_string())
+        })
+    };
+    let first_ms = observed_since(0).await;
+    target.ok("link promote l");
+    observed_since(first_ms + 1).await;
+    target.finish();
+}

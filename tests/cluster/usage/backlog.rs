@@ -142,7 +142,12 @@ async fn markers_aborted_records_and_open_transactions_have_no_age() {
     wait_for(&cluster, "group describe g", |it| it["lag"] == 3).await;
     assert_eq!(hours(&cluster, "g").await, [Some(0), None]);
     assert_eq!(command(&cluster, "topic trim t --to 2")["warnings"], Value::Null);
-    assert_eq!(command(&cluster, "group describe g")["backlog"]["lost"], 0);
+    writer.send("t", 0, &[(None, Some(b"v"))]).await.unwrap();
+    writer.abort().await.unwrap();
+    wait_for(&cluster, "group describe g", |it| it["lag"] == 5).await;
+    for _ in 0..2 {
+        assert_eq!(command(&cluster, "group describe g")["backlog"]["lost"], 0);
+    }
 
     writer.send("t", 0, &[(None, Some(b"v"))]).await.unwrap();
     send(
@@ -152,12 +157,12 @@ async fn markers_aborted_records_and_open_transactions_have_no_age() {
     .await;
     assert_eq!(
         hours(&cluster, "g").await,
-        [Some(0), None],
-        "the record is behind an open transaction"
+        [Some(0), Some(10)],
+        "the records are behind an open transaction"
     );
+    prints(&cluster, "topic trim t --to end --dry-run", &["g (up to"]).await;
     writer.abort().await.unwrap();
-    wait_for(&cluster, "group describe g", |it| it["backlog"]["loss_cause"] == "retention.ms")
-        .await;
+    wait_for(&cluster, "group describe g", |it| it["backlog"]["age_ms"].as_i64() > Some(0)).await;
     assert_eq!(hours(&cluster, "g").await, [Some(4), Some(6)]);
     cluster.finish();
 }

@@ -88,6 +88,7 @@ async fn clients_are_listed_with_their_traffic_and_a_silent_broker_is_named() {
     }
 
     cluster.kill(2);
+    prints(&cluster, "topic delete idle --dry-run", &["may have further users", "broker 2"]).await;
     let partial = wait_for(&cluster, "client list --topic t", |it| {
         it["unknown"].to_string().contains("broker 2")
     })

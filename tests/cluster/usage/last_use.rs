@@ -14,10 +14,13 @@ fn names(topics: &Value) -> Vec<&str> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_use_outlives_its_broker_and_keeps_a_topic_off_the_unused_list() {
     let mut cluster = start(&[]).await;
-    for name in ["browsed", "idle", "polled", "written"] {
+    for name in ["browsed", "idle", "polled", "refused", "written"] {
         command(&cluster, &format!("topic create {name} --assign 0=1"));
     }
     send(&cluster.client().await.producer(ProducerConfig::default()), Record::to("written")).await;
+    command(&cluster, "topic config refused --set max.message.bytes=10");
+    let producer = cluster.client().await.producer(ProducerConfig::default());
+    producer.send(Record::to("refused").value("v")).await.unwrap().await.unwrap_err();
     for (topic, headers) in [("polled", ""), ("browsed", "X-Requested-With: kontiki-console\r\n")] {
         let path = format!("/v1/topics/{topic}/records?from=latest&wait_ms=50");
         assert_eq!(
@@ -68,6 +71,15 @@ async fn a_use_outlives_its_broker_and_keeps_a_topic_off_the_unused_list() {
     cluster.launch(1);
     cluster.ready().await;
     wait_for(&cluster, "topic list --unused 2s", |it| names(it) == ["browsed", "idle"]).await;
+
+    // Nobody could use a topic while it was deleted.
+    let deleted_ms = kontiki::types::time::wall_ms();
+    command(&cluster, "topic delete idle");
+    command(&cluster, "topic undelete idle");
+    wait_for(&cluster, "topic describe idle", |it| {
+        it[0]["last_use"]["observed_since_ms"].as_i64() >= Some(deleted_ms)
+    })
+    .await;
 
     // A new topic of the same name has no past.
     command(&cluster, "topic delete written --permanent");

@@ -19,6 +19,8 @@ pub(in crate::broker) struct Unread {
     pub(in crate::broker) lost: i64,
     /// The next batch that a `read_committed` consumer gets. `None` if there is none.
     pub(in crate::broker) first: Option<FirstBatch>,
+    /// True if the consumer must wait for an open transaction before it gets that batch.
+    pub(in crate::broker) is_blocked: bool,
     /// The size of the unread batches, estimated from the average size per offset.
     pub(in crate::broker) bytes: i64,
 }
@@ -53,7 +55,7 @@ impl Partition {
         let offset = if skipped.contains(&offset) { skipped.end } else { offset };
         let from = offset.max(start);
         let row = self.log.tier().map(|it| it.row);
-        let first = match (self.tier.get(), row.filter(|it| it.live_root().is_some())) {
+        let mut first = match (self.tier.get(), row.filter(|it| it.live_root().is_some())) {
             _ if from >= stable => None,
             (Some(replica), Some(row)) if from < self.log.local_offset() => {
                 Some(FirstBatch::new(replica.block_timestamp(&row, from, waiting), true))
@@ -62,11 +64,15 @@ impl Partition {
         };
         if first.is_none() && offset >= start && from < stable {
             let mut known = self.without_data.lock();
-            *known = if known.contains(&from) || known.end == stable {
+            *known = if (known.start..=known.end).contains(&from) || known.end == stable {
                 known.start.min(from)..stable
             } else {
                 from..stable
             };
+        }
+        let is_blocked = first.is_none() && from.max(stable) < high_watermark;
+        if is_blocked {
+            first = self.first_local_batch(from.max(stable)..high_watermark)?;
         }
         let local = (self.log.size(), self.log.end_offset() - self.log.start_offset());
         let remote =
@@ -75,7 +81,13 @@ impl Partition {
         let bytes = i128::from(size) * i128::from(high_watermark.saturating_sub(from).max(0))
             / i128::from(offsets.max(1));
         let lost = start.saturating_sub(offset).max(0);
-        Ok(Unread { high_watermark, lost, first, bytes: i64::try_from(bytes).unwrap_or(i64::MAX) })
+        Ok(Unread {
+            high_watermark,
+            lost,
+            first,
+            is_blocked,
+            bytes: i64::try_from(bytes).unwrap_or(i64::MAX),
+        })
     }
 
     fn first_local_batch(
@@ -101,7 +113,10 @@ impl Partition {
                         && (it.first_offset..=it.last_offset).contains(&header.base_offset)
                 });
             if !header.is_control() && !is_aborted && header.record_count > 0 {
-                return Ok(Some(FirstBatch::new(Some(header.max_timestamp_ms), false)));
+                // Compaction may have removed all records of this batch that follow the offset.
+                let is_unsure = header.base_offset < offsets.start
+                    && header.record_count <= header.last_offset_delta;
+                return Ok(Some(FirstBatch::new(Some(header.max_timestamp_ms), is_unsure)));
             }
             (offsets.start, latest_ms) = (header.next_offset(), Some(header.max_timestamp_ms));
         }

@@ -19,7 +19,8 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::types::tasks::timeout_at;
 use crate::types::{NodeId, Offset, TimestampMs, TopicIdPartition, time};
 
-const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Shorter than the time that commands wait for a coordinator, so that one frozen leader hides no other.
+const LEADER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a leader waits for the lists and indexes of tiered objects.
 const BUCKET_TIMEOUT: Duration = Duration::from_millis(500);
 /// The most offsets in one request to a leader.
@@ -47,9 +48,11 @@ pub enum LossCause {
 pub struct Backlog {
     /// The offsets that were deleted before the group read them. The lag includes them.
     pub lost: i64,
-    /// The age of the first unread batch, by its largest timestamp. 0 if nothing is unread, and null if it is unknown.
+    /// False if only transaction markers and aborted records follow the offset.
+    pub has_unread: bool,
+    /// The age of the first unread batch, by its largest timestamp. 0 if nothing is unread below the last stable offset, and null if it is unknown.
     pub age_ms: Option<i64>,
-    /// True if that batch is in tiered storage, or behind many aborted ones.
+    /// True if that batch is in tiered storage, behind many aborted ones, or partly read and partly compacted.
     pub is_age_approximate: bool,
     /// The time until unread records may be deleted; 0 if that can happen now. Null if none is at risk, or if the age is
     /// unknown.
@@ -62,6 +65,7 @@ pub struct Backlog {
 impl Backlog {
     const NONE: Self = Self {
         lost: 0,
+        has_unread: false,
         age_ms: Some(0),
         is_age_approximate: false,
         loss_in_ms: None,
@@ -70,7 +74,7 @@ impl Backlog {
     };
 
     fn new(unread: &Unread, config: &TopicConfig, now_ms: TimestampMs) -> Self {
-        let base = Self { lost: unread.lost, ..Self::NONE };
+        let base = Self { lost: unread.lost, has_unread: unread.first.is_some(), ..Self::NONE };
         let Some(first) = unread.first else { return base };
         let Some(timestamp_ms) = first.timestamp_ms else { return Self { age_ms: None, ..base } };
         let age_ms = now_ms.saturating_sub(timestamp_ms).max(0);
@@ -93,8 +97,8 @@ impl Backlog {
             .then(|| (left(config.delete_retention_ms), LossCause::Tombstones, false));
         let loss = losses.iter().copied().min().or(tombstones);
         Self {
-            age_ms: Some(age_ms),
-            is_age_approximate: first.is_approximate,
+            age_ms: Some(if unread.is_blocked { 0 } else { age_ms }),
+            is_age_approximate: first.is_approximate && !unread.is_blocked,
             loss_in_ms: loss.map(|it| it.0),
             loss_cause: loss.map(|it| it.1),
             is_near_loss: losses.iter().any(|it| it.2),
@@ -117,6 +121,7 @@ impl Backlog {
         let first = Some(std::cmp::min_by_key(self, other, rank)).filter(|_| age_ms.is_some());
         Self {
             lost: self.lost.saturating_add(other.lost),
+            has_unread: self.has_unread || other.has_unread,
             age_ms,
             is_age_approximate: oldest.is_age_approximate,
             loss_in_ms: first.and_then(|it| it.loss_in_ms),
@@ -276,7 +281,11 @@ mod tests {
         };
         let first =
             Some(FirstBatch { timestamp_ms: Some(1_000_000 - age_ms), is_approximate: false });
-        Backlog::new(&Unread { high_watermark: 9, lost: 2, first, bytes: 100 }, &config, 1_000_000)
+        Backlog::new(
+            &Unread { high_watermark: 9, lost: 2, first, is_blocked: false, bytes: 100 },
+            &config,
+            1_000_000,
+        )
     }
 
     #[test]
@@ -302,7 +311,7 @@ mod tests {
         let (young, old) = (backlog(2000, "delete", 10_000, -1), backlog(8900, "compact", -1, -1));
         let both = Backlog::worst([Some(young), Some(Backlog::NONE), Some(old)]);
         assert_eq!(both, Some(Backlog { lost: 4, age_ms: Some(8900), ..young }));
-        let ageless = Backlog { age_ms: None, ..Backlog::NONE };
+        let ageless = Backlog { age_ms: None, has_unread: true, ..Backlog::NONE };
         assert_eq!(
             Backlog::worst([Some(young), Some(ageless)]),
             Some(Backlog { lost: 2, ..ageless })

@@ -219,6 +219,7 @@ mod tests {
             let rows = groups.iter().map(|&(group, lost, is_exempt)| {
                 let backlog = Backlog {
                     lost,
+                    has_unread: false,
                     age_ms: Some(0),
                     is_age_approximate: false,
                     loss_in_ms: None,

@@ -9,6 +9,7 @@ use crate::controller::topics::{check_new_name, collision_key};
 use crate::controller::{DecisionContext, Refusal};
 use crate::metadata::deleted::{SoftDeletion, UNDELETE_WINDOW, Undeletion, schema};
 use crate::metadata::security::AclOperation;
+use crate::metadata::topic_use::TopicUse;
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
@@ -91,6 +92,13 @@ impl Request for UndeleteTopic {
         let undeletion = Undeletion { name: name.clone(), epoch_floor: last_epoch(image, name) };
         records.push(MetadataRecord::remove_row::<SoftDeletion>(&self.topic_id));
         records.push(MetadataRecord::put_row(&self.topic_id, &undeletion));
+        // Nobody could use the topic while it was deleted, so the observation of its use begins again.
+        if let Some(row) = image.rows::<TopicUse>().get(&self.topic_id) {
+            records.push(MetadataRecord::put_row(
+                &self.topic_id,
+                &TopicUse { since_ms: context.now_ms, ..row },
+            ));
+        }
         Ok((records, ()))
     }
 }

@@ -14,6 +14,7 @@ use crate::metadata::link::{
     LinkedSetting, Mirror, MirrorTopic, Setting, SourceAccess, Start, schema,
 };
 use crate::metadata::security::AclOperation;
+use crate::metadata::topic_use::TopicUse;
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
@@ -387,8 +388,13 @@ impl<'a> Edit<'a> {
     }
 
     fn put(&mut self, topic: &TopicImage, row: MirrorTopic) {
-        if self.image.rows::<MirrorTopic>().get(&topic.topic_id).as_ref() != Some(&row) {
+        let old = self.image.rows::<MirrorTopic>().get(&topic.topic_id);
+        if old.as_ref() != Some(&row) {
             self.records.push(MetadataRecord::put_row(&topic.topic_id, &row));
+        }
+        // Its clients used the source until now, so the observation of its use begins again.
+        if old.is_some_and(|it| it.intent.follows()) && !row.intent.follows() {
+            self.records.extend(TopicUse::removal(self.image, topic.topic_id));
         }
     }
 

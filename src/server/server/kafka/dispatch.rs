@@ -121,6 +121,10 @@ impl Dispatcher {
     #[inline]
     fn count_request(&mut self, name: &ClientName, api: Api, version: i16) {
         let (Some(service), id) = (&self.counter, shortened(name.0.as_deref().unwrap_or_default())) else { return };
+        // Kontiki's own client asks for versions without a client id, and would be listed twice.
+        if api == Api::ApiVersions && name.0.is_none() {
+            return;
+        }
         if self.counted_id.as_deref() != Some(id) {
             (self.context, self.counted_id) = (service.count_client(&self.context, id, None), Some(id.to_owned()));
         }

@@ -65,8 +65,13 @@ pub(super) fn count_fetch(
 ) {
     let Some(mut reads) = client.map(|it| it.reads()) else { return };
     for (entry, result) in entries.iter().zip(results) {
-        if let Ok(fetched) = result {
-            reads.add(entry.partition.topic_id, fetched.slice.size as u64);
+        match result.as_ref().map_err(|it| it.code) {
+            Ok(fetched) => reads.add(entry.partition.topic_id, fetched.slice.size as u64),
+            // A consumer that gets these errors still depends on the topic.
+            Err(ErrorCode::OffsetOutOfRange | ErrorCode::KafkaStorageError) => {
+                reads.add(entry.partition.topic_id, 0)
+            }
+            Err(_) => {}
         }
     }
 }
