@@ -106,6 +106,7 @@ impl<'a> Driver<'a> {
             self.judge(&mut generator, &mut link, round == ROUNDS).await;
             self.register_schema(Registrar::new_subject).await;
             self.judge_purges().await;
+            self.judge_uses().await;
             self.judge_bucket().await;
             self.judge_tails();
             if self.has_failed() || self.model.is_rolled_back() {

@@ -20,6 +20,7 @@ mod schemas;
 mod store;
 mod tails;
 mod tier;
+mod usage;
 mod validation;
 mod verdict;
 
@@ -232,6 +233,7 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     settings.extend(
         has_registry.then(|| ("schema.registry.listeners", "http://127.0.0.1:7001".to_owned())),
     );
+    settings.push(("usage.sample.interval.ms", "700".to_owned()));
     let layout =
         Layout { shape: setup.shape, voters: 3, flush_pause_ms: 30, interrupts_truncations: false };
     let cluster = Cluster::new(layout, [setup.settings(), settings].concat(), root.clone());

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
 use kontiki_broker::broker::{Broker, TransactionProtocol};
 use kontiki_control::coordinator::Producer;
 use kontiki_control::metadata::InternalTopic;
@@ -21,7 +23,7 @@ use kontiki_verify::model::{
 use super::driver::{Driver, HEALED_WITHIN};
 use super::requests::{Failed, NO_ANSWER, REQUEST_TIMEOUT, retry};
 use super::validation::{SCHEMA_HEADER, WAITS, schema_header};
-use super::{elapsed, note};
+use super::{elapsed, note, usage};
 use crate::nemesis::pick;
 use crate::world::Cluster;
 
@@ -99,14 +101,24 @@ impl Cluster {
         let entries = vec![(id, BytesMut::from(batch))];
         let produce = move |broker: Arc<Broker>| async move {
             let asking = within.and_then(|(id, protocol)| broker.enlist(id, &entries, protocol));
-            let mut results = match asking {
-                Some(asking) => {
-                    let enlisted = asking.await;
-                    broker.produce_enlisted(entries, enlisted, -1, REQUEST_TIMEOUT).await
-                }
-                None => broker.produce(entries, -1, REQUEST_TIMEOUT).await,
+            let enlisted = OptionFuture::from(asking).await;
+            let (client, size) =
+                (usage::connect(&broker, &entries[0].1), entries[0].1.len() as u64);
+            let before = usage::bytes_in(&broker);
+            let written = match enlisted {
+                Some(enlisted) => broker
+                    .produce_enlisted_as(Some(&client), entries, enlisted, -1, REQUEST_TIMEOUT)
+                    .left_future(),
+                None => broker
+                    .produce_as(Some(&client), entries, -1, REQUEST_TIMEOUT, false)
+                    .right_future(),
             };
-            let result = results.remove(0);
+            let counted = usage::bytes_in(&broker) - before;
+            let result = written.await.remove(0);
+            assert!(
+                counted == size || counted == 0 && result.is_err(),
+                "{counted} of {size} bytes were counted: {result:?}"
+            );
             if result.as_ref().is_err_and(|it| it.message.starts_with("cannot validate")) {
                 mark(WAITS);
             }

@@ -107,6 +107,11 @@ pub(super) async fn read(
 ) -> Result<Fetched, ErrorCode> {
     let (mut reader, deadline) =
         (Reader::new(broker, id, from, committed_only)?, elapsed() + LOADED_WITHIN);
+    if committed_only && !is_tiered(broker, id) {
+        let (from, read) = (reader.next, reader.advance()?);
+        super::usage::check_backlog(broker, id, from, read.records.first().map(|it| it.offset));
+        return Ok(read);
+    }
     loop {
         match reader.advance() {
             Err(LOADING) if is_tiered(broker, id) && elapsed() < deadline => {
@@ -176,6 +181,11 @@ pub(super) async fn served(broker: &Broker, id: TopicIdPartition) -> Result<Serv
         let Fetched { records: committed, last_stable_offset } =
             Reader::new(broker, id, 0, true)?.advance()?;
         let uncommitted = Reader::new(broker, id, 0, false)?.advance()?.records;
+        // Each offset is a place at which a group can stand.
+        for from in (log_start..=high_watermark).rev().take(40).filter(|_| !is_tiered(broker, id)) {
+            let first = committed.iter().map(|it| it.offset).find(|it| *it >= from);
+            super::usage::check_backlog(broker, id, from, first);
+        }
         Ok(Served { log_start, last_stable_offset, high_watermark, uncommitted, committed })
     };
     loop {
