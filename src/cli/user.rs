@@ -61,6 +61,9 @@ enum UserCommand {
         /// Confirm deleting the credential that this command logs in with
         #[arg(long)]
         yes: bool,
+        /// Show what the user has done lately, without deleting it
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -123,23 +126,28 @@ pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {
             warn(&user.warnings);
             output.print(&user, || format!("changed the password of user {}", escape(&name)))
         }
-        UserCommand::Delete { name, mechanism, yes } => {
+        UserCommand::Delete { name, mechanism, yes, dry_run } => {
             let login = security.scram_login();
             let review = Review::from_iter(
                 service.review_user_deletion(context, &[&name], mechanism, login).await,
             );
-            if let Some(risk) = review.first(&[Concern::Lockout]).filter(|_| !yes) {
+            if let Some(risk) = review.first(&[Concern::Lockout]).filter(|_| !yes && !dry_run) {
                 return Err(Failure::usage(format!(
                     "{}; repeat the command with --yes to confirm",
                     escape(risk)
                 )));
             }
-            let mut user = service.delete_user(context, &name, mechanism).await?;
+            let (mut user, verb) = match dry_run {
+                true => {
+                    (service.check_user_deletion(context, &name, mechanism).await?, "would delete")
+                }
+                false => (service.delete_user(context, &name, mechanism).await?, "deleted"),
+            };
             user.warnings = review.texts();
             warn(&user.warnings);
             output.print(&user, || match mechanism.filter(|_| !user.credentials.is_empty()) {
-                Some(only) => format!("deleted the {only} credential of user {}", escape(&name)),
-                None => format!("deleted user {}", escape(&name)),
+                Some(only) => format!("{verb} the {only} credential of user {}", escape(&name)),
+                None => format!("{verb} user {}", escape(&name)),
             })
         }
     }

@@ -50,6 +50,23 @@ impl ClusterService {
         self.change_user(context, user, UserEdit::Delete(mechanism)).await
     }
 
+    /// The dry run of [`ClusterService::delete_user`].
+    pub async fn check_user_deletion(
+        &self,
+        context: &RequestContext,
+        name: &str,
+        mechanism: Option<ScramMechanism>,
+    ) -> Result<UserView> {
+        let user = self.user(context, name).await?;
+        self.policy.authorize(context, Alter, Resource::Cluster)?;
+        self.check_access(context, Alter, Resource::Cluster).await?;
+        if let Some(absent) = mechanism.filter(|it| !user.iterations.contains_key(it)) {
+            let message = format!("user {name:?} has no {absent} credential");
+            return Err(super::refused(crate::protocol::ErrorCode::ResourceNotFound, message));
+        }
+        Ok(UserView::from(plan_change(user, UserEdit::Delete(mechanism)).1))
+    }
+
     async fn users(&self, context: &RequestContext) -> Result<Vec<ScramUser>> {
         self.admin_for(context, Describe, Resource::Cluster).await?.describe_users().await
     }

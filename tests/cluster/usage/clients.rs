@@ -160,6 +160,9 @@ async fn users_are_named_to_those_who_may_know_and_before_they_lose_access() {
         "alice is in use: it is in group secret, reads topic open, writes topic open, writes",
     );
 
+    admin.run("user delete alice --mechanism SCRAM-SHA-256", 0, "deleted the");
+    admin.run("user delete alice --mechanism SCRAM-SHA-256 --dry-run", 1, "has no SCRAM-SHA-256");
+
     let wrong = std::fs::read_to_string(&bob.config).unwrap().replace("=secret", "=wrong");
     std::fs::write(&bob.config, wrong).unwrap();
     bob.run("topic list", 1, "");
