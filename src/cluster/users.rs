@@ -58,7 +58,6 @@ impl ClusterService {
         mechanism: Option<ScramMechanism>,
     ) -> Result<UserView> {
         let user = self.user(context, name).await?;
-        self.policy.authorize(context, Alter, Resource::Cluster)?;
         self.check_access(context, Alter, Resource::Cluster).await?;
         if let Some(absent) = mechanism.filter(|it| !user.iterations.contains_key(it)) {
             let message = format!("user {name:?} has no {absent} credential");

@@ -39,11 +39,14 @@ impl Procedure {
                 .output()
                 .unwrap();
             let text = String::from_utf8(output.stdout).unwrap();
-            // A source that is killed in the middle of an offset sync leaves a warning about the group.
-            let cut_short = local(r#"warning: group "billing": source broker old-1:9092: "#);
+            // An offset sync that meets the killed source leaves a warning: about the group if it had begun, else about all.
+            let cut_short =
+                [r#"group "billing":"#, "group offsets here are old or missing, because"]
+                    .map(|it| local(&format!("warning: {it} source broker old-1:9092: ")));
             let is_due = |it: &&str| {
                 !(it.starts_with("waiting:")
-                    || line.contains("failover") && it.starts_with(&cut_short))
+                    || line.contains("failover")
+                        && cut_short.iter().any(|start| it.starts_with(start)))
             };
             let text = Vec::from_iter(text.lines().filter(is_due)).join("\n");
             let expected = local(expected);

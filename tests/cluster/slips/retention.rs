@@ -135,8 +135,13 @@ async fn a_full_disk_of_a_leader_or_a_follower_ends_the_wait() {
     cluster.node(3).set("log.dirs.min.free", "1000000000000000");
     cluster.launch(3);
     change(&broker, None, "log.retention.ms=1800000").await;
+    let client = broker.client().await;
     for topic in ["led", "followed"] {
-        becomes(topic, 3, async || broker.read(topic).await.start).await;
+        // A read of the records would fail if the start moves meanwhile.
+        let start = async || {
+            client.offsets(topic, kontiki::client::OffsetQuery::Earliest).await.unwrap()[&0].offset
+        };
+        becomes(topic, 3, start).await;
     }
     assert_eq!(broker.read("elsewhere").await.records, ALL);
 }
