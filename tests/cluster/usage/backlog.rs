@@ -12,7 +12,7 @@ use crate::operations::{command, wait_for};
 
 async fn commit(cluster: &Cluster, group: &str, topic: &str, offset: i64) {
     let admin = cluster.client().await.admin();
-    admin.reset_group_offsets(group, topic, &[(0, offset)].into()).await.unwrap();
+    admin.reset_group_offsets(group, topic, &[(0, offset)].into()).await.expect("committed");
 }
 
 /// The age and the time to loss of a group, rounded to hours.

@@ -120,11 +120,24 @@ fn validation_names_the_field_and_is_bounded() {
         refusal("{'name':'a','type':'string','default':null}").to_string(),
         "record 'R': field 'a': the default null does not fit the field's string"
     );
+    let inner = record("S", "{'name':'a','type':['null','R'],'default':{'a':null}}");
+    for fields in [
+        "{'name':'a','type':'R','default':{}}".to_owned(),
+        format!("{{'name':'a','type':{inner}}}"),
+    ] {
+        assert!(
+            refusal(&fields).to_string().ends_with("a record that encloses its field"),
+            "{fields}"
+        );
+    }
     // Both branches are tried at each level.
-    let other = record("S", "{'name':'a','type':['R','S']}");
+    let other = record(
+        "S",
+        &format!("{{'name':'a','type':['S',{}]}}", record("T", "{'name':'a','type':['S','T']}")),
+    );
     let value = "{'a':".repeat(40) + "1" + &"}".repeat(40);
     assert_eq!(
-        refusal(&format!("{{'name':'a','type':['R',{other}],'default':{value}}}")).to_string(),
+        refusal(&format!("{{'name':'a','type':{other},'default':{value}}}")).to_string(),
         "record 'R': field 'a': the defaults are too complex to check"
     );
 }

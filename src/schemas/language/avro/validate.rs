@@ -15,14 +15,21 @@ const BYTES_PER_STEP: usize = 32;
 
 /// Checks the types that the schema itself defines. Those of its references are stored already.
 pub(super) fn validate(model: &Model) -> Result<(), Invalid> {
-    let mut validator = Validator { model, steps: 0 };
-    let mut named = model.types[model.first_own..].iter().filter(|it| it.named.is_some());
-    named.try_for_each(|it| validator.named(it).map_err(within(it.keyword(), it.name())))
+    let mut validator = Validator { model, steps: 0, current: 0 };
+    for (index, it) in
+        model.types.iter().enumerate().skip(model.first_own).filter(|it| it.1.named.is_some())
+    {
+        validator.current = index;
+        validator.named(it).map_err(within(it.keyword(), it.name()))?;
+    }
+    Ok(())
 }
 
 struct Validator<'a> {
     model: &'a Model,
     steps: usize,
+    /// The index of the type that is being checked.
+    current: usize,
 }
 
 impl Validator<'_> {
@@ -56,6 +63,11 @@ impl Validator<'_> {
                 self.all_fit(*id, members.iter().map(|it| &it.1))
             }
             (Shape::Record { fields, .. }, Json::Object(members)) => {
+                if self.encloses_current(id)? {
+                    return Err(Invalid::new(
+                        "a default cannot contain a record that encloses its field",
+                    ));
+                }
                 members.iter().try_for_each(|it| self.spend(&it.0))?;
                 let members: HashMap<_, _> = members.iter().map(|it| (&*it.0, &it.1)).collect();
                 fields.iter().try_fold(true, |all, field| {
@@ -82,6 +94,20 @@ impl Validator<'_> {
             ) => Ok(true),
             _ => Ok(false),
         }
+    }
+
+    /// Whether the record `id` is the type that is being checked, or defines it inside itself. Types are numbered as they are parsed.
+    fn encloses_current(&mut self, id: TypeId) -> Result<bool, Invalid> {
+        let mut last = id;
+        while let Shape::Record { fields, .. } = &self.model[last].shape {
+            fields.iter().try_for_each(|_| self.spend(""))?;
+            let Some(inner) = fields.iter().map(|it| it.type_id).max().filter(|it| *it > last)
+            else {
+                break;
+            };
+            last = inner;
+        }
+        Ok((id..=last).contains(&self.current))
     }
 
     fn all_fit<'j>(
