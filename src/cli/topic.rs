@@ -2,6 +2,7 @@
 
 mod deleted;
 mod last_use;
+mod limits;
 mod protection;
 mod show;
 
@@ -106,13 +107,31 @@ enum TopicCommand {
     #[command(
         after_help = "Examples:\n  kontiki topic protect orders\n  kontiki topic protect --prefix prod."
     )]
-    Protect(protection::ProtectionArgs),
+    Protect(protection::ScopeArgs),
     /// Remove the protection of a topic or a prefix
     #[command(after_help = "Example:\n  kontiki topic unprotect --prefix prod. --dry-run")]
-    Unprotect(protection::ProtectionArgs),
+    Unprotect(protection::ScopeArgs),
     /// List the protected topics and prefixes
     #[command(after_help = "Example:\n  kontiki topic protections")]
     Protections,
+    /// Limit the partitions, replication factor or retention of a prefix or a topic
+    ///
+    /// Limits that are not given stay as they are. Existing topics are never changed.
+    #[command(
+        after_help = "Examples:\n  kontiki topic limit --prefix payments. --max-partitions 200\n  kontiki topic limit --prefix payments. --min-replication-factor 3 --max-retention 30d"
+    )]
+    Limit(limits::LimitArgs),
+    /// Lift the limits of a prefix or a topic: those that are named, or else all
+    #[command(
+        after_help = "Examples:\n  kontiki topic unlimit --prefix payments. --max-retention\n  kontiki topic unlimit --prefix payments."
+    )]
+    Unlimit(limits::UnlimitArgs),
+    /// List the limits of prefixes and topics, with their present use
+    #[command(after_help = "Examples:\n  kontiki topic limits\n  kontiki topic limits payments.in")]
+    Limits {
+        /// List only the limits that apply to this topic name
+        name: Option<String>,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -206,6 +225,9 @@ pub(super) async fn run(args: TopicArgs) -> Result<(), Failure> {
         TopicCommand::Protect(args) => protection::change(session, args, true).await,
         TopicCommand::Unprotect(args) => protection::change(session, args, false).await,
         TopicCommand::Protections => protection::list(session).await,
+        TopicCommand::Limit(args) => limits::set(session, args).await,
+        TopicCommand::Unlimit(args) => limits::lift(session, args).await,
+        TopicCommand::Limits { name } => limits::list(session, name).await,
     }
 }
 

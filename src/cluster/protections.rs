@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::source::Source;
 use super::{ClusterService, Result};
@@ -9,7 +10,8 @@ use crate::client::Admin;
 use crate::controller::envelope::Request;
 use crate::controller::protection::{ChangeProtection, ProtectionChanged};
 use crate::metadata::protection::Scope;
-use crate::protocol::envelope::Sealed;
+use crate::protocol::ErrorCode;
+use crate::protocol::envelope::{Message, Sealed};
 use crate::service::protections::{ListProtections, ListedProtection};
 use crate::service::{AclOperation, RequestContext, Resource};
 
@@ -25,21 +27,35 @@ pub struct ProtectionUpdate {
     pub warnings: Vec<String>,
 }
 
-async fn listed(admin: &Admin) -> Result<Vec<ListedProtection>> {
-    // The call needs no permission, so only a cluster below format level 8 refuses it.
-    let failure = match Box::pin(admin.call_enveloped(&ListProtections)).await {
+/// The answer to `call`, which lists rows of format level 8. Empty if the cluster is older.
+pub(crate) async fn list_rows<T: DeserializeOwned + Send + 'static>(
+    admin: &Admin,
+    call: &(impl Message + Sync),
+) -> Result<Vec<T>> {
+    // Unless a permission is missing, only a cluster below format level 8 refuses the call.
+    let failure = match Box::pin(admin.call_enveloped(call)).await {
+        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+            return Err(error);
+        }
         Err(error) if error.may_be_outage() => error,
         answer => return Ok(answer.unwrap_or_default()),
     };
     // Only a call at one broker tells a release without envelopes from an outage.
-    let call = Sealed::new(&ListProtections);
+    let call = Sealed::new(call);
     for broker in Box::pin(admin.refresh()).await?.brokers.values().filter(|it| !it.fenced) {
         if let Ok(answer) = Box::pin(admin.call_enveloped_at(&broker.endpoints.client, &call)).await
         {
-            return Ok(answer.unwrap_or_default());
+            return match answer {
+                Err(it) if it.code == ErrorCode::ClusterAuthorizationFailed => Err(it.into()),
+                answer => Ok(answer.unwrap_or_default()),
+            };
         }
     }
     Err(failure)
+}
+
+async fn listed(admin: &Admin) -> Result<Vec<ListedProtection>> {
+    list_rows(admin, &ListProtections).await
 }
 
 /// The protections that the user of `admin` may see, sorted.

@@ -9,7 +9,7 @@ use crate::controller::protection::ChangeProtection;
 use crate::metadata::protection::Scope;
 
 #[derive(Debug, Args)]
-pub(super) struct ProtectionArgs {
+pub(super) struct ScopeArgs {
     /// Topic name
     #[arg(required_unless_present = "prefix", conflicts_with = "prefix")]
     name: Option<String>,
@@ -21,13 +21,21 @@ pub(super) struct ProtectionArgs {
     dry_run: bool,
 }
 
+impl ScopeArgs {
+    /// The scope, and whether this is a dry run.
+    pub(super) fn into_parts(self) -> Result<(Scope, bool), Failure> {
+        let scope = Scope::one_of(self.name, self.prefix)
+            .ok_or_else(|| Failure::usage("give either a topic name or --prefix"))?;
+        Ok((scope, self.dry_run))
+    }
+}
+
 pub(super) async fn change(
     Session { service, context, output }: &Session,
-    ProtectionArgs { name, prefix, dry_run }: ProtectionArgs,
+    args: ScopeArgs,
     is_protected: bool,
 ) -> Result<(), Failure> {
-    let scope = Scope::one_of(name, prefix)
-        .ok_or_else(|| Failure::usage("give either a topic name or --prefix"))?;
+    let (scope, dry_run) = args.into_parts()?;
     let request = ChangeProtection { scope, is_protected, dry_run };
     let update = service.change_protection(context, request).await?;
     warn(&update.warnings);

@@ -32,6 +32,7 @@ pub(super) fn alter(
     for change in changes {
         results.push(alter_resource(&after, change).and_then(|made| {
             super::protection::check_configs(&after, &made)?;
+            super::topic_limits::check_configs(&after, &made)?;
             // Later changes of the request see earlier ones.
             after
                 .replay_records(image.index, &made)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::partition_budget::PartitionBudget;
 use super::placement::place;
 use super::request::refuse;
+use super::topic_limits::Guard;
 use super::topics::{check_replicas, new_partition};
 use super::{ControllerReply, Decision, DecisionContext, MorePartitions, RECORDS_MAX, Refusal};
 use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, PartitionRecord};
@@ -22,7 +23,7 @@ pub(super) fn create(
     let mut random = Seeded(context.seed);
     let twice = repeated(topics.iter().map(|asked| asked.name.as_str()));
     let mut records = Vec::new();
-    let mut budget = PartitionBudget::of(image);
+    let (mut budget, mut guard) = (PartitionBudget::of(image), Guard::of(image));
     let results = topics.iter().map(|asked| {
         if twice.contains(asked.name.as_str()) {
             return refuse(
@@ -32,7 +33,9 @@ pub(super) fn create(
         }
         super::link::check_growth(image, &asked.name)?;
         let made = grow(image, asked, RECORDS_MAX - records.len(), random.number())?;
+        guard.check(image, &asked.name, &made)?;
         budget.take(&asked.name, made.len())?;
+        guard.count(&asked.name, made.len());
         records.extend(made);
         Ok(())
     });
@@ -54,6 +57,7 @@ pub(super) fn add(
     seed: u64,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     let (mut made, mut budget) = (grow(image, asked, RECORDS_MAX, seed)?, PartitionBudget::of(image));
+    Guard::of(image).check(image, &asked.name, &made)?;
     budget.take(&asked.name, made.len())?;
     made.extend(budget.purges());
     Ok(made)

@@ -63,7 +63,7 @@ impl Request for ChangeProtection {
     ) -> Result<(Vec<MetadataRecord>, ProtectionChanged), Refusal> {
         let (scope, rows) = (&self.scope, image.rows::<Protection>());
         check_scope(scope)?;
-        let (Scope::Topic(name) | Scope::Prefix(name)) = scope;
+        let name = scope.name();
         let mut others = image.protections_of(name);
         others.retain(|it| it != scope && matches!(it, Scope::Prefix(_)));
         let topic_count = image.topics_in(scope).count();
@@ -100,7 +100,12 @@ impl Request for ChangeProtection {
 
 /// Refuses a name or prefix that no topic can have.
 pub fn check_scope(scope: &Scope) -> Result<(), Refusal> {
-    let (Scope::Topic(name) | Scope::Prefix(name)) = scope;
+    check_scope_of("protection", scope)
+}
+
+/// As [`check_scope`]. The message calls the rule `noun`.
+pub(super) fn check_scope_of(noun: &str, scope: &Scope) -> Result<(), Refusal> {
+    let name = scope.name();
     let problem = match scope {
         _ if name.ends_with('*') => "give a prefix, without `*`",
         Scope::Topic(_) => return check_topic_name(name),
@@ -110,7 +115,7 @@ pub fn check_scope(scope: &Scope) -> Result<(), Refusal> {
         Scope::Prefix(_) => "a prefix has 1 to 249 ASCII alphanumerics, '.', '_' and '-'",
     };
     let shown: String = name.chars().take(300).collect();
-    refuse(ErrorCode::InvalidTopicException, format!("invalid protection {shown:?}: {problem}"))
+    refuse(ErrorCode::InvalidTopicException, format!("invalid {noun} {shown:?}: {problem}"))
 }
 
 /// Names the protections `scopes`, and the commands that remove them.
@@ -146,35 +151,47 @@ pub fn check_deletion(image: &MetadataImage, name: &str) -> Result<(), Refusal> 
     check(image, "delete", name)
 }
 
-/// Refuses the config changes `records` of one resource if they let a protected topic lose records that it keeps now.
-pub(super) fn check_configs(
-    image: &MetadataImage,
-    records: &[MetadataRecord],
-) -> Result<(), Refusal> {
-    let rows = image.rows::<Protection>();
-    let changed = records.iter().find_map(|record| match record {
+/// The resource of the config changes `records`, if one of them decides how long records are kept.
+pub(super) fn resource_changed_in(records: &[MetadataRecord]) -> Option<&ConfigResource> {
+    records.iter().find_map(|record| match record {
         MetadataRecord::Config { resource, key, .. }
             if is_retention_key(key) || key == crate::metadata::tier::ENABLE =>
         {
             Some(resource)
         }
         _ => None,
-    });
+    })
+}
+
+/// The metadata as it would be after `records`.
+pub(super) fn with_records(
+    image: &MetadataImage,
+    records: &[MetadataRecord],
+) -> Result<MetadataImage, Refusal> {
+    let mut after = image.clone();
+    after
+        .replay_records(image.index, records)
+        .or_else(|error| refuse(ErrorCode::UnknownServerError, error.to_string()))?;
+    Ok(after)
+}
+
+/// Refuses the config changes `records` of one resource if they let a protected topic lose records that it keeps now.
+pub(super) fn check_configs(
+    image: &MetadataImage,
+    records: &[MetadataRecord],
+) -> Result<(), Refusal> {
+    let rows = image.rows::<Protection>();
+    let changed = resource_changed_in(records);
     let Some(resource) = changed.filter(|_| !rows.is_empty()) else { return Ok(()) };
     let scopes = match resource {
         ConfigResource::Topic(name) if image.protections_of(name).is_empty() => return Ok(()),
         ConfigResource::Topic(name) => vec![Scope::Topic(name.to_string())],
         _ => Vec::from_iter(rows.keys()),
     };
-    let mut after = image.clone();
-    after
-        .replay_records(image.index, records)
-        .or_else(|error| refuse(ErrorCode::UnknownServerError, error.to_string()))?;
-    // Any broker can get a replica later. Those without dynamic defaults of their own have the same retention.
-    let own = after.brokers.keys().filter(|id| {
-        [image, &after].iter().any(|it| it.configs.contains_key(&ConfigResource::Broker(**id)))
-    });
-    let nodes = Vec::from_iter(own.copied().chain([NodeId::NONE]));
+    let after = with_records(image, records)?;
+    // Any broker can get a replica later.
+    let own = image.brokers_with_own_defaults().chain(after.brokers_with_own_defaults());
+    let nodes = BTreeSet::from_iter(own.chain([NodeId::NONE]));
     let live = BTreeSet::from_iter(scopes.iter().flat_map(|it| image.topics_in(it)));
     // A default also applies to deleted topics, which are protected by their former names.
     let deleted = if matches!(resource, ConfigResource::Topic(_)) {

@@ -5,6 +5,7 @@
 
 use super::request::refuse;
 use super::sweep::Sweep;
+use super::topic_limits::check_move;
 use super::{ControllerReply, Decision, Reassignment, Refusal};
 use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use crate::protocol::ErrorCode;
@@ -20,7 +21,11 @@ pub(super) fn reassign(image: &MetadataImage, asked: &[Reassignment]) -> Decisio
             let number = reassignment.partition.partition;
             refuse(ErrorCode::InvalidRequest, format!("partition {number} is listed twice"))
         } else {
-            reassign_one(image, reassignment)
+            reassign_one(image, reassignment).and_then(|record| {
+                let target = reassignment.replicas.as_deref();
+                target.map_or(Ok(()), |it| check_move(image, reassignment.partition, it))?;
+                Ok(record)
+            })
         };
         results.push(decided.map(|record| records.extend(record)));
     }

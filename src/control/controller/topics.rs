@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::partition_budget::PartitionBudget;
 use super::placement::{place, usable_brokers};
 use super::request::refuse;
+use super::topic_limits::Guard;
 use super::{
     ClusterDefaults, ControllerReply, CreatableTopic, CreatedTopic, Decision, DecisionContext,
     DeletedTopic, RECORDS_MAX, Refusal, TopicSelector,
@@ -34,8 +35,19 @@ pub(super) fn create(
     topics: &[CreatableTopic],
     validate_only: bool,
 ) -> Result<Decision, Refusal> {
+    create_within(Guard::of(image), image, context, topics, validate_only)
+}
+
+/// As [`create`]. `guard` may have older metadata than `image`, with a topic that a new one replaces.
+pub(super) fn create_within<'a>(
+    guard: Guard<'a>,
+    image: &'a MetadataImage,
+    context: &'a DecisionContext<'a>,
+    topics: &'a [CreatableTopic],
+    validate_only: bool,
+) -> Result<Decision, Refusal> {
     let mut random = Seeded(context.seed);
-    let mut creation = Creation::new(image, context, topics);
+    let mut creation = Creation::new(guard, image, context, topics);
     let results = topics.iter().map(|topic| creation.topic(topic, random.number())).collect();
     super::config_limit::check(image, &creation.records)?;
     creation.records.extend(creation.budget.purges());
@@ -85,6 +97,7 @@ struct Creation<'a> {
     taken: BTreeMap<String, Arc<str>>,
     ids: BTreeSet<TopicId>,
     budget: PartitionBudget<'a>,
+    guard: Guard<'a>,
     records: Vec<MetadataRecord>,
 }
 
@@ -94,6 +107,7 @@ pub(super) fn collision_key(name: &str) -> String {
 
 impl<'a> Creation<'a> {
     fn new(
+        guard: Guard<'a>,
         image: &'a MetadataImage,
         context: &'a DecisionContext<'a>,
         topics: &'a [CreatableTopic],
@@ -107,7 +121,8 @@ impl<'a> Creation<'a> {
             false => BTreeMap::new(),
         };
         let budget = PartitionBudget::of(image);
-        Self { image, context, repeated, taken, budget, ids: BTreeSet::new(), records: Vec::new() }
+        let (ids, records) = (BTreeSet::new(), Vec::new());
+        Self { image, context, repeated, taken, ids, budget, guard, records }
     }
 
     fn topic(&mut self, topic: &CreatableTopic, seed: u64) -> Result<CreatedTopic, Refusal> {
@@ -133,7 +148,6 @@ impl<'a> Creation<'a> {
         if self.records.len() + count > RECORDS_MAX {
             return too_many(&topic.name);
         }
-        self.budget.take(&topic.name, assignments.len())?;
         let created = CreatedTopic {
             name: topic.name.clone(),
             topic_id: topic.topic_id,
@@ -141,9 +155,14 @@ impl<'a> Creation<'a> {
             replication_factor: i16::try_from(assignments[0].len()).expect("at most all brokers"),
         };
         let name: Arc<str> = topic.name.as_str().into();
+        let added = assignments.len();
+        let records = self.records_of(&name, topic.topic_id, configs, assignments);
+        self.guard.check(self.image, &name, &records)?;
+        self.budget.take(&name, added)?;
+        self.guard.count(&name, added);
         self.ids.insert(topic.topic_id);
-        self.taken.insert(collision_key(&name), name.clone());
-        self.push_records(name, topic.topic_id, configs, assignments);
+        self.taken.insert(collision_key(&name), name);
+        self.records.extend(records);
         self.records.extend(wanted.map(|it| MetadataRecord::put_row(&topic.topic_id, &it)));
         Ok(created)
     }
@@ -253,15 +272,15 @@ impl<'a> Creation<'a> {
         Ok(assignments)
     }
 
-    fn push_records(
-        &mut self,
-        name: Arc<str>,
+    fn records_of(
+        &self,
+        name: &Arc<str>,
         topic_id: TopicId,
         configs: BTreeMap<&str, String>,
         assignments: Vec<Vec<NodeId>>,
-    ) {
-        self.records.push(MetadataRecord::Topic(TopicRecord { topic_id, name: name.clone() }));
-        self.records.extend(configs.into_iter().map(|(key, value)| MetadataRecord::Config {
+    ) -> Vec<MetadataRecord> {
+        let mut records = vec![MetadataRecord::Topic(TopicRecord { topic_id, name: name.clone() })];
+        records.extend(configs.into_iter().map(|(key, value)| MetadataRecord::Config {
             resource: ConfigResource::Topic(name.clone()),
             key: key.to_owned(),
             value: Some(value),
@@ -269,8 +288,9 @@ impl<'a> Creation<'a> {
         for (partition, replicas) in (0..).zip(assignments) {
             let state = Arc::new(new_partition(self.image, replicas));
             let record = PartitionRecord { topic_id, partition, state };
-            self.records.push(MetadataRecord::Partition(record));
+            records.push(MetadataRecord::Partition(record));
         }
+        records
     }
 }
 

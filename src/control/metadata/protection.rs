@@ -10,11 +10,12 @@ use serde::{Deserialize, Serialize};
 use super::MetadataImage;
 use super::envelope::Row;
 use crate::protocol::envelope::{Message, Schema};
+use crate::types::{ConfigResource, NodeId};
 
-/// The topics that a protection covers.
+/// The topics that a protection or a limit covers.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-#[schemars(rename = "Protection")]
+#[schemars(rename = "TopicScope")]
 pub enum Scope {
     /// The topic of this name.
     Topic(String),
@@ -28,18 +29,33 @@ impl Scope {
         topic.map(Self::Topic).xor(prefix.map(Self::Prefix))
     }
 
+    /// The scopes that cover the name `topic`: its own, then its prefixes, longest first.
+    pub(super) fn all_over(topic: &str) -> impl Iterator<Item = Self> {
+        let prefixes = (1..=topic.len()).rev().filter_map(|end| topic.get(..end));
+        let prefixes = prefixes.map(|it| Self::Prefix(it.to_owned()));
+        [Self::Topic(topic.to_owned())].into_iter().chain(prefixes)
+    }
+
+    /// The topic's name, or the prefix.
+    pub fn name(&self) -> &str {
+        let (Self::Topic(name) | Self::Prefix(name)) = self;
+        name
+    }
+
+    /// The command `kontiki topic VERB` for this scope, with `flags`.
+    pub fn command(&self, verb: &str, flags: &str) -> String {
+        let arguments = match self {
+            Self::Topic(name) if name.starts_with('-') => format!("{flags} -- {name}"),
+            Self::Topic(name) => format!("{name} {flags}"),
+            Self::Prefix(it) if it.starts_with('-') => format!("--prefix={it} {flags}"),
+            Self::Prefix(prefix) => format!("--prefix {prefix} {flags}"),
+        };
+        format!("kontiki topic {verb} {}", arguments.trim())
+    }
+
     /// The command that removes this protection.
     pub fn lifting_command(&self) -> String {
-        match self {
-            Self::Topic(name) if name.starts_with('-') => {
-                format!("kontiki topic unprotect -- {name}")
-            }
-            Self::Topic(name) => format!("kontiki topic unprotect {name}"),
-            Self::Prefix(it) if it.starts_with('-') => {
-                format!("kontiki topic unprotect --prefix={it}")
-            }
-            Self::Prefix(prefix) => format!("kontiki topic unprotect --prefix {prefix}"),
-        }
+        self.command("unprotect", "")
     }
 
     pub fn covers(&self, topic: &str) -> bool {
@@ -83,17 +99,20 @@ impl MetadataImage {
         if rows.is_empty() {
             return Vec::new();
         }
-        let prefixes = (1..=topic.len()).rev().filter_map(|end| topic.get(..end));
-        let prefixes = prefixes.map(|it| Scope::Prefix(it.to_owned()));
-        let scopes = [Scope::Topic(topic.to_owned())].into_iter().chain(prefixes);
-        scopes.filter(|it| rows.get(it).is_some()).collect()
+        Scope::all_over(topic).filter(|it| rows.get(it).is_some()).collect()
     }
 
     /// The names of the existing topics that `scope` covers, in order.
     #[doc(hidden)]
     pub fn topics_in<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = &'a str> {
-        let (Scope::Topic(first) | Scope::Prefix(first)) = scope;
-        let names = self.topic_ids.range(std::sync::Arc::<str>::from(first.as_str())..);
+        let names = self.topic_ids.range(std::sync::Arc::<str>::from(scope.name())..);
         names.map(|(name, _)| &**name).take_while(|name| scope.covers(name))
+    }
+
+    /// The brokers that have dynamic defaults of their own. On all others, a topic has the same retention as on
+    /// [`NodeId::NONE`].
+    pub(crate) fn brokers_with_own_defaults(&self) -> impl Iterator<Item = NodeId> {
+        let all = self.brokers.keys().copied();
+        all.filter(|id| self.configs.contains_key(&ConfigResource::Broker(*id)))
     }
 }

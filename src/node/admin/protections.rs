@@ -16,8 +16,8 @@ listing!(ProtectionList { protections: ListedProtection });
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Filter {
-    /// Only the protections that cover this topic name.
-    topic: Option<String>,
+    /// Only those that cover this topic name.
+    pub(super) topic: Option<String>,
 }
 
 pub(super) async fn list(
@@ -38,15 +38,18 @@ pub(super) struct ProtectedTopics {
     prefix: Option<String>,
 }
 
+pub(super) fn scope_of(topic: Option<String>, prefix: Option<String>) -> Result<Scope, Problem> {
+    Scope::one_of(topic, prefix)
+        .ok_or_else(|| Problem::bad_request("give either `topic` or `prefix`"))
+}
+
 async fn change(
     call: Call,
     ProtectedTopics { topic, prefix }: ProtectedTopics,
     is_protected: bool,
     DryRun { dry_run }: DryRun,
 ) -> Reply<ProtectionUpdate> {
-    let scope = Scope::one_of(topic, prefix)
-        .ok_or_else(|| Problem::bad_request("give either `topic` or `prefix`"))?;
-    let request = ChangeProtection { scope, is_protected, dry_run };
+    let request = ChangeProtection { scope: scope_of(topic, prefix)?, is_protected, dry_run };
     Ok(Json(call.cluster.change_protection(&call.context, request).await?))
 }
 

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{deletion, find, is_kept, is_system_topic};
 use crate::controller::envelope::{Access, Request};
 use crate::controller::request::{invalid, refuse};
+use crate::controller::topic_limits::Guard;
 use crate::controller::topics::{check_new_name, collision_key};
 use crate::controller::{DecisionContext, Refusal};
 use crate::metadata::deleted::{SoftDeletion, UNDELETE_WINDOW, Undeletion, schema};
@@ -92,6 +93,7 @@ impl Request for UndeleteTopic {
         let undeletion = Undeletion { name: name.clone(), epoch_floor: last_epoch(image, name) };
         records.push(MetadataRecord::remove_row::<SoftDeletion>(&self.topic_id));
         records.push(MetadataRecord::put_row(&self.topic_id, &undeletion));
+        Guard::of(image).check_undeletion(&row.name, name, &records)?;
         // Nobody could use the topic while it was deleted, so the observation of its use begins again.
         if let Some(row) = image.rows::<TopicUse>().get(&self.topic_id) {
             records.push(MetadataRecord::put_row(

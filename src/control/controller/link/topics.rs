@@ -9,6 +9,7 @@ use super::{setting_aside, unknown_link};
 use crate::controller::envelope::{Access, Request};
 use crate::controller::partition_change::reelection;
 use crate::controller::request::{invalid, refuse};
+use crate::controller::topic_limits::{self, Guard, is_limit_refusal};
 use crate::controller::{
     ConfigChange, ConfigOperation, ControllerReply, CreatableTopic, Decision, DecisionContext,
     MorePartitions, Refusal, config_limit, configs, create_partitions, protection, tier, topics,
@@ -17,6 +18,7 @@ use crate::metadata::config::validate_topic;
 use crate::metadata::link::{
     Intent, Link, LinkOptions, Mirror, MirrorTopic, Start, Truncation, schema,
 };
+use crate::metadata::topic_limits::RETENTION_KEYS;
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
@@ -119,7 +121,7 @@ struct Draft<'a> {
     name: &'a String,
     link: &'a Link,
     wanted: &'a WantedTopic,
-    /// The refusal of a config that was not copied because the topic is protected. The other changes are still made.
+    /// The refusal of a config or of partitions that a protection or a limit has kept out. The other changes are still made.
     skipped: Result<(), Refusal>,
 }
 
@@ -157,7 +159,13 @@ impl Draft<'_> {
                 return refuse(ErrorCode::TopicAlreadyExists, message);
             }
         }
-        self.grow(topic.partitions.len())?;
+        match self.grow(topic.partitions.len()) {
+            // Only an adoption has made records so far, and it must not be done by halves.
+            Err(refusal) if self.records.is_empty() && is_limit_refusal(&refusal.message) => {
+                self.skipped = Err(refusal);
+            }
+            grown => grown?,
+        }
         self.configure()?;
         Ok(true)
     }
@@ -192,7 +200,7 @@ impl Draft<'_> {
     /// of `old`.
     fn create(&mut self, old: Option<&TopicImage>) -> Result<(), Refusal> {
         let (wanted, mut replaces) = (self.wanted, Vec::new());
-        let mut configs = wanted.configs.clone();
+        let (mut configs, before) = (wanted.configs.clone(), self.image.clone());
         if let Some(old) = old {
             protection::check(&self.image, "replace", &old.name)?;
             let own = self.image.topic_configs(&old.name).into_iter().flatten();
@@ -217,7 +225,7 @@ impl Draft<'_> {
             configs: configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
         };
         let Decision { mut records, reply } =
-            topics::create(&self.image, &self.context, &[topic], false)?;
+            topics::create_within(Guard::of(&before), &self.image, &self.context, &[topic], false)?;
         if let ControllerReply::CreateTopics { results, .. } = reply? {
             results.into_iter().try_for_each(|result| result.map(drop))?;
         }
@@ -355,6 +363,13 @@ impl Draft<'_> {
             let checked = protection::check_configs(&self.image, std::slice::from_ref(record));
             checked.map_err(|refusal| self.skipped = Err(refusal)).is_ok()
         });
+        if let Err(refusal) = topic_limits::check_configs(&self.image, &records) {
+            self.skipped = Err(refusal);
+            records.retain(|record| match record {
+                MetadataRecord::Config { key, .. } => !RETENTION_KEYS.contains(&key.as_str()),
+                _ => true,
+            });
+        }
         config_limit::check(&self.image, &records)?;
         let before = self.image.clone();
         self.add(records)?;

@@ -28,7 +28,7 @@ pub use self::warnings::{
 
 use self::draft::Draft;
 use super::request::refuse;
-use super::{ControllerReply, Decision, Refusal, drain, throttles};
+use super::{ControllerReply, Decision, Refusal, drain, throttles, topic_limits};
 use crate::metadata::operations::{
     Operation, OperationGoal, OperationRecord, OperationState, PlannedMove, total_bytes,
 };
@@ -89,6 +89,10 @@ fn start(draft: &mut Draft, principal: &str, new: &NewOperation) -> Result<Opera
     }
     let throttle = checked(new.throttle)?;
     let mut plan = plan::plan(&draft.image, &new.goal, &new.assignments, &new.usage)?;
+    // Only here: a limit that is set later must not stop the operation halfway.
+    for planned in &plan.moves {
+        topic_limits::check_move(&draft.image, planned.partition, &planned.to)?;
+    }
     if let OperationGoal::ReplicationFactor { topic_id, .. } = new.goal
         && draft
             .image

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use super::{Observation, Observations, Scope, kinds};
 use crate::broker::usage::Excess;
 use crate::controller::config_limit;
-use crate::metadata::{MetadataImage, partition_limit};
+use crate::metadata::topic_limits::{LimitKind, Limits};
+use crate::metadata::{MetadataImage, partition_limit, protection};
 use crate::types::NodeId;
 use crate::types::quota::Quota;
 
@@ -107,6 +108,23 @@ pub(super) fn observe_cluster(image: &MetadataImage, found: &mut Observations) {
     }
     let max = config_limit::size_max(image);
     check(config_limit::size(image), max, format!("its {max} bytes for dynamic configs"));
+}
+
+/// Reports the limits of topics and prefixes that existing topics exceed.
+pub(super) fn observe_topics(image: &MetadataImage, found: &mut Observations) {
+    for (scope, limits) in image.rows::<Limits>().iter() {
+        let topics = image.extents_in(&scope);
+        let is_exceeded = |kind: &LimitKind| !limits.breakers(*kind, &topics).is_empty();
+        let exceeded = LimitKind::ALL.into_iter().filter(is_exceeded);
+        for limit in exceeded.filter_map(|it| limits.text_of(it)) {
+            let cause = format!("{scope} exceeds its limit ({limit})");
+            let about = match &scope {
+                protection::Scope::Topic(name) => Scope::Topic(name.clone()),
+                protection::Scope::Prefix(_) => Scope::Cluster,
+            };
+            found.add(Observation::new(&kinds::TOPIC_LIMIT_EXCEEDED, cause).about(about));
+        }
+    }
 }
 
 fn is_near(used: u64, max: u64) -> bool {

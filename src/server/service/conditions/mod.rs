@@ -25,8 +25,10 @@ use crate::controller::judge::Finding;
 use crate::metadata::MetadataImage;
 use crate::metadata::deleted::EarlyPurges;
 use crate::metadata::demotion::Symptom;
+use crate::metadata::roles::ROLES_LEVEL;
 use crate::metadata::wanted_factor::WantedFactor;
 use crate::protocol::envelope::{Message, Schema};
+use crate::security::acl::AclSettings;
 use crate::types::NodeId;
 use crate::types::text::{count, nodes};
 
@@ -115,6 +117,8 @@ pub fn observe_metadata(image: &MetadataImage) -> Vec<Observation> {
     }
     observe_low_factors(image, &mut found);
     limits::observe_cluster(image, &mut found);
+    limits::observe_topics(image, &mut found);
+    observe_dormant_acls(image, &mut found);
     found.into_vec()
 }
 
@@ -123,6 +127,17 @@ pub fn unresponsive_voter(voter: NodeId) -> Observation {
         "node {voter} votes on metadata and does not respond: start it, or `kontiki quorum remove {voter}`"
     );
     Observation::new(&kinds::VOTER_UNRESPONSIVE, cause).on(voter)
+}
+
+/// Reports the roles and groups that ACLs name and that no caller can have.
+fn observe_dormant_acls(image: &MetadataImage, found: &mut Observations) {
+    let mut brokers = image.brokers.values();
+    if image.format_level() >= ROLES_LEVEL
+        && brokers.any(|it| AclSettings::fingerprint_of(&it.registration).is_some())
+        && let Some(cause) = super::roles::dormant(image)
+    {
+        found.add(Observation::new(&kinds::DORMANT_ACLS, cause));
+    }
 }
 
 /// Reports topics that were created with a reduced replication factor during a broker's decommission, once there are

@@ -271,6 +271,9 @@ impl Monitor {
         for cause in self.sasl.key_problems() {
             add(&kinds::OAUTH_KEYS_FAILING, cause);
         }
+        if let Some(cause) = self.sasl.provider_problem() {
+            add(&kinds::OIDC_FAILING, format!("new console logins fail: {cause}"));
+        }
         for tls in self.tls.iter() {
             match tls.expiry() {
                 Some((Expiry::Near, cause)) => add(&kinds::CERTIFICATE_EXPIRING, cause),
