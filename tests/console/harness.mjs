@@ -21,7 +21,7 @@ const BROWSER_FLAGS = [
   "--disable-component-update",
   "--disable-sync",
   "--no-proxy-server",
-  "--host-resolver-rules=MAP *.test 127.0.0.1",
+  "--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
 ];
 
 /** Text that creates an element with the class `injected` wherever it is taken for markup. */
@@ -51,8 +51,8 @@ class Site {
     const dev = (this.#dev = spawn(BIN, args, { stdio: ["pipe", "pipe", "inherit"] }));
     const failed = once(dev, "exit").then(() => assert.fail("`kontiki dev` did not start"));
     const [line] = await Promise.race([once(createInterface(dev.stdout), "line"), failed]);
-    const { console: url, schema_registry: registry, nodes, secure } = JSON.parse(line);
-    Object.assign(this, { url, registry, nodes });
+    const { console: url, schema_registry: registry, bootstrap, nodes, secure } = JSON.parse(line);
+    Object.assign(this, { url, registry, bootstrap, nodes, secure });
     if (secure) this.password = (await readFile(secure.password_file, "utf8")).trim();
   }
 
@@ -155,11 +155,14 @@ export function cluster(flags = [], prepare = async () => {}) {
   return site;
 }
 
+/** The address of the gateway of `sourceCluster`. */
+export const SOURCE_URL = `http://127.0.0.1:${Number(BASE_PORT) + 50}/`;
+
 /** A further cluster of one node, without a browser. It stops after the test `t`. */
 export async function sourceCluster(t, flags = []) {
   const source = new Site();
   t.after(() => source.stop());
-  await source.startCluster(["--nodes", "1", ...flags], String(Number(BASE_PORT) + 50));
+  await source.startCluster(["--nodes", "1", ...flags], new URL(SOURCE_URL).port);
   await source.healthy();
   return source;
 }
@@ -202,6 +205,12 @@ export async function confirm(page, values, ...buttons) {
   await fill(dialog, values);
   for (const name of buttons) await press(dialog, name);
   await dialog.waitFor({ state: "detached" });
+}
+
+/** Fills and sends the login form. */
+export async function logInAs(page, user, password) {
+  await fill(page, { User: user, Password: password });
+  await page.keyboard.press("Enter");
 }
 
 export async function screenshot(page, name, options) {

@@ -23,6 +23,10 @@ const site = cluster(["--secure", "--tiered", "--set", "usage.sample.interval.ms
   const resource = { resource_type: "Topic", resource_name: "payments.", pattern_type: "Prefixed" };
   const access = { principal: "User:payments-service", host: "10.0.3.7", operation: "Write", permission: "Allow" };
   await api("POST", "v1/acls", { acls: [{ ...resource, ...access }] });
+  const members = ["Group:/engineering/teams/payments-and-settlements", "User:payments-service"];
+  await api("POST", "v1/roles", { name: "payments", template: "owner", prefix: "payments.", members });
+  const limits = { max_partitions: 200, min_replication_factor: 3, max_retention_ms: 86_400_000 };
+  await api("POST", "v1/limits", { prefix: "payments.", ...limits });
   await api("PATCH", "v1/quotas", { entity: { user: "payments-service" }, quotas: { producer_byte_rate: "10MB" } });
 });
 
@@ -40,6 +44,7 @@ const PAGES = {
   [`topics/${TOPIC}/configs`]: "retention.ms",
   [`topics/${TOPIC}/partitions/0`]: "May lead",
   "deleted-topics": "Purge",
+  limits: "1 of 200",
   groups: "1,000 deleted unread",
   [`groups/${GROUP}`]: "Unread records",
   clients: "User:admin",
@@ -48,6 +53,8 @@ const PAGES = {
   links: "No links",
   tiers: `${TOPIC}-0`,
   security: "Set password",
+  "security/roles": "payments-and-settlements",
+  "security/roles/payments": "Add members",
   "security/acls": "as a prefix from 10.0.3.7",
   quotas: "10MB/s",
   history: "by User:admin",

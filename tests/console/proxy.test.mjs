@@ -1,13 +1,10 @@
 // The console behind nginx, with each usual way to pass `Host`, and under a path prefix.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { createServer } from "node:net";
-import { tmpdir } from "node:os";
+import { readFile } from "node:fs/promises";
 
 import { cluster, confirm, eventually, fill, HEALTHY, press, see } from "./harness.mjs";
+import { freePort, startNginx } from "./nginx.mjs";
 
 const site = cluster(["--set", "admin.host.names=listed.test"]);
 
@@ -20,28 +17,10 @@ const FORMS = {
   "prefix-of-the-manual": ["/kontiki", /```nginx\n(.*?)```/s.exec(manual)[1]],
 };
 
-async function freePort() {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address();
-  await once(server.close(), "close");
-  return port;
-}
-
 /** Runs nginx in front of node 1 until the test ends, and returns its port. */
 async function startProxy(t, location) {
-  const [directory, port] = [await mkdtemp(`${tmpdir()}/kontiki-nginx-`), await freePort()];
-  const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((it) => `${it}_temp_path ${it};`);
-  const server = `listen 127.0.0.1:${port}; ${location.replace("127.0.0.1:9292", site.nodes[0].admin)}`;
-  const http = `access_log off; log_not_found off; ${temporary.join(" ")} server { ${server} }`;
-  await writeFile(`${directory}/nginx.conf`, `daemon off; master_process off; pid pid; events {} http { ${http} }`);
-  const flags = ["-p", directory, "-c", "nginx.conf", "-e", "stderr"];
-  const nginx = spawn(process.env.NGINX_BIN, flags, { stdio: "inherit" });
-  t.after(async () => {
-    if (nginx.kill()) await once(nginx, "exit");
-    await rm(directory, { recursive: true });
-  });
-  await eventually(() => fetch(`http://127.0.0.1:${port}/`));
+  const port = await freePort();
+  t.after((await startNginx(port, location.replace("127.0.0.1:9292", site.nodes[0].admin))).stop);
   return port;
 }
 

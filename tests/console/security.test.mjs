@@ -2,15 +2,24 @@
 
 import assert from "node:assert/strict";
 
-import { cluster, confirm, eventually, fill, HEALTHY, markup, press, rowWith, screenshot, see } from "./harness.mjs";
+import {
+  cluster,
+  confirm,
+  eventually,
+  fill,
+  HEALTHY,
+  logInAs,
+  markup,
+  press,
+  rowWith,
+  screenshot,
+  see,
+} from "./harness.mjs";
 
 // If the gateway presented a node's certificate, callers without credentials would be super users here.
 const site = cluster(["--secure", "--set", "listener.name.admin.ssl.client.auth=requested"]);
 
-async function logIn(page, user = "admin", password = site.password) {
-  await fill(page, { User: user, Password: password });
-  await page.keyboard.press("Enter");
-}
+const logIn = (page, user = "admin", password = site.password) => logInAs(page, user, password);
 
 const actions = (page) => page.locator("main button:not(th *)").allInnerTexts();
 
@@ -82,7 +91,7 @@ site.test("users and ACLs are added, explained and removed, and markup in them s
   await see(page.locator("aside"), name);
   await see(page, "needs Describe on the cluster");
   await page.keyboard.type("go");
-  await see(page, "The overview needs Describe on the cluster");
+  await see(page, "You may describe none");
   await press(page, "Log out");
 
   await logIn(page);

@@ -38,15 +38,16 @@ macro_rules! embed {
 
 const FILES: &[(&str, &str)] = embed! {
     "api.js" "cluster.js" "demo.js" "format.js" "keyboard.js" "logo.svg" "main.js"
-    "permissions.js" "poll.js" "reader.js" "router.js" "scan.js" "sections.js" "shell.js"
-    "theme.js" "traffic.js" "views.js"
+    "permissions.js" "poll.js" "provider.js" "reader.js" "router.js" "scan.js" "sections.js"
+    "shell.js" "theme.js" "traffic.js" "views.js"
     "pages/acls.js" "pages/broker.js" "pages/brokers.js" "pages/configs.js" "pages/consumers.js"
     "pages/group.js" "pages/groups.js" "pages/history.js" "pages/links.js" "pages/login.js"
     "pages/conditions.js" "pages/faults.js" "pages/mirrors.js" "pages/moves.js" "pages/tiers.js"
     "pages/nodes.js" "pages/overview.js" "pages/partition.js" "pages/plan.js" "pages/produce.js"
     "pages/quotas.js" "pages/record.js" "pages/records.js" "pages/replicas.js" "pages/search.js"
     "pages/schemas.js" "pages/topic.js" "pages/topics.js" "pages/users.js" "pages/deleted.js"
-    "pages/backlog.js" "pages/clients.js"
+    "pages/backlog.js" "pages/clients.js" "pages/access.js" "pages/limits.js" "pages/roles.js"
+    "pages/team.js"
     "style/controls.css" "style/data.css" "style/layout.css" "style/theme.css"
     "ui/chart.js" "ui/dialog.js" "ui/dom.js" "ui/fields.js" "ui/icons.js" "ui/payload.js"
     "ui/diff.js" "ui/table.js" "ui/widgets.js"
@@ -118,7 +119,10 @@ pub(super) fn rename_challenge(headers: &mut HeaderMap) {
     let Some(challenge) = headers.get(WWW_AUTHENTICATE).and_then(|it| it.to_str().ok()) else {
         return;
     };
-    let renamed: Vec<_> = challenge.split(", ").map(|it| format!("Console-{it}")).collect();
+    // `error=` begins a further parameter of the scheme before it (RFC 6750 section 3).
+    let rename =
+        |it: &str| if it.starts_with("error=") { it.to_owned() } else { format!("Console-{it}") };
+    let renamed: Vec<_> = challenge.split(", ").map(rename).collect();
     if let Ok(renamed) = HeaderValue::from_str(&renamed.join(", ")) {
         headers.insert(WWW_AUTHENTICATE, renamed);
     }
@@ -204,6 +208,18 @@ mod tests {
             let response = send(Anonymous::Nowhere, request).await;
             assert_eq!(response.headers()[WWW_AUTHENTICATE], format!("{scheme} realm=\"kontiki\""));
         }
+    }
+
+    #[test]
+    fn the_parameters_of_a_challenge_keep_their_names() {
+        let challenge = r#"Bearer realm="k", error="invalid_token", OIDC realm="k""#;
+        let mut headers =
+            HeaderMap::from_iter([(WWW_AUTHENTICATE, HeaderValue::from_static(challenge))]);
+        rename_challenge(&mut headers);
+        assert_eq!(
+            headers[WWW_AUTHENTICATE],
+            r#"Console-Bearer realm="k", error="invalid_token", Console-OIDC realm="k""#
+        );
     }
 
     #[tokio::test]

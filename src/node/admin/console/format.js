@@ -44,6 +44,17 @@ export function duration(ms) {
 }
 
 /**
+ * Exact, unlike `duration`, and as the nodes parse it: `36h`.
+ * @param {number | null | undefined} ms
+ */
+export function period(ms) {
+  if (typeof ms !== "number") return UNKNOWN;
+  const units = Object.entries({ d: 86_400_000, h: 3_600_000, m: 60_000, s: 1000 });
+  const [unit, size] = units.find(([, size]) => ms % size === 0) ?? ["ms", 1];
+  return `${ms / size}${unit}`;
+}
+
+/**
  * In the browser's time zone, as `2026-03-14 15:09:26.535`. A producer can set a timestamp that is no date.
  * @param {number} ms
  */

@@ -9,6 +9,7 @@ import { deletedTopicsPage } from "./pages/deleted.js";
 import { groupPage } from "./pages/group.js";
 import { groupsPage } from "./pages/groups.js";
 import { historyPage } from "./pages/history.js";
+import { limitsPage } from "./pages/limits.js";
 import { linkPage, linksPage } from "./pages/links.js";
 import { movesPage } from "./pages/moves.js";
 import { overviewPage } from "./pages/overview.js";
@@ -16,6 +17,7 @@ import { partitionPage } from "./pages/partition.js";
 import { quotasPage } from "./pages/quotas.js";
 import { recordsPage } from "./pages/records.js";
 import { replicasPage } from "./pages/replicas.js";
+import { rolePage, rolesPage } from "./pages/roles.js";
 import { schemasPage, subjectPage } from "./pages/schemas.js";
 import { searchPage } from "./pages/search.js";
 import { tiersPage } from "./pages/tiers.js";
@@ -59,6 +61,7 @@ export const PAGES = {
   "/topics/*/configs": topicConfigsPage,
   "/topics/*/partitions/*": partitionPage,
   "/deleted-topics": deletedTopicsPage,
+  "/limits": limitsPage,
   "/groups": groupsPage,
   "/groups/*": groupPage,
   "/clients": clientsPage,
@@ -69,6 +72,8 @@ export const PAGES = {
   "/links/*": linkPage,
   "/tiers": tiersPage,
   "/security": usersPage,
+  "/security/roles": rolesPage,
+  "/security/roles/*": rolePage,
   "/security/acls": aclsPage,
   "/quotas": quotasPage,
   "/history": historyPage,

@@ -3,7 +3,9 @@
 import { ApiError, connection, credentials } from "./api.js";
 import { state, subscribe } from "./cluster.js";
 import { showShortcuts } from "./keyboard.js";
+import { roleNames, showAccess } from "./pages/access.js";
 import { loadPermissions, may } from "./permissions.js";
+import { logOut } from "./provider.js";
 import { currentRoute, match } from "./router.js";
 import { PAGES, SECTIONS } from "./sections.js";
 import { toggleTheme } from "./theme.js";
@@ -58,11 +60,6 @@ function connectionNotice() {
   );
 }
 
-function logOut() {
-  credentials.clear();
-  location.reload();
-}
-
 const currentSection = () => `/${currentRoute().split("/")[1] ?? ""}`;
 
 function navigation() {
@@ -74,9 +71,11 @@ function navigation() {
 
 function status() {
   const { identity, summary } = state;
+  const roles = roleNames(identity);
   return [
     verdict() && link("/", verdict()),
     h("div", { class: "clip", title: identity?.principal }, identity?.principal),
+    roles && h("div", { class: "clip muted", title: roles }, `Roles: ${roles}`),
     identity && !state.error && muted(`Node ${summary?.node_id ?? identity.node_id} answers · ${identity.version}`),
   ];
 }
@@ -91,11 +90,13 @@ export function showShell(signal) {
   const nav = h("nav", { "aria-label": "Main" });
   const [summary, banner] = [h("div", { class: "status" }), h("div", { class: "stack banner" })];
   const main = h("main", { class: "stack", tabindex: -1 });
+  const isKnown = state.identity !== undefined && state.identity.principal !== "User:ANONYMOUS";
   const tools = h(
     "div",
     { class: "tools" },
     button("Light or dark", toggleTheme, { kind: "plain", symbol: "theme" }),
     button("Shortcuts", showShortcuts, { kind: "plain", symbol: "keyboard" }),
+    isKnown && button("Your access", showAccess, { kind: "plain", symbol: "user" }),
     credentials.get() !== null && button("Log out", logOut, { kind: "plain", symbol: "logout" }),
   );
   const brand = h(

@@ -1,7 +1,7 @@
 // The fields of the HTTP API's responses that the console reads. /v1/openapi.json has them all.
 
 /**
- * @typedef {{principal: string, node_id: number, version: string, may_describe_cluster: boolean, may_alter_cluster: boolean}} Identity
+ * @typedef {{principal: string, node_id: number, version: string, may_describe_cluster: boolean, may_alter_cluster: boolean, groups?: string[], roles?: {name: string, through: string[]}[]}} Identity
  * @typedef {{cluster_id: string, node_id: number, controller_id: number | null, stale: boolean, brokers: {registered: number, active: number}, topics: number, internal_topics: number, partitions: number, leaderless_partitions: number, under_replicated_partitions: number, under_min_isr_partitions: number}} Cluster
  * @typedef {{code: string, severity: "error" | "warning", topics: string[], message: string, remedy: string}} Condition
  * @typedef {{healthy: boolean, conditions: Condition[], remark: string | null}} Health
@@ -71,6 +71,12 @@
 /**
  * @typedef {{name: string, principal: string, credentials: {mechanism: string, iterations: number}[]}} User
  * @typedef {{resource_type: string, resource_name: string, pattern_type: string, principal: string, host: string, operation: string, permission: string}} Acl
+ * @typedef {{name: string, members: string[], acl_count: number}} Role
+ * @typedef {{name: string, changed: boolean, added_members: string[], removed_members: string[], added_acls: Acl[], removed_acls: Acl[], warnings?: string[]}} RoleUpdate
+ * @typedef {{max_partitions: number | null, min_replication_factor: number | null, max_retention_ms: number | null}} Limits
+ * @typedef {{scope: {topic?: string, prefix?: string}, limits: Limits, topic_count: number, partition_count: number}} LimitsInUse
+ * @typedef {LimitsInUse & {exceeded: string[]}} ListedLimits
+ * @typedef {LimitsInUse & {previous: Limits, changed: boolean, warnings?: string[]}} LimitsUpdate
  * @typedef {{entity: Record<string, string | null>, key: string, value: number, display?: string}} Quota
  * @typedef {{index: number, time_ms: number, principal: string, request: string, changes: string[], more_changes: number}} LogEntry
  * @typedef {{entries: LogEntry[], next: number | null}} LogPage

@@ -1,15 +1,18 @@
 // ACLs: the list, adding and removing one, and why an access is allowed or denied.
 
-import { get, request } from "../api.js";
+import { get, path, request } from "../api.js";
 import { count, sentence } from "../format.js";
 import { may } from "../permissions.js";
+import { refresh } from "../poll.js";
+import { parameter, setParameters } from "../router.js";
 import { confirmChange, openQuestion } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
-import { input, options, select, valuesOf } from "../ui/fields.js";
+import { input, linesOf, options, select, textarea, valuesOf } from "../ui/fields.js";
 import { listing, minor } from "../ui/table.js";
-import { badge, button, code, list, muted, notice, warnings } from "../ui/widgets.js";
+import { badge, button, code, link, list, muted, notice, warnings } from "../ui/widgets.js";
 import { securityFrame } from "./users.js";
 
+/** @import {Choice} from "../ui/fields.js" */
 /** @import {Column} from "../ui/table.js" */
 /** @import {Acl} from "../views.js" */
 
@@ -36,15 +39,16 @@ const REASONS = {
 };
 
 /** @param {Acl} acl */
-const describe = (acl) =>
+export const describeAcl = (acl) =>
   `${acl.permission} ${acl.principal} to ${acl.operation} ${acl.resource_type} ${acl.resource_name}` +
   ` (${acl.pattern_type.toLowerCase()}) from ${acl.host === "*" ? "any host" : acl.host}`;
 
 /**
  * The operations follow the resource type.
+ * @param {HTMLElement} principal
  * @param {string[]} more Operations of every type.
  */
-function accessFields(more) {
+function accessFields(principal, more) {
   const type = select("Resource type", "resource_type", Object.keys(OPERATIONS));
   type.onchange = () => {
     const form = /** @type {HTMLFormElement} */ (type.closest("form"));
@@ -53,28 +57,30 @@ function accessFields(more) {
     form.resource_name.value = resource_type === "Cluster" ? CLUSTER_NAME : resource_name.replace(CLUSTER_NAME, "");
   };
   return [
-    input("Principal", "principal", { required: true, placeholder: "User:alice" }),
+    principal,
     select("Operation", "operation", [...OPERATIONS.Topic, ...more]),
     type,
     input("Resource name", "resource_name", { required: true }),
   ];
 }
 
-function addAcl() {
+/** @param {string} [principal] */
+export function addAcl(principal) {
+  const hint = "User:NAME, Group:NAME or Role:NAME.";
   confirmChange({
     title: "Add an ACL",
     verb: "Add",
     fields: h(
       "div",
       { class: "pairs" },
-      accessFields(["All"]),
+      accessFields(input("Principal", "principal", { required: true, value: principal }, hint), ["All"]),
       select("Pattern", "pattern_type", ["Literal", "Prefixed"]),
       select("Permission", "permission", ["Allow", "Deny"]),
       input("Host", "host", { required: true, value: "*" }),
     ),
     preview: async (acl) => {
       const plan = await request("POST", "v1/acls", { query: { dry_run: true }, body: { acls: [acl] } });
-      return [notice("info", describe(/** @type {Acl} */ (acl))), warnings(plan.warnings)];
+      return [notice("info", describeAcl(/** @type {Acl} */ (acl))), warnings(plan.warnings)];
     },
     apply: async (acl) => {
       await request("POST", "v1/acls", { body: { acls: [acl] } });
@@ -92,7 +98,7 @@ function removeAcl(acl) {
     preview: async () => {
       /** @type {{acls: Acl[], warnings: string[]}} */
       const plan = await request("DELETE", "v1/acls", { query: { ...acl, dry_run: true } });
-      return [list(plan.acls.map(describe)), warnings(plan.warnings)];
+      return [list(plan.acls.map(describeAcl)), warnings(plan.warnings)];
     },
     // The user has seen the warnings that `force` overrides.
     apply: async () =>
@@ -101,12 +107,17 @@ function removeAcl(acl) {
 }
 
 function checkAccess() {
-  const fields = [accessFields([]), input("Client address", "host", { placeholder: "Any" })];
-  openQuestion("Check an access", fields, async (access) => {
-    /** @type {{allowed: boolean, reason: string, acls: Acl[], notes: string[]}} */
-    const { allowed, reason, acls, notes } = await get("v1/acls/explain", undefined, access);
+  const fields = [
+    accessFields(input("Principal", "principal", { required: true, placeholder: "User:alice" }), []),
+    input("Client address", "host", { placeholder: "Any" }),
+    textarea("Member of", "groups", "The groups in the user's token, one for each line."),
+  ];
+  openQuestion("Check an access", fields, async ({ groups, ...fields }) => {
+    const access = { ...fields, member_of: linesOf(groups) };
+    /** @type {{allowed: boolean, reason: string, acls: Acl[], chains?: string[][], notes: string[]}} */
+    const { allowed, reason, acls, chains = [], notes } = await get("v1/acls/explain", undefined, access);
     const verdict = h("strong", {}, allowed ? "Allowed. " : "Denied. ");
-    const details = list([...acls.map(describe), ...notes.map(sentence)]);
+    const details = list([...acls.map(describeAcl), ...chains.map((it) => it.join(" → ")), ...notes.map(sentence)]);
     return notice(allowed ? "good" : "bad", verdict, REASONS[reason], details);
   });
 }
@@ -117,12 +128,16 @@ function checkAccess() {
  */
 const scope = (acl) => [acl.pattern_type !== "Literal" && "as a prefix ", acl.host !== "*" && `from ${acl.host}`];
 
+/** @param {Acl} acl */
+const principalLink = ({ principal }) =>
+  principal.startsWith("Role:") ? link(path`/security/roles/${principal.slice("Role:".length)}`, principal) : principal;
+
 /** @type {Column<Acl>[]} */
-const COLUMNS = [
+export const ACL_COLUMNS = [
   {
     title: "Principal",
     kind: "name",
-    cell: (it) => [it.principal, h("div", { class: "phone" }, badge(it.permission), " ", it.operation)],
+    cell: (it) => [principalLink(it), h("div", { class: "phone" }, badge(it.permission), " ", it.operation)],
     order: (it) => it.principal,
   },
   minor({ title: "Permission", cell: (it) => badge(it.permission), order: (it) => it.permission }),
@@ -140,21 +155,36 @@ const COLUMNS = [
     kind: "actions",
     cell: (it) =>
       may("Alter", "cluster") &&
-      button("Remove", () => removeAcl(it), { kind: "small danger", label: `Remove: ${describe(it)}` }),
+      button("Remove", () => removeAcl(it), { kind: "small danger", label: `Remove: ${describeAcl(it)}` }),
   },
 ];
+
+function principalFilter() {
+  /** @param {{target: HTMLSelectElement}} event */
+  const onchange = ({ target }) => {
+    setParameters({ type: target.value, page: null });
+    refresh();
+  };
+  const types = ["User", "Group", "Role"].map((it) => /** @type {Choice} */ ([it, `${it}s`]));
+  const choices = options([["", "All principals"], ...types], parameter("type"));
+  return h("select", { "aria-label": "Type of principal", onchange }, choices);
+}
+
+/** @param {Acl} acl */
+const isOfType = (acl) => !parameter("type") || acl.principal.startsWith(`${parameter("type")}:`);
 
 /** @param {AbortSignal} signal */
 export const aclsPage = (signal) => [
   securityFrame([
     may("Describe", "cluster") && may("DescribeConfigs", "cluster") && button("Check access", checkAccess),
-    may("Alter", "cluster") && button("Add ACL", addAcl, { kind: "primary", symbol: "plus" }),
+    may("Alter", "cluster") && button("Add ACL", () => addAcl(), { kind: "primary", symbol: "plus" }),
   ]),
   listing(signal, {
     noun: "ACLs",
-    columns: COLUMNS,
-    key: describe,
-    load: async () => (await get("v1/acls", signal)).acls,
+    columns: ACL_COLUMNS,
+    key: describeAcl,
+    load: async () => (await get("v1/acls", signal)).acls.filter(isOfType),
+    filters: principalFilter(),
     hint: "Super users need none.",
   }),
 ];

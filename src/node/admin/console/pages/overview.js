@@ -14,6 +14,7 @@ import { conditionText } from "./conditions.js";
 import { historyTable } from "./history.js";
 import { faultsCard } from "./faults.js";
 import { nodesCard } from "./nodes.js";
+import { teamPage } from "./team.js";
 
 /** @import {Child} from "../ui/dom.js" */
 /** @import {Condition, Health, LogPage} from "../views.js" */
@@ -124,16 +125,7 @@ function chartCard(signal, title, format, lines) {
 
 /** @param {AbortSignal} signal */
 export function overviewPage(signal) {
-  if (state.identity?.may_describe_cluster === false) {
-    const advice = [
-      "The overview needs Describe on the cluster. You can open your ",
-      link("/topics", "topics"),
-      " and ",
-      link("/groups", "groups"),
-      ".",
-    ];
-    return [heading("Overview"), notice("info", advice)];
-  }
+  if (state.identity?.may_describe_cluster === false) return teamPage(signal);
   const figures = h("div", { class: "stack" });
   subscribe(signal, () => {
     patch(figures, counts());

@@ -12,6 +12,7 @@ import { button, code, heading, live, notice, row, stats, tabs, warnings } from 
 import { conditionNotice, watchTopicConditions } from "./conditions.js";
 import { configsCard } from "./configs.js";
 import { undoNote } from "./deleted.js";
+import { limitsNotice, loadLimits } from "./limits.js";
 import { mirrorNotice, watchMirror } from "./mirrors.js";
 import { confirmPlan } from "./plan.js";
 import { produceRecord } from "./produce.js";
@@ -145,6 +146,8 @@ export function topicFrame(signal, name) {
   const more = supplement(signal, async () => (await findTopic(name, signal, true)).contents);
   const conditionsOf = watchTopicConditions(signal, () => more.onchange());
   const mirror = watchMirror(signal, name, () => more.onchange());
+  const limits = supplement(signal, () => loadLimits(signal, name));
+  limits.onchange = () => more.onchange();
   /** @param {Topic} topic */
   const offerActions = (topic) => {
     const isWritable = !isInternal(name) && !mirror.value;
@@ -177,6 +180,7 @@ export function topicFrame(signal, name) {
         ]),
         conditionsOf(name).map(conditionNotice),
         topic.protected_by?.map(protectionNotice),
+        limits.value?.map(limitsNotice),
         mirror.value && mirrorNotice(mirror.value),
         more.value?.unknown && warnings([more.value.unknown]),
       ];

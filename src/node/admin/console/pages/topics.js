@@ -56,7 +56,8 @@ function sizes(contents) {
 const largestSize = (contents) => Math.max(contents?.size_bytes ?? -1, contents?.remote_bytes ?? -1);
 
 /** @param {TopicLag} [lag] */
-const worstLag = (lag) => (lag?.groups === 0 ? muted("no group") : [number(lag?.unread), lossNote(lag?.backlog)]);
+export const worstLag = (lag) =>
+  lag?.groups === 0 ? muted("no group") : [number(lag?.unread), lossNote(lag?.backlog)];
 
 /** @type {(contentsOf: ContentsOf, lagOf: (topic: Topic) => TopicLag | undefined, conditionsOf: (topic: string) => Condition[]) => Column<Topic>[]} */
 const columns = (contentsOf, lagOf, conditionsOf) => [
@@ -164,6 +165,10 @@ function createTopic() {
   });
 }
 
+export const createTopicButton = () =>
+  (may("Create", "cluster") || may("Create", "topic")) &&
+  button("Create topic", createTopic, { kind: "primary", symbol: "plus" });
+
 /** @param {AbortSignal} signal */
 export function topicsPage(signal) {
   const figures = h("div", { class: "stack" });
@@ -186,11 +191,7 @@ export function topicsPage(signal) {
   const contentsOf = (topic) => more.value?.get(topic.topic_id);
   return [
     heading("Topics", {
-      actions: [
-        link("/deleted-topics", "Deleted topics"),
-        (may("Create", "cluster") || may("Create", "topic")) &&
-          button("Create topic", createTopic, { kind: "primary", symbol: "plus" }),
-      ],
+      actions: [link("/limits", "Limits"), link("/deleted-topics", "Deleted topics"), createTopicButton()],
     }),
     figures,
     listing(signal, {

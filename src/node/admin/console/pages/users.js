@@ -1,23 +1,26 @@
-// SCRAM users: the list, new users, passwords and deletion.
+// SCRAM users: the list, new users, passwords and deletion. Also the end of any user's console logins.
 
 import { get, path, request } from "../api.js";
 import { state } from "../cluster.js";
+import { count } from "../format.js";
 import { may } from "../permissions.js";
+import { supplement } from "../poll.js";
 import { confirmChange } from "../ui/dialog.js";
 import { input } from "../ui/fields.js";
 import { listing, minor } from "../ui/table.js";
-import { badge, button, heading, link, row, tabs, warnings } from "../ui/widgets.js";
+import { badge, button, heading, link, notice, row, tabs, warnings } from "../ui/widgets.js";
 
 /** @import {Values} from "../ui/dialog.js" */
 /** @import {Child} from "../ui/dom.js" */
 /** @import {Column} from "../ui/table.js" */
-/** @import {User} from "../views.js" */
+/** @import {Role, User} from "../views.js" */
 
 /** @param {Child} actions */
 export const securityFrame = (actions) => [
   heading("Users and ACLs", { actions }),
   tabs([
     ["/security", "Users"],
+    ["/security/roles", "Roles"],
     ["/security/acls", "ACLs"],
   ]),
 ];
@@ -75,9 +78,34 @@ function remove({ name, principal }) {
   });
 }
 
-/** @type {Column<User>[]} */
-const COLUMNS = [
+function endLogins() {
+  /** @type {(values: Values, dry_run: boolean) => Promise<{user: string, ended: number}>} */
+  const send = ({ name }, dry_run) => request("DELETE", path`v1/users/${name}/logins`, { query: { dry_run } });
+  confirmChange({
+    title: "End the logins of a user",
+    verb: "End logins",
+    about: "Ends the console logins that came through single sign-on. Only the provider can prevent a new one.",
+    isDestructive: true,
+    fields: input("Name", "name", { required: true }, "The principal without User:."),
+    preview: async (values) => {
+      const { user, ended } = await send(values, true);
+      return notice("info", `${user} has ${count(ended, "login")}.`);
+    },
+    apply: async (values) => `Ended ${count((await send(values, false)).ended, "login")}.`,
+  });
+}
+
+/** @type {(roles: {value?: Role[]}) => Column<User>[]} */
+const columns = (roles) => [
   { title: "User", kind: "wide", cell: (it) => it.name, order: (it) => it.name },
+  minor({
+    title: "Roles",
+    kind: "name",
+    cell: (it) =>
+      roles.value
+        ?.filter(({ members }) => members.includes(it.principal))
+        .map(({ name }, at) => [at > 0 && ", ", link(path`/security/roles/${name}`, name)]),
+  }),
   minor({ title: "Mechanisms", cell: (it) => row(it.credentials.map(({ mechanism }) => badge(mechanism))) }),
   {
     title: "Actions",
@@ -94,13 +122,22 @@ const COLUMNS = [
 ];
 
 /** @param {AbortSignal} signal */
-export const usersPage = (signal) => [
-  securityFrame(may("Alter", "cluster") && button("Create user", createUser, { kind: "primary", symbol: "plus" })),
-  listing(signal, {
-    noun: "users",
-    columns: COLUMNS,
-    key: (it) => it.name,
-    load: async () => (await get("v1/users", signal)).users,
-    hint: "Only SCRAM users are listed. PLAIN users are in the nodes' settings.",
-  }),
-];
+export function usersPage(signal) {
+  const roles = supplement(signal, async () => (await get("v1/roles", signal)).roles);
+  return [
+    securityFrame(
+      may("Alter", "cluster") && [
+        button("End logins", endLogins),
+        button("Create user", createUser, { kind: "primary", symbol: "plus" }),
+      ],
+    ),
+    listing(signal, {
+      noun: "users",
+      columns: columns(roles),
+      key: (it) => it.name,
+      load: async () => (await get("v1/users", signal)).users,
+      more: roles,
+      hint: "Only SCRAM users are listed. PLAIN users are in the nodes' settings.",
+    }),
+  ];
+}

@@ -97,6 +97,12 @@ export const search = (label, oninput) =>
 /** @param {HTMLFormElement} form */
 export const valuesOf = (form) => /** @type {Record<string, string>} */ (Object.fromEntries(new FormData(form)));
 
+/**
+ * The lines of a text area that are not empty. Spaces stay, because they can be part of a name.
+ * @param {string} text
+ */
+export const linesOf = (text) => text.split(/\r?\n/).filter((line) => line.trim() !== "");
+
 /** @param {string} text */
 export const optionalNumber = (text) => (text === "" ? undefined : Number(text));
 

@@ -22,6 +22,7 @@ const PATHS = {
   bad: `${RING}M9 9l6 6M15 9l-6 6`,
   theme: `${RING}M12 3v18M12 8l4-4M12 13l7-6.5M12 18l9-8`,
   keyboard: "M3 6h18v12H3zM7 10h.1M12 10h.1M17 10h.1M8 14h8",
+  user: "M8 8a4 4 0 1 0 8 0a4 4 0 1 0-8 0M5 21a7 6 0 0 1 14 0",
   logout: "M10 4H5v16h5M10 12h10M16 8l4 4-4 4",
   plus: "M12 5v14M5 12h14",
   play: "M7 5l12 7-12 7z",
