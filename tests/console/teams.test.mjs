@@ -51,6 +51,7 @@ site.test("a role is created from a template, gains and loses members, and is de
   await fill(dialog, { Members: `Group:${group}\n\nUser:bob\n` });
   await press(dialog, "Preview");
   await see(dialog, "Allow Role:shop to All Topic shop. (prefixed)");
+  assert.doesNotMatch(await dialog.innerText(), /No member or ACL/);
   await screenshots(page, "role-preview");
   assert.equal((await site.send("GET", "v1/roles/shop")).status, 404);
   await confirm(page, {}, "Create");
@@ -106,6 +107,7 @@ site.test("limits are set, shown on a topic, enforced and lifted", async (page) 
   await fill(dialog, { Name: "logs.", "Longest retention": "36h" });
   await press(dialog, "Preview");
   await see(dialog, "at most 4 partitions, retention of at most 36h");
+  await see(dialog, "Before: none");
   await screenshots(page, "limits-preview");
   assert.deepEqual(await stored(), []);
   await confirm(page, {}, "Set limits");
@@ -176,5 +178,8 @@ site.test("a member lands on the team's topics, groups and limits, and loses the
   await see(topics, "You may describe none");
   await see(groups, "No groups");
   await see(page.locator(".heading"), "No role");
+  // A lag that arrives draws the card again.
+  for (let round = 0; round < 2; round++) await page.waitForResponse("**/v1/topics?lag=true");
+  assert.match(await topics.innerText(), /You may describe none/);
   await screenshots(page, "team-empty");
 });

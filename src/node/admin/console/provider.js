@@ -65,7 +65,8 @@ export async function logOut() {
     hasProviderLogin() &&
     (await request("DELETE", "v1/logins/current").then(
       (answer) => ({ providerUrl: answer.provider_logout_url }),
-      (error) => (error.status === 401 ? {} : { problem: messageOf(error) }),
+      // A node that knows no provider also answers 401, and the others still accept the login.
+      (error) => (error.status === 401 && error.challenge.includes("OIDC") ? {} : { problem: messageOf(error) }),
     ));
   credentials.clear();
   if (outcome) sessionStorage.setItem(LOGOUT, JSON.stringify(outcome));

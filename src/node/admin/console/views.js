@@ -72,11 +72,11 @@
  * @typedef {{name: string, principal: string, credentials: {mechanism: string, iterations: number}[]}} User
  * @typedef {{resource_type: string, resource_name: string, pattern_type: string, principal: string, host: string, operation: string, permission: string}} Acl
  * @typedef {{name: string, members: string[], acl_count: number}} Role
- * @typedef {{name: string, changed: boolean, added_members: string[], removed_members: string[], added_acls: Acl[], removed_acls: Acl[], warnings?: string[]}} RoleUpdate
+ * @typedef {{name: string, added_members: string[], removed_members: string[], added_acls: Acl[], removed_acls: Acl[], warnings?: string[]}} RoleUpdate
  * @typedef {{max_partitions: number | null, min_replication_factor: number | null, max_retention_ms: number | null}} Limits
  * @typedef {{scope: {topic?: string, prefix?: string}, limits: Limits, topic_count: number, partition_count: number}} LimitsInUse
  * @typedef {LimitsInUse & {exceeded: string[]}} ListedLimits
- * @typedef {LimitsInUse & {previous: Limits, changed: boolean, warnings?: string[]}} LimitsUpdate
+ * @typedef {LimitsInUse & {previous: Limits, warnings?: string[]}} LimitsUpdate
  * @typedef {{entity: Record<string, string | null>, key: string, value: number, display?: string}} Quota
  * @typedef {{index: number, time_ms: number, principal: string, request: string, changes: string[], more_changes: number}} LogEntry
  * @typedef {{entries: LogEntry[], next: number | null}} LogPage

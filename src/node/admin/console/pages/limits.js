@@ -58,7 +58,7 @@ const effect = (update) => [
   notice(
     "info",
     `Limits of ${scopeName(update)}: ${inWords(update.limits)}.`,
-    h("div", {}, update.changed ? `Before: ${inWords(update.previous)}.` : "Nothing changes."),
+    h("div", {}, `Before: ${inWords(update.previous)}.`),
     h("div", {}, `In use: ${count(update.topic_count, "topic")} with ${count(update.partition_count, "partition")}.`),
   ),
   warnings(update.warnings),
@@ -88,8 +88,8 @@ function setLimits(listed) {
       !listed && [
         input("Name", "name", { required: true }),
         select("Applies to", "kind", [
-          ["prefix", "Topics with this prefix"],
-          ["topic", "This topic"],
+          ["prefix", "A prefix"],
+          ["topic", "One topic"],
         ]),
       ],
       input("Most partitions", "partitions", { type: "number", placeholder: max_partitions }, "Of all its topics."),
@@ -97,7 +97,7 @@ function setLimits(listed) {
       input("Longest retention", "retention", retention, "Such as 30d."),
     ),
     preview: async (values) => effect(await send(values, true)),
-    apply: async (values) => `Set the limits of ${scopeName(await send(values, false))}.`,
+    apply: async (values) => `Limits now: ${inWords((await send(values, false)).limits)}.`,
   });
 }
 
@@ -111,7 +111,7 @@ function liftLimits(listed) {
     isDestructive: true,
     fields: select("Limit", "limit", [["", "All"], ...phrases(listed.limits)]),
     preview: async (values) => effect(await send(values, true)),
-    apply: async (values) => `Lifted limits of ${scopeName(await send(values, false))}.`,
+    apply: async (values) => `Limits now: ${inWords((await send(values, false)).limits)}.`,
   });
 }
 

@@ -36,13 +36,15 @@ function effect(update) {
   /** @type {(verb: string, noun: string, items: string[]) => HTMLElement | false} */
   const part = (verb, noun, items) =>
     items.length > 0 && h("div", {}, h("strong", {}, `${verb} ${count(items.length, noun)}`), list(items));
-  return [
-    !update.changed && notice("info", "Nothing changes."),
-    warnings(update.warnings),
+  const parts = [
     part("Adds", "member", update.added_members),
     part("Removes", "member", update.removed_members),
     part("Adds", "ACL", update.added_acls.map(describeAcl)),
     part("Removes", "ACL", update.removed_acls.map(describeAcl)),
+  ];
+  return [
+    warnings(update.warnings),
+    parts.some(Boolean) ? parts : notice("info", "No member or ACL is added or removed."),
   ];
 }
 

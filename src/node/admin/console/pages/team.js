@@ -26,7 +26,7 @@ const INTERVAL_MS = 3000;
  * @param {AbortSignal} signal
  * @param {"topic" | "group"} noun
  * @param {(withLag: (item: T) => T) => Column<T>[]} columns
- * @param {Child} hint
+ * @param {() => Child} hint
  */
 function firstRows(signal, noun, columns, hint) {
   /** @type {(lag: boolean) => Promise<T[]>} */
@@ -35,7 +35,7 @@ function firstRows(signal, noun, columns, hint) {
   const shown = columns((it) => lags.value?.get(it.name) ?? it);
   const load = async () => {
     const items = (await list(false)).filter(({ name }) => noun === "group" || !isInternal(name));
-    if (items.length === 0) return empty(h("strong", {}, `No ${noun}s`), hint);
+    if (items.length === 0) return () => empty(h("strong", {}, `No ${noun}s`), hint());
     return () =>
       h(
         "div",
@@ -73,17 +73,18 @@ export function teamPage(signal) {
     const rows = latest.value ?? [];
     patch(limits, rows.length > 0 && card("Your limits", null, table(LIMIT_COLUMNS, rows, scopeName)));
   };
-  const noTopics = h(
-    "span",
-    {},
-    "You may describe none. If you expect some, tell an operator ",
-    button("your user and groups", showAccess, { kind: "link" }),
-    ".",
-  );
+  const noTopics = () =>
+    h(
+      "span",
+      {},
+      "You may describe none. If you expect some, tell an operator ",
+      button("your user and groups", showAccess, { kind: "link" }),
+      ".",
+    );
   return [
     heading("Overview", { about: who, actions: createTopicButton() }),
     firstRows(signal, "topic", topicColumns, noTopics),
-    firstRows(signal, "group", groupColumns, "A group appears when a consumer joins it or commits an offset."),
+    firstRows(signal, "group", groupColumns, () => "A group appears when a consumer joins it or commits an offset."),
     limits,
   ];
 }

@@ -180,7 +180,7 @@ export function topicFrame(signal, name) {
         ]),
         conditionsOf(name).map(conditionNotice),
         topic.protected_by?.map(protectionNotice),
-        limits.value?.map(limitsNotice),
+        h("div", { class: "stack limits" }, limits.value?.map(limitsNotice)),
         mirror.value && mirrorNotice(mirror.value),
         more.value?.unknown && warnings([more.value.unknown]),
       ];
