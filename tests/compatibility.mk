@@ -1,6 +1,6 @@
 # Tests with earlier releases, other clients and other systems.
 
-.PHONY: registry-test usage-test application-test release-check api-check upgrade-test compat security-test snippets-test ecosystem link-test differential-test bucket-test tier-test alerts-test api-test console-test exactly-once
+.PHONY: registry-test usage-test application-test release-check api-check upgrade-test compat security-test snippets-test ecosystem link-test differential-test bucket-test tier-test alerts-test api-test console-test sso-test exactly-once
 
 # Every suite that CI leaves out, against one release binary or BIN. SUITES selects some; ARGS=--install only installs.
 release-check:
@@ -60,6 +60,11 @@ api-test:
 # Every page of the web console in Chromium, against real clusters. Needs Node.js, chromium and nginx. BIN skips the build.
 console-test:
 	tests/console/run $(ARGS)
+
+# Console logins through Keycloak and oidc-provider, behind nginx. ARGS=keycloak runs one. Needs Java, Maven and the tools of
+# console-test. BIN skips the build.
+sso-test:
+	tests/sso/run $(ARGS)
 
 # Exactly once, while a node is killed every EVERY seconds: kafka-clients copy RECORDS, Kafka Streams counts words. Needs Java
 # and Maven.

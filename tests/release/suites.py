@@ -79,6 +79,7 @@ SUITES = [
     Suite("alerts", "tests/alerts/run", [*NAMESPACES, *debian("prometheus", "promtool:prometheus")]),
     with_libraries("security", "tests/security/run", SECURITY),
     with_libraries("console", "tests/console/run", [NODE, *debian("chromium", "nginx")]),
+    with_libraries("sso", "tests/sso/run", [NODE, *JAVA, *debian("chromium", "nginx")]),
     with_libraries("api", "tests/api/run", [VENV]),
     with_libraries("compat", "tests/compat/run", [VENV, *JAVA], '"$BIN"'),
     with_libraries("registry", "tests/registry/run", [VENV, NODE, *JAVA, Need("go", conda="go")]),
