@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 
 use super::file::{Acl, At, Configs, File, Quota, Topic, User};
+use super::prefix::Prefix;
 use super::subjects;
 use crate::cli::connect::Connect;
 use crate::cli::error::Failure;
@@ -20,20 +21,23 @@ use crate::metadata::security::{
     AclBinding, AclFilter, AclOperation, AclPermission, PatternType, QuotaEntity, QuotaName,
     QuotaValues,
 };
-use crate::protocol::native::{ConfigView, TopicView};
+use crate::protocol::native::TopicView;
 use crate::service::inventory::TopicSummary;
 use crate::service::review::configs::{RETENTION_CONFIGS, shown, topic_key};
 use crate::types::ConfigResource;
 use crate::types::units::with_unit;
 
-/// Print topics, subjects, ACLs, users and quotas as a YAML file for `kontiki apply`
+/// Print topics, subjects, roles, ACLs, users, quotas and limits as a YAML file for `kontiki apply`
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Example:\n  kontiki export > cluster.yaml\n\nPasswords are never exported."
+    after_help = "Examples:\n  kontiki export > cluster.yaml\n  kontiki export --prefix payments. > payments.yaml\n\nPasswords are never exported."
 )]
 pub(in crate::cli) struct ExportArgs {
     #[command(flatten)]
     connect: Connect,
+    /// Print only what is under this prefix, such as payments., for `kontiki apply --prefix`
+    #[arg(long, value_parser = Prefix::of_topics)]
+    prefix: Option<Prefix>,
 }
 
 /// Returns true if `apply` and `export` manage this topic config. The lists of throttled replicas
@@ -43,14 +47,15 @@ pub(super) fn is_managed_config(key: &str) -> bool {
 }
 
 /// Warnings about what the file does not say: defaults that decide which records stay, and uneven replication factors.
-fn omissions(topics: &[&TopicView], defaults: &[ConfigView]) -> Vec<String> {
-    let inherited = defaults.iter().filter_map(|default| {
-        let name = topic_key(&ConfigResource::Cluster, &default.name).filter(|it| RETENTION_CONFIGS.contains(it))?;
-        let value = default.value.as_deref().filter(|it| topic_def(name).is_some_and(|def| def.default != *it))?;
+/// `defaults` has the names that brokers give them.
+fn omissions(topics: &[&TopicView], defaults: &[(String, String)]) -> Vec<String> {
+    let inherited = defaults.iter().filter_map(|(key, value)| {
+        let name = topic_key(&ConfigResource::Cluster, key).filter(|it| RETENTION_CONFIGS.contains(it))?;
+        topic_def(name).filter(|def| def.default != value)?;
         let heirs = topics.iter().filter(|it| !it.configs.contains_key(name)).count();
         (heirs > 0).then(|| format!(
             "the file lacks this cluster's default {name}={0} of {1}; in another cluster, first run: kontiki broker config --set {2}={0}",
-            shown(name, value), count(heirs, "topic"), default.name
+            shown(name, value), count(heirs, "topic"), key
         ))
     });
     let uneven = topics.iter().map(|it| TopicSummary::from(*it)).filter_map(|it| {
@@ -156,42 +161,96 @@ fn quota((entity, values): (QuotaEntity, QuotaValues)) -> Quota {
     }
 }
 
-pub(in crate::cli) async fn run(ExportArgs { connect }: ExportArgs) -> Result<(), Failure> {
-    let client = connect.client().await?;
+/// Makes a request that needs a permission on the cluster. With a prefix, a caller who lacks it gets `None`.
+/// `is_allowed` is what the caller's facts say, so that the request is not made, and its denial not audited.
+async fn if_allowed<T>(
+    prefix: &Prefix,
+    is_allowed: Option<bool>,
+    request: impl Future<Output = Result<T, Error>>,
+) -> Result<Option<T>, Error> {
+    if is_allowed == Some(false) {
+        return Ok(None);
+    }
+    match Box::pin(request).await {
+        Err(error) if prefix.is_set() && error.is_access_denied() => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// The sections that need Describe on the cluster.
+async fn cluster_sections(admin: &Admin, prefix: &Prefix) -> Result<File, Error> {
+    let mut bindings = stored_acls(admin).await?;
+    bindings.retain(|it| prefix.has_acl(it));
+    let names = admin.describe_users().await?.into_iter().map(|it| it.name);
+    Ok(File {
+        roles: unless_empty(super::roles::export(admin, prefix).await?),
+        acls: section(acls(bindings)),
+        users: section(users(names.filter(|it| prefix.has_principal(it)).collect())),
+        protections: unless_empty(super::protections::export(admin, prefix).await?),
+        limits: unless_empty(super::limits::export(admin, prefix).await?),
+        ..File::default()
+    })
+}
+
+/// An empty section would keep older releases from reading the file.
+fn unless_empty<T>(entries: Vec<T>) -> Option<Vec<T>> {
+    Some(entries).filter(|it| !it.is_empty())
+}
+
+pub(in crate::cli) async fn run(ExportArgs { connect, prefix }: ExportArgs) -> Result<(), Failure> {
+    let (client, prefix) = (connect.client().await?, prefix.as_ref().unwrap_or(Prefix::ALL));
     let (admin, session) = (client.admin(), Session::over(&client, connect.output));
     session.service.require_current(&session.context).await?;
-    warn(
-        admin
-            .may_hide_topics()
-            .await?
-            .then_some("topics that this user may not describe are missing"),
-    );
+    warn(prefix.ambiguity());
+    let facts = prefix.facts(&admin).await;
+    let may_hide = match &facts {
+        Some(facts) => !facts.describes_all,
+        None => admin.may_hide_among(&[prefix.as_str()], &|it| prefix.has_name(it)).await?,
+    };
+    warn(may_hide.then_some("topics that this user may not describe are missing"));
     let mut topics = admin.describe_cluster().await?.topics;
-    topics.retain(|name, _| InternalTopic::of_name(name).is_none());
+    topics.retain(|name, _| InternalTopic::of_name(name).is_none() && prefix.has_name(name));
+    warn((prefix.is_set() && topics.is_empty()).then(|| format!("no topic starts with {prefix}")));
     let (remote, mut subjects) = (Remote::new(&admin), Vec::new());
     if remote.is_on().await? {
         topics.remove(SCHEMAS_TOPIC);
-        subjects = Box::pin(subjects::export::export(&remote)).await?;
+        subjects = Box::pin(subjects::export::export(&remote, prefix)).await?;
     }
     // Fails for a topic whose configs are hidden.
     for it in topics.values().filter(|it| it.configs.is_empty()) {
         admin.describe_configs(ConfigResource::Topic(it.name.as_str().into())).await?;
     }
-    let defaults = admin.describe_configs(ConfigResource::Cluster).await?;
-    let omissions = omissions(&Vec::from_iter(topics.values().map(|it| &**it)), &defaults);
+    let reads_configs = facts.as_ref().map(|it| it.describes_cluster_configs);
+    let configs = admin.describe_configs(ConfigResource::Cluster);
+    let defaults = match if_allowed(prefix, reads_configs, configs).await? {
+        Some(all) => Vec::from_iter(all.into_iter().filter_map(|it| Some((it.name, it.value?)))),
+        None => {
+            Vec::from_iter(facts.iter().flat_map(|it| &it.defaults).filter_map(|(key, value)| {
+                Some((topic_def(key)?.cluster_name?.to_owned(), value.clone()))
+            }))
+        }
+    };
+    let mut omissions = omissions(&Vec::from_iter(topics.values().map(|it| &**it)), &defaults);
+    let reads_cluster = facts.as_ref().map(|it| it.describes_cluster);
+    let rest = if_allowed(prefix, reads_cluster, cluster_sections(&admin, prefix)).await?;
+    let quotas = if_allowed(prefix, reads_configs, admin.describe_quotas()).await?;
+    let unread = [
+        rest.is_none().then_some("roles, acls, users, protections, limits"),
+        quotas.is_none().then_some("quotas"),
+    ];
+    let unread = Vec::from_iter(unread.into_iter().flatten()).join(", ");
+    if !unread.is_empty() {
+        omissions
+            .push(format!("left out, because this user may not describe the cluster: {unread}"));
+    }
     warn(&omissions);
     let comments = String::from_iter(omissions.iter().map(|it| format!("# {it}\n")));
+    let quotas = quotas.map(|all| all.into_iter().filter(|it| prefix.has_quota(&it.0)));
     let file = File {
-        schema: None,
         topics: section(topics.values().map(|it| topic(it))),
-        // An empty section would keep older releases from reading the file.
-        subjects: Some(subjects).filter(|it| !it.is_empty()),
-        acls: section(acls(stored_acls(&admin).await?)),
-        users: section(users(
-            admin.describe_users().await?.into_iter().map(|it| it.name).collect(),
-        )),
-        quotas: section(BTreeMap::from_iter(admin.describe_quotas().await?).into_iter().map(quota)),
-        protections: Some(super::protections::export(&admin).await?).filter(|it| !it.is_empty()),
+        subjects: unless_empty(subjects),
+        quotas: quotas.and_then(|it| section(BTreeMap::from_iter(it).into_iter().map(quota))),
+        ..rest.unwrap_or_default()
     };
     let yaml = comments
         + &serde_saphyr::to_string(&file).map_err(|error| Failure::refused(error.to_string()))?;

@@ -2,7 +2,8 @@
 //! `docs/apply.schema.json`.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::fmt;
+use std::path::{Path, PathBuf};
 
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -11,24 +12,43 @@ use serde_saphyr::Spanned;
 use super::syntax::{count, topic_configs};
 use crate::types::nearest;
 
+/// A place in the files of one run.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Line {
+    /// `None` where a message names the file anyway: while it is read, and if it is the only one.
+    pub(super) file: Option<&'static Path>,
+    /// 0 for a value that comes from the cluster.
+    pub(super) number: u64,
+}
+
+impl fmt::Display for Line {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(file) = self.file {
+            write!(f, "{}: ", file.display())?;
+        }
+        write!(f, "line {}", self.number)
+    }
+}
+
 /// A value from the file, with its line number for error messages.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub(super) struct At<T> {
     pub(super) value: T,
     #[serde(skip)]
-    pub(super) line: u64,
+    pub(super) line: Line,
 }
 
 impl<T> From<T> for At<T> {
     fn from(value: T) -> Self {
-        Self { value, line: 0 }
+        Self { value, line: Line::default() }
     }
 }
 
 impl<'a, T: Deserialize<'a>> Deserialize<'a> for At<T> {
     fn deserialize<D: Deserializer<'a>>(from: D) -> Result<Self, D::Error> {
-        Spanned::deserialize(from).map(|it| Self { line: it.referenced.line(), value: it.value })
+        let Spanned { value, referenced, .. } = Spanned::deserialize(from)?;
+        Ok(Self { line: Line { file: None, number: referenced.line() }, value })
     }
 }
 
@@ -40,14 +60,19 @@ pub(super) fn given<'a, D: Deserializer<'a>, T: Deserialize<'a>>(
     let At { line, value } = At::<Option<T>>::deserialize(from)?;
     value.map(Some).ok_or_else(|| {
         D::Error::custom(format!(
-            "line {line}: a value is blank; give one, write [] for an empty list, or remove its key"
+            "{line}: a value is blank; give one, write [] for an empty list, or remove its key"
         ))
     })
 }
 
+/// The same for a required field.
+fn filled<'a, D: Deserializer<'a>, T: Deserialize<'a> + Default>(from: D) -> Result<T, D::Error> {
+    given(from).map(Option::unwrap_or_default)
+}
+
 pub(super) type Configs = BTreeMap<String, At<String>>;
 
-/// Topics, subjects, ACLs, users and quotas for `kontiki apply`. A section that is left out is not managed.
+/// Topics, subjects, roles, ACLs, users, quotas, protections and limits for `kontiki apply`. A section that is left out is not managed.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("patternProperties" = {"^x-": {}})))]
 #[serde(deny_unknown_fields)]
@@ -61,6 +86,8 @@ pub(super) struct File {
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) subjects: Option<Vec<At<Subject>>>,
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) roles: Option<Vec<At<Role>>>,
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) acls: Option<Vec<At<Acl>>>,
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) users: Option<Vec<At<User>>>,
@@ -68,6 +95,46 @@ pub(super) struct File {
     pub(super) quotas: Option<Vec<At<Quota>>>,
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub(super) protections: Option<Vec<At<Protection>>>,
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) limits: Option<Vec<At<Limit>>>,
+}
+
+/// A list of members, who get the ACLs of the principal `Role:NAME`.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct Role {
+    pub(super) name: String,
+    /// `viewer`, `producer`, `consumer`, `owner` or `admin`. It stands for ordinary ACLs.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) template: Option<At<String>>,
+    /// The template's rights apply to the topics, groups and transactional ids that start with this text.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) prefix: Option<String>,
+    /// As in `User:alice` or `Group:payments`.
+    #[serde(deserialize_with = "filled")]
+    pub(super) members: Vec<At<String>>,
+}
+
+/// Limits on the topics of a name or prefix. They hold for every client, and never delete anything.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct Limit {
+    /// The name of a topic.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) topic: Option<String>,
+    /// The beginning of the names of present and later topics, instead of `topic`.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) prefix: Option<String>,
+    /// Of all the topics together.
+    #[serde(default, deserialize_with = "count", skip_serializing_if = "Option::is_none")]
+    pub(super) max_partitions: Option<At<u32>>,
+    #[serde(default, deserialize_with = "count", skip_serializing_if = "Option::is_none")]
+    pub(super) min_replication_factor: Option<At<u16>>,
+    /// With a unit, as in `30d`.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub(super) max_retention: Option<At<String>>,
 }
 
 /// A protection against deletion, trims and a shorter retention. `--prune` never removes one.
@@ -169,7 +236,7 @@ pub(super) struct SchemaMetadata {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Acl {
-    /// As in `User:alice`.
+    /// As in `User:alice`, `Role:payments` or `Group:payments`.
     pub(super) principal: String,
     /// `topic`, `group`, `cluster`, `transactional_id`, `delegation_token` or `user`.
     pub(super) resource_type: At<String>,

@@ -2,12 +2,14 @@
 //! the cluster stores.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::path::{Path, PathBuf};
 
 use kontiki_control::controller::{check_acl, check_user_name};
 
-use super::file::{self, At, File, suggestion};
+use super::file::{self, At, File, Line, suggestion};
+use super::plan::Acls;
+use super::roles::WantedRole;
 use super::subjects::{self, Subjects};
 use crate::cli::error::Failure;
 use crate::cli::output::escape;
@@ -20,20 +22,24 @@ use crate::metadata::security::{
     AclBinding, AclOperation, AclPermission, PatternType, QuotaEntity, QuotaKey, QuotaName,
     ResourceType,
 };
+use crate::metadata::topic_limits::Limits;
 use crate::types::text_file::read_text;
 use crate::types::units::without_unit;
 
 /// The validated entries of one section of the file, or `None` if the file omits the section.
 type Section<K, V> = Option<BTreeMap<K, At<V>>>;
 
+#[derive(Default)]
 pub(in crate::cli) struct Manifest {
-    pub(super) path: PathBuf,
+    pub(super) paths: Vec<PathBuf>,
     pub(super) topics: Section<String, WantedTopic>,
     pub(super) subjects: Option<Subjects>,
-    pub(super) acls: Option<BTreeMap<AclBinding, u64>>,
+    pub(super) roles: Section<String, WantedRole>,
+    pub(super) acls: Option<Acls>,
     pub(super) users: Section<String, file::User>,
     pub(super) quotas: Section<QuotaEntity, Vec<NewQuota>>,
     pub(super) protections: Section<Scope, ()>,
+    pub(super) limits: Section<Scope, Limits>,
 }
 
 pub(super) struct WantedTopic {
@@ -43,58 +49,104 @@ pub(super) struct WantedTopic {
     pub(super) typed: Vec<(String, String)>,
 }
 
-pub(super) fn at(line: u64, problem: impl Display) -> String {
-    format!("line {line}: {problem}")
+pub(super) fn at(line: Line, problem: impl Display) -> String {
+    format!("{line}: {problem}")
+}
+
+/// Names the files.
+impl Display for Manifest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.paths[..] {
+            [path] => write!(f, "{}", path.display()),
+            paths => write!(f, "the {} files", paths.len()),
+        }
+    }
 }
 
 impl Manifest {
-    pub(in crate::cli) fn read(path: &Path) -> Result<Self, Failure> {
-        let text = read_text(path).map_err(Failure::usage)?;
-        File::parse(&text)
-            .and_then(|file| Self::check(path, file))
-            .map_err(|problem| Failure::usage(escape(&format!("{}: {problem}", path.display()))))
+    /// Reads the files, and joins their sections.
+    pub(super) fn read(paths: &[PathBuf]) -> Result<Self, Failure> {
+        let mut all = Self { paths: paths.to_vec(), ..Self::default() };
+        for (index, path) in paths.iter().enumerate() {
+            let text = read_text(path).map_err(Failure::usage)?;
+            // A command reads its files once, and needs their names until it ends.
+            let name = (paths.len() > 1).then(|| &*Box::leak(Box::<Path>::from(path.as_path())));
+            match paths[..index].contains(path) {
+                true => Err("it is given twice".to_owned()),
+                false => File::parse(&text).and_then(|file| all.add(path, name, file)),
+            }
+            .map_err(|problem| Failure::usage(escape(&format!("{}: {problem}", path.display()))))?;
+        }
+        Ok(all)
     }
 
-    fn check(
+    /// Adds the entries of the file at `path`. Later messages about them name `file`.
+    fn add(
+        &mut self,
         path: &Path,
-        File { topics, subjects, acls, users, quotas, protections, .. }: File,
-    ) -> Result<Self, String> {
+        file: Option<&'static Path>,
+        File { topics, subjects, roles, acls, users, quotas, protections, limits, schema: _ }: File,
+    ) -> Result<(), String> {
         if topics.is_none()
             && subjects.is_none()
+            && roles.is_none()
             && acls.is_none()
             && users.is_none()
             && quotas.is_none()
             && protections.is_none()
+            && limits.is_none()
         {
-            return Err("it has no topics, subjects, acls, users, quotas or protections".to_owned());
+            return Err(
+                "it has no topics, subjects, roles, acls, users, quotas, protections or limits"
+                    .to_owned(),
+            );
         }
-        let acls = acls
-            .map(|all| all.into_iter().map(bindings).collect::<Result<Vec<_>, _>>())
-            .transpose()?;
-        Ok(Self {
-            path: path.to_owned(),
-            topics: section(topics, topic)?,
-            subjects: section(subjects, |line, it| subjects::read(path, line, it))?,
-            acls: acls.map(|it| it.into_iter().flatten().collect()),
-            users: section(users, user)?,
-            quotas: section(quotas, quota)?,
-            protections: section(protections, super::protections::read)?,
-        })
+        if let Some(entries) = acls {
+            let all = self.acls.get_or_insert_default();
+            for entry in entries {
+                for (acl, line) in bindings(entry)? {
+                    // The entries of one file may overlap.
+                    let first = all.insert(acl, Line { file, ..line });
+                    if let Some(first) = first.filter(|it| it.file != file) {
+                        return Err(repetition(line, first, file));
+                    }
+                }
+            }
+        }
+        extend(&mut self.topics, file, topics, topic)?;
+        extend(&mut self.subjects, file, subjects, |line, it| subjects::read(path, line, it))?;
+        extend(&mut self.roles, file, roles, super::roles::read)?;
+        extend(&mut self.users, file, users, |line, it| user(path, line, it))?;
+        extend(&mut self.quotas, file, quotas, quota)?;
+        extend(&mut self.protections, file, protections, super::protections::read)?;
+        extend(&mut self.limits, file, limits, super::limits::read)
     }
 }
 
-fn section<T, K: Ord, V>(
+fn extend<T, K: Ord, V>(
+    section: &mut Section<K, V>,
+    file: Option<&'static Path>,
     entries: Option<Vec<At<T>>>,
-    check: impl Fn(u64, T) -> Result<(K, V), String>,
-) -> Result<Section<K, V>, String> {
-    let (Some(entries), mut checked) = (entries, BTreeMap::new()) else { return Ok(None) };
+    check: impl Fn(Line, T) -> Result<(K, V), String>,
+) -> Result<(), String> {
+    let Some(entries) = entries else { return Ok(()) };
+    let checked = section.get_or_insert_default();
     for At { line, value } in entries {
         let (key, value) = check(line, value)?;
-        if let Some(first) = checked.insert(key, At { line, value }) {
-            return Err(at(line, format!("this repeats the entry of line {}", first.line)));
+        if let Some(first) = checked.insert(key, At { line: Line { file, ..line }, value }) {
+            return Err(repetition(line, first.line, file));
         }
     }
-    Ok(Some(checked))
+    Ok(())
+}
+
+/// The error for a `line` of `file` that defines what `first` has defined.
+fn repetition(line: Line, first: Line, file: Option<&Path>) -> String {
+    let other = first.file.filter(|it| Some(*it) != file).map(|it| format!(" of {}", it.display()));
+    at(
+        line,
+        format!("this repeats the entry of line {}{}", first.number, other.unwrap_or_default()),
+    )
 }
 
 pub(super) fn positive<T: Copy + Default + PartialEq + Display, U: TryFrom<T>>(
@@ -110,7 +162,7 @@ pub(super) fn positive<T: Copy + Default + PartialEq + Display, U: TryFrom<T>>(
         .transpose()
 }
 
-fn topic(line: u64, topic: file::Topic) -> Result<(String, WantedTopic), String> {
+fn topic(line: Line, topic: file::Topic) -> Result<(String, WantedTopic), String> {
     if InternalTopic::of_name(&topic.name).is_some() {
         return Err(at(line, "the cluster manages this topic itself"));
     }
@@ -131,7 +183,7 @@ fn topic(line: u64, topic: file::Topic) -> Result<(String, WantedTopic), String>
 
 /// Returns the item of `all` whose name is `word`, ignoring case, hyphens and underscores.
 pub(super) fn one_of<T: Copy>(
-    line: u64,
+    line: Line,
     word: &str,
     all: &[T],
     name: fn(T) -> &'static str,
@@ -150,7 +202,7 @@ pub(super) fn one_of<T: Copy>(
     })
 }
 
-fn bindings(At { line, value: acl }: At<file::Acl>) -> Result<Vec<(AclBinding, u64)>, String> {
+fn bindings(At { line, value: acl }: At<file::Acl>) -> Result<Vec<(AclBinding, Line)>, String> {
     let resource_type = one_of(
         acl.resource_type.line,
         &acl.resource_type.value,
@@ -188,15 +240,16 @@ fn bindings(At { line, value: acl }: At<file::Acl>) -> Result<Vec<(AclBinding, u
     acl.operations.iter().map(binding).collect()
 }
 
-fn user(line: u64, user: file::User) -> Result<(String, file::User), String> {
+fn user(path: &Path, line: Line, mut user: file::User) -> Result<(String, file::User), String> {
     check_user_name(&user.name).map_err(|it| at(line, it.message))?;
     if user.password_env.is_some() && user.password_file.is_some() {
         return Err(at(line, "give either password_env or password_file"));
     }
+    user.password_file = user.password_file.map(|it| path.parent().unwrap_or(path).join(it));
     Ok((user.name.clone(), user))
 }
 
-fn quota(line: u64, quota: file::Quota) -> Result<(QuotaEntity, Vec<NewQuota>), String> {
+fn quota(line: Line, quota: file::Quota) -> Result<(QuotaEntity, Vec<NewQuota>), String> {
     let mut names = [quota.user, quota.client_id, quota.ip].map(|it| it.map(QuotaName::Named));
     for At { line, value } in quota.defaults {
         let index = one_of(line, &value, &[0, 1, 2], |it| ["user", "client_id", "ip"][it])?;

@@ -5,9 +5,12 @@
 
 pub(super) mod export;
 mod file;
+mod limits;
 mod manifest;
 mod plan;
+mod prefix;
 mod protections;
+mod roles;
 mod steps;
 mod subjects;
 mod syntax;
@@ -22,6 +25,7 @@ use kontiki_testbed::dev;
 
 pub(super) use self::manifest::Manifest;
 use self::plan::{Action, Plan};
+use self::prefix::Prefix;
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{count, escape, warn};
@@ -32,16 +36,17 @@ use crate::metadata::security::ScramMechanism;
 use crate::service::RequestContext;
 use crate::types::time;
 
-/// Make topics, subjects, ACLs, users and quotas match a YAML or JSON file
+/// Make topics, subjects, roles, ACLs, users, quotas and limits match YAML or JSON files
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  kontiki apply cluster.yaml --dry-run\n  kontiki apply cluster.yaml\n  kontiki apply cluster.yaml --check --prune"
+    after_help = "Examples:\n  kontiki apply cluster.yaml --dry-run\n  kontiki apply cluster.yaml\n  kontiki apply cluster.yaml --check --prune\n  kontiki apply payments/*.yaml --prefix payments. --prune"
 )]
 pub(super) struct ApplyArgs {
     #[command(flatten)]
     connect: Connect,
-    /// The file, as `kontiki export` prints it
-    file: PathBuf,
+    /// A file, as `kontiki export` prints it; the sections of several are joined
+    #[arg(required = true, value_name = "FILE")]
+    files: Vec<PathBuf>,
     /// Show the plan, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -51,15 +56,15 @@ pub(super) struct ApplyArgs {
     /// First wait, within --timeout, until this many brokers are active, so that new topics get all their replicas
     #[arg(long, value_name = "COUNT")]
     wait_for_brokers: Option<usize>,
-    /// On a terminal, do not ask before a change that has a serious warning
-    #[arg(long)]
-    yes: bool,
     #[command(flatten)]
     options: Options,
 }
 
 #[derive(Debug, Clone, Default, Args)]
 struct Options {
+    /// Change, check and prune only what is under this prefix, such as payments.; other entries in a file are an error
+    #[arg(long, value_parser = Prefix::of_topics)]
+    prefix: Option<Prefix>,
     /// Delete what the file's sections do not list, and reset the configs that its topics do not list
     #[arg(long)]
     prune: bool,
@@ -70,24 +75,40 @@ struct Options {
     #[arg(long)]
     update_passwords: bool,
     /// With --prune, keep the topics and subjects that start with this text, such as those of a Kafka Streams application; may be repeated
-    #[arg(long, value_name = "PREFIX", requires = "prune", value_parser = parse_prefix)]
-    keep_prefix: Vec<String>,
+    #[arg(long, value_name = "PREFIX", requires = "prune", value_parser = Prefix::of_any_name)]
+    keep_prefix: Vec<Prefix>,
+    /// On a terminal, do not ask before a change that has a serious warning; also confirms the changes of roles that need it
+    #[arg(long)]
+    yes: bool,
     /// The SCRAM user and mechanism that this command logs in with.
     #[arg(skip)]
     login: Option<(String, ScramMechanism)>,
 }
 
 impl Options {
+    fn prefix(&self) -> &Prefix {
+        self.prefix.as_ref().unwrap_or(Prefix::ALL)
+    }
+
     /// Whether a topic or subject with this name is deleted if the file does not list it.
     fn prunes(&self, name: &str) -> bool {
-        self.prune && !self.keep_prefix.iter().any(|it| name.starts_with(it))
+        self.prune
+            && self.prefix().has_name(name)
+            && !self.keep_prefix.iter().any(|it| it.has_name(name))
     }
-}
 
-fn parse_prefix(text: &str) -> Result<String, &'static str> {
-    match text.is_empty() || text.contains(['*', ',']) {
-        true => Err("expected the beginning of a name, such as app-, without * or commas"),
-        false => Ok(text.to_owned()),
+    /// The same for an entry of another kind, to which `--keep-prefix` applies only together with `--prefix`.
+    fn prunes_entry(&self, is_under: impl Fn(&Prefix) -> bool) -> bool {
+        self.prune
+            && self
+                .prefix
+                .as_ref()
+                .is_none_or(|prefix| is_under(prefix) && !self.keep_prefix.iter().any(is_under))
+    }
+
+    /// The same for a user and its quotas. The user `payments` stays, because it is under `payments.` and `payments-`.
+    fn prunes_user(&self, name: &str) -> bool {
+        self.prefix().has_name(name) && self.prunes_entry(|it| it.has_principal(name))
     }
 }
 
@@ -118,7 +139,7 @@ impl Target {
     async fn validated(&self, manifest: &Manifest, options: &Options) -> Result<Plan, Failure> {
         let mut plan = self.draft(manifest, options).await?;
         loop {
-            let refusals = steps::run(self, &plan.changes, true).await?;
+            let mut refusals = steps::run(self, &plan.changes, true).await?;
             // A change is also refused if another run has made it meanwhile.
             if !refusals.is_empty()
                 && let Some(rest) = self.rest_of(&plan, manifest, options).await
@@ -126,7 +147,8 @@ impl Target {
                 plan = rest;
                 continue;
             }
-            plan.problems.extend(refusals);
+            Box::pin(limits::review(&self.admin, &mut plan, &mut refusals)).await?;
+            plan.problems.extend(plan.describe(refusals));
             return Ok(plan);
         }
     }
@@ -159,12 +181,12 @@ impl Target {
             let refusals =
                 steps::run(self, &current.changes, false).await.inspect_err(|_| warn([PARTIAL]))?;
             if refusals.is_empty() {
-                break refusals;
+                break Vec::new();
             }
             match self.rest_of(current, manifest, options).await.filter(|it| it.problems.is_empty())
             {
                 Some(next) => rest = Some(next),
-                None => break refusals,
+                None => break current.describe(refusals),
             }
         };
         plan.applied = plan.problems.is_empty();
@@ -177,16 +199,13 @@ const UNCHANGED: &str = "nothing was changed";
 fn refuse(manifest: &Manifest, plan: &Plan, outcome: &str) -> Result<(), Failure> {
     match String::from_iter(plan.problems.iter().map(|it| format!("\n  {}", escape(it)))).as_str() {
         "" => Ok(()),
-        problems => Err(Failure::refused(format!(
-            "cannot apply {}; {outcome}:{problems}",
-            manifest.path.display()
-        ))),
+        problems => Err(Failure::refused(format!("cannot apply {manifest}; {outcome}:{problems}"))),
     }
 }
 
 /// Reads the manifest of `kontiki dev --apply`.
 pub(super) fn read_for_dev(path: &std::path::Path) -> Result<Box<dyn dev::Manifest>, Failure> {
-    Ok(Box::new(Manifest::read(path)?))
+    Ok(Box::new(Manifest::read(&[path.to_owned()])?))
 }
 
 impl dev::Manifest for Manifest {
@@ -227,7 +246,11 @@ async fn wait_for_brokers(
 }
 
 pub(super) async fn run(mut args: ApplyArgs) -> Result<(), Failure> {
-    let manifest = Manifest::read(&args.file)?;
+    if let Some(ambiguity) = args.options.prefix().ambiguity().filter(|_| args.options.prune) {
+        return Err(Failure::usage(format!("cannot prune: {ambiguity}")));
+    }
+    let manifest = Manifest::read(&args.files)?;
+    args.options.prefix().confine(&manifest)?;
     let start = time::now();
     let (client, security) = args.connect.client_and_security().await?;
     args.options.login =
@@ -247,7 +270,7 @@ pub(super) async fn run(mut args: ApplyArgs) -> Result<(), Failure> {
     } else if args.dry_run {
         refuse(&manifest, &plan, UNCHANGED)
     } else {
-        if plan.needs_confirmation && plan.problems.is_empty() && !args.yes {
+        if plan.needs_confirmation && plan.problems.is_empty() && !args.options.yes {
             confirm_change()?;
         }
         Box::pin(target.carry_out(&manifest, &args.options, &mut plan)).await

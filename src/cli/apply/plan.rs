@@ -1,33 +1,39 @@
 //! Compares a `kontiki apply` file with the cluster and plans the changes, without making any.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
-use serde::Serialize;
+use serde::ser::SerializeMap;
+use serde::{Serialize, Serializer};
 
 use super::export::{is_managed_config, stored_acls};
-use super::file::{At, User};
+use super::file::{At, Line, User};
 use super::manifest::{Manifest, WantedTopic, at};
-use super::steps::Step;
+use super::steps::{Refusals, Step};
 use super::{Options, Target, subjects};
 use crate::cli::error::Failure;
 use crate::cli::password;
 use crate::cli::schema::remote::Remote;
 use crate::cluster::quotas::{NewQuota, review_quotas};
-use crate::cluster::review::ConfigPlan;
+use crate::cluster::review::{ConfigPlan, Remains};
+use crate::controller::roles::RoleChange;
 use crate::controller::{ConfigOperation, QuotaChange};
 use crate::metadata::config::MIN_ISR;
+use crate::metadata::roles::Roles;
 use crate::metadata::security::{AclBinding, QuotaEntity, QuotaKey, QuotaValue, SecretBytes};
 use crate::protocol::native::TopicView;
 use crate::service::inventory::TopicSummary;
+use crate::service::review::prefix::PrefixFacts;
 use crate::service::review::{Concern, Finding, Review, names};
 use crate::service::user_edit::NewPassword;
 use crate::service::wording::sentence;
 use crate::types::ConfigResource;
 use crate::types::units::with_unit;
 
-/// The kind of a planned change. Changes are applied in the order of these variants.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+/// ACLs, each with the line that asks for it.
+pub(super) type Acls = BTreeMap<AclBinding, Line>;
+
+/// The kind of a planned change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Action {
     Create,
@@ -41,9 +47,44 @@ pub(super) struct Change {
     pub(super) subject: String,
     pub(super) details: Vec<String>,
     /// The line of the file that causes this change, if any.
-    pub(super) line: Option<u64>,
+    #[serde(flatten, serialize_with = "place")]
+    pub(super) line: Option<Line>,
     #[serde(skip)]
     pub(super) step: Step,
+}
+
+impl Change {
+    /// A message about this change, with its line and subject.
+    pub(super) fn problem(&self, message: &str) -> String {
+        let problem = format!("{}: {message}", self.subject);
+        self.line.map(|line| at(line, &problem)).unwrap_or(problem)
+    }
+
+    /// Changes are made in the order of their stages.
+    fn stage(&self) -> u8 {
+        match (self.action, &self.step) {
+            (_, Step::Limit { eases: true, .. }) => 0,
+            // They would refuse changes of topics that the same file makes.
+            (_, Step::Protect { .. } | Step::Limit { .. }) => 3,
+            // The caller may be among the removed members and the deleted users.
+            (_, Step::Role(_, RoleChange::RemoveMembers(_) | RoleChange::Delete)) => 5,
+            (_, Step::DeleteUser(_)) => 6,
+            // A level is set before the versions that it judges.
+            (Action::Create, _) | (Action::Change, Step::Registry(_)) => 1,
+            (Action::Change, _) => 2,
+            (Action::Delete, _) => 4,
+        }
+    }
+}
+
+/// Writes the field `line`, and `file` if there are several.
+fn place<S: Serializer>(line: &Option<Line>, to: S) -> Result<S::Ok, S::Error> {
+    let mut fields = to.serialize_map(None)?;
+    fields.serialize_entry("line", &line.map(|it| it.number))?;
+    if let Some(file) = line.and_then(|it| it.file) {
+        fields.serialize_entry("file", &file.to_string_lossy())?;
+    }
+    fields.end()
 }
 
 #[derive(Default, Serialize)]
@@ -60,13 +101,20 @@ pub(super) struct Plan {
     pub(super) needs_confirmation: bool,
 }
 
+impl Plan {
+    pub(super) fn describe(&self, refusals: Refusals) -> Vec<String> {
+        refusals.into_iter().map(|(index, it)| self.changes[index].problem(&it)).collect()
+    }
+}
+
 /// The concerns for which `--prune` leaves a user, an ACL or a subject alone.
 pub(super) const KEPT: [Concern; 2] = [Concern::Lockout, Concern::Dependency];
 
-struct Planner<'a> {
-    target: &'a Target,
-    options: &'a Options,
-    plan: Plan,
+pub(super) struct Planner<'a> {
+    pub(super) target: &'a Target,
+    pub(super) options: &'a Options,
+    facts: Option<PrefixFacts>,
+    pub(super) plan: Plan,
 }
 
 pub(super) async fn plan(
@@ -74,7 +122,9 @@ pub(super) async fn plan(
     manifest: &Manifest,
     options: &Options,
 ) -> Result<Plan, Failure> {
-    let mut planner = Planner { target, options, plan: Plan::default() };
+    let facts = options.prefix().facts(&target.admin).await;
+    let mut planner = Planner { target, options, facts, plan: Plan::default() };
+    planner.check_rights(manifest)?;
     if let Some(topics) = &manifest.topics {
         Box::pin(planner.topics(topics)).await?;
     }
@@ -86,32 +136,50 @@ pub(super) async fn plan(
         planner.plan.problems.extend(part.problems);
         planner.plan.warnings.extend(part.warnings);
     }
-    if let Some(users) = &manifest.users {
-        Box::pin(planner.users(users, &manifest.path)).await?;
-    }
+    let unwanted_users = match &manifest.users {
+        Some(users) => Box::pin(planner.users(users)).await?,
+        None => BTreeSet::new(),
+    };
     if let Some(quotas) = &manifest.quotas {
         Box::pin(planner.quotas(quotas)).await?;
     }
     if let Some(wanted) = &manifest.protections {
-        Box::pin(super::protections::plan(target, wanted, options.prune, &mut planner.plan))
-            .await?;
+        Box::pin(super::protections::plan(target, wanted, options, &mut planner.plan)).await?;
+    }
+    if let Some(wanted) = &manifest.limits {
+        Box::pin(super::limits::plan(target, wanted, options, &mut planner.plan)).await?;
     }
     // Last, because they can take rights from this command.
-    if let Some(acls) = &manifest.acls {
-        Box::pin(planner.acls(acls)).await?;
+    match (&manifest.roles, &manifest.acls) {
+        (Some(roles), acls) => Box::pin(planner.roles(roles, acls.as_ref())).await?,
+        (None, Some(acls)) => _ = Box::pin(planner.acls(acls, &|_| true, None)).await?,
+        (None, None) => {}
     }
-    planner.plan.changes.sort_by_key(|it| match (it.action, &it.step) {
-        // A level is set before the versions that it judges.
-        (Action::Change, Step::Registry(_)) => (Action::Create, false),
-        // A protection would refuse changes of configs that the same file makes.
-        (_, Step::Protect { .. }) => (Action::Change, true),
-        // The caller may be among the deleted users.
-        (action, step) => (action, matches!(step, Step::DeleteUser(_))),
-    });
+    Box::pin(planner.prune_users(unwanted_users)).await;
+    planner.plan.changes.sort_by_key(Change::stage);
     Ok(planner.plan)
 }
 
-fn password_of(user: &User, file: &Path) -> Result<SecretBytes, String> {
+/// Takes out of `remains` what `changes` remove.
+fn forget_removed(changes: &[Change], remains: &mut Remains) {
+    let mut acls = BTreeSet::new();
+    for change in changes {
+        match &change.step {
+            Step::RemoveAcl(acl) => _ = acls.insert(acl),
+            Step::Role(name, RoleChange::Delete) => _ = remains.roles.remove(name),
+            Step::Role(name, RoleChange::RemoveMembers(removed)) => {
+                remains.roles.entry(name.clone()).or_default().retain(|it| !removed.contains(it));
+            }
+            Step::Quota(quota) if change.action == Action::Delete => {
+                remains.quotas.retain(|it| *it != quota.entity);
+            }
+            _ => {}
+        }
+    }
+    remains.acls.retain(|it| !acls.contains(it));
+}
+
+fn password_of(user: &User) -> Result<SecretBytes, String> {
     match (&user.password_env, &user.password_file) {
         (Some(name), _) => {
             let text = std::env::var(name)
@@ -119,23 +187,49 @@ fn password_of(user: &User, file: &Path) -> Result<SecretBytes, String> {
             password::only_line(&text).map_err(|error| format!("the variable {name}: {error}"))
         }
         (_, Some(path)) => {
-            let path = file.parent().unwrap_or(file).join(path);
-            password::from_file(&path).map_err(|error| format!("{}: {error}", path.display()))
+            password::from_file(path).map_err(|error| format!("{}: {error}", path.display()))
         }
         _ => Err("it needs password_env or password_file".to_owned()),
     }
 }
 
 impl Planner<'_> {
-    fn add(
+    pub(super) fn add(
         &mut self,
         action: Action,
         subject: String,
-        line: Option<u64>,
+        line: Option<Line>,
         details: Vec<String>,
         step: Step,
     ) {
         self.plan.changes.push(Change { action, subject, details, line, step });
+    }
+
+    /// Fails for a section that the caller is known to be unable to read.
+    fn check_rights(&mut self, manifest: &Manifest) -> Result<(), Failure> {
+        let Some(facts) = &self.facts else { return Ok(()) };
+        for (section, is_given, right, is_allowed) in [
+            ("roles", manifest.roles.is_some(), "Describe", facts.describes_cluster),
+            ("acls", manifest.acls.is_some(), "Describe", facts.describes_cluster),
+            ("users", manifest.users.is_some(), "Describe", facts.describes_cluster),
+            (
+                "quotas",
+                manifest.quotas.is_some(),
+                "DescribeConfigs",
+                facts.describes_cluster_configs,
+            ),
+        ] {
+            if is_given && !is_allowed {
+                return Err(Failure::refused(format!(
+                    "cannot apply {manifest}: the section {section} needs {right} on the cluster, which this user lacks; move it to a file that an administrator applies"
+                )));
+            }
+        }
+        if self.options.prune && !facts.describes_all {
+            let warning = "--prune skips the topics and subjects that this user may not describe";
+            self.plan.warnings.push(warning.to_owned());
+        }
+        Ok(())
     }
 
     fn loses(&mut self, loss: String) {
@@ -145,7 +239,7 @@ impl Planner<'_> {
     }
 
     /// Adds the findings about a change that the file's `line` asks for. `subject` names it, if the findings do not.
-    fn note(&mut self, line: Option<u64>, subject: Option<&str>, review: Review) {
+    pub(super) fn note(&mut self, line: Option<Line>, subject: Option<&str>, review: Review) {
         for Finding { concern, mut text } in review.findings {
             text.insert_str(0, &subject.map(|it| format!("{it}: ")).unwrap_or_default());
             let text = line.map(|line| at(line, &text)).unwrap_or(text);
@@ -221,7 +315,9 @@ impl Planner<'_> {
         }
         // Those of the cluster itself, a registry and other tools start with an underscore.
         present.retain(|name, _| self.options.prunes(name) && !name.starts_with('_'));
-        if !present.is_empty() {
+        if let Some(facts) = &self.facts {
+            present.retain(|name, _| !facts.linked_topics.contains(name));
+        } else if !present.is_empty() {
             for mirror in service.list_links(context).await?.iter().flat_map(|it| &it.mirrors) {
                 present.remove(&*mirror.topic);
             }
@@ -258,7 +354,7 @@ impl Planner<'_> {
 
     async fn topic(
         &mut self,
-        line: u64,
+        line: Line,
         wanted: &WantedTopic,
         old: &TopicView,
     ) -> Result<(), Failure> {
@@ -346,11 +442,11 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// Plans the new users and passwords, and returns the users to prune.
     async fn users(
         &mut self,
         wanted: &BTreeMap<String, At<User>>,
-        file: &Path,
-    ) -> Result<(), Failure> {
+    ) -> Result<BTreeSet<String>, Failure> {
         let mut present = BTreeSet::from_iter(
             self.target.admin.describe_users().await?.into_iter().map(|it| it.name),
         );
@@ -365,7 +461,7 @@ impl Planner<'_> {
             if !exists {
                 self.note(Some(*line), Some(&subject), names::new_user(name));
             }
-            match password_of(user, file).map(|password| NewPassword {
+            match password_of(user).map(|password| NewPassword {
                 password,
                 mechanism: None,
                 iterations: None,
@@ -387,14 +483,23 @@ impl Planner<'_> {
                 ),
             }
         }
-        if !self.options.prune || present.is_empty() {
-            return Ok(());
+        present.retain(|name| self.options.prunes_user(name));
+        Ok(present)
+    }
+
+    /// Must follow all other planning, because its review names what the users leave behind.
+    async fn prune_users(&mut self, present: BTreeSet<String>) {
+        if present.is_empty() {
+            return;
         }
         let (Target { service, context, .. }, names) =
             (self.target, Vec::from_iter(present.iter().map(String::as_str)));
         let login =
             self.options.login.as_ref().map(|(name, mechanism)| (name.as_str(), *mechanism));
-        let reviews = service.review_user_deletion(context, &names, None, login).await;
+        let changes = &self.plan.changes;
+        let forget = |remains: &mut Remains| forget_removed(changes, remains);
+        let reviews =
+            service.review_user_deletion_with(context, &names, None, login, &forget).await;
         for (name, review) in present.into_iter().zip(reviews) {
             if let Some(reason) = review.first(&KEPT) {
                 self.plan.warnings.push(format!(
@@ -411,7 +516,6 @@ impl Planner<'_> {
                 Step::DeleteUser(name),
             );
         }
-        Ok(())
     }
 
     async fn quotas(
@@ -421,6 +525,13 @@ impl Planner<'_> {
         let present = BTreeMap::from_iter(self.target.admin.describe_quotas().await?);
         for entity in BTreeSet::from_iter(wanted.keys().chain(present.keys())) {
             let (old, new) = (present.get(entity), wanted.get(entity));
+            let prunes = match new {
+                Some(_) => self.options.prune,
+                None => match entity.user.as_ref().and_then(|it| it.name()) {
+                    Some(user) => self.options.prunes_user(user),
+                    None => self.options.prunes_entry(|it| it.has_quota(entity)),
+                },
+            };
             let (mut operations, mut details, mut set) = (Vec::new(), Vec::new(), Vec::new());
             for key in QuotaKey::VARIANTS {
                 let given = new.and_then(|it| it.value.iter().rfind(|it| it.key == *key));
@@ -428,7 +539,7 @@ impl Planner<'_> {
                     old.and_then(|it| it.get(key).copied()),
                     given.map(|it| QuotaValue::new(it.value)),
                 );
-                if old != new && (new.is_some() || self.options.prune) {
+                if old != new && (new.is_some() || prunes) {
                     set.extend(given);
                     operations.push((key.name().to_owned(), new));
                     let [old, new] = [old, new]
@@ -461,22 +572,36 @@ impl Planner<'_> {
         Ok(())
     }
 
-    async fn acls(&mut self, wanted: &BTreeMap<AclBinding, u64>) -> Result<(), Failure> {
+    /// Plans the ACLs, and returns those that the cluster has afterwards. Only those that `is_managed` accepts are pruned.
+    /// `roles` has the roles before and after the same plan has added members.
+    pub(super) async fn acls(
+        &mut self,
+        wanted: &Acls,
+        is_managed: &dyn Fn(&AclBinding) -> bool,
+        roles: Option<[&Roles; 2]>,
+    ) -> Result<BTreeSet<AclBinding>, Failure> {
         let Target { admin, service, context } = self.target;
         let present = stored_acls(admin).await?;
         let added = BTreeSet::from_iter(wanted.keys().filter(|it| !present.contains(it)).cloned());
+        let unwanted = present.iter().filter(|it| !wanted.contains_key(it) && is_managed(it));
         let mut removed = BTreeSet::from_iter(
-            present.iter().filter(|it| self.options.prune && !wanted.contains_key(it)).cloned(),
+            unwanted.filter(|acl| self.options.prunes_entry(|it| it.has_acl(acl))).cloned(),
         );
         for (acl, line) in wanted.iter().filter(|it| present.contains(it.0)) {
             self.plan.warnings.extend(names::new_acl(acl).texts().iter().map(|it| at(*line, it)));
         }
         if added.is_empty() && removed.is_empty() {
-            return Ok(());
+            return Ok(present);
         }
         // Fails if a broker has no authorizer.
         service.list_acls(context, &[]).await?;
-        let mut reviews = Box::pin(service.review_acls(context, &present, &added, &removed)).await;
+        let review = async |removed: &BTreeSet<AclBinding>| match roles {
+            Some(roles) => {
+                service.review_acls_with(context, &present, &added, removed, roles).await
+            }
+            None => service.review_acls(context, &present, &added, removed).await,
+        };
+        let mut reviews = Box::pin(review(&removed)).await;
         let count = removed.len();
         removed.retain(|acl| {
             let reason = reviews[acl].first(&KEPT);
@@ -486,7 +611,7 @@ impl Planner<'_> {
             reason.is_none()
         });
         if removed.len() < count {
-            reviews = Box::pin(service.review_acls(context, &present, &added, &removed)).await;
+            reviews = Box::pin(review(&removed)).await;
         }
         for (acl, review) in reviews {
             let (subject, line) = (format!("ACL {}", sentence(&acl)), wanted.get(&acl).copied());
@@ -496,6 +621,6 @@ impl Planner<'_> {
                 None => self.add(Action::Delete, subject, line, Vec::new(), Step::RemoveAcl(acl)),
             }
         }
-        Ok(())
+        Ok(&(&present - &removed) | &added)
     }
 }

@@ -2,25 +2,27 @@
 
 use std::collections::BTreeMap;
 
-use super::Target;
-use super::file::{At, Protection};
+use super::file::{At, Line, Protection};
 use super::manifest::at;
 use super::plan::{Action, Change, Plan};
+use super::prefix::Prefix;
 use super::steps::Step;
-use crate::client::Error;
+use super::{Options, Target};
+use crate::client::{Admin, Error};
 use crate::cluster::protections::scopes;
 use crate::controller::protection::{ChangeProtection, check_scope};
 use crate::metadata::protection::Scope;
 
-pub(super) fn read(line: u64, entry: Protection) -> Result<(Scope, ()), String> {
+pub(super) fn read(line: Line, entry: Protection) -> Result<(Scope, ()), String> {
     let scope = Scope::one_of(entry.topic, entry.prefix)
         .ok_or_else(|| at(line, "a protection needs either topic or prefix"))?;
     check_scope(&scope).map_err(|refusal| at(line, refusal.message))?;
     Ok((scope, ()))
 }
 
-pub(super) async fn export(admin: &crate::client::Admin) -> Result<Vec<At<Protection>>, Error> {
-    let entries = scopes(admin).await?.into_iter().map(|scope| match scope {
+pub(super) async fn export(admin: &Admin, prefix: &Prefix) -> Result<Vec<At<Protection>>, Error> {
+    let present = scopes(admin).await?.into_iter().filter(|it| prefix.has_scope(it));
+    let entries = present.map(|scope| match scope {
         Scope::Topic(name) => Protection { topic: Some(name), prefix: None },
         Scope::Prefix(prefix) => Protection { topic: None, prefix: Some(prefix) },
     });
@@ -31,11 +33,12 @@ pub(super) async fn export(admin: &crate::client::Admin) -> Result<Vec<At<Protec
 pub(super) async fn plan(
     target: &Target,
     wanted: &BTreeMap<Scope, At<()>>,
-    prunes: bool,
+    options: &Options,
     plan: &mut Plan,
 ) -> Result<(), Error> {
     let present = scopes(&target.admin).await?;
-    for scope in present.iter().filter(|it| prunes && !wanted.contains_key(it)) {
+    let unwanted = present.iter().filter(|it| !wanted.contains_key(it));
+    for scope in unwanted.filter(|scope| options.prunes_entry(|it| it.has_scope(scope))) {
         let command = scope.lifting_command();
         plan.warnings.push(format!("{scope} stays protected; only `{command}` ends that"));
     }

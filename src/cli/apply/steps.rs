@@ -1,19 +1,23 @@
 //! Sends the changes of a `kontiki apply` plan to the cluster in batches, to validate or to apply
 //! them.
 
+use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use kontiki_schemas::registry::Call;
 use serde_json::Value;
 
 use super::Target;
-use super::manifest::at;
 use super::plan::Change;
 use crate::cli::schema::remote::Remote;
 use crate::client::{Error, NewTopic};
 use crate::cluster::topics::DeleteRequest;
+use crate::controller::roles::{ChangeRole, RoleChange};
+use crate::controller::topic_limits::ChangeLimits;
 use crate::controller::{ConfigOperation, QuotaChange, Refusal};
+use crate::metadata::protection::Scope;
 use crate::metadata::security::AclBinding;
+use crate::metadata::topic_limits::Limits;
 use crate::service::user_edit::NewPassword;
 use crate::service::{AclOperation, Resource};
 use crate::types::ConfigResource;
@@ -22,6 +26,9 @@ use crate::types::ConfigResource;
 const BATCH_SIZE: usize = 2000;
 /// The partition count assumed, when sizing a batch, for a topic that uses the cluster's default.
 const DEFAULT_PARTITIONS: usize = 10;
+
+/// The messages of the refused changes, by their index.
+pub(super) type Refusals = BTreeMap<usize, String>;
 
 pub(super) enum Step {
     CreateTopic(NewTopic),
@@ -33,7 +40,9 @@ pub(super) enum Step {
     SetPassword(String, NewPassword),
     DeleteUser(String),
     Quota(QuotaChange),
-    Protect { scope: crate::metadata::protection::Scope, is_new_topic: bool },
+    Protect { scope: Scope, is_new_topic: bool },
+    Limit { scope: Scope, limits: Limits, eases: bool },
+    Role(String, RoleChange),
     AddAcl(AclBinding),
     RemoveAcl(AclBinding),
 }
@@ -55,10 +64,10 @@ impl Step {
 /// first batch with a refusal.
 pub(super) async fn run(
     target: &Target,
-    mut changes: &[Change],
+    all: &[Change],
     validate_only: bool,
-) -> Result<Vec<String>, Error> {
-    let mut problems = Vec::new();
+) -> Result<Refusals, Error> {
+    let (mut changes, mut problems) = (all, Refusals::new());
     while let Some(first) = changes.first()
         && (validate_only || problems.is_empty())
     {
@@ -67,16 +76,15 @@ pub(super) async fn run(
             size += it.step.size();
             size <= BATCH_SIZE && discriminant(&it.step) == discriminant(&first.step)
         });
+        let start = all.len() - changes.len();
         let batch;
         (batch, changes) = changes.split_at(alike.count().max(1));
         let refusals = match Box::pin(send(target, batch, validate_only)).await {
             Err(Error::Refused(refusal)) => vec![Some(refusal)],
             refusals => refusals?,
         };
-        problems.extend(batch.iter().zip(refusals).filter_map(|(it, refusal)| {
-            let problem = format!("{}: {}", it.subject, refusal?.message);
-            Some(it.line.map(|line| at(line, &problem)).unwrap_or(problem))
-        }));
+        let refusals = (start..start + batch.len()).zip(refusals);
+        problems.extend(refusals.filter_map(|(index, it)| Some((index, it?.message))));
     }
     Ok(problems)
 }
@@ -121,6 +129,15 @@ async fn send(
         }
         Step::Protect { scope, is_new_topic } => {
             super::protections::send(target, scope, *is_new_topic, validate_only).await?
+        }
+        Step::Limit { scope, limits, .. } => {
+            let request = ChangeLimits::replacing(scope.clone(), *limits, validate_only);
+            service.change_limits(context, request).await?;
+        }
+        Step::Role(name, change) => {
+            let request =
+                ChangeRole { name: name.clone(), change: change.clone(), dry_run: validate_only };
+            service.submit_role(context, &request).await?;
         }
         Step::Registry(call) if validate_only => Remote::new(admin).authorize(call).await?,
         Step::Registry(call) => _ = Remote::new(admin).ask::<Value>(call.clone()).await?,

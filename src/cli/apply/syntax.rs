@@ -34,10 +34,12 @@ impl File {
         for Document(file) in documents {
             join(&mut all.topics, file.topics);
             join(&mut all.subjects, file.subjects);
+            join(&mut all.roles, file.roles);
             join(&mut all.acls, file.acls);
             join(&mut all.users, file.users);
             join(&mut all.quotas, file.quotas);
             join(&mut all.protections, file.protections);
+            join(&mut all.limits, file.limits);
         }
         Ok(all)
     }
@@ -76,8 +78,16 @@ fn reword(error: &str) -> String {
 /// Returns the path of the first number or boolean in a JSON file where text belongs. JSON is usually generated from
 /// YAML, and the generator has then already changed the spelling of such a name.
 fn find_retyped(json: &Value) -> Option<String> {
-    const TYPED: [&str; 6] =
-        ["partitions", "replication_factor", "configs", "version", "referenced_as", "unchecked"];
+    const TYPED: [&str; 8] = [
+        "partitions",
+        "replication_factor",
+        "configs",
+        "version",
+        "referenced_as",
+        "unchecked",
+        "max_partitions",
+        "min_replication_factor",
+    ];
     match json {
         Value::Number(_) | Value::Bool(_) => Some(String::new()),
         Value::Array(items) => {
@@ -178,7 +188,7 @@ pub(super) fn count<'a, D: Deserializer<'a>, T: TryFrom<i128>>(
         Ok(Err(_)) => "the number is out of range",
         Err(_) => "expected a whole number",
     };
-    Err(serde::de::Error::custom(format!("line {line}: {problem}")))
+    Err(serde::de::Error::custom(format!("{line}: {problem}")))
 }
 
 /// Converts a whole number that was printed as a floating-point number, such as `6.048e+08` or `5.0`, into digits.

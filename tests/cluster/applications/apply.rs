@@ -1,5 +1,7 @@
 //! Tests of `kontiki apply` and `kontiki export`.
 
+mod teams;
+
 use super::scenario;
 
 #[test]

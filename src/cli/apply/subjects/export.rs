@@ -1,23 +1,37 @@
 //! Exports the schema registry's subjects in a form that `kontiki apply` can register in a new
 //! cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_schemas::registry::LEVELS;
 
 use super::plan::Planner;
 use super::{Subject, Subjects, Wanted};
-use crate::cli::apply::file::{self, At};
+use crate::cli::apply::file::{self, At, Line};
+use crate::cli::apply::prefix::Prefix;
 use crate::cli::output::warn;
 use crate::cli::schema::rehearsal::Rehearsal;
 use crate::cli::schema::remote::{ALIAS, LEVEL, Remote};
-use crate::cli::schema::version::Version;
+use crate::cli::schema::version::{Version, in_order};
 use crate::client::Error;
 
 pub(in crate::cli::apply) async fn export(
     remote: &Remote,
+    prefix: &Prefix,
 ) -> Result<Vec<At<file::Subject>>, Error> {
-    let versions = remote.versions("", false).await?;
+    let mut versions = remote.versions("", false).await?;
+    let mut needs = BTreeMap::<String, Vec<String>>::new();
+    for it in versions.values() {
+        needs.entry(it.subject.clone()).or_default().extend(it.referenced().map(|it| it.0));
+    }
+    // The trial below also needs the subjects that those with the prefix reference.
+    let own = needs.keys().filter(|it| prefix.has_subject(it)).cloned();
+    let needed =
+        BTreeSet::from_iter(in_order(own, |it| needs.get(it).cloned().unwrap_or_default()));
+    versions.retain(|(name, _), _| needed.contains(name));
+    warn(needed.iter().filter(|it| !prefix.has_subject(it)).map(|it| {
+        format!("the file refers to subject {it}, which is not under the prefix; another cluster needs it first")
+    }));
     let referenced = BTreeSet::from_iter(versions.values().flat_map(Version::referenced));
     let mut subjects = Subjects::new();
     for (place, it) in versions {
@@ -31,13 +45,14 @@ pub(in crate::cli::apply) async fn export(
             )]);
             continue;
         }
+        let line = Line::default();
         let label = referenced.contains(&place).then_some(it.version);
         let mut schema = Version { id: 0, version: 0, guid: None, ..it };
         // Without the empty metadata, it would inherit that of an earlier version.
         if subject.value.versions.iter().any(|it| it.schema.metadata.is_some()) {
             schema.metadata.get_or_insert_with(|| serde_json::json!({}));
         }
-        subject.value.versions.push(Wanted { line: 0, label, is_unchecked: true, schema });
+        subject.value.versions.push(Wanted { line, label, is_unchecked: true, schema });
     }
     let mut aliases = BTreeSet::new();
     for (name, it) in &mut subjects {
@@ -52,17 +67,18 @@ pub(in crate::cli::apply) async fn export(
     // Levels change and versions are deleted, so a history need not pass today's level.
     let trial = Planner::run(&subjects, Rehearsal::default(), false);
     warn(trial.plan.problems.iter().map(|it| format!("another cluster would refuse {it}")));
-    let entries = subjects.iter().map(|(name, At { value, .. })| {
-        let versions = value.versions.iter().enumerate();
-        let versions = versions.map(|(index, it)| {
-            entry(it, trial.incompatible.contains(&(name.as_str(), index))).into()
+    let entries =
+        subjects.iter().filter(|it| prefix.has_subject(it.0)).map(|(name, At { value, .. })| {
+            let versions = value.versions.iter().enumerate();
+            let versions = versions.map(|(index, it)| {
+                entry(it, trial.incompatible.contains(&(name.as_str(), index))).into()
+            });
+            file::Subject {
+                name: name.clone(),
+                compatibility: value.level.map(|it| it.to_lowercase().into()),
+                versions: versions.collect(),
+            }
         });
-        file::Subject {
-            name: name.clone(),
-            compatibility: value.level.map(|it| it.to_lowercase().into()),
-            versions: versions.collect(),
-        }
-    });
     Ok(entries.map(At::from).collect())
 }
 

@@ -11,7 +11,7 @@ use clap::ValueEnum;
 use kontiki_schemas::registry::LEVELS;
 use serde_json::json;
 
-use super::file::{self, At};
+use super::file::{self, At, Line};
 use super::manifest::{at, one_of, positive};
 use crate::cli::schema::version::{LATEST, Reference, SchemaType, Version, parse_subject};
 
@@ -23,7 +23,7 @@ pub(super) struct Subject {
 }
 
 struct Wanted {
-    line: u64,
+    line: Line,
     /// The entry's `referenced_as` value: the version number by which other schemas in the `kontiki apply` file refer
     /// to it.
     label: Option<i32>,
@@ -36,7 +36,7 @@ struct Wanted {
 /// at `path`.
 pub(super) fn read(
     path: &Path,
-    line: u64,
+    line: Line,
     subject: file::Subject,
 ) -> Result<(String, Subject), String> {
     let name = parse_subject(&subject.name).map_err(|it| at(line, it))?;

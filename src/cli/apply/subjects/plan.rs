@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Subjects, Wanted};
 use crate::cli::apply::Options;
+use crate::cli::apply::file::Line;
 use crate::cli::apply::manifest::at;
 use crate::cli::apply::plan::{Action, Change, KEPT, Plan};
 use crate::cli::apply::steps::Step;
@@ -47,12 +48,27 @@ pub(in crate::cli::apply) async fn plan(
     }
     let mut present = remote.versions("", true).await?;
     let mut rehearsal = Rehearsal::of(remote, &present).await?;
-    present
-        .retain(|(name, _), it| options.prunes(name) && !it.deleted && !wanted.contains_key(name));
+    let known = BTreeSet::from_iter(wanted.keys().chain(present.keys().map(|it| &it.0)));
+    let schemas = wanted.values().flat_map(|it| &it.value.versions).map(|it| &it.schema);
+    let referenced = BTreeSet::from_iter(schemas.flat_map(Version::referenced).map(|it| it.0));
+    let unknown = Vec::from_iter(referenced.into_iter().filter(|it| !known.contains(it)));
+    present.retain(|(name, _), it| {
+        options.prefix().has_subject(name)
+            && options.prunes(name)
+            && !it.deleted
+            && !wanted.contains_key(name)
+    });
     for name in BTreeSet::from_iter(wanted.keys().chain(present.keys().map(|it| &it.0))) {
         rehearsal.load_settings(remote, Some(name)).await?;
     }
     let mut planner = Planner::run(wanted, rehearsal, options.prune);
+    // A reference may also name an alias, so only a refusal shows that the subject is needed.
+    for name in unknown {
+        if planner.plan.problems.iter().any(|it| it.contains(&format!("'{name}'"))) {
+            let cause = format!("subject {name} does not exist, or this user may not describe it");
+            planner.plan.warnings.push(cause);
+        }
+    }
     planner.prune(&present, topics);
     Ok(planner.plan)
 }
@@ -81,7 +97,7 @@ impl<'a> Planner<'a> {
         for entry in order {
             match this.version(entry, &mut added) {
                 Ok(number) => _ = this.numbers.insert(entry, number),
-                Err(reason) => this.refuse(entry.0, this.at(entry).line, &reason),
+                Err(reason) => this.refuse(entry.0, this.line(entry), &reason),
             }
         }
         this
@@ -89,6 +105,10 @@ impl<'a> Planner<'a> {
 
     fn at(&self, (name, index): Entry<'_>) -> &'a Wanted {
         &self.wanted[name].value.versions[index]
+    }
+
+    fn line(&self, entry: Entry<'_>) -> Line {
+        Line { number: self.at(entry).line.number, ..self.wanted[entry.0].line }
     }
 
     /// Resolves a schema reference to an entry of the file: the one whose `referenced_as` is the
@@ -103,17 +123,17 @@ impl<'a> Planner<'a> {
 
     /// Adds a problem with subject `name` to the plan. A `line` of 0 means that no line of the file
     /// applies.
-    fn refuse(&mut self, name: &str, line: u64, reason: &Failure) {
+    fn refuse(&mut self, name: &str, line: Line, reason: &Failure) {
         let problem = format!("subject {name}: {reason}");
-        self.plan.problems.push(if line == 0 { problem } else { at(line, problem) });
+        self.plan.problems.push(if line.number == 0 { problem } else { at(line, problem) });
     }
 
-    fn add(&mut self, action: Action, name: &str, line: Option<u64>, detail: String, call: Call) {
+    fn add(&mut self, action: Action, name: &str, line: Option<Line>, detail: String, call: Call) {
         let (subject, step) = (format!("subject {name}"), Step::Registry(call));
         self.plan.changes.push(Change { action, subject, details: vec![detail], line, step });
     }
 
-    fn level(&mut self, name: &str, line: u64, new: Option<&str>, prunes: bool) {
+    fn level(&mut self, name: &str, line: Line, new: Option<&str>, prunes: bool) {
         let [own, global] =
             [Some(name), None].map(|it| self.rehearsal.setting("config", it).unwrap_or_default());
         let [from, to] = [own[LEVEL].as_str(), new].map(|it| it.unwrap_or("inherited"));
@@ -185,12 +205,12 @@ impl<'a> Planner<'a> {
         if wanted.is_unchecked && !remark.is_empty() {
             route = "/versions?stamp=false&unchecked=true";
             registered = self.rehearsal.ask(&schema.post(route));
-            self.incompatible.insert(entry);
+            self.incompatible.extend(registered.is_ok().then_some(entry));
         }
         // The registry then refuses it if the subject has changed since the plan.
         schema.version = registered?.version;
         let detail = format!("version {}: {}{remark}", schema.version, schema.type_name());
-        self.add(Action::Create, name, Some(wanted.line), detail, schema.post(route));
+        self.add(Action::Create, name, Some(self.line(entry)), detail, schema.post(route));
         added.insert(name);
         Ok(schema.version)
     }
@@ -251,7 +271,7 @@ impl<'a> Planner<'a> {
                     "a soft deletion; records stay readable".to_owned(),
                     call,
                 ),
-                Err(reason) => self.refuse(name, 0, &reason),
+                Err(reason) => self.refuse(name, Line::default(), &reason),
             }
         }
     }
