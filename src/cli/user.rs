@@ -50,7 +50,7 @@ enum UserCommand {
         #[command(flatten)]
         credential: CredentialArgs,
     },
-    /// Delete a user's credentials; its ACLs, quotas, tokens and open connections stay
+    /// Delete a user's credentials and close its connections; its ACLs, roles, quotas and tokens stay
     #[command(after_help = "Example:\n  kontiki user delete alice")]
     Delete {
         /// User name
@@ -62,6 +62,15 @@ enum UserCommand {
         #[arg(long)]
         yes: bool,
         /// Show what the user has done lately, without deleting it
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// End a user's console logins; the user can log in again until the identity provider refuses it
+    #[command(after_help = "Example:\n  kontiki user logout oidc:alice")]
+    Logout {
+        /// User name as the console shows it, without `User:`
+        name: String,
+        /// Count the logins, without ending them
         #[arg(long)]
         dry_run: bool,
     },
@@ -148,6 +157,15 @@ pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {
             output.print(&user, || match mechanism.filter(|_| !user.credentials.is_empty()) {
                 Some(only) => format!("{verb} the {only} credential of user {}", escape(&name)),
                 None => format!("{verb} user {}", escape(&name)),
+            })
+        }
+        UserCommand::Logout { name, dry_run } => {
+            let logins = service.end_logins(context, &name, dry_run).await?;
+            let (name, verb) = (escape(&name), if dry_run { "would end" } else { "ended" });
+            output.print(&logins, || match logins.ended {
+                0 => format!("user {name} has no console login; give the name as the console shows it"),
+                1 => format!("{verb} 1 console login of user {name}"),
+                count => format!("{verb} {count} console logins of user {name}"),
             })
         }
     }

@@ -16,6 +16,7 @@ mod groups;
 pub(crate) mod initial_users;
 mod listeners;
 mod misplaced;
+mod oidc;
 mod peers;
 mod ranges;
 mod reader;

@@ -1,5 +1,5 @@
 //! Background tasks that change the security metadata: they create the initial SCRAM users, and remove
-//! expired delegation tokens.
+//! expired delegation tokens and console logins.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -7,8 +7,11 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
+use crate::controller::envelope::Request;
 use crate::controller::formats::is_forming;
+use crate::controller::logins::ChangeLogin;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, SecurityRequest};
+use crate::metadata::logins::ConsoleLogin;
 use crate::metadata::security::SECURITY_LEVEL;
 use crate::quorum::Quorum;
 use crate::security::audit::{Actor, Audit, Change, Outcome};
@@ -19,6 +22,7 @@ use crate::types::tasks::boxed;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(200);
+const LOGIN_SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Spawns, on the current runtime, the task that creates the initial users and the task that removes
 /// expired tokens, each only if configured.
@@ -84,6 +88,20 @@ async fn sweep(quorum: Quorum, interval: Duration) {
         let Some(now_ms) = quorum.clock().expiry_ms() else { continue };
         if quorum.image().delegation_tokens().iter().any(|(_, token)| token.is_expired(now_ms)) {
             submit(&quorum, SecurityRequest::RemoveExpiredTokens).await;
+        }
+    }
+}
+
+/// Removes the rows of expired console logins, which no node accepts any more.
+pub(super) async fn sweep_logins(quorum: Quorum) {
+    loop {
+        sleep(LOGIN_SWEEP_INTERVAL).await;
+        let Some(now_ms) = quorum.clock().expiry_ms() else { continue };
+        if quorum.image().rows::<ConsoleLogin>().keys().any(|it| it.expires_ms <= now_ms) {
+            let principal = format!("node-{}", quorum.status().node_id);
+            let call = ControllerCall::new(principal, ChangeLogin::RemoveExpired.to_request());
+            let outcome = quorum.submit(call, TIMEOUT).await;
+            debug!(?outcome, "asked to remove expired console logins");
         }
     }
 }

@@ -30,6 +30,7 @@ use crate::cluster::BrokerAccess;
 use crate::config::{Config, Settings, Topology};
 use crate::metadata::MetadataImage;
 use crate::metadata::config::StaticConfig;
+use crate::metadata::logins::ConsoleLogin;
 use crate::net::{Acceptor, Connector, Identity, Limits, PeerGate, PeerServer, Peers};
 use crate::quorum::{self, MetaDirectory, Quorum};
 use crate::security::acl::AclGuard;
@@ -154,6 +155,7 @@ impl Start<'_> {
     ) -> Result<Option<Arc<Parts>>, Error> {
         let sasl = &self.settings.listeners.sasl;
         sasl.all().for_each(|authenticator| authenticator.activate());
+        sasl.provider.iter().for_each(|provider| sasl.shared.watch_provider(provider));
         sasl.shared.set_audit(self.policy.audit.clone());
         self.clients.set_authenticators(sasl.listeners());
         let parts = self.open_quorum(directory).await?;
@@ -250,6 +252,13 @@ impl Start<'_> {
         super::credentials::spawn(sasl, quorum, &self.identity, tokens.clone(), users.clone());
         tokio::spawn(boxed(super::authorizer::run(self.authorizer.clone(), quorum.clone())));
         super::security_tasks::spawn(quorum, users, tokens, &self.policy.audit);
+        if let Some(console) = self.settings.listeners.admin.console.clone() {
+            let quorum = quorum.clone();
+            tokio::spawn(boxed(async move { console.caught_up.start(&quorum).await }));
+        }
+        if sasl.provider.is_some() || !quorum.image().rows::<ConsoleLogin>().is_empty() {
+            tokio::spawn(boxed(super::security_tasks::sweep_logins(quorum.clone())));
+        }
         tokio::spawn(boxed(super::purge_audit::run(quorum.clone(), self.policy.audit.clone())));
         Ok(())
     }
@@ -368,14 +377,17 @@ impl Start<'_> {
             memory: admin::Memory::new(server::http_memory(self.settings.sizing.requests_memory)),
         };
         let _entered = self.control.admin().enter();
-        for (listener, is_registry) in
-            [(listener, false)].into_iter().chain(for_schemas.zip(Some(true)))
+        // A console login is for people at the admin port, and not for the programs that use the registry.
+        let access = Arc::new(admin::Access { console: None, ..(*front.access).clone() });
+        let of_schemas = admin::Front { is_registry: true, access, ..front.clone() };
+        for (listener, front) in
+            [(listener, front)].into_iter().chain(for_schemas.zip(Some(of_schemas)))
         {
             let acceptor = Acceptor::new("ADMIN", tokio::net::TcpListener::from_std(listener)?);
             tokio::spawn(boxed(admin::serve_at_most(
                 self.connections.admin,
                 acceptor.with_tls(listeners.tls.admin.clone()),
-                admin::Front { is_registry, ..front.clone() },
+                front,
                 self.stopped.clone(),
             )));
         }

@@ -1,4 +1,4 @@
-//! Identifies the caller of an HTTP request: by password, bearer token or client certificate.
+//! Identifies the caller of an HTTP request: by password, OAuth token, console login or client certificate.
 //!
 //! Every request is checked on its own, so a deleted user or an expired token stops working at once.
 //!
@@ -11,17 +11,20 @@ use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, HeaderMap};
 
 use super::credentials::Credentials;
+use super::logins::{ConsoleLogins, OIDC};
 use super::problem::Problem;
 use crate::net::Caller;
 use crate::security::audit::{Actor, Audit};
 use crate::security::sasl::{Authenticated, Authenticator, Failure, Mechanism};
-use crate::service::{Authentication, Principal, RequestContext};
+use crate::service::{Authentication, Principal, RequestContext, Service};
 use crate::types::listener::ListenerName;
 
-const PLAINTEXT: &str = "passwords and tokens are not accepted over plain HTTP beyond loopback; \
+pub(super) const PLAINTEXT: &str = "passwords and tokens are not accepted over plain HTTP beyond loopback; \
     use admin.listener=https://HOST:PORT, or set admin.plaintext.login=true";
 const NO_MECHANISM: &str = "this node has no SASL mechanism for such credentials; \
     set listener.name.admin.sasl.enabled.mechanisms, or use a client certificate";
+const NO_CONSOLE: &str =
+    "console logins work only at the admin port of a node that has admin.oidc.issuer";
 
 /// The addresses from which callers without credentials are served.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -38,6 +41,8 @@ pub(crate) struct Access {
     pub(crate) anonymous: Anonymous,
     /// A caller's credentials are valid if any one of these authenticators accepts them.
     pub(crate) authenticators: Vec<Arc<Authenticator>>,
+    /// The login at an identity provider, if the port offers it.
+    pub(crate) console: Option<Arc<ConsoleLogins>>,
     /// Whether passwords and tokens are accepted from addresses other than loopback.
     pub(crate) remote_logins: bool,
     pub(crate) protects_metrics: bool,
@@ -53,10 +58,13 @@ impl Access {
         &self,
         caller: Option<&Caller>,
         headers: &HeaderMap,
+        service: &Service,
     ) -> Result<RequestContext, Problem> {
         let context = context_of(caller);
         // An open port ignores the header, which may be meant for a proxy.
-        let is_open = self.anonymous == Anonymous::Everywhere && self.authenticators.is_empty();
+        let is_open = self.anonymous == Anonymous::Everywhere
+            && self.authenticators.is_empty()
+            && self.console.is_none();
         let mut sent = headers.get_all(AUTHORIZATION).iter().filter(|_| !is_open);
         let credentials = match (sent.next(), sent.next()) {
             (None, _) => {
@@ -71,11 +79,11 @@ impl Access {
         let scheme = credentials.as_ref().map_or("none", Credentials::scheme);
         let login = match credentials {
             Ok(_) if !self.takes_logins(&context) => Err(disclosed(PLAINTEXT)),
-            Ok(credentials) => self.verify(&credentials, (context.address(), 0).into()).await,
+            Ok(credentials) => self.log_in(&credentials, &context, service).await,
             Err(reason) => Err(disclosed(reason)),
         };
-        let login = match login {
-            Ok(login) => login,
+        let context = match login {
+            Ok(context) => context,
             Err(failure) => {
                 // Recorded before the delay, during which the caller may hang up.
                 let problem = self.refuse(&context, scheme, failure);
@@ -84,8 +92,6 @@ impl Access {
                 return Err(problem);
             }
         };
-        let context =
-            RequestContext::of_login(&login, context.listener().clone(), context.address());
         self.audit.login(context.actor(), scheme, Ok(()));
         Ok(context)
     }
@@ -103,16 +109,35 @@ impl Access {
         if !is_anonymous(context) || self.serves_anonymous(context) {
             return Ok(());
         }
-        let advice = match (self.takes("Basic") || self.takes("Bearer"), self.takes_logins(context))
-        {
+        let has_sasl = self.takes("Basic") || self.takes("Bearer");
+        let advice = match (has_sasl || self.takes(OIDC), self.takes_logins(context)) {
             (false, _) => {
                 "use a client certificate, or set listener.name.admin.sasl.enabled.mechanisms on this node"
             }
             (true, false) => PLAINTEXT,
+            (true, true) if !has_sasl => "open the console in a browser, and log in there",
             (true, true) => "send the password or token of a SASL user, as in `curl --user NAME`",
         };
         let message = format!("authentication required: {advice}");
         Err(self.refuse(context, "none", Failure::denied("no credentials").with_message(message)))
+    }
+
+    /// Returns the context of the caller whom `credentials` identify, on the connection of `context`.
+    async fn log_in(
+        &self,
+        credentials: &Credentials,
+        context: &RequestContext,
+        service: &Service,
+    ) -> Result<RequestContext, Failure> {
+        let (listener, address) = (context.listener().clone(), context.address());
+        let Some(token) = credentials.login_token() else {
+            let login = self.verify(credentials, (address, 0).into()).await?;
+            return Ok(RequestContext::of_login(&login, listener, address));
+        };
+        let console = self.console.as_ref().ok_or_else(|| disclosed(NO_CONSOLE))?;
+        let groups = console.verify(&token, service).await?;
+        let context = RequestContext::new(Principal::user(token.user()), listener, address);
+        Ok(context.authenticated_by(Authentication::ConsoleLogin).in_groups(groups))
     }
 
     async fn verify(
@@ -144,22 +169,29 @@ impl Access {
             Actor { principal: claimed.as_ref().map_or("", Principal::as_str), ..context.actor() };
         self.audit.login(actor, scheme, Err(&failure.reason));
         if failure.is_temporary {
-            let detail = "the credentials cannot be checked at the moment; try again";
+            let usual = "the credentials cannot be checked at the moment; try again";
+            let detail = failure.message.as_deref().unwrap_or(usual);
             return Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail);
         }
         let detail = failure.message.unwrap_or_else(|| "invalid credentials".to_owned());
-        Problem::unauthorized(detail, self.challenge(context))
+        Problem::unauthorized(detail, self.challenge(context, scheme))
     }
 
     /// Builds the `WWW-Authenticate` value. It offers only schemes that this connection would accept,
-    /// so that no client is asked to send a password in clear text.
-    fn challenge(&self, context: &RequestContext) -> String {
-        let offered: Vec<_> = ["Basic", "Bearer"]
+    /// so that no client is asked to send a password in clear text. `refused` is the scheme of the request.
+    fn challenge(&self, context: &RequestContext, refused: &str) -> String {
+        let offered: Vec<_> = ["Basic", "Bearer", OIDC]
             .into_iter()
             .filter(|scheme| self.takes_logins(context) && self.takes(scheme))
             .collect();
         let schemes = if offered.is_empty() { vec!["Certificate"] } else { offered };
-        schemes.iter().map(|it| format!("{it} realm=\"kontiki\"")).collect::<Vec<_>>().join(", ")
+        // RFC 6750, section 3.
+        let blamed = schemes.iter().find(|it| refused == "Bearer" && ["Bearer", OIDC].contains(it));
+        let challenges = schemes.iter().map(|it| {
+            let error = if Some(it) == blamed { ", error=\"invalid_token\"" } else { "" };
+            format!("{it} realm=\"kontiki\"{error}")
+        });
+        challenges.collect::<Vec<_>>().join(", ")
     }
 
     pub(super) fn takes_logins(&self, context: &RequestContext) -> bool {
@@ -167,7 +199,8 @@ impl Access {
     }
 
     fn takes(&self, scheme: &str) -> bool {
-        self.authenticators.iter().any(|it| has_scheme(it, scheme))
+        (scheme == OIDC && self.console.is_some())
+            || self.authenticators.iter().any(|it| has_scheme(it, scheme))
     }
 }
 

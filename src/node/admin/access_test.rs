@@ -13,6 +13,7 @@ use super::fake::FakeNode;
 use super::handle::handle;
 use super::route::Routes;
 use super::{Access, Anonymous, Front};
+use crate::config::{Config, Settings};
 use crate::net::{Caller, Places};
 use crate::security::sasl::{Authenticator, Shared};
 
@@ -119,4 +120,66 @@ async fn a_connection_that_has_not_logged_in_gives_its_place_to_a_probe() {
         place.evicted().await;
     };
     tokio::join!(connection, async { assert!(places.admit().await.is_some()) });
+}
+
+/// A port that takes passwords, and offers the login at a provider. No request of these tests reaches the provider.
+fn with_provider() -> Front {
+    let set = [
+        ("node.id", "1"),
+        ("admin.oidc.issuer", "http://127.0.0.1:1"),
+        ("admin.oidc.client.id", "console"),
+        ("admin.oidc.redirect.urls", "https://console.test/"),
+    ];
+    let config = Config::load(None, &set.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let console = Settings::of(&config.unwrap()).unwrap().listeners.admin.console;
+    let front = secured(Anonymous::Nowhere, false);
+    Front { access: Arc::new(Access { console, ..(*front.access).clone() }), ..front }
+}
+
+#[tokio::test]
+async fn the_challenge_offers_the_provider_and_marks_a_refused_token() {
+    let mut set =
+        BTreeMap::from([("sasl.enabled.mechanisms".to_owned(), "OAUTHBEARER".to_owned())]);
+    for key in ["jwks.endpoint.url", "expected.issuer", "expected.audience"] {
+        set.insert(format!("sasl.oauthbearer.{key}"), "http://127.0.0.1:1".to_owned());
+    }
+    let authenticators = vec![Authenticator::load(&set, "ADMIN", &Shared::default()).unwrap()];
+    let access = Access { anonymous: Anonymous::Nowhere, authenticators, ..Access::default() };
+    let with_tokens = Front { access: Arc::new(access), ..with_provider() };
+    let of_console = format!("Bearer ktl_{}", "A".repeat(56));
+    for (front, headers, expected) in [
+        (with_provider(), &[][..], "Basic §, OIDC §"),
+        (with_provider(), &[WRONG], "Basic §, OIDC §"),
+        (
+            with_provider(),
+            &[("authorization", "Bearer a")],
+            "Basic §, OIDC §, error=\"invalid_token\"",
+        ),
+        (with_tokens.clone(), &[], "Bearer §"),
+        (with_tokens, &[("authorization", &of_console)], "Bearer §, error=\"invalid_token\""),
+    ] {
+        let response = handle(front, &Routes::new(), request("::1", "/v1/topics", headers)).await;
+        assert_eq!(
+            response.headers()["www-authenticate"],
+            expected.replace('§', "realm=\"kontiki\"")
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_login_needs_a_safe_connection_the_own_origin_and_a_small_body() {
+    let foreign = [("host", "localhost"), ("origin", "https://other.example")];
+    for (from, headers, size, status) in
+        [(REMOTE, &[][..], 0, 403), ("::1", &foreign, 0, 403), ("::1", &[], 16 << 10, 413)]
+    {
+        let headers = [headers, &[("content-type", "application/json")]].concat();
+        let mut request = request(from, "/v1/logins/begin", &headers);
+        *request.method_mut() = hyper::Method::POST;
+        *request.body_mut() = format!("{{}}{}", " ".repeat(size)).into();
+        assert_eq!(
+            handle(with_provider(), &Routes::new(), request).await.status(),
+            status,
+            "{from} {size}"
+        );
+    }
 }

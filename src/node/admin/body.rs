@@ -60,18 +60,18 @@ fn without_value(error: String) -> String {
     format!("invalid type: {kind}, expected {expected}")
 }
 
-pub(super) async fn read<B>(body: B) -> Result<Bytes, Problem>
+pub(super) async fn read<B>(body: B, size_max: usize) -> Result<Bytes, Problem>
 where
     B: Body,
     B::Error: Into<Box<dyn StdError + Send + Sync>>,
 {
-    match Limited::new(body, BODY_SIZE_MAX).collect().await {
+    match Limited::new(body, size_max).collect().await {
         Ok(collected) => {
             let mut data = collected.aggregate();
             Ok(data.copy_to_bytes(data.remaining()))
         }
         Err(error) if error.is::<LengthLimitError>() => {
-            let detail = format!("the body is over the limit of {BODY_SIZE_MAX} bytes");
+            let detail = format!("the body is over the limit of {size_max} bytes");
             Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail).and_close())
         }
         Err(error) => {

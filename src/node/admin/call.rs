@@ -7,9 +7,11 @@ use http_body_util::Full;
 use hyper::Response;
 use prometheus_client::registry::Registry;
 
+use super::Access;
 use super::problem::Problem;
 use crate::cluster::ClusterService;
 use crate::protocol::ErrorCode;
+use crate::service::logins::LoginToken;
 use crate::service::{RequestContext, Service};
 use crate::types::NodeId;
 
@@ -22,6 +24,9 @@ pub(super) struct Call {
     pub(super) registry: Arc<Registry>,
     pub(super) context: RequestContext,
     pub(super) link_tasks: Arc<super::links::tasks::Tasks>,
+    pub(super) access: Arc<Access>,
+    /// The token of the caller's console login, if it has one.
+    pub(super) login_token: Option<LoginToken>,
     /// Whether the connection may carry passwords.
     pub(super) takes_passwords: bool,
     /// Whether the `Accept` header names OpenMetrics.

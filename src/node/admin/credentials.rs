@@ -3,6 +3,8 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
+use crate::service::logins::LoginToken;
+
 /// The parsed `Authorization` header. It does not implement `Debug`, so that it cannot be logged.
 #[derive(PartialEq, Eq)]
 pub(super) enum Credentials {
@@ -35,6 +37,12 @@ impl Credentials {
                 Ok(Self::Basic { user: user.to_owned(), password: password.to_owned() })
             }
         }
+    }
+
+    /// The token of a console login, if these credentials have that form.
+    pub(super) fn login_token(&self) -> Option<LoginToken> {
+        let Self::Bearer(token) = self else { return None };
+        LoginToken::parse(token)
     }
 
     pub(super) fn scheme(&self) -> &'static str {

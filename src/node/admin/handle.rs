@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Body;
-use hyper::header::{AUTHORIZATION, HeaderValue};
+use hyper::header::{AUTHORIZATION, CACHE_CONTROL, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Request, Response, StatusCode};
 use tokio::task::JoinSet;
@@ -14,7 +14,9 @@ use tokio::task::JoinSet;
 use super::access::{context_of, is_anonymous};
 use super::body::{self, RequestBody};
 use super::call::{Answer, Call};
+use super::credentials::Credentials;
 use super::input::Unread;
+use super::logins::LOGIN_BODY_SIZE_MAX;
 use super::memory::{self, Unsent};
 use super::problem::Problem;
 use super::route::{Operation, Routes};
@@ -63,24 +65,40 @@ where
     let context = match found.as_ref().ok().map(|it| it.operation) {
         // Probes come by any name, also before the cluster knows its own, and need no login.
         Some(operation) if operation.is_probe() => context_of(head.extensions.get()),
+        Some(operation) if operation.is_login() => {
+            front.check_origin(&head.headers)?;
+            context_of(head.extensions.get())
+        }
         operation => admit(&front, &head, operation).await?,
     };
     let found = found?;
     let guard = (found.operation.is_probe() && !front.access.serves_anonymous(&context)).then(|| front.clone());
+    // Callers without a login take no memory from the pools, and give their place to others while they wait.
+    let is_login = found.operation.is_login();
     let (body, _body_grant) = match head.method.is_safe() {
         true => (RequestBody::default(), None),
+        false if is_login => {
+            let bytes = body::read(body, LOGIN_BODY_SIZE_MAX).await?;
+            head.extensions.get::<Arc<Place>>().inspect(|place| place.set_idle());
+            (RequestBody::new(&head.headers, bytes), None)
+        }
         false => {
             let grant = front.memory.reserve_body(body.size_hint().exact()).await?;
-            (RequestBody::new(&head.headers, body::read(body).await?), grant)
+            (RequestBody::new(&head.headers, body::read(body, body::BODY_SIZE_MAX).await?), grant)
         }
     };
-    let grant = match head.uri.path().starts_with("/v1/") && !found.operation.is_probe() {
+    let grant = match head.uri.path().starts_with("/v1/") && !found.operation.is_probe() && !is_login {
         true => Some(front.memory.reserve(&front.service, head.uri.path()).await?),
         false => None,
     };
+    // A read may wait for records that are written after its caller has lost its login.
+    let may_wait = found.operation == Operation::BrowseRecords;
+    let recheck = (may_wait && head.headers.contains_key(AUTHORIZATION)).then(|| front.clone());
     let node = front.service.clone();
     let is_console = head.headers.get("x-requested-with").is_some_and(|it| it == "kontiki-console");
+    let credentials = head.headers.get(AUTHORIZATION).map(|it| Credentials::parse(it.as_bytes()));
     let call = Call {
+        login_token: credentials.and_then(|it| it.ok()?.login_token()),
         accepts_openmetrics: exposition::accepts_openmetrics(&head.headers),
         takes_passwords: front.access.takes_logins(&context),
         cluster: ClusterService::local(
@@ -88,6 +106,7 @@ where
             front.brokers.map(|it| it.on_behalf_of(&context, is_console)),
         ),
         node: front.service,
+        access: front.access,
         registry: front.registry,
         link_tasks: front.link_tasks,
         context,
@@ -110,8 +129,14 @@ where
         }
         Some(Ok(answer)) => {
             let mut response = answer?;
+            if let Some(front) = recheck {
+                identify(&front, &head).await?;
+            }
             if node.lacks_controller() {
                 response.headers_mut().insert("kontiki-stale", HeaderValue::from_static("true"));
+            }
+            if is_login {
+                response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
             }
             match grant {
                 Some(grant) => Ok(memory::settle(response, grant, head.extensions.get::<Unsent>()).await),
@@ -151,7 +176,7 @@ async fn identify(front: &Front, head: &Parts) -> Result<RequestContext, Problem
     if let Some(place) = place {
         place.set_idle();
     }
-    let context = front.access.identify(head.extensions.get(), &head.headers).await?;
+    let context = front.access.identify(head.extensions.get(), &head.headers, &front.service).await?;
     // Other requests become busy at the end of their body.
     if let Some(place) = place.filter(|_| head.method.is_safe()) {
         place.set_busy();

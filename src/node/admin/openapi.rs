@@ -55,7 +55,7 @@ fn document() -> Map<String, Value> {
 fn security_schemes() -> Value {
     json!({
         "basic": { "type": "http", "scheme": "basic", "description": "A PLAIN or SCRAM user" },
-        "bearer": { "type": "http", "scheme": "bearer", "bearerFormat": "JWT", "description": "An OAUTHBEARER token" },
+        "bearer": { "type": "http", "scheme": "bearer", "bearerFormat": "JWT", "description": "An OAUTHBEARER token, or the token of a console login" },
         "certificate": { "type": "mutualTLS", "description": "Named by ssl.principal.mapping.rules" },
     })
 }
@@ -84,7 +84,7 @@ impl Description<'_> {
         }
         (route.describe)(self);
         self.problem("default", "A problem document (RFC 9457)");
-        if route.operation.is_probe() {
+        if route.operation.is_probe() || route.operation.is_login() {
             self.operation["security"] = json!([]);
         } else {
             self.problem("401", "Missing or invalid credentials");

@@ -18,7 +18,8 @@ impl Config {
             Some(own) => vec![own.clone()],
             None => sasl.all().cloned().collect(),
         };
-        self.read(|reader| Access { authenticators, ..reader.admin_rules(topology) })
+        let console = self.console_logins(sasl)?;
+        self.read(|reader| Access { authenticators, console, ..reader.admin_rules(topology) })
     }
 }
 
@@ -53,11 +54,11 @@ impl Reader<'_> {
         let dialled = topology.controller.iter().chain([&topology.inter_broker]).map(|it| it.1);
         let has_sasl = served.chain(dialled).any(|protocol| protocol.has_sasl());
         let has_authorizer = !self.text(AUTHORIZER).is_empty();
+        let has_own_logins =
+            [ADMIN_MECHANISMS, OIDC_ISSUER].iter().any(|it| !self.text(it).is_empty());
         let text = self.text(ADMIN_ANONYMOUS);
         let reason = match text.to_ascii_lowercase().as_str() {
-            "" if has_authorizer || !self.text(ADMIN_MECHANISMS).is_empty() => {
-                return Anonymous::Nowhere;
-            }
+            "" if has_authorizer || has_own_logins => return Anonymous::Nowhere,
             "" if has_sasl => return Anonymous::Loopback,
             "true" | "loopback" if has_authorizer => format!(
                 "with {AUTHORIZER}, the admin port always requires a login; {ADMIN_OPEN_METRICS}=true opens /metrics"

@@ -159,7 +159,7 @@ impl Review {
         }
         let loaded = Config::from_set(set.clone());
         if loaded.as_ref().is_ok_and(|config| !config.uses_sasl()) {
-            self.mark_unused_sasl();
+            self.mark_unused_sasl(&set);
         }
         let mut others = loaded.as_ref().err().map(|found| found.0.clone()).unwrap_or_default();
         others.retain(|problem| !self.attribute(problem, &set));
@@ -300,8 +300,11 @@ impl Review {
         }
     }
 
-    fn mark_unused_sasl(&mut self) {
+    fn mark_unused_sasl(&mut self, set: &BTreeMap<String, String>) {
         for row in self.rows.iter_mut().filter(|row| row.status == Status::Honoured) {
+            if super::oidc::is_for_console(set, &row.key) {
+                continue;
+            }
             let is_own = [LOGIN_CONFIG, LOGIN_TIMEOUT].contains(&row.key.as_str());
             if is_own || find_for_key(&row.key).is_some_and(|setting| setting.is_sasl()) {
                 row.mark(Status::NoEffect, "no listener uses SASL");

@@ -11,6 +11,7 @@ use super::keys::{INTER_BROKER_LISTENER, INTER_BROKER_PROTOCOL};
 use super::tls::ADMIN;
 use super::{Config, Problems, Topology};
 use crate::net::listener_prefix;
+use crate::security::sasl::oauth::oidc::Provider;
 use crate::security::sasl::{
     Authenticator, ClientLogin, ENABLED_MECHANISMS, Mechanism, Settings, Shared,
 };
@@ -33,6 +34,8 @@ pub struct NodeSasl {
     pub(crate) to_controllers: Option<ClientLogin>,
     /// The SASL login for connections to the inter-broker listeners of other nodes.
     pub(crate) to_brokers: Option<ClientLogin>,
+    /// The identity provider of console logins.
+    pub(crate) provider: Option<Arc<Provider>>,
     pub(crate) shared: Shared,
     pub notes: Vec<String>,
 }
@@ -125,11 +128,13 @@ impl Config {
             let loaded = Authenticator::load(&set, ADMIN, &sasl.shared);
             sasl.admin = loaded.map_err(|it| problems.push(format!("{it} (admin listener)"))).ok();
         }
+        sasl.provider = Provider::load(&self.texts).map_err(|it| problems.push(it)).ok().flatten();
         if problems.is_empty() {
             problems
                 .extend(sasl.load_logins(&self.with_saved_renewal(topology.roles), topology).err());
         }
         sasl.notes = unused::notes(&set, &sasl, topology);
+        sasl.notes.extend(super::oidc::notes(&set, &sasl, topology));
         if problems.is_empty() { Ok(sasl) } else { Err(Problems(problems)) }
     }
 

@@ -5,10 +5,13 @@ use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::metadata::RegisterBrokerRecord;
+use crate::types::settings::keys::{GROUPS_CLAIM, PRINCIPAL_PREFIX};
 
 const CLASS: &str = "authorizer.class.name";
 const SUPER_USERS: &str = "super.users";
 const ALLOW_IF_NO_ACL: &str = "allow.everyone.if.no.acl.found";
+/// Marks the part of a fingerprint that stands for the groups claim.
+const GROUPS_MARK: &str = ",groups=";
 
 /// The authorizer classes of ZooKeeper-based Kafka clusters, which have the same rules as
 /// `StandardAuthorizer`.
@@ -22,17 +25,23 @@ pub struct AclSettings {
     pub super_users: BTreeSet<String>,
     /// The value of `allow.everyone.if.no.acl.found`.
     pub allow_if_no_acl: bool,
+    /// The value of `sasl.oauthbearer.groups.claim.name`. Empty if tokens give no groups.
+    pub groups_claim: String,
+    /// The value of `sasl.oauthbearer.principal.prefix`.
+    pub principal_prefix: String,
 }
 
 impl AclSettings {
-    pub const KEYS: [&str; 3] = [CLASS, SUPER_USERS, ALLOW_IF_NO_ACL];
+    pub const KEYS: [&str; 5] =
+        [CLASS, SUPER_USERS, ALLOW_IF_NO_ACL, GROUPS_CLAIM, PRINCIPAL_PREFIX];
     pub(crate) const FINGERPRINT_PREFIX: &str = "authorizer:";
     pub const STANDARD_CLASS: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
     /// Parses the authorizer settings. `get` returns the value of a key, if set. Returns `None` if
     /// no authorizer is configured.
     pub fn parse<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Option<Self>, String> {
-        let [class, users, allow] = Self::KEYS.map(|key| get(key).unwrap_or_default().trim());
+        let [class, users, allow, claim, prefix] =
+            Self::KEYS.map(|key| get(key).unwrap_or_default().trim());
         let standard = Self::STANDARD_CLASS;
         let allow_if_no_acl = allow.eq_ignore_ascii_case("true");
         if class.is_empty() {
@@ -53,7 +62,8 @@ impl AclSettings {
         }
         let super_users =
             super_users(users).map_err(|reason| format!("{SUPER_USERS}={users}: {reason}"))?;
-        Ok(Some(Self { super_users, allow_if_no_acl }))
+        let (groups_claim, principal_prefix) = (claim.to_owned(), prefix.to_owned());
+        Ok(Some(Self { super_users, allow_if_no_acl, groups_claim, principal_prefix }))
     }
 
     pub fn is_super_user(&self, principal: &str) -> bool {
@@ -65,7 +75,19 @@ impl AclSettings {
     pub fn fingerprint(&self) -> String {
         let users = Vec::from_iter(self.super_users.iter().cloned()).join(";");
         let (prefix, users) = (Self::FINGERPRINT_PREFIX, xxh3_64(users.as_bytes()));
-        format!("{prefix}{},{users:x}", self.allow_if_no_acl)
+        // An unset setting adds nothing, so that the fingerprint equals that of a release without the setting.
+        let part = |mark: &str, value: &str| match value {
+            "" => String::new(),
+            _ => format!("{mark}{:x}", xxh3_64(value.as_bytes())),
+        };
+        let (groups, names) =
+            (part(GROUPS_MARK, &self.groups_claim), part(",prefix=", &self.principal_prefix));
+        format!("{prefix}{},{users:x}{groups}{names}", self.allow_if_no_acl)
+    }
+
+    /// Returns true if the broker has an authorizer and takes groups from OAuth tokens.
+    pub fn reads_groups(broker: &RegisterBrokerRecord) -> bool {
+        Self::fingerprint_of(broker).is_some_and(|it| it.contains(GROUPS_MARK))
     }
 
     /// Returns the authorizer fingerprint in a broker's registration, or `None` if the broker has

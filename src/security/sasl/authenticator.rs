@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::RwLock;
@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use super::credentials::{Credentials, NoCredentials};
 use super::mechanisms::{self, Server};
 use super::metrics::Metrics;
+use super::oauth::oidc::Provider;
 use super::{
     Authenticated, ClientLogin, ENABLED_MECHANISMS, Failure, Login, Mechanism, Settings, Workers,
 };
@@ -27,12 +28,23 @@ pub struct Shared {
     pub metrics: Metrics,
     audit: Arc<RwLock<Audit>>,
     credentials: watch::Sender<Option<Arc<dyn Credentials>>>,
+    provider: Arc<OnceLock<Arc<Provider>>>,
 }
 
 impl Shared {
     /// Returns one message for each listener whose last JWKS fetch had a problem.
     pub fn key_problems(&self) -> Vec<String> {
         self.metrics.keys.problems()
+    }
+
+    /// Starts to fetch the keys of the console's identity provider, and to report its problems.
+    pub fn watch_provider(&self, provider: &Arc<Provider>) {
+        self.provider.get_or_init(|| provider.clone()).activate();
+    }
+
+    /// Why new console logins fail at present, if they do.
+    pub fn provider_problem(&self) -> Option<String> {
+        self.provider.get()?.problem()
     }
 
     pub fn set_audit(&self, audit: Audit) {
@@ -204,6 +216,10 @@ impl Authenticator {
     /// validating settings starts nothing.
     pub fn activate(&self) {
         self.enabled.iter().for_each(|it| it.server.as_dyn().activate(&self.shared.metrics.keys));
+    }
+
+    pub fn listener(&self) -> &str {
+        &self.listener
     }
 
     pub fn mechanisms(&self) -> Vec<Mechanism> {

@@ -75,6 +75,8 @@ pub struct Authenticated {
     pub(crate) expires_ms: Option<TimestampMs>,
     /// True if the password matched only a SCRAM credential stored in the metadata, which clients can change.
     pub is_stored_user: bool,
+    /// The groups that an OAuth token names, without `Group:`, sorted and each once.
+    pub groups: Arc<[String]>,
 }
 
 impl Authenticated {
@@ -85,6 +87,7 @@ impl Authenticated {
             token_id: None,
             expires_ms: None,
             is_stored_user: false,
+            groups: Arc::default(),
         }
     }
 }

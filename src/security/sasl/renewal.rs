@@ -129,6 +129,16 @@ impl<T: Send + Sync + 'static> Renewal<T> {
         });
     }
 
+    /// The unexpired value, without waiting for a fetch.
+    pub(super) fn cached(&self) -> Option<Arc<T>> {
+        self.state.borrow().valid()
+    }
+
+    /// The error of the latest fetch, if it failed.
+    pub(super) fn failure(&self) -> Option<Failure> {
+        self.state.borrow().failure.clone()
+    }
+
     /// Returns an unexpired value, fetching one first if necessary. Cancel safe.
     pub(super) async fn get(self: &Arc<Self>) -> Result<Arc<T>, Failure> {
         self.activate();

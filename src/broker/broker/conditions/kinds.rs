@@ -133,14 +133,20 @@ kinds! {
         "search the broker's log for \"cannot compact log\", which has the partition and the error";
     LIMIT_NEAR = warning "limit-near",
         "delete what is unused, or raise the limit";
+    TOPIC_LIMIT_EXCEEDED = warning "topic-limit-exceeded",
+        "`kontiki topic limits` names the topics; change or delete them, or ease the limit with `kontiki topic limit`";
     CLIENTS_REFUSED = warning "clients-refused",
         "find the clients that use the limit up with `kontiki client list`, or raise it";
     CERTIFICATE_EXPIRING = warning "certificate-expiring",
         "replace the key store; the node loads it without a restart";
     TLS_RELOAD_FAILING = warning "tls-reload-failing",
         "repair the files before the node restarts; its log has the error";
+    DORMANT_ACLS = warning "acls-dormant",
+        "create the role or set sasl.oauthbearer.groups.claim.name to give them an effect, or remove them with `kontiki acl remove --principal`";
     OAUTH_KEYS_FAILING = warning "oauth-keys-failing",
         "check the identity provider and sasl.oauthbearer.jwks.endpoint.url; the node's log has the error";
+    OIDC_FAILING = warning "oidc-failing",
+        "check the identity provider and admin.oidc.*; existing logins and passwords go on";
     TRANSACTION_HANGING = warning "transaction-hanging",
         "find its id with `kontiki txn list`, and end it with `kontiki txn abort ID`";
     BUCKET_UNUSABLE = warning "bucket-unusable",

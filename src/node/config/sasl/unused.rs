@@ -11,7 +11,7 @@ use super::{
 };
 use crate::config::keys::{INITIAL_USERS, LISTENERS, PROTOCOL_MAP};
 use crate::config::tls::ADMIN;
-use crate::config::{Topology, bitnami, initial_users};
+use crate::config::{Topology, bitnami, initial_users, oidc};
 use crate::metadata::config::list_items;
 use crate::net::listener_prefix;
 use crate::security::sasl::{
@@ -42,6 +42,7 @@ pub(super) fn problems(set: &Explicit, topology: &Topology) -> Vec<String> {
     // A dedicated controller often shares these settings with the brokers.
     let is_open = !uses_sasl(set, topology) && topology.roles != Roles::Controller;
     let asking = set.iter().filter(|(key, value)| asks_for_sasl(key, value));
+    let asking = asking.filter(|(key, _)| !oidc::is_for_console(set, key));
     let found = asking.filter_map(|(key, _)| {
         let of_listener = split_listener_prefix(key).and_then(|(name, _)| check_listener(set, topology, name));
         let of_node = || is_open.then(|| format!("no listener uses SASL; add a SASL_SSL or SASL_PLAINTEXT listener to {LISTENERS}"));

@@ -75,6 +75,27 @@ keys! {
         "Further host names under which the admin port answers, such as DNS aliases and service names. Comma-separated.";
     ADMIN_OPEN_METRICS "admin.metrics.anonymous" = "false", "Serve /metrics to every caller, also where the admin port requires a login.";
     ADMIN_PLAINTEXT_LOGIN "admin.plaintext.login" = "false", "Accept passwords and tokens over plain HTTP from beyond loopback.";
+    OIDC_ISSUER "admin.oidc.issuer" = "",
+        "Issuer URL of the OpenID Connect provider at which people log in to the console. Default: no such login.";
+    OIDC_CLIENT_ID "admin.oidc.client.id" = "", "Id of the console's client at that provider.";
+    OIDC_CLIENT_SECRET "admin.oidc.client.secret" = "", "Secret of that client. Default: none, for a public client.";
+    OIDC_REDIRECT_URLS "admin.oidc.redirect.urls" = "",
+        "URLs of the console as browsers reach it, each registered at the provider. Comma-separated.";
+    OIDC_SCOPES "admin.oidc.scopes" = "openid,profile,email", "Scopes that a console login asks for. Comma-separated.";
+    OIDC_LIFETIME "admin.oidc.login.lifetime.ms" = "3600000", "How long a console login lasts. From 1 second to 24 hours.";
+    OIDC_TRUSTSTORE "admin.oidc.ssl.truststore.location" = "",
+        "As ssl.truststore.location, for the provider. Default: the system's certificates.";
+    "admin.oidc.ssl.truststore.password" = "", "As ssl.truststore.password, for the provider.";
+    "admin.oidc.ssl.truststore.type" = "", "As ssl.truststore.type, for the provider.";
+    "admin.oidc.proxy.url" = "", "HTTP proxy through which the node reaches the provider, as `http://HOST:PORT`.";
+    "admin.oidc.proxy.username" = "", "User name at that proxy.";
+    "admin.oidc.proxy.password" = "", "Password at that proxy.";
+    GROUPS_CLAIM "sasl.oauthbearer.groups.claim.name" = "",
+        "Claim of a token that lists the user's groups: a name, or a JSON Pointer such as /realm_access/roles. For all listeners and the console. Default: no groups.";
+    PRINCIPAL_PREFIX "sasl.oauthbearer.principal.prefix" = "",
+        "Put before the user name of every token, to keep it apart from other users. For all listeners and the console.";
+    EXPECTED_TYPE "sasl.oauthbearer.expected.type" = "",
+        "The typ header that an access token must have, such as at+jwt. Default: any.";
     ALLOW_UNAUTHENTICATED "allow.unauthenticated.listeners" = "false",
         "Allow listeners beyond loopback that do not authenticate their clients.";
     ALLOW_UNENFORCED_ACLS "allow.unenforced.acls" = "false",

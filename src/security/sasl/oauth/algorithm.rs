@@ -52,6 +52,8 @@ static ACCEPTED: [Algorithm; 9] = {
 
 impl Algorithm {
     pub(super) fn named(name: &str) -> Option<&'static Self> {
+        // RFC 9864 has a new name for EdDSA with the one curve that is accepted.
+        let name = if name == "Ed25519" { "EdDSA" } else { name };
         ACCEPTED.iter().find(|algorithm| algorithm.name == name)
     }
 

@@ -4,6 +4,7 @@
 //! make a client send a local file to a server.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -86,6 +87,14 @@ impl Endpoint {
 }
 
 impl Http {
+    /// An endpoint with the default timeouts. `None` if `url` is not an HTTP URL.
+    pub(super) fn new(url: &str, tls: &tls::Settings, proxy: Option<Proxy>) -> Option<Self> {
+        let (uri, address) = parse_http(url)?;
+        let tls = (uri.scheme_str() == Some("https")).then(|| tls.clone());
+        let timeout = Duration::from_millis(TIMEOUT_MS);
+        Some(Self { uri, address, tls, proxy, connect_timeout: timeout, read_timeout: timeout })
+    }
+
     /// The URL without its query, for messages.
     pub(super) fn name(&self) -> String {
         format!(
@@ -122,6 +131,14 @@ impl Http {
         }
         Ok((status, body))
     }
+}
+
+/// Returns true if `url` is plain HTTP to a host other than loopback.
+pub fn is_exposed(url: &str) -> bool {
+    parse_http(url).is_some_and(|(uri, HostPort { host, .. })| {
+        let is_loopback = host.parse().is_ok_and(|it: IpAddr| it.to_canonical().is_loopback());
+        uri.scheme_str() == Some("http") && !is_loopback && !host.eq_ignore_ascii_case("localhost")
+    })
 }
 
 fn file_path(text: &str) -> Option<PathBuf> {

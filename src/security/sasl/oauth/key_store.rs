@@ -19,9 +19,9 @@ use crate::sasl::{Failure, Settings};
 use crate::types::log::warn;
 use crate::types::time;
 
-pub(super) const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+pub const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const REFRESH: &str = "sasl.oauthbearer.jwks.endpoint.refresh.ms";
-const NO_KEYS: &str =
+pub(super) const NO_KEYS: &str =
     "the JWKS has no signing key of type RSA (2048 bits or more), P-256, P-384 or Ed25519";
 /// The minimum interval between JWKS fetches that are triggered by unknown key ids.
 const ON_DEMAND_SPACING: Duration = Duration::from_secs(2);

@@ -2,8 +2,10 @@
 //!
 //! ```text
 //! server -> key_store (rotation) -> keys (signatures)      client -> token_source
-//!        -> jwt (claims)                                   both   -> message, endpoint
+//!        -> jwt (claims) -> names (user, groups)           both   -> message, endpoint
 //! ```
+//! The console's login, [`oidc`], uses the same keys, claims and names.
+//!
 //! Invariant: a token is accepted only with a signature by a public key from the configured JWKS. Nothing in a token
 //! chooses a URL or a file.
 
@@ -16,6 +18,8 @@ pub mod jwt;
 mod key_store;
 pub mod keys;
 pub mod message;
+mod names;
+pub mod oidc;
 #[cfg(test)]
 mod provider_test;
 mod server;
@@ -24,6 +28,9 @@ mod server_test;
 mod token_source;
 
 pub(super) use self::client::client;
+pub use self::endpoint::is_exposed;
+pub use self::jwt::AUDIENCE;
+pub use self::key_store::JWKS_URL;
 pub(crate) use self::key_store::KeyMetrics;
 pub(super) use self::server::server;
 use super::Settings;

@@ -107,7 +107,7 @@ impl Exchange {
         let parsed = self.workers.run(parse).await?;
         let (token, id) = parsed.ok_or_else(|| Failure::denied("malformed OAUTHBEARER message"))?;
         match self.validator.clone().verify(token, self.workers.clone()).await {
-            Ok(login) if id.is_some_and(|id| *id != *login.user) => {
+            Ok(login) if id.is_some_and(|id| !self.validator.expected.is_user(&id, &login)) => {
                 let reason = "the authorization id differs from the token's subject";
                 let message = format!("Authentication failed: {reason}");
                 Err(Failure::denied(reason).with_message(message).with_user(&login.user))

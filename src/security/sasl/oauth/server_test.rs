@@ -323,3 +323,73 @@ fn incomplete_or_unsupported_settings_are_refused_by_name() {
     let waiver = ("sasl.oauthbearer.allow.unverified.issuer", "true");
     assert_eq!(problem(&[(HANDLER, &handler), (ISSUER, ""), waiver]), None);
 }
+
+#[tokio::test]
+async fn ed25519_is_accepted_under_both_of_its_names() {
+    for [of_key, of_token] in [["Ed25519", "Ed25519"], ["Ed25519", "EdDSA"], ["EdDSA", "Ed25519"]] {
+        let (provider, server) = start(&[]).await;
+        let mut key = jwk(1);
+        key["alg"] = of_key.into();
+        provider.publish(&[key]);
+        assert_eq!(user(&server, sign(1, &json!({"alg": of_token}))).await.unwrap(), "alice");
+    }
+}
+
+#[tokio::test]
+async fn the_type_of_a_token_counts_only_if_one_is_expected() {
+    const TYPE: &str = "sasl.oauthbearer.expected.type";
+    let ((_lenient, any), (_strict, expecting)) =
+        (start(&[]).await, start(&[(TYPE, "at+jwt")]).await);
+    for (kind, is_expected) in [
+        (json!("at+jwt"), true),
+        (json!("application/AT+JWT"), true),
+        (json!("JWT"), false),
+        (json!(null), false),
+        (json!(7), false),
+    ] {
+        let token = sign(1, &json!({"alg": "EdDSA", "typ": kind}));
+        assert!(user(&any, token.clone()).await.is_ok(), "{kind}");
+        let refusal = user(&expecting, token).await.err();
+        assert_eq!(
+            refusal.map(|it| it.reason.contains(TYPE)),
+            (!is_expected).then_some(true),
+            "{kind}"
+        );
+    }
+}
+
+#[test]
+fn an_access_token_may_have_what_an_id_token_may_not() {
+    let mut claims = claims();
+    (claims["sub"], claims["iat"], claims["groups"]) = (json!(" alice "), json!(9000), json!([7]));
+    claims["hasgroups"] = true.into();
+    let token = unsigned(&json!({"alg": "RS256"}), &claims) + ".";
+    let login = Expected::of(&listener("", &[]))
+        .unwrap()
+        .check(&Jwt::parse(&token).unwrap(), 1000)
+        .unwrap();
+    assert_eq!((&*login.user, login.groups.len()), ("alice", 0));
+}
+
+#[tokio::test]
+async fn a_login_has_the_prefix_and_the_groups_of_its_token() {
+    let names = [
+        ("sasl.oauthbearer.principal.prefix", "oidc:"),
+        ("sasl.oauthbearer.groups.claim.name", "aud"),
+    ];
+    let (_provider, server) = start(&names).await;
+    for (id, is_accepted) in
+        [("", true), ("a=alice", true), ("a=oidc:alice", true), ("a=bob", false)]
+    {
+        let message = format!("n,{id},\x01auth=Bearer {}\x01\x01", token(1));
+        match server.clone().start(Workers::new()).step(message.as_bytes()).await {
+            Ok(Step::Done(_, login)) if is_accepted => {
+                assert_eq!(
+                    (&*login.user, login.groups.join(",")),
+                    ("oidc:alice", "kafka".to_owned())
+                );
+            }
+            other => assert!(other.is_err() && !is_accepted, "{id}: {other:?}"),
+        }
+    }
+}
