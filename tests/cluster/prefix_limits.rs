@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::applications::scenario;
 use crate::harness::kafka::call;
 use crate::harness::request;
-use crate::link::site::{Server, assert_names, becomes, log};
+use crate::link::site::{OFTEN, Server, assert_names, becomes, log};
 
 /// Asserts that the command `line` and an HTTP request are refused with `message`, also as dry runs.
 fn assert_alike(
@@ -26,7 +26,8 @@ fn assert_alike(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_front_end_gives_the_same_verdict_also_after_a_kill() {
-    let mut server = Server::start().await;
+    let mut server = Server::prepare(&[("auto.create.topics.enable", "true")]);
+    server.launch().await;
     server.ok("topic create p.a --partitions 3");
     server.ok("topic limit --prefix p. --max-partitions 4");
     let body = json!({"prefix": "p.", "max_retention_ms": "10d"});
@@ -81,6 +82,9 @@ async fn every_front_end_gives_the_same_verdict_also_after_a_kill() {
     assert_eq!(server.topics().await, ["p.a"]);
 
     server.ok("topic limit --prefix p. --max-partitions 2");
+    let asked = MetadataRequestTopic { name: Some("p.auto".into()), ..Default::default() };
+    let auto_create = MetadataRequest { topics: Some(vec![asked]), ..Default::default() };
+    assert_eq!(call(address, 9, &auto_create).topics[0].error_code, refused);
     let exceeded = "prefix p. exceeds its limit (at most 2 partitions)";
     assert_names(&server.ok("cluster status")["conditions"], &["topic-limit-exceeded", exceeded]);
     let listed = request(server.admin_port, "GET", "/v1/limits?topic=p.x", None).unwrap().json();
@@ -120,9 +124,9 @@ async fn a_restore_brings_limits_back_and_a_limit_holds_up_restores_and_mirrors(
     source.ok("topic create m -p 2");
     source.write("m", "c").await;
     target.ok("topic limit m --max-partitions 1");
-    target.link("l", &source.address);
     let problem = "topic m would have 2 partitions, over its limit of 1";
-    target.reports("l", "problems", &[problem]).await;
+    let create = format!("link create l --source {} --topic m {OFTEN}", source.address);
+    target.refused(&create, &["link l was created, and keeps trying", problem]);
     let is_named = async || target.ok("cluster status")["conditions"].to_string().contains(problem);
     becomes("the mirror's condition", true, is_named).await;
     target.ok("topic unlimit m");
@@ -156,7 +160,6 @@ ada topic create team.a.x -p 1
 listed=$(ada topic limits 2>&1)
 [[ $listed == *'1 other topic'*'prefix team. '*'1 (max 1)'* && $listed != *secret* && $listed != *other.* ]]
 ends 1 CLUSTER_AUTHORIZATION_FAILED ada topic unlimit --prefix team.a.
-ends 1 POLICY_VIOLATION ada produce team.a.auto <<<record
 for dry in --dry-run ''; do
   ends 1 'use 2 replicas' kontiki topic alter team.a.x -r 1 $dry
   ends 1 'use 2 replicas' kontiki partition move team.a.x 0 --to 1 $dry

@@ -128,7 +128,9 @@ impl Request for ChangeLimits {
                 Scope::Prefix(_) => format!("no topic has the {scope} yet"),
             });
         }
-        warnings.extend(warn_of_defaults(image, context, &self.set));
+        if topics.is_empty() || matches!(scope, Scope::Prefix(_)) {
+            warnings.extend(warn_of_defaults(image, context, &self.set));
+        }
         let wider = image.limits_of(scope.name()).into_iter();
         let wider = wider.filter(|(it, _)| it != scope && matches!(it, Scope::Prefix(_)));
         warnings.extend(wider.map(|(it, limits)| format!("the {it} also applies: {limits}")));
