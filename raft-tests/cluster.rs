@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kontiki::controller::{
@@ -48,6 +49,10 @@ struct Network {
     unacknowledged: Mutex<BTreeSet<NodeId>>,
     /// Leadership transfer messages from these nodes are lost.
     lost_transfers: Mutex<BTreeSet<NodeId>>,
+    /// The next reply to a snapshot is lost.
+    loses_snapshot_reply: AtomicBool,
+    /// How much longer each snapshot is on its way.
+    snapshot_delay: Mutex<Duration>,
     /// What every answer takes.
     delay: Mutex<Duration>,
     /// Machines that are off: nobody refuses a connection there.
@@ -104,6 +109,11 @@ impl Router for Wire {
                 std::future::pending::<()>().await;
             }
             let is_append = frame.kind == Kind::RaftAppend;
+            let is_snapshot = frame.kind == Kind::RaftSnapshot;
+            if is_snapshot {
+                let delay = *network.snapshot_delay.lock();
+                sleep(delay).await;
+            }
             let served =
                 tokio::spawn(
                     async move { target.quorum.on_frame(Some(hello(&from)), frame).await },
@@ -114,7 +124,10 @@ impl Router for Wire {
                 sleep(delay).await;
             }
             let is_lost = is_append && network.unacknowledged.lock().contains(&from_id);
-            if is_lost || network.is_cut(to, from_id) {
+            let is_lost_snapshot = is_snapshot
+                && reply.is_ok()
+                && network.loses_snapshot_reply.swap(false, Ordering::Relaxed);
+            if is_lost || is_lost_snapshot || network.is_cut(to, from_id) {
                 std::future::pending::<()>().await;
             }
             reply.map_err(NetError::Remote)
@@ -411,11 +424,19 @@ impl Cluster {
         self.network.unacknowledged.lock().insert(NodeId(node));
     }
 
-    /// From now on every answer takes so long.
+    pub(crate) fn lose_next_snapshot_reply(&self) {
+        self.network.loses_snapshot_reply.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn delay_snapshots(&self, by: Duration) {
+        *self.network.snapshot_delay.lock() = by;
+    }
+
     pub(crate) fn lose_transfers_of(&self, node: i32) {
         self.network.lost_transfers.lock().insert(NodeId(node));
     }
 
+    /// From now on every answer takes so long.
     pub(crate) fn delay_answers(&self, by: Duration) {
         *self.network.delay.lock() = by;
     }

@@ -1,6 +1,10 @@
 //! Snapshots: made, shipped, loaded, and refused.
 
-use crate::cluster::{Cluster, eventually};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::cluster::{Cluster, PATIENCE, eventually};
 
 pub(crate) async fn written(cluster: &Cluster, node: i32, count: usize) {
     for _ in 0..count {
@@ -42,6 +46,41 @@ async fn a_node_that_missed_too_much_gets_a_snapshot() {
     cluster.leader().await;
     let again = cluster.converged().await;
     assert!(again.next_producer_id >= image.next_producer_id);
+}
+
+/// Returns a cluster whose only voter, node 1, has purged the start of its log. A new node needs a snapshot.
+async fn with_purged_log() -> Cluster {
+    let mut cluster = Cluster::of(1);
+    cluster.snapshot_entries = 10;
+    cluster.start(1).await;
+    cluster.leader().await;
+    cluster.node(1).register().await;
+    written(&cluster, 1, 60).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_reply_to_a_snapshot_holds_a_node_up_only_briefly() {
+    let mut cluster = with_purged_log().await;
+    cluster.lose_next_snapshot_reply();
+    let started = Instant::now();
+    cluster.start(2).await;
+    written(&cluster, 1, 1).await;
+    cluster.converged().await;
+    let took = started.elapsed();
+    assert!(took > Duration::from_secs(1), "no reply was lost");
+    assert!(took < Duration::from_secs(25), "the node got no entries for {took:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_arrives_over_a_link_that_is_too_slow_for_the_first_attempt() {
+    let mut cluster = with_purged_log().await;
+    cluster.delay_snapshots(Duration::from_secs(3));
+    cluster.open(2).await;
+    let joining = tokio::time::timeout(PATIENCE, cluster.join_all());
+    joining.await.expect("the snapshot arrives");
+    written(&cluster, 1, 1).await;
+    cluster.converged().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -44,8 +44,13 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// and where replies take a little longer, everybody would follow a leader that knows of nobody.
 pub(super) const REPLY_PATIENCE: u32 = 4;
 
-/// One chunk of a snapshot; the last one includes that it is saved and installed.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Bounds of the wait for the reply to a chunk of a snapshot. The last reply comes when the snapshot is saved and
+/// installed. The receiver gets no log entries meanwhile, so a lost message holds it up for the whole wait.
+const SNAPSHOT_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+const SNAPSHOT_TIMEOUT_MAX: Duration = Duration::from_secs(30);
+
+/// The wait is a second longer for so many bytes of a snapshot, because a large one is costly to send again.
+const SNAPSHOT_BYTES_PER_SECOND: u64 = 64 << 10;
 
 /// Three round trips, to a node that may be far away and busy.
 const PRESENCE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -103,13 +108,21 @@ pub(super) struct Network {
     factory: NetworkFactory,
     to: RaftNodeId,
     first_address: HostPort,
+    /// How long the last call with a chunk of a snapshot took. A retry waits at least twice as long, and so
+    /// adapts to a slow link or disk.
+    last_chunk_took: Duration,
 }
 
 impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     type Network = Network;
 
     async fn new_client(&mut self, target: RaftNodeId, node: &Member) -> Network {
-        Network { factory: self.clone(), to: target, first_address: node.peer.clone() }
+        Network {
+            factory: self.clone(),
+            to: target,
+            first_address: node.peer.clone(),
+            last_chunk_took: Duration::ZERO,
+        }
     }
 }
 
@@ -233,6 +246,8 @@ impl RaftNetworkV2<TypeConfig> for Network {
         let encoded = tasks::spawn_blocking(move || image.to_snapshot()).await;
         let bytes = Bytes::from(encoded.map_err(|error| NetworkError::new(&error))?);
         let size = bytes.len() as u64;
+        let expected = SNAPSHOT_TIMEOUT_MIN + Duration::from_secs(size / SNAPSHOT_BYTES_PER_SECOND);
+        let within = expected.max(2 * self.last_chunk_took).min(SNAPSHOT_TIMEOUT_MAX);
         let send = async {
             let mut rest = bytes;
             loop {
@@ -240,9 +255,11 @@ impl RaftNetworkV2<TypeConfig> for Network {
                 let chunk = rest.split_to(rest.len().min(SNAPSHOT_CHUNK_SIZE));
                 let meta = snapshot.meta.clone();
                 let message = SnapshotChunk { vote, meta, offset, size };
-                let reply: Option<SnapshotResponse<TypeConfig>> =
-                    self.call(Kind::RaftSnapshot, message, chunk, SNAPSHOT_TIMEOUT).await?;
-                match reply {
+                let sent = time::now();
+                let reply: Result<Option<SnapshotResponse<TypeConfig>>, _> =
+                    self.call(Kind::RaftSnapshot, message, chunk, within).await;
+                self.last_chunk_took = time::now() - sent;
+                match reply? {
                     Some(response) => return Ok(response),
                     None if rest.is_empty() => {
                         return Err(NetworkError::from_string(
