@@ -27,6 +27,8 @@ use Standing::{Drawn, Excused, OfLink};
 const WRITES: &[O] =
     &[O::Write, O::Tombstone, O::OldWrite, O::BulkWrite, O::ShortLivedProducer, O::Transact];
 const SECURITY: Standing = Excused("it decides who may ask, not what logs and groups hold");
+const OF_ACCESS: Standing =
+    Excused("it needs an authorizer; the simulator draws it between the generator's steps");
 const GIVES_UP_DATA: Standing =
     Excused("it gives up acknowledged records on purpose, so the model could promise nothing");
 const SHARE_STATE: Standing = Excused("Kafka's brokers send it to each other; Kontiki's do not");
@@ -115,6 +117,14 @@ const TABLE: &[(&str, Standing)] = &[
         "POST /v1/protections, DELETE /v1/protections",
         Excused("it only refuses requests that are drawn"),
     ),
+    (
+        "POST /v1/limits, DELETE /v1/limits",
+        Excused("`Limiter` draws it between the generator's steps"),
+    ),
+    ("POST /v1/roles, DELETE /v1/roles/{role}", OF_ACCESS),
+    ("POST /v1/roles/{role}/members, DELETE /v1/roles/{role}/members", OF_ACCESS),
+    ("POST /v1/logins, DELETE /v1/logins/current, DELETE /v1/users/{user}/logins", OF_ACCESS),
+    ("POST /v1/logins/begin", Excused("it returns the provider's URL, and stores nothing")),
     ("CreateAcls, DeleteAcls, POST /v1/acls, DELETE /v1/acls", SECURITY),
     (
         "AlterUserScramCredentials, POST /v1/users, PATCH /v1/users/{user}, DELETE /v1/users/{user}",

@@ -6,5 +6,5 @@
 pub mod checker;
 pub mod model;
 
-use kontiki_control::metadata;
+use kontiki_control::{controller, metadata};
 use kontiki_protocol::types;

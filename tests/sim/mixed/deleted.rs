@@ -11,7 +11,7 @@ use kontiki_control::metadata::deleted::hidden_name;
 use kontiki_protocol::protocol::ErrorCode;
 use kontiki_protocol::types::TopicId;
 use kontiki_protocol::types::tasks::sleep;
-use kontiki_verify::model::{Anomaly, Finding, Outcome, Undelete};
+use kontiki_verify::model::{Anomaly, Finding, Limiter, Outcome, Undelete};
 
 use super::driver::{Driver, HEALED_WITHIN, LOOK_EVERY};
 use super::elapsed;
@@ -36,6 +36,9 @@ impl Driver<'_> {
             let breach = find_breach(&self.newest, &image, &self.late_unprotects)
                 .filter(|_| !self.model.is_rolled_back());
             self.findings.extend(breach.map(|text| Finding::new(Anomaly::Lost, None, text)));
+            let breach =
+                Limiter::find_breach(&self.newest, &image).filter(|_| !self.model.is_rolled_back());
+            self.findings.extend(breach.map(|text| Finding::new(Anomaly::Phantom, None, text)));
             self.newest = image;
         }
         self.tell_time();

@@ -11,10 +11,11 @@ use kontiki_control::metadata::{InternalTopic, MetadataDelta, MetadataImage};
 use kontiki_protocol::types::ConfigResource;
 use kontiki_protocol::types::tasks::sleep;
 use kontiki_verify::model::{
-    Anomaly, Facts, FaultKind, Finding, Generator, Model, Op, Outcome, Partition, PartitionFacts,
-    Producer, Registrar, Setup, Step, Write,
+    Anomaly, Facts, FaultKind, Finding, Generator, Limiter, Model, Op, Outcome, Partition,
+    PartitionFacts, Producer, Registrar, Setup, Step, Write,
 };
 
+use super::access::Teams;
 use super::link::Link;
 use super::operator::alter_configs;
 use super::producers::Producers;
@@ -49,6 +50,8 @@ pub(super) struct Driver<'a> {
     pub(super) newest: Arc<MetadataImage>,
     /// The protections that an unanswered request may still remove.
     pub(super) late_unprotects: BTreeSet<Scope>,
+    pub(super) limiter: Option<Limiter>,
+    pub(super) teams: Option<Teams>,
 }
 
 impl<'a> Driver<'a> {
@@ -57,6 +60,7 @@ impl<'a> Driver<'a> {
         setup: &'a Setup,
         model: &'a mut Model,
         tiering: Option<Tiering>,
+        has_teams: bool,
     ) -> Self {
         Self {
             cluster,
@@ -71,6 +75,8 @@ impl<'a> Driver<'a> {
             image: Arc::default(),
             newest: Arc::default(),
             late_unprotects: BTreeSet::new(),
+            limiter: has_teams.then(|| Limiter::new(setup.seed)),
+            teams: has_teams.then(Teams::default),
         }
     }
 
@@ -107,6 +113,7 @@ impl<'a> Driver<'a> {
             self.register_schema(Registrar::new_subject).await;
             self.judge_purges().await;
             self.judge_uses().await;
+            self.judge_access().await;
             self.judge_bucket().await;
             self.judge_tails();
             if self.has_failed() || self.model.is_rolled_back() {
@@ -193,6 +200,8 @@ impl<'a> Driver<'a> {
                 self.use_registry().await;
                 self.test_validation().await;
                 self.change_protections().await;
+                self.change_limits().await;
+                self.change_access().await;
             }
         }
         self.tiering.iter().for_each(|it| it.bucket.heal());
@@ -204,6 +213,7 @@ impl<'a> Driver<'a> {
             self.insist(&step).await;
         }
         self.lift_protections().await;
+        self.lift_limits().await;
     }
 
     /// Repeats a step until it succeeds.
@@ -218,6 +228,7 @@ impl<'a> Driver<'a> {
             }
             self.end_late_drains().await;
             self.lift_protections().await;
+            self.lift_limits().await;
             if elapsed() > deadline - HEALED_WITHIN / 2 {
                 self.look();
                 self.recover_stranded().await;

@@ -3,10 +3,12 @@
 //!
 //! Clients call the broker directly, bypassing the listeners and the request layer.
 
+mod access;
 mod deleted;
 mod driver;
 mod faults;
 mod groups;
+mod limits;
 mod link;
 mod maintenance;
 mod old_metadata;
@@ -38,8 +40,8 @@ use kontiki_net::bucket;
 use kontiki_protocol::types::mutants::Regression;
 use kontiki_protocol::types::simulation::{World, take_marks};
 use kontiki_verify::model::{
-    Anomaly, Capabilities, Coverage, FaultKind, Finding, Model, OpKind, Registrar, Setup, Shape,
-    Tiers,
+    Anomaly, Capabilities, Coverage, FaultKind, Finding, Limiter, Model, OpKind, Registrar, Setup,
+    Shape, Tiers,
 };
 use parking_lot::Mutex;
 
@@ -93,7 +95,7 @@ fn shortcut(regression: Regression) -> (Option<Part>, &'static str) {
 }
 
 /// Once this many seeds of a run have had a cluster link, the run must have covered all code paths in [`link::PATHS`].
-/// The same holds for the code paths of tiered storage and of the schema registry.
+/// The same holds for the code paths of tiered storage, of the schema registry and of teams.
 const FULL_RUN: u64 = 200;
 
 /// Which seeds (none, some or all) run an optional feature, such as a cluster link, alongside the random workload.
@@ -156,6 +158,8 @@ struct Extras {
     links: Share,
     tiers: Share,
     schemas: Share,
+    /// Limits, roles and console logins.
+    teams: Share,
 }
 
 impl Extras {
@@ -165,6 +169,7 @@ impl Extras {
             links: Share::from_environment("LINKS"),
             tiers: Share::from_environment("TIERS"),
             schemas: Share::from_environment("SCHEMAS"),
+            teams: Share::from_environment("TEAMS"),
         }
     }
 }
@@ -201,6 +206,7 @@ struct Run {
     has_link: bool,
     has_registry: bool,
     is_tiered: bool,
+    has_teams: bool,
     trace: u64,
     steps: u64,
     history: Vec<String>,
@@ -227,6 +233,7 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     let has_registry = extras.schemas.includes(Registrar::suits(&setup));
     setup.faults.retain(|it| !(has_link || has_registry) || *it != FaultKind::OldMetadata);
     let is_tiered = extras.tiers.includes(seed % 5 == 1);
+    let has_teams = extras.teams.includes(Limiter::suits(seed));
     let mut tiers = is_tiered.then(|| Tiers::new(seed));
     let mut settings =
         tiers.as_mut().map(|it| it.settings("file:///simulated")).unwrap_or_default();
@@ -245,7 +252,7 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         let findings = block_on(
             &cluster,
-            Driver::new(&cluster, &setup, &mut model, tiering).run(
+            Driver::new(&cluster, &setup, &mut model, tiering, has_teams).run(
                 extras.only,
                 has_link,
                 has_registry,
@@ -268,7 +275,18 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
         vec![Finding::new(Anomaly::NodeDown, None, format!("panic: {}", panic_text(&*panic)))]
     });
     let subject = setup.subject;
-    Run { findings, model, subject, has_link, has_registry, is_tiered, trace, steps, history }
+    Run {
+        findings,
+        model,
+        subject,
+        has_link,
+        has_registry,
+        is_tiered,
+        has_teams,
+        trace,
+        steps,
+        history,
+    }
 }
 
 struct Woken(AtomicBool);
@@ -325,6 +343,7 @@ struct Total {
     linked_seeds: u64,
     tiered_seeds: u64,
     registry_seeds: u64,
+    team_seeds: u64,
     paths: BTreeMap<&'static str, u64>,
     failed: BTreeMap<u64, String>,
 }
@@ -354,19 +373,29 @@ pub(crate) fn seeds(first: u64, count: u64) {
         total.linked_seeds += u64::from(done.has_link);
         total.tiered_seeds += u64::from(done.is_tiered);
         total.registry_seeds += u64::from(done.has_registry);
+        total.team_seeds += u64::from(done.has_teams);
         marks.into_keys().for_each(|path| *total.paths.entry(path).or_default() += 1);
         if let Some(failure) = done.failure() {
             println!("mixed seed {seed} fails: {failure}");
             total.failed.insert(seed, done.model.explain(&done.findings));
         }
     });
-    let Total { steps, coverage, linked_seeds, tiered_seeds, registry_seeds, paths, failed } =
-        total.into_inner();
+    let Total {
+        steps,
+        coverage,
+        linked_seeds,
+        tiered_seeds,
+        registry_seeds,
+        team_seeds,
+        paths,
+        failed,
+    } = total.into_inner();
     println!("{}", coverage.report(&capabilities()));
     let features = [
         ("a link", linked_seeds, link::PATHS),
         ("tiered storage", tiered_seeds, tier::PATHS),
         ("a schema registry", registry_seeds, validation::PATHS),
+        ("limits and roles", team_seeds, access::PATHS),
     ];
     for (feature, seeds, due) in features {
         println!("{seeds} seeds had {feature}, and so many of them reached these situations:");
@@ -378,7 +407,7 @@ pub(crate) fn seeds(first: u64, count: u64) {
     );
     if let Some((seed, explanation)) = failed.first_key_value() {
         println!("{explanation}");
-        let given = ["LINKS", "TIERS", "SCHEMAS", "PARTIAL", "STOPS", "STEPS"]
+        let given = ["LINKS", "TIERS", "SCHEMAS", "TEAMS", "PARTIAL", "STOPS", "STEPS"]
             .map(|name| text(name).map(|it| format!(" {name}={it}")));
         let given = String::from_iter(given.into_iter().flatten());
         println!("again, with all that happened: make sim WORKLOAD=mixed{given} SEED={seed}");
@@ -406,6 +435,7 @@ pub(crate) fn finds(regression: Regression, count: u64) -> bool {
         links: share(&OF_LINKS),
         tiers: share(&OF_TIERS),
         schemas: Share::None,
+        teams: Share::None,
     };
     for seed in (1..=count).filter(|it| has_subject(*it, subject)) {
         let Some(failure) = run(seed, extras, Some(regression), false).failure() else { continue };

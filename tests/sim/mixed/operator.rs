@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kontiki_broker::broker::Broker;
+use kontiki_control::controller::topic_limits::is_limit_refusal;
 use kontiki_control::controller::{
     ConfigChange, ConfigOperation, ControllerCall, ControllerReply, ControllerRequest,
     CreatableTopic, DiskUsage, MorePartitions, NewOperation, OperationRequest, Reassignment,
@@ -12,6 +13,7 @@ use kontiki_control::controller::{
 use kontiki_control::metadata::operations::OperationGoal;
 use kontiki_protocol::protocol::ErrorCode;
 use kontiki_protocol::protocol::native::OffsetQuery;
+use kontiki_protocol::types::simulation::mark;
 use kontiki_protocol::types::{
     ConfigResource, LeaderEpoch, NodeId, TopicId, TopicIdPartition, random,
 };
@@ -104,6 +106,9 @@ impl Cluster {
         let answer = answer.await?;
         answer.map(|()| attempts).map_err(|refusal| {
             super::note(format!("refused: {refusal}"));
+            if is_limit_refusal(&refusal.message) {
+                mark(super::limits::REFUSED);
+            }
             // An earlier attempt that is still on its way can be accepted later.
             let outcome = if attempts == 1 { Outcome::Refused } else { Outcome::Unknown };
             Failed { code: refusal.code, outcome }

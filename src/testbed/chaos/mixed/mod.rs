@@ -14,6 +14,7 @@ mod deleted;
 mod faults;
 mod groups;
 mod internal;
+mod limits;
 mod link;
 mod member;
 mod mirrors;

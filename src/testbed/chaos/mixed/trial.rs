@@ -10,6 +10,7 @@ use tokio::time::sleep;
 
 use super::admin::Metadata;
 use super::faults::Squeeze;
+use super::limits::Limiting;
 use super::link::Link;
 use super::producers::Producers;
 use super::site::Site;
@@ -71,6 +72,7 @@ pub(super) struct Trial {
     pub(super) connections: BTreeMap<NodeId, KafkaConnection>,
     pub(super) producers: Producers,
     pub(super) tiering: Option<Tiering>,
+    pub(super) limiting: Option<Limiting>,
     /// The injected faults that are not healed yet.
     pub(super) faults: Vec<Fault>,
     pub(super) squeezes: BTreeMap<NodeId, Squeeze>,
@@ -132,6 +134,7 @@ impl Trial {
             connections: BTreeMap::new(),
             producers: Producers::default(),
             tiering: None,
+            limiting: None,
             faults: Vec::new(),
             squeezes: BTreeMap::new(),
             backed_up: None,
@@ -168,6 +171,7 @@ impl Trial {
     /// Runs the rounds of steps and checks, and stops after the first round that has findings.
     pub(super) async fn run(&mut self, mut link: Option<&mut Link>) {
         let mut generator = Generator::new(&self.setup);
+        self.limiting = Limiting::of_seed(self.setup.seed);
         let mut registrar = Box::pin(self.open_registry(link.is_some())).await;
         for _ in 0..ROUNDS {
             let (mut end, mut looked, mut steps) = (time::now() + ROUND_MAX, time::now(), 0);
@@ -221,6 +225,9 @@ impl Trial {
                         let _ = Box::pin(self.take_schema_step(&step)).await;
                         end += began.elapsed();
                     }
+                    let began = time::now();
+                    Box::pin(self.change_limits()).await;
+                    end += began.elapsed();
                 }
             }
             self.heal_bucket();
@@ -231,6 +238,7 @@ impl Trial {
                 self.insist(&step, None).await;
             }
             self.await_health().await;
+            Box::pin(self.lift_limits()).await;
             for mut step in generator.reveal(&self.model) {
                 link.iter_mut().for_each(|link| link.prepare(&mut step));
                 if self.findings.is_empty() {
@@ -272,6 +280,7 @@ impl Trial {
             }
             sleep(5 * RETRY).await;
             self.refresh().await;
+            Box::pin(self.lift_limits()).await;
             if time::now() > deadline - self.options.heal_timeout / 2 {
                 Box::pin(self.nudge()).await;
                 if let Some(before) = step.unblocker() {
