@@ -100,7 +100,7 @@ bench-share-groups:
 	cargo build --release --locked
 	benches/share-groups target/release/kontiki $(ARGS)
 
-# The cost of 10,000 ACLs, and the accuracy of byte quotas. ARGS=acls or ARGS=quotas runs one part.
+# The cost of 10,000 ACLs, also with roles, and the accuracy of byte quotas. ARGS=acls, ARGS=roles or ARGS=quotas runs one part.
 bench-security:
 	cargo bench --locked --package kontiki --bench security -- $(ARGS)
 

@@ -30,6 +30,7 @@ mod password;
 mod plan;
 mod quorum;
 mod quota;
+mod role;
 mod reset;
 mod restore;
 mod review;
@@ -96,6 +97,7 @@ enum Command {
     Operation(operation::OperationArgs),
     Metadata(metadata::MetadataArgs),
     Acl(acl::AclArgs),
+    Role(role::RoleArgs),
     Apply(apply::ApplyArgs),
     Export(apply::export::ExportArgs),
     Explain(explain::ExplainArgs),
@@ -145,6 +147,7 @@ pub fn run() -> ExitCode {
         Command::Operation(args) => block_on(operation::run(args)),
         Command::Metadata(args) => block_on(metadata::run(args)),
         Command::Acl(args) => block_on(acl::run(args)),
+        Command::Role(args) => block_on(role::run(args)),
         Command::Apply(args) => block_on(apply::run(args)),
         Command::Export(args) => block_on(apply::export::run(args)),
         Command::Explain(args) => block_on(explain::run(args)),

@@ -5,6 +5,7 @@ use clap::{Subcommand, value_parser};
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{columns, warn};
+use super::review::reviewed;
 use super::session::Session;
 
 #[derive(Debug, Subcommand)]
@@ -23,6 +24,9 @@ pub(super) enum UpgradeCommand {
         /// Validate without finalizing
         #[arg(long)]
         dry_run: bool,
+        /// On a terminal, do not ask before stored ACLs of roles and groups take effect
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -30,13 +34,15 @@ pub(super) async fn run(connect: &Connect, command: UpgradeCommand) -> Result<()
     let session = Session::open(connect).await?;
     match command {
         UpgradeCommand::Status => status(&session).await,
-        UpgradeCommand::Finalize { level, dry_run } => finalize(&session, level, dry_run).await,
+        UpgradeCommand::Finalize { level, dry_run, yes } => {
+            finalize(&session, level, dry_run, yes).await
+        }
     }
 }
 
 async fn status(session: &Session) -> Result<(), Failure> {
     let status = session.service.upgrade_status(&session.context).await?;
-    warn(&status.warning);
+    warn(status.warning.iter().chain(&status.warnings));
     session.output.print(&status, || {
         let (level, newest) = (status.level, status.newest_level);
         let next_step = match &status.blocked_by {
@@ -57,9 +63,18 @@ async fn status(session: &Session) -> Result<(), Failure> {
     })
 }
 
-async fn finalize(session: &Session, level: Option<i16>, dry_run: bool) -> Result<(), Failure> {
-    let finalized = session.service.finalize_upgrade(&session.context, level, dry_run).await?;
-    warn(&finalized.warnings);
+async fn finalize(
+    session: &Session,
+    level: Option<i16>,
+    dry_run: bool,
+    yes: bool,
+) -> Result<(), Failure> {
+    let finalize = async |dry_run| {
+        let mut done = session.service.finalize_upgrade(&session.context, level, dry_run).await?;
+        let review = std::mem::take(&mut done.review);
+        Ok((done, review))
+    };
+    let finalized = reviewed(dry_run, yes, finalize).await?;
     session.output.print(&finalized, || {
         let (level, previous) = (finalized.level, finalized.previous_level);
         if level == previous {

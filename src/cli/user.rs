@@ -163,7 +163,9 @@ pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {
             let logins = service.end_logins(context, &name, dry_run).await?;
             let (name, verb) = (escape(&name), if dry_run { "would end" } else { "ended" });
             output.print(&logins, || match logins.ended {
-                0 => format!("user {name} has no console login; give the name as the console shows it"),
+                0 => format!(
+                    "user {name} has no console login; give the name as the console shows it"
+                ),
                 1 => format!("{verb} 1 console login of user {name}"),
                 count => format!("{verb} {count} console logins of user {name}"),
             })

@@ -8,10 +8,15 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::timeout;
 
+use super::review::NO_GROUPS;
 use super::{ClusterService, Error, Result, refused};
+use crate::metadata::roles::{GROUP, ROLE, ROLES_LEVEL, is_shared};
 use crate::metadata::security::{AclBinding, AclPermission, PatternType};
 use crate::protocol::ErrorCode;
-use crate::security::acl::{ANY_PRINCIPAL, Access, AclIndex, AclSettings, Decision, Host, covers};
+use crate::security::acl::{
+    ANY_PRINCIPAL, Access, AclIndex, AclSettings, Decision, Host, Members, covers,
+};
+use crate::service::identity::Membership;
 use crate::service::wording::sentence;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{ConfigResource, NodeId, nearest};
@@ -37,16 +42,20 @@ pub struct AccessExplanation {
     pub reason: Reason,
     /// The ACL that allows the access, or all ACLs that deny it.
     pub acls: Vec<AclBinding>,
+    /// For each group or role of `acls`, the principals that lead from the user to it.
+    pub chains: Vec<Vec<String>>,
     /// The ACL to add, if none allows the access.
     pub missing: Option<AclBinding>,
     pub notes: Vec<String>,
 }
 
 impl ClusterService {
+    /// Explains `access` to the resource `name` for a user whose token names `groups`. It replaces `access.inherited`.
     pub async fn explain_access(
         &self,
         context: &RequestContext,
         access: Access<'_>,
+        mut groups: &[String],
         name: &str,
     ) -> Result<AccessExplanation> {
         self.policy.authorize(context, AclOperation::Describe, Resource::Cluster)?;
@@ -76,7 +85,20 @@ impl ClusterService {
         if brokers.is_empty() {
             brokers = open;
         }
-        let index = AclIndex::from_iter(acls.iter().cloned());
+        if !groups.is_empty() {
+            if self.source.admin().await?.format_levels().await?.finalized < ROLES_LEVEL {
+                notes.push(
+                    "groups have no effect until `kontiki cluster upgrade finalize`".to_owned(),
+                );
+                groups = &[];
+            } else if !self.facts(context, None).await.reads_groups {
+                notes.push(format!("the groups are assumed, but {NO_GROUPS}"));
+            }
+        }
+        let members = Members::of(&self.roles(context).await?);
+        let inherited = members.inherited(access.principal, groups);
+        let (access, index) =
+            (Access { inherited: &inherited, ..access }, AclIndex::from_iter(acls.iter().cloned()));
         let answers =
             brokers.iter().map(|(id, it)| (id, explain(&index, it.as_ref(), access, name)));
         let (allowing, denying): (Vec<_>, Vec<_>) = answers.partition(|(_, it)| it.allowed);
@@ -92,6 +114,10 @@ impl ClusterService {
         if !matches!(explanation.reason, Reason::NoAuthorizer | Reason::SuperUser) {
             notes.extend(near_misses(&acls, &index, access, name));
         }
+        let roles = Membership::all(&members, access.principal, groups);
+        let holders = BTreeSet::from_iter(explanation.acls.iter().map(|it| &*it.principal));
+        explanation.chains =
+            holders.into_iter().flat_map(|it| chains(access.principal, it, &roles)).collect();
         explanation.notes.extend(notes);
         Ok(explanation)
     }
@@ -119,6 +145,19 @@ impl ClusterService {
         }
         Ok(all)
     }
+}
+
+/// The ways from `user`, who has `roles`, to the group or role `holder`.
+fn chains(user: &str, holder: &str, roles: &[Membership]) -> Vec<Vec<String>> {
+    let chain = |steps: &[&str]| {
+        let steps = [user].into_iter().chain(steps.iter().copied().filter(|it| *it != user));
+        Vec::from_iter(steps.map(str::to_owned))
+    };
+    if holder.starts_with(GROUP) {
+        return vec![chain(&[holder])];
+    }
+    let role = roles.iter().find(|it| holder.strip_prefix(ROLE) == Some(&it.name));
+    role.iter().flat_map(|it| &it.through).map(|member| chain(&[member, holder])).collect()
 }
 
 fn explain(
@@ -158,7 +197,8 @@ fn explain(
                 .to_owned(),
         );
     }
-    AccessExplanation { allowed, reason, acls: acls.into_iter().cloned().collect(), missing, notes }
+    let acls = acls.into_iter().cloned().collect();
+    AccessExplanation { allowed, reason, acls, chains: Vec::new(), missing, notes }
 }
 
 /// Returns notes on ACLs that seem to apply to `access` but do not, each with the reason.
@@ -172,7 +212,8 @@ fn near_misses(
     let matching: BTreeSet<_> = index.matching(access, name).collect();
     let user = access.principal.trim_start_matches("User:");
     let why_not = |acl: &AclBinding| {
-        let is_own = [access.principal, ANY_PRINCIPAL].contains(&acl.principal.as_str());
+        let is_own = [access.principal, ANY_PRINCIPAL].contains(&acl.principal.as_str())
+            || access.inherited.iter().any(|it| **it == acl.principal);
         match (is_own, acl.applies_to(name)) {
             (true, true) if Host::parse(&acl.host).is_none() => {
                 Some("never applies, because its host is not an IP address")
@@ -183,6 +224,9 @@ fn near_misses(
             (true, true) => Some("is for other addresses"),
             (true, false) if name.starts_with(acl.resource_name.strip_suffix('*')?) => {
                 Some("does not apply, because * is a wildcard only as a whole literal name")
+            }
+            (false, true) if matching.is_empty() && is_shared(&acl.principal) => {
+                Some("applies only to members; name the user's groups with --member-of")
             }
             (false, true) if matching.is_empty() => {
                 nearest(user, [acl.principal.split_once(':')?.1])

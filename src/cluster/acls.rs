@@ -106,7 +106,11 @@ impl ClusterService {
     }
 
     /// If `result` failed because a broker has no authorizer, replaces the error by one that names those brokers.
-    async fn name_open_brokers<T>(&self, context: &RequestContext, result: Result<T>) -> Result<T> {
+    pub(super) async fn name_open_brokers<T>(
+        &self,
+        context: &RequestContext,
+        result: Result<T>,
+    ) -> Result<T> {
         let code = ErrorCode::SecurityDisabled;
         if !result.as_ref().is_err_and(|error| error.code() == Some(code)) {
             return result;

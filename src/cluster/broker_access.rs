@@ -9,6 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::{Error, Result, refused};
 use crate::broker::usage::{PROGRAM_BACKUP, PROGRAM_CONSOLE};
 use crate::client::{Admin, Client, ClientConfig, Protocol};
+use crate::metadata::roles::ROLES_LEVEL;
 use crate::metadata::security::SECURITY_LEVEL;
 use crate::net::Connector;
 use crate::net::on_behalf::OnBehalf;
@@ -61,15 +62,16 @@ impl BrokerAccess {
             "kontiki-http"
         });
         let user = context.principal().as_str().strip_prefix("User:");
-        let caller =
-            user.map(|user| OnBehalf { user: Some(user.to_owned()), address: context.address() });
+        let (address, groups) = (context.address(), context.groups());
+        let caller = user.map(|user| OnBehalf { user: Some(user.to_owned()), address, groups });
         Arc::new(Self { caller, connector, ..self.clone() })
     }
 
     /// Returns a copy for scheduled backups. Brokers allow it every read, provided that they authenticate
     /// the sender as a node.
     pub fn for_backups(&self) -> Arc<Self> {
-        let caller = Some(OnBehalf { user: None, address: Ipv4Addr::LOCALHOST.into() });
+        let (address, groups) = (Ipv4Addr::LOCALHOST.into(), Arc::default());
+        let caller = Some(OnBehalf { user: None, address, groups });
         Arc::new(Self {
             caller,
             connector: self.connector.clone().as_program(PROGRAM_BACKUP),
@@ -104,9 +106,12 @@ impl BrokerAccess {
         }
         let config = ClientConfig { bootstrap, deadline, protocol: Protocol::Native };
         // Below that level there are no ACLs, and brokers may not know the preamble.
-        let is_understood = service.node.image().format_level() >= SECURITY_LEVEL;
-        let connector =
-            self.connector.clone().on_behalf_of(self.caller.as_ref().filter(|_| is_understood));
+        let level = service.node.image().format_level();
+        let mut caller = self.caller.clone().filter(|_| level >= SECURITY_LEVEL);
+        if let Some(caller) = caller.as_mut().filter(|_| level < ROLES_LEVEL) {
+            caller.groups = Arc::default();
+        }
+        let connector = self.connector.clone().on_behalf_of(caller.as_ref());
         let admin = Client::over(config, connector).admin();
         if admin.refresh().await?.cluster_id != Some(service.node.quorum_status().cluster_id) {
             return Err(unavailable(

@@ -133,6 +133,8 @@ impl ClusterService {
                 let cluster = self.visible_metadata(context).await?;
                 if dry_run {
                     check_replicas(&cluster, view, &to)?;
+                    let present = view.replicas.len() - view.adding.len().max(view.removing.len());
+                    self.check_move_limits(context, &cluster, (&topic.name, present), &to).await?;
                     plan.warnings.extend(self.staleness_warning(context).await);
                 }
                 plan.warnings.extend(

@@ -158,7 +158,7 @@ impl ClusterService {
         Ok(update)
     }
 
-    async fn stored_quotas(
+    pub(super) async fn stored_quotas(
         &self,
         context: &RequestContext,
     ) -> Result<BTreeMap<QuotaEntity, QuotaValues>> {

@@ -38,8 +38,8 @@ impl ClusterService {
         self.change_user(context, user, UserEdit::SetPassword(new)).await
     }
 
-    /// Deletes a user's credential for `mechanism`, or all its credentials if that is `None`. Its
-    /// ACLs, quotas and delegation tokens remain.
+    /// Deletes a user's credential for `mechanism`, or all its credentials if that is `None`. Brokers close
+    /// its connections. Its ACLs, roles, quotas and delegation tokens remain.
     pub async fn delete_user(
         &self,
         context: &RequestContext,

@@ -23,9 +23,9 @@ const SHOWN_BASE_PORTS: [u16; 2] = [9091, 8091];
 const POLLED: [&str; 3] = ["kontiki cluster status", "kontiki explain", "kontiki consume"];
 
 #[derive(Debug)]
-struct Step {
-    command: String,
-    output: String,
+pub(crate) struct Step {
+    pub(crate) command: String,
+    pub(crate) output: String,
 }
 
 impl Step {
@@ -33,7 +33,7 @@ impl Step {
         Self { command: command.to_owned(), output: String::new() }
     }
 
-    fn accepts(&self, output: &str) -> bool {
+    pub(crate) fn accepts(&self, output: &str) -> bool {
         let spaces = Regex::new(" +").expect("valid");
         let shown = spaces.replace_all(self.output.trim_end(), " ");
         let output = spaces.replace_all(output.trim_end(), " ");
@@ -44,7 +44,7 @@ impl Step {
 }
 
 /// Extracts the commands of the `sh` and `console` blocks. Panics on any other code block, which would go untested.
-fn steps(markdown: &str) -> Vec<Step> {
+pub(crate) fn steps(markdown: &str) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut language = None;
     for line in markdown.lines() {

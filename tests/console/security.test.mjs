@@ -96,8 +96,9 @@ site.test("users and ACLs are added, explained and removed, and markup in them s
 
   await logIn(page);
   await page.getByRole("link", { name: "Users and ACLs" }).click();
+  await site.api("PATCH", "v1/quotas", { entity: { user: name }, quotas: { producer_byte_rate: "1MB" } });
   await press(page, `Delete ${name}`);
-  await see(page.getByRole("dialog"), "stay logged in");
+  await see(page.getByRole("dialog"), "kontiki quota delete");
   await confirm(page, {}, "Delete user");
   await see(page, "No users");
 });

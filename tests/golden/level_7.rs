@@ -98,6 +98,29 @@ fn assert_truncated_records_are_kept(golden: &GoldenNode) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_stored_acls_of_roles_and_groups_are_named_before_they_take_effect() {
+    let _guard = reserve(SOURCE, SOURCE_GUARD).await;
+    let mut golden = GoldenNode::of(LEVEL);
+    attach_bucket(&mut golden, LEVEL);
+    golden.set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+    golden.set("super.users", "User:ANONYMOUS");
+    golden.start().await;
+    let address = &golden.address.clone();
+    New.run(address, "acl add --principal Role:r --principal Group:g --operation read --topic t");
+    assert!(New.refusal(address, "role create r").contains("format level 8"));
+    for line in ["status", "finalize --dry-run", "finalize"] {
+        let warnings =
+            New.json(address, &format!("cluster upgrade {line}"))["warnings"].to_string();
+        assert!(warnings.contains("Allow Role:r Read") && warnings.contains("Allow Group:g Read"));
+    }
+    let refusal = New.refusal(address, "role create r --member User:u");
+    assert!(refusal.contains("these stored ACLs take effect"), "{refusal}");
+    New.run(address, "role create r --member User:u --yes");
+    New.run(address, "explain access u read topic:t");
+    golden.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_level_7_directory_opens_whole_and_is_finalized() {
     let _guard = reserve(SOURCE, SOURCE_GUARD).await;
     let mut golden = with_registry(GoldenNode::of(LEVEL));

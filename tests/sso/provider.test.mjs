@@ -232,12 +232,25 @@ site.test("while the provider is down, logins and passwords go on, and a conditi
   await seeTeam(page);
 });
 
-site.test("without a quorum, a tab can change from its login to a password", async (page) => {
+site.test("a tab whose login cannot be checked can change to a password", async (page) => {
+  await logIn(page);
+  await page.route("**/v1/whoami", (route) => route.fulfill({ status: 503, json: { detail: "not caught up" } }));
+  await page.reload();
+  await see(page, "Not caught up");
+  const forgotten = page.waitForEvent("load");
+  await press(page, "Log in another way");
+  await forgotten;
+  await page.unroute("**/v1/whoami");
+  await see(page, "Log in to Kontiki");
+  assert.equal(await credentialsOf(page), null);
+});
+
+site.test("without a quorum a login goes on, and a logout says that it failed", async (page) => {
   await logIn(page);
   for (const id of [1, 2]) await site.api("POST", `dev/nodes/${id}/kill`);
-  await page.getByRole("alert").first().waitFor();
   await page.reload();
-  await press(page, "Log in another way");
-  await logInAs(page, "admin", site.password);
-  await see(page, "No quorum");
+  await see(page.locator("aside"), "User:alice");
+  await press(page, "Log out");
+  await see(page, "the cluster may accept it until it expires");
+  assert.equal(await credentialsOf(page), null);
 });

@@ -9,10 +9,12 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use serde::de::DeserializeOwned;
 
 use crate::client::{Error, KafkaConnection, Security};
 use crate::link::source::{Connector, Credentials, ExportCredentials, REQUEST_TIMEOUT, Transport};
 use crate::metadata::link::SourceAccess;
+use crate::metadata::roles::{ListRoles, Roles};
 use crate::net::{self, BoxFuture};
 use crate::protocol::Refusal;
 use crate::protocol::envelope::{FRAME_KIND, Sealed};
@@ -89,19 +91,29 @@ pub fn connector(access: &SourceAccess) -> Result<Arc<dyn Connector>, String> {
 
 struct Sockets(net::Connector);
 
+impl Sockets {
+    /// Makes one call of Kontiki's native protocol.
+    async fn call<R: DeserializeOwned>(&self, address: &HostPort, call: Sealed) -> io::Result<R> {
+        let peers = net::Peers::over(self.0.clone(), None, net::Limits::DEFAULT);
+        let answer = peers.call(address, FRAME_KIND, &call, Bytes::new(), REQUEST_TIMEOUT).await;
+        answer.map(|(answer, _)| answer).map_err(io::Error::other)
+    }
+}
+
 impl Connector for Sockets {
     fn credentials<'a>(
         &'a self,
         address: &'a HostPort,
         call: ExportCredentials,
     ) -> BoxFuture<'a, io::Result<Result<Credentials, Refusal>>> {
-        Box::pin(async move {
-            let (peers, call) =
-                (net::Peers::over(self.0.clone(), None, net::Limits::DEFAULT), Sealed::new(&call));
-            let answer =
-                peers.call(address, FRAME_KIND, &call, Bytes::new(), REQUEST_TIMEOUT).await;
-            answer.map(|(answer, _)| answer).map_err(io::Error::other)
-        })
+        Box::pin(self.call(address, Sealed::new(&call)))
+    }
+
+    fn roles<'a>(
+        &'a self,
+        address: &'a HostPort,
+    ) -> BoxFuture<'a, io::Result<Result<Roles, Refusal>>> {
+        Box::pin(self.call(address, Sealed::new(&ListRoles)))
     }
 
     fn connect<'a>(

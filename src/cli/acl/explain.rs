@@ -12,6 +12,7 @@ use crate::cli::output::{escape, warn};
 use crate::cli::session::Session;
 use crate::cluster::access::{AccessExplanation, Reason};
 use crate::controller::check_topic_name;
+use crate::metadata::roles::{GROUP, is_shared};
 use crate::metadata::security::{AclBinding, AclOperation, AclPermission, ResourceType};
 use crate::security::acl::Access;
 use crate::service::review::names;
@@ -32,6 +33,9 @@ pub(in crate::cli) struct AccessArgs {
     /// The client's IP address; without it, only ACLs for every host count
     #[arg(long, value_name = "ADDRESS")]
     host: Option<IpAddr>,
+    /// A group that the user's token names; repeatable
+    #[arg(long, value_name = "GROUP")]
+    member_of: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -54,6 +58,7 @@ pub(in crate::cli) async fn run(connect: &Connect, args: &AccessArgs) -> Result<
     }
     let access = Access {
         principal: &args.user,
+        inherited: &[],
         address: args.host,
         operation: args.operation,
         resource_type,
@@ -61,7 +66,11 @@ pub(in crate::cli) async fn run(connect: &Connect, args: &AccessArgs) -> Result<
     warn(names::user_list(&args.user));
     let session = Session::open(connect).await?;
     session.warn_if_stale().await;
-    let explanation = session.service.explain_access(&session.context, access, name).await?;
+    let groups = args.member_of.iter().map(|it| it.strip_prefix(GROUP).unwrap_or(it).to_owned());
+    let explanation = session
+        .service
+        .explain_access(&session.context, access, &Vec::from_iter(groups), name)
+        .await?;
     let denials = explanation.acls.iter().filter(|_| !explanation.allowed);
     let commands = explanation.missing.iter().chain(denials).map(command).collect();
     let report = Report { explanation, commands };
@@ -79,7 +88,7 @@ fn command(acl: &AclBinding) -> String {
     let resource = flag(acl.resource_type, acl.pattern_type);
     let mut words = vec![
         format!("kontiki acl {}", if is_deny { "remove --deny" } else { "add" }),
-        option("--user", &acl.principal),
+        option(if is_shared(&acl.principal) { "--principal" } else { "--user" }, &acl.principal),
         format!("--operation {:?}", acl.operation),
         match acl.resource_type {
             ResourceType::Cluster => resource,
@@ -107,6 +116,7 @@ fn to_text(user: &str, Report { explanation, commands }: &Report) -> String {
         Reason::NoMatchingAcl => format!("denied: no ACL grants this to {user}"),
     }];
     lines.extend(explanation.acls.iter().map(|acl| format!("  {}", sentence(acl))));
+    lines.extend(explanation.chains.iter().map(|it| format!("through: {}", it.join(" -> "))));
     lines.extend(explanation.notes.iter().map(|note| format!("note: {note}")));
     lines.extend(commands.first().map(|_| "to grant it:".to_owned()));
     lines.extend(commands.iter().map(|command| format!("  {command}")));

@@ -36,7 +36,7 @@ enum AclCommand {
     List(Selection),
     /// Allow or deny operations
     #[command(
-        after_help = "Examples:\n  kontiki acl add --user alice --producer --topic orders\n  kontiki acl add --user bob --consumer --topic-prefix orders- --group billing\n  kontiki acl add --user bob --deny --operation all --topic payroll --host 10.8.0.0/16"
+        after_help = "Examples:\n  kontiki acl add --user alice --producer --topic orders\n  kontiki acl add --user bob --consumer --topic-prefix orders- --group billing\n  kontiki acl add --user bob --deny --operation all --topic payroll --host 10.8.0.0/16\n  kontiki acl add --principal Role:payments --consumer --topic orders --group payments.audit"
     )]
     Add {
         #[command(flatten)]
@@ -140,7 +140,7 @@ fn print(session: &Session, change: &AclChange, verb: &str, if_empty: &str) -> R
     })
 }
 
-fn to_table(acls: &[AclBinding]) -> String {
+pub(super) fn to_table(acls: &[AclBinding]) -> String {
     let rows = acls.iter().map(|acl| {
         let AclBinding { permission, principal, operation, host, .. } = acl;
         [

@@ -17,6 +17,9 @@ pub(super) struct Selection {
     /// User name or principal, or '*' for every client; repeatable, like the resources and --host
     #[arg(long, value_name = "NAME", value_parser = values::principal)]
     user: Vec<String>,
+    /// Role:NAME, Group:NAME or User:NAME, in place of --user or beside it; repeatable
+    #[arg(long, value_parser = values::typed_principal)]
+    principal: Vec<String>,
     /// Comma-separated operations, such as read, write, describe-configs or all
     #[arg(long, value_delimiter = ',', value_parser = values::operation, conflicts_with_all = ["producer", "consumer"])]
     operation: Vec<AclOperation>,
@@ -72,10 +75,14 @@ fn token_owner(text: &str) -> Result<String, String> {
 }
 
 impl Selection {
+    fn principals(&self) -> Vec<String> {
+        [&self.user[..], &self.principal].concat()
+    }
+
     /// Returns true if the flags name at least one user, one resource and one operation.
     pub(super) fn is_complete(&self) -> bool {
         let has_operations = self.producer || self.consumer || !self.operation.is_empty();
-        has_operations && !self.user.is_empty() && !self.patterns().is_empty()
+        has_operations && !self.principals().is_empty() && !self.patterns().is_empty()
     }
 
     /// Returns warnings about user or resource names that look like several names given as one
@@ -91,8 +98,7 @@ impl Selection {
     /// Returns the ACLs to add.
     pub(super) fn bindings(&self) -> Result<BTreeSet<AclBinding>, String> {
         if !self.is_complete() {
-            let needed =
-                "--user, a resource such as --topic, and --operation, --producer or --consumer";
+            let needed = "--user or --principal, a resource such as --topic, and --operation, --producer or --consumer";
             return Err(format!("an ACL needs {needed}"));
         }
         let has = |kind| self.patterns().iter().any(|pattern| pattern.0 == kind);
@@ -106,7 +112,7 @@ impl Selection {
             return Err("--producer and --consumer need --topic or --topic-prefix".to_owned());
         }
         let mut acls = BTreeSet::new();
-        for mut filter in self.filters(&self.user, Some(self.permission()))? {
+        for mut filter in self.filters(&self.principals(), Some(self.permission()))? {
             filter.host.get_or_insert_with(|| AclBinding::WILDCARD.to_owned());
             acls.insert(filter.exact().expect("a complete selection gives every field"));
         }
@@ -114,20 +120,21 @@ impl Selection {
     }
 
     pub(super) fn removal_filters(&self) -> Result<Vec<AclFilter>, String> {
-        if self.user.is_empty() && self.host.is_empty() && self.patterns().is_empty() {
+        if self.principals().is_empty() && self.host.is_empty() && self.patterns().is_empty() {
             return Err(
-                "name the ACLs to remove with --user, --host or a resource such as --topic"
+                "name the ACLs to remove with --user, --principal, --host or a resource such as --topic"
                     .to_owned(),
             );
         }
-        self.filters(&self.user, Some(self.permission()))
+        self.filters(&self.principals(), Some(self.permission()))
     }
 
     /// Returns the filters for `kontiki acl list`. They also match the wildcard and prefix ACLs that
     /// cover the selection.
     pub(super) fn listing_filters(&self) -> Result<Vec<AclFilter>, String> {
-        let mut users = self.user.clone();
-        users.extend(self.user.first().map(|_| ANY_PRINCIPAL.to_owned()));
+        let mut users = self.principals();
+        let has_user = users.iter().any(|it| it.starts_with("User:"));
+        users.extend(has_user.then(|| ANY_PRINCIPAL.to_owned()));
         let filters = self.filters(&users, self.deny.then_some(AclPermission::Deny))?;
         let widened = filters.into_iter().flat_map(|mut filter| {
             if filter.pattern_type == PatternFilter::Literal {

@@ -7,7 +7,9 @@ pub(super) fn principal(text: &str) -> Result<String, String> {
     let name = match text.split_once(':') {
         Some(("User", name)) => name,
         Some((kind, _)) if ["user", "group"].contains(&kind.to_lowercase().as_str()) => {
-            return Err("expected NAME or User:NAME; there are no other principal types".to_owned());
+            return Err(
+                "expected NAME or User:NAME; for a group or role, use --principal".to_owned()
+            );
         }
         _ => text,
     };
@@ -15,6 +17,14 @@ pub(super) fn principal(text: &str) -> Result<String, String> {
         return Err("the user name is empty".to_owned());
     }
     Ok(format!("User:{name}"))
+}
+
+/// Parses a principal that names its type.
+pub(super) fn typed_principal(text: &str) -> Result<String, String> {
+    match text.split_once(':') {
+        Some(("User" | "Group" | "Role", name)) if !name.trim().is_empty() => Ok(text.to_owned()),
+        _ => Err("expected User:NAME, Group:NAME or Role:NAME".to_owned()),
+    }
 }
 
 pub(super) fn operation(text: &str) -> Result<AclOperation, String> {

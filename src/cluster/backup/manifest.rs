@@ -15,6 +15,7 @@ use super::rollback::Forgotten;
 use super::salvage::Salvage;
 use super::{Error, Part, Result};
 use crate::metadata::protection::Scope;
+use crate::metadata::roles::Roles;
 use crate::metadata::security::{AclBinding, ResourceType};
 use crate::metadata::tier;
 use crate::record::BatchHeader;
@@ -180,6 +181,12 @@ pub(super) struct Settings {
     /// The protected topic names and prefixes. Earlier releases do not record them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) protections: Vec<Scope>,
+    /// The limits of topic names and prefixes. Earlier releases do not record them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) limits: Vec<super::topic_limits::SavedLimits>,
+    /// The members of each role. Earlier releases do not record them.
+    #[serde(default, skip_serializing_if = "Roles::is_empty")]
+    pub(super) roles: Roles,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -33,6 +33,7 @@ mod prune;
 pub mod purge;
 mod rename;
 mod restore;
+mod roles;
 mod rollback;
 mod salvage;
 mod scheduled;
@@ -40,6 +41,7 @@ mod schemas;
 mod selection;
 mod settings;
 mod store;
+mod topic_limits;
 pub mod verify;
 
 use std::io;

@@ -153,6 +153,8 @@ impl ClusterService {
             Box::pin(super::protections::adapt(admin, &mut manifest, &view, &request.selection))
                 .await?,
         );
+        warnings
+            .extend(super::topic_limits::adapt(admin, &mut manifest, &request.selection).await?);
         let validated = manifest.topics.iter().map(|topic| validate(admin, topic, &view));
         concurrently(validated).await?;
 
@@ -182,7 +184,8 @@ impl ClusterService {
         }
 
         let is_written = |topic: &Topic| !finished.contains(&topic.name);
-        let written = manifest.topics.iter().filter(|it| is_written(it)).collect();
+        let written = Vec::from_iter(manifest.topics.iter().filter(|it| is_written(it)));
+        super::topic_limits::check_targets(admin, &written, &view).await?;
         Box::pin(super::protections::check_targets(admin, written)).await?;
         let others = view.topics.values();
         let others: Vec<_> = others
@@ -338,7 +341,7 @@ fn narrow(
         (settings.cluster_configs, settings.broker_configs) = (Configs::new(), BTreeMap::new());
     }
     if !selection.has(Part::Acls) {
-        (settings.acls, settings.users) = (Vec::new(), Vec::new());
+        (settings.acls, settings.users, settings.roles) = Default::default();
     }
     if !selection.has(Part::Quotas) {
         settings.quotas.clear();
@@ -352,7 +355,7 @@ fn narrow(
         let had_settings = std::mem::take(settings) != Settings::default();
         if (had_settings || (had_configs && has_groups)) && !is_origin {
             warnings.push(
-                "with --topic, broker and group configs, protections, ACLs and quotas are not restored"
+                "with --topic, broker and group configs, protections, limits, ACLs and quotas are not restored"
                     .to_owned(),
             );
         }

@@ -1,7 +1,7 @@
 //! Carries a restore plan out. Every step can be repeated, so an interrupted restore resumes.
 //!
 //! ```text
-//! topics without retention --> objects --> records --> log start offsets --> broker configs --> topic configs --> groups --> protections, quotas, ACLs
+//! topics without retention --> objects --> records --> log start offsets --> broker configs --> topic configs --> groups --> protections, limits, quotas, ACLs
 //! ```
 
 use std::collections::BTreeMap;
@@ -67,6 +67,7 @@ impl ClusterService {
         let mut kept: Vec<_> = concurrently(groups).await?.into_iter().flatten().collect();
         kept.sort();
         super::protections::write(admin, &manifest.settings.protections).await?;
+        super::topic_limits::write(admin, &manifest.settings.limits).await?;
         settings::write_quotas_and_acls(admin, limit, &manifest.settings).await?;
 
         let mut report = RestoreReport { restored: true, ..plan.report };

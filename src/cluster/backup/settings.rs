@@ -43,7 +43,8 @@ pub(super) async fn read(
     warnings: &mut Vec<String>,
 ) -> Result<Settings> {
     let protections = crate::protections::scopes(admin).await?;
-    let mut settings = Settings { protections, ..Settings::default() };
+    let limits = super::topic_limits::read(admin).await?;
+    let mut settings = Settings { protections, limits, ..Settings::default() };
     if selection.has(Part::BrokerConfigs) {
         let configs = admin.describe_configs(ConfigResource::Cluster).await?;
         settings.cluster_configs = from_source(&configs, "cluster");
@@ -65,6 +66,7 @@ pub(super) async fn read(
     }
     if selection.has(Part::Acls) {
         settings.acls = or_none(admin.describe_acls(AclFilter::ANY).await)?;
+        settings.roles = crate::roles::roles(admin).await?;
         let users = or_none(admin.describe_users().await)?;
         settings.users = users.into_iter().map(|user| user.name).collect();
     }
@@ -133,6 +135,8 @@ pub(super) async fn adapt(
         let listed = admin.describe_acls(AclFilter::ANY).await;
         listed.map_err(|error| unsupported(error, Part::Acls))?;
     }
+    warnings
+        .extend(Box::pin(super::roles::adapt(admin, &mut settings.roles, &settings.acls)).await?);
     alter_quotas(admin, limit, &settings.quotas, true).await?;
     if !settings.users.is_empty() {
         warnings.push(format!(
@@ -279,7 +283,7 @@ pub(super) async fn write_broker_configs(
     Ok(())
 }
 
-/// Restores quotas and ACLs. This is the last step, because quotas would slow the restore, and ACLs could
+/// Restores quotas, roles and ACLs. This is the last step, because quotas would slow the restore, and ACLs could
 /// revoke its permissions.
 pub(super) async fn write_quotas_and_acls(
     admin: &Admin,
@@ -287,6 +291,7 @@ pub(super) async fn write_quotas_and_acls(
     settings: &Settings,
 ) -> Result<()> {
     alter_quotas(admin, limit, &settings.quotas, false).await?;
+    super::roles::write(admin, &settings.roles).await?;
     let text_size = |it: &AclBinding| it.resource_name.len() + it.principal.len() + it.host.len();
     for acls in limit.split(&settings.acls, text_size) {
         for result in admin.create_acls(acls.to_vec()).await? {

@@ -26,17 +26,18 @@ use tokio::time::{Instant, sleep};
 use self::views::LinkView;
 use super::{ClusterService, Error, Result, refused};
 use crate::broker::link::questions::{ANSWER_MAX, Answer, Question, SourceEnds};
-use crate::broker::link::status::LinkStatus;
+use crate::broker::link::status::{AddedStatus, LinkStatus};
 use crate::broker::link::sync::{AwaitSync, Note, Subject, SyncStatus};
 use crate::client::{Admin, unexpected};
 use crate::controller::Refusal;
 use crate::controller::envelope::Request;
-use crate::controller::link::{AddedChange, ChangeLink, ChangeLinkV2, LinkChange};
-use crate::metadata::link::{LinkOptions, MirrorState};
+use crate::controller::link::{AddedChange, ChangeLink, ChangeLinkV2, ChangeLinkV3, LinkChange};
+use crate::metadata::link::{AddedOptions, LinkOptions, MirrorState};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
 use crate::service::envelope::ClientCall;
 use crate::service::link_calls::since_level_7::DescribeLinksV2;
+use crate::service::link_calls::since_level_8::DescribeLinksV3;
 use crate::service::link_calls::{AskSource, DescribeLinks, hide};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{NodeId, TopicIdPartition, TopicPartition, random};
@@ -118,15 +119,21 @@ async fn until_fenced(admin: &Admin, id: NodeId) {
 }
 
 async fn statuses(admin: &Admin, name: Option<&str>) -> Result<Vec<LinkStatus>> {
-    let call = DescribeLinksV2(DescribeLinks(name.map(str::to_owned)));
+    let call = DescribeLinksV3(DescribeLinksV2(DescribeLinks(name.map(str::to_owned))));
     let links = match Box::pin(ask(admin, &call)).await {
-        Err(error) if lacks_format_level(&error) => return Box::pin(ask(admin, &call.0)).await,
-        links => links?.into_iter(),
+        Err(error) if lacks_format_level(&error) => match Box::pin(ask(admin, &call.0)).await {
+            Err(error) if lacks_format_level(&error) => {
+                return Box::pin(ask(admin, &call.0.0)).await;
+            }
+            links => links?.into_iter().map(|it| (false, Vec::new(), it)).collect(),
+        },
+        links => links?,
     };
     Ok(links
-        .map(|(options, added, it)| LinkStatus {
-            options: LinkOptions { added: options, ..it.options },
-            added,
+        .into_iter()
+        .map(|(syncs_roles, changed_roles, (options, added, it))| LinkStatus {
+            options: LinkOptions { added: AddedOptions { syncs_roles, ..options }, ..it.options },
+            added: AddedStatus { changed_roles, ..added },
             ..it
         })
         .collect())
@@ -269,7 +276,16 @@ impl ClusterService {
         if added == AddedChange::default() {
             return Ok(ChangeLink::read_reply(&submit(request.to_request()).await?)?);
         }
-        Ok(ChangeLinkV2::read_reply(&submit(ChangeLinkV2(request, added).to_request()).await?)?)
+        let syncs_roles = added.options.as_ref().map(|it| it.syncs_roles);
+        let (copies, change) = (added.role_copies.clone(), ChangeLinkV2(request, added));
+        if let Some(syncs_roles) = syncs_roles {
+            let request = ChangeLinkV3 { change: change.clone(), syncs_roles, copies };
+            match submit(request.to_request()).await {
+                Err(error) if !syncs_roles && lacks_format_level(&error) => {}
+                reply => return Ok(ChangeLinkV3::read_reply(&reply?)?),
+            }
+        }
+        Ok(ChangeLinkV2::read_reply(&submit(change.to_request()).await?)?)
     }
 
     /// Removes from `status` what the caller may not describe. This is needed inside a node, where the brokers may not

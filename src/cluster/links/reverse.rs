@@ -234,11 +234,16 @@ impl ClusterService {
             Box::pin(revoked_acls((calls, there), calls.status().await?, &mut plan.warnings))
                 .await?;
         if !dry_run {
-            if !status.added.changed_settings.is_empty() {
-                let added =
-                    AddedChange { copies: status.added.changed_settings, ..AddedChange::default() };
-                let change =
-                    LinkChange::Alter { access: None, options: there.status().await?.options };
+            let (copies, role_copies) = (status.added.changed_settings, status.added.changed_roles);
+            if !copies.is_empty() || !role_copies.is_empty() {
+                let options = there.status().await?.options;
+                let added = AddedChange {
+                    options: (!role_copies.is_empty()).then(|| options.added.clone()),
+                    copies,
+                    role_copies,
+                    ..AddedChange::default()
+                };
+                let change = LinkChange::Alter { access: None, options };
                 other.change_link_with(other_context, &name, (change, added), false).await?;
             }
             let change = AclChange { acls, changed: false, review: Default::default() };

@@ -6,6 +6,7 @@
 mod acls;
 mod configs;
 mod losses;
+mod roles;
 mod topics;
 mod users;
 mod victims;
@@ -16,8 +17,10 @@ use tokio::time::timeout;
 
 pub use self::acls::AclFindings;
 pub use self::configs::{ConfigPlan, PlannedConfig};
+pub(crate) use self::roles::NO_GROUPS;
 pub use self::topics::DeletionPlan;
 pub(crate) use self::topics::plan_deletion;
+pub use self::users::Remains;
 pub(crate) use self::victims::unread_by;
 use super::ClusterService;
 use super::source::Source;
@@ -33,7 +36,7 @@ const NAMED_MAX: usize = 10;
 
 impl ClusterService {
     /// The facts for a review. They are empty if the cluster's format level is below 8.
-    async fn facts(&self, context: &RequestContext, topic: Option<&str>) -> Facts {
+    pub async fn facts(&self, context: &RequestContext, topic: Option<&str>) -> Facts {
         match &self.source {
             Source::Local { service, .. } => service.review_facts(context, topic),
             Source::Remote(admin) => {

@@ -5,8 +5,11 @@ use std::collections::BTreeSet;
 use super::victims::Activity;
 use super::{TIMEOUT, listed, within};
 use crate::ClusterService;
-use crate::metadata::security::ScramMechanism;
+use crate::metadata::link::Setting;
+use crate::metadata::roles::Roles;
+use crate::metadata::security::{AclBinding, AclFilter, QuotaEntity, QuotaName, ScramMechanism};
 use crate::service::review::{Concern, Review};
+use crate::service::wording::sentence;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::source::Source;
 use crate::types::text::shell_quote;
@@ -21,19 +24,29 @@ impl ClusterService {
         mechanism: Option<ScramMechanism>,
         login: Option<(&str, ScramMechanism)>,
     ) -> Vec<Review> {
+        self.review_user_deletion_with(context, names, mechanism, login, &|_| {}).await
+    }
+
+    /// As [`Self::review_user_deletion`]. `forget` takes away what the same change removes besides.
+    pub async fn review_user_deletion_with(
+        &self,
+        context: &RequestContext,
+        names: &[&str],
+        mechanism: Option<ScramMechanism>,
+        login: Option<(&str, ScramMechanism)>,
+        forget: &(dyn Fn(&mut Remains) + Sync),
+    ) -> Vec<Review> {
         let own = match &self.source {
             Source::Local { .. } => context.principal().as_str().strip_prefix("User:"),
             Source::Remote(_) => {
                 login.filter(|it| mechanism.is_none_or(|only| only == it.1)).map(|it| it.0)
             }
         };
-        let mut settings = None;
-        if mechanism.is_none()
-            && self.policy.allows(context, AclOperation::DescribeConfigs, Resource::Cluster)
-        {
-            settings =
-                within(TIMEOUT, async { Ok(self.widest_settings(context).await) }).await.flatten();
-        }
+        let mut remains = match mechanism {
+            None => Box::pin(self.remains(context)).await,
+            Some(_) => Remains::default(),
+        };
+        forget(&mut remains);
         let (activities, gap) = Box::pin(self.activities(context)).await;
         let review = |name: &&str| {
             let mut review = Review::default();
@@ -52,23 +65,89 @@ impl ClusterService {
                     .then(|| format!("{name} is in use: it {}", listed(deeds, ", "))),
             );
             review.add(Concern::Warning, gap.clone());
-            let remedy = match &settings {
-                _ if mechanism.is_some() => String::new(),
-                // With that setting, an ACL on every resource would also shut out all other users.
-                Some(it) if !it.allow_if_no_acl && !it.is_super_user(&format!("User:{name}")) => {
-                    format!(
-                        "; to stop them now, run: kontiki acl add --user {} --deny --operation all --cluster --topic '*' --group '*' --transactional-id '*'",
-                        shell_quote(&format!("User:{name}"))
-                    )
-                }
-                _ => "; a rolling restart of the brokers closes them".to_owned(),
-            };
-            review.add(
-                Concern::Warning,
-                [format!("the open connections of {name} stay logged in{remedy}")],
-            );
+            review.add(Concern::Warning, remains.of(name));
             review
         };
         names.iter().map(review).collect()
+    }
+
+    async fn remains(&self, context: &RequestContext) -> Remains {
+        let acls = async {
+            match self.list_acls(context, &[AclFilter::ANY]).await {
+                Err(error) if error.lacks_security() => Ok(Vec::new()),
+                listed => listed,
+            }
+        };
+        let tokens = async {
+            let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
+            Ok(admin.describe_tokens().await?.into_iter().map(|it| it.0.owner).collect())
+        };
+        let (acls, roles, quotas, token_owners) = tokio::join!(
+            within(TIMEOUT, acls),
+            within(TIMEOUT, self.roles(context)),
+            within(TIMEOUT, self.stored_quotas(context)),
+            within(TIMEOUT, tokens),
+        );
+        Remains {
+            is_partial: acls.is_none() || roles.is_none() || quotas.is_none(),
+            acls: acls.unwrap_or_default(),
+            roles: roles.unwrap_or_default(),
+            quotas: quotas.unwrap_or_default().into_keys().collect(),
+            token_owners: token_owners.unwrap_or_default(),
+        }
+    }
+}
+
+/// All that can name a user, and outlives it.
+#[derive(Default)]
+pub struct Remains {
+    pub acls: Vec<AclBinding>,
+    pub roles: Roles,
+    pub quotas: Vec<QuotaEntity>,
+    token_owners: Vec<String>,
+    is_partial: bool,
+}
+
+impl Remains {
+    /// Names what a later user `name` would inherit, with the commands that remove it.
+    fn of(&self, name: &str) -> Vec<String> {
+        let principal = format!("User:{name}");
+        let (quoted, mut texts) = (shell_quote(&principal), Vec::new());
+        let acls =
+            Vec::from_iter(self.acls.iter().filter(|it| it.principal == principal).map(sentence));
+        if !acls.is_empty() {
+            let acls = listed(acls, "; ");
+            texts.push(format!(
+                "the ACLs of {name} stay until `kontiki acl remove --user {quoted}`: {acls}"
+            ));
+        }
+        let roles = self.roles.iter().filter(|it| it.1.contains(&principal));
+        let roles = Vec::from_iter(roles.map(|it| it.0.clone()));
+        if !roles.is_empty() {
+            let roles = listed(roles, ", ");
+            texts.push(format!("{name} stays in these roles until `kontiki role remove-member ROLE {quoted}`: {roles}"));
+        }
+        let quotas = self
+            .quotas
+            .iter()
+            .filter(|it| it.user.as_ref().and_then(QuotaName::name) == Some(name));
+        let quotas = Vec::from_iter(quotas.map(|it| Setting::Quota(it.clone()).to_string()));
+        if !quotas.is_empty() {
+            texts.push(format!(
+                "the quotas of {name} stay until `kontiki quota delete`: {}",
+                listed(quotas, "; ")
+            ));
+        }
+        if self.token_owners.contains(&principal) {
+            texts.push(format!(
+                "the delegation tokens of {name} still log in as that user until they expire; remove its ACLs and roles to stop them"
+            ));
+        }
+        if self.is_partial {
+            texts.push(format!(
+                "not all ACLs, roles and quotas could be checked; those of {name} stay"
+            ));
+        }
+        texts
     }
 }

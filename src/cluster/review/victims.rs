@@ -4,11 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use super::{TIMEOUT, listed, within};
 use crate::ClusterService;
 use crate::contents::Survey;
 use crate::metadata::security::ResourceType;
+use crate::security::acl::Access;
 use crate::service::inventory::{TopicLastUse, TopicUser};
 use crate::service::usage::clients::ClientFilter;
 use crate::service::usage::lag::ReportLag;
@@ -90,6 +92,12 @@ pub(super) struct Activity {
 }
 
 impl Activity {
+    /// The permission that it needs, for a user with the groups and roles `inherited`.
+    pub(super) fn access<'a>(&'a self, inherited: &'a [Arc<str>]) -> Access<'a> {
+        let Self { address, operation, resource_type, .. } = *self;
+        Access { principal: &self.principal, inherited, address, operation, resource_type }
+    }
+
     /// What it does, as in `writes topic orders`.
     pub(super) fn deed(&self) -> String {
         let deed = match (self.resource_type, self.operation) {

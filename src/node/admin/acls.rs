@@ -114,16 +114,20 @@ pub(super) struct AccessQuery {
     resource_name: String,
     /// The client's IP address. If omitted, only ACLs that cover all hosts apply.
     host: Option<IpAddr>,
+    /// The groups that the user's token names.
+    #[serde(default)]
+    member_of: Vec<String>,
 }
 
 pub(super) async fn explain(
     call: Call,
     Query(query): Query<AccessQuery>,
 ) -> Reply<AccessExplanation> {
-    let AccessQuery { principal, operation, resource_type, resource_name, host } = query;
+    let AccessQuery { principal, operation, resource_type, resource_name, host, member_of } = query;
     if !principal.starts_with("User:") {
         return Err(Problem::bad_request("a principal begins with User:"));
     }
-    let access = Access { principal: &principal, address: host, operation, resource_type };
-    Ok(Json(call.cluster.explain_access(&call.context, access, &resource_name).await?))
+    let access =
+        Access { principal: &principal, inherited: &[], address: host, operation, resource_type };
+    Ok(Json(call.cluster.explain_access(&call.context, access, &member_of, &resource_name).await?))
 }

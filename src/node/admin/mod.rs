@@ -27,6 +27,7 @@ mod health;
 mod input;
 mod links;
 mod loggers;
+mod logins;
 mod memory;
 mod metric_names;
 mod moves;
@@ -39,9 +40,11 @@ mod protections;
 mod quotas;
 mod records;
 mod registry;
+mod roles;
 mod route;
 mod scalars;
 mod subjects;
+mod topic_limits;
 mod topics;
 mod users;
 
@@ -65,6 +68,7 @@ pub use connection::serve;
 pub use connection::CONNECTIONS_MAX;
 pub(crate) use connection::serve_at_most;
 pub(crate) use front::Front;
+pub(crate) use logins::ConsoleLogins;
 pub(crate) use memory::Memory;
 
 pub use crate::service::Node;

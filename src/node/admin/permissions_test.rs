@@ -29,8 +29,14 @@ fn sample(operation: Operation) -> (&'static str, &'static str) {
         ExplainAccess => {
             return ("principal=User:a&operation=Read&resource_type=Topic&resource_name=t", "");
         }
-        Unprotect => return ("prefix=a", ""),
+        SetLimits => r#"{"prefix": "a", "max_partitions": 1}"#,
+        Unprotect | LiftLimits => return ("prefix=a", ""),
+        RemoveRoleMember => return ("member=User:a", ""),
+        CreateRole => r#"{"name": "r"}"#,
+        AddRoleMembers => r#"{"members": ["User:a"]}"#,
         UndeleteTopic => "{}",
+        BeginLogin => "{}",
+        FinishLogin => r#"{"code": "c", "state": "s", "verifier": "v", "redirect_url": "u"}"#,
         Protect => r#"{"prefix": "a"}"#,
         DeleteQuotas => return ("user=a", ""),
         CreateTopic => r#"{"name": "new"}"#,
@@ -84,6 +90,7 @@ async fn a_denied_caller_gets_nothing_from_any_route() {
             | Operation::Permissions
             | Operation::DeletedTopics
             | Operation::Protections
+            | Operation::Limits
             | Operation::Topics => 200,
             // These ask the brokers, which this node cannot reach, and filter the answer.
             Operation::Groups | Operation::Subjects | Operation::Transactions => 503,
@@ -91,6 +98,9 @@ async fn a_denied_caller_gets_nothing_from_any_route() {
             Operation::SafeToStop => 503,
             // Their `{id}` names no topic. One that the caller may not describe gets the same answer.
             Operation::UndeleteTopic | Operation::PurgeTopic => 404,
+            // These need no permission, and this node has no identity provider.
+            Operation::BeginLogin | Operation::FinishLogin => 404,
+            Operation::Logout => 400,
             _ => 403,
         };
         let (query, body) = sample(route.operation);
@@ -102,6 +112,7 @@ async fn a_denied_caller_gets_nothing_from_any_route() {
             ("{version}", "1"),
             ("{group}", "g"),
             ("{user}", "u"),
+            ("{role}", "r"),
             ("{transactional_id}", "x"),
         ];
         let path = parameters

@@ -9,8 +9,8 @@ use super::openapi::{self, Description};
 use super::output::Output;
 use super::problem::Problem;
 use super::{
-    acls, brokers, clients, cluster, configs, deleted_topics, groups, health, links, loggers, moves, operations, protections, quotas, records, subjects,
-    topics, users,
+    acls, brokers, clients, cluster, configs, deleted_topics, groups, health, links, loggers, moves, operations, protections, quotas, records, roles, subjects,
+    topic_limits, topics, users,
 };
 use crate::net::BoxFuture;
 use crate::types::nearest;
@@ -77,6 +77,10 @@ routes! {
 
     GET "/v1/whoami" Whoami super::console::whoami, "The caller's principal and permissions on the cluster, and the node that answers";
     GET "/v1/permissions" Permissions super::console::permissions, "The operations that the caller may perform on the cluster, a topic and a group";
+
+    POST "/v1/logins/begin" BeginLogin super::logins::begin, "Begins a console login, and returns the URL of the identity provider";
+    POST "/v1/logins" FinishLogin super::logins::finish, "Exchanges the identity provider's code for the bearer token of a console login";
+    DELETE "/v1/logins/current" Logout super::logins::log_out, "Ends the console login whose token the request carries";
 
     GET "/v1/health" ClusterHealth cluster::health, "Cluster health, as `kontiki cluster status`; the verdict is in `healthy`";
     GET "/v1/cluster" Cluster cluster::summary, "Counts of brokers, topics and partitions";
@@ -177,11 +181,19 @@ routes! {
     DELETE "/v1/acls" RemoveAcls acls::remove, "Removes the ACLs that match a filter";
     GET "/v1/acls/explain" ExplainAccess acls::explain, "Why an operation is allowed or denied";
 
+    GET "/v1/roles" Roles roles::list, "Lists roles and their members";
+    POST "/v1/roles" CreateRole roles::create, "Creates a role, with the ACLs of a template";
+    GET "/v1/roles/{role}" Role roles::describe, "A role's members and ACLs";
+    DELETE "/v1/roles/{role}" DeleteRole roles::delete, "Deletes a role and its ACLs";
+    POST "/v1/roles/{role}/members" AddRoleMembers roles::add_members, "Adds users or groups to a role";
+    DELETE "/v1/roles/{role}/members" RemoveRoleMember roles::remove_member, "Removes a member; when this returns, no live broker grants it the role's rights";
+
     GET "/v1/users" Users users::list, "Lists SCRAM users";
     POST "/v1/users" CreateUser users::create, "Creates a SCRAM user";
     GET "/v1/users/{user}" User users::describe, "The mechanisms of a SCRAM user";
     PATCH "/v1/users/{user}" SetPassword users::set_password, "Changes the password of a SCRAM user";
-    DELETE "/v1/users/{user}" DeleteUser users::delete, "Deletes a SCRAM user, or one of its credentials; its ACLs and quotas stay";
+    DELETE "/v1/users/{user}" DeleteUser users::delete, "Deletes a SCRAM user, or one of its credentials, and closes its connections; its ACLs, roles and quotas stay";
+    DELETE "/v1/users/{user}/logins" EndLogins super::logins::end_all, "Ends all console logins of a user; when this returns, no live broker accepts them";
 
     GET "/v1/deleted-topics" DeletedTopics deleted_topics::list, "Lists the deleted topics that can still be undeleted";
     POST "/v1/deleted-topics/{id}/undelete" UndeleteTopic deleted_topics::undelete, "Brings a deleted topic back, with its records, configs and group offsets";
@@ -189,6 +201,9 @@ routes! {
     GET "/v1/protections" Protections protections::list, "Lists the protected topics and prefixes";
     POST "/v1/protections" Protect protections::add, "Protects a topic or a prefix against deletion, trims and a shorter retention";
     DELETE "/v1/protections" Unprotect protections::remove, "Removes a protection";
+    GET "/v1/limits" Limits topic_limits::list, "Lists the limits of topics and prefixes, with their present use";
+    POST "/v1/limits" SetLimits topic_limits::set, "Limits the partitions, replication factor or retention of a topic or a prefix";
+    DELETE "/v1/limits" LiftLimits topic_limits::lift, "Lifts limits of a topic or a prefix";
 
     GET "/v1/quotas" Quotas quotas::list, "Lists client quotas";
     PATCH "/v1/quotas" SetQuotas quotas::set, "Sets quotas of one entity";

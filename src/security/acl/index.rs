@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::patterns::{ByName, Patterns};
 use super::{AclSettings, Host, covers};
+use crate::metadata::roles::is_shared;
 use crate::metadata::security::{
     AclBinding, AclOperation, AclPermission, PatternType, ResourceType,
 };
@@ -19,6 +20,8 @@ pub const ANY_PRINCIPAL: &str = "User:*";
 #[derive(Debug, Clone, Copy)]
 pub struct Access<'a> {
     pub principal: &'a str,
+    /// The groups and roles whose ACLs apply too, as [`Members::inherited`](super::Members::inherited) sorts them.
+    pub inherited: &'a [Arc<str>],
     /// The client's IP address. If `None`, only ACLs with the host `*` apply.
     pub address: Option<IpAddr>,
     pub operation: AclOperation,
@@ -50,6 +53,8 @@ struct OfType {
     principals: ByName<Arc<Patterns<Rules>>>,
     /// The number of ACLs of each pattern, for any principal and host.
     counts: Patterns<usize>,
+    /// The ACLs of groups and roles again, by pattern first. A caller can have hundreds of them, but few cover one name.
+    shared: Patterns<Arc<ByName<Rules>>>,
 }
 
 /// The ACLs of one principal and pattern, sorted.
@@ -68,17 +73,29 @@ impl AclIndex {
         let Some(host) = Host::parse(&acl.host) else { return };
         let acl = Arc::new(acl);
         let patterns = of_type.principals.entry(acl.principal.as_str().into()).or_default();
+        let mut changed = None;
         Arc::make_mut(patterns).update(&acl, |rules| {
-            let (rules, rule) = (Arc::make_mut(&mut rules.0), (host, acl.clone()));
-            match rules.binary_search(&rule) {
-                Err(at) if is_present => rules.insert(at, rule),
-                Ok(at) if !is_present => _ = rules.remove(at),
+            let (list, rule) = (Arc::make_mut(&mut rules.0), (host, acl.clone()));
+            match list.binary_search(&rule) {
+                Err(at) if is_present => list.insert(at, rule),
+                Ok(at) if !is_present => _ = list.remove(at),
                 _ => {}
             }
-            !rules.is_empty()
+            changed = (!list.is_empty()).then(|| rules.clone());
+            changed.is_some()
         });
         if patterns.is_empty() {
             of_type.principals.remove(acl.principal.as_str());
+        }
+        if is_shared(&acl.principal) {
+            of_type.shared.update(&acl, |holders| {
+                let (holders, principal) = (Arc::make_mut(holders), acl.principal.as_str());
+                match changed {
+                    Some(rules) => holders.insert(principal.into(), rules),
+                    None => holders.remove(principal),
+                };
+                !holders.is_empty()
+            });
         }
     }
 
@@ -117,7 +134,8 @@ impl AclIndex {
                         || allow.pattern_type == PatternType::Literal)
             })
         };
-        let rules = self.patterns_of(access).flat_map(Patterns::values);
+        let inherited = access.inherited.iter().map(|it| &**it);
+        let rules = self.patterns_of(access, inherited).flat_map(Patterns::values);
         let mut acls = rules.flat_map(|rules| rules.matching(access));
         acls.any(|acl| acl.permission == AclPermission::Allow && !is_overruled(acl))
     }
@@ -133,15 +151,38 @@ impl AclIndex {
         access: Access<'_>,
         name: &str,
     ) -> impl Iterator<Item = &'a AclBinding> {
-        let rules = self.patterns_of(access).flat_map(move |patterns| patterns.covering(name));
-        rules.flat_map(move |rules| rules.matching(access))
+        let own = self.patterns_of(access, iter::empty());
+        let own = own.flat_map(move |patterns| patterns.covering(name));
+        let of_type = self.0.get(&access.resource_type).filter(|_| !access.inherited.is_empty());
+        let holders = of_type.into_iter().flat_map(move |it| it.shared.covering(name));
+        let inherited = holders.flat_map(move |it| held_by(it, access.inherited));
+        own.chain(inherited).flat_map(move |rules| rules.matching(access))
     }
 
-    fn patterns_of<'a>(&'a self, access: Access<'_>) -> impl Iterator<Item = &'a Patterns<Rules>> {
+    /// The ACLs of the caller, of every user, and of `others`.
+    fn patterns_of<'a, 'b>(
+        &'a self,
+        access: Access<'b>,
+        others: impl Iterator<Item = &'b str>,
+    ) -> impl Iterator<Item = &'a Patterns<Rules>> {
         let of_type = self.0.get(&access.resource_type);
-        let principals = [access.principal, ANY_PRINCIPAL].into_iter();
+        let principals = [access.principal, ANY_PRINCIPAL].into_iter().chain(others);
         principals.filter_map(move |principal| Some(&**of_type?.principals.get(principal)?))
     }
+}
+
+/// The rules of those `holders` that are among the sorted `principals`. Visits the shorter of the two.
+fn held_by<'a>(
+    holders: &'a ByName<Rules>,
+    principals: &[Arc<str>],
+) -> impl Iterator<Item = &'a Rules> {
+    let (few_holders, few_principals) = match holders.len() < principals.len() {
+        true => (Some(holders), &[][..]),
+        false => (None, principals),
+    };
+    let held = few_holders.into_iter().flatten();
+    let held = held.filter(|(holder, _)| principals.binary_search(holder).is_ok());
+    held.map(|(_, rules)| rules).chain(few_principals.iter().filter_map(|it| holders.get(it)))
 }
 
 impl FromIterator<AclBinding> for AclIndex {

@@ -8,13 +8,14 @@ use proptest::sample::{Index, select};
 use tokio::sync::watch;
 
 use super::*;
+use crate::metadata::roles::{ROLES_LEVEL, RoleMember};
 use crate::metadata::security::AclOperation::{self, *};
 use crate::metadata::security::AclPermission::{Allow, Deny};
 use crate::metadata::security::PatternType::{Literal, Prefixed};
 use crate::metadata::security::ResourceType::{Group, Topic};
 use crate::metadata::security::{AclBinding, SecurityRecord};
 use crate::metadata::test_support::apply;
-use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::metadata::{FORMAT_FEATURE, MetadataImage, MetadataRecord};
 
 const NAMES: &[&str] = &["*", "a", "ab", "abc", "b", "é"];
 const OPERATIONS: &[AclOperation] =
@@ -105,7 +106,7 @@ proptest! {
         open: bool,
         client in 0..CLIENTS.len(),
     ) {
-        let settings = AclSettings { super_users: ["User:root".to_owned()].into(), allow_if_no_acl: open };
+        let settings = AclSettings { super_users: ["User:root".to_owned()].into(), allow_if_no_acl: open, ..AclSettings::default() };
         let (images, receiver) = watch::channel(Arc::default());
         let (follower, mut acls) = (AclFollower::new(receiver), BTreeSet::new());
         // Any other name is covered by the same patterns as one of these.
@@ -124,7 +125,7 @@ proptest! {
             for principal in ["User:a", "User:b", "User:root"] {
                 for &operation in OPERATIONS {
                     let address = Some(CLIENTS[client].parse().unwrap());
-                    let access = Access { principal, address, operation, resource_type: Topic };
+                    let access = Access { principal, address, operation, ..WRITE };
                     let mut any = false;
                     for name in &names {
                         let expected = model(&acls, open, access, client, name);
@@ -139,8 +140,90 @@ proptest! {
     }
 }
 
-const WRITE: Access<'static> =
-    Access { principal: "User:a", address: None, operation: Write, resource_type: Topic };
+/// The principals of ACLs in the test of roles. The first four can be members.
+const HOLDERS: &[&str] =
+    &["User:a", "Group:a", "Group:b", "Group:c", "User:*", "Role:a", "Role:b", "Role:c"];
+
+proptest! {
+    #[test]
+    fn decisions_with_roles_equal_those_on_acls_expanded_to_the_user(
+        steps in prop::collection::vec(
+            (
+                prop::collection::vec((any_acl(), select(HOLDERS)), 0..30),
+                prop::collection::vec(any::<Index>(), 0..10),
+                prop::collection::vec((select(&["a", "b", "c"][..]), select(&HOLDERS[..4])), 0..4),
+            ),
+            1..5,
+        ),
+        groups in prop::sample::subsequence(vec!["a", "b", "unknown"], 0..=3),
+        open: bool,
+    ) {
+        let settings = AclSettings { allow_if_no_acl: open, ..AclSettings::default() };
+        let mut image = MetadataImage::default();
+        image.features.insert(FORMAT_FEATURE.to_owned(), ROLES_LEVEL);
+        let (images, receiver) = watch::channel(Arc::new(image.clone()));
+        let (follower, mut members) = (AclFollower::new(receiver), BTreeSet::new());
+        let login = Groups::new(groups.iter().map(|it| it.to_string()).collect());
+        for (added, removed, toggled) in steps {
+            let added = added.into_iter().map(|(acl, it)| AclBinding { principal: it.to_owned(), ..acl });
+            let present = Vec::from_iter(image.acls().keys());
+            let removed = removed.iter().take(present.len()).map(|it| it.get(&present).clone());
+            let acls = added.map(SecurityRecord::Acl).chain(removed.map(SecurityRecord::RemoveAcl));
+            let mut records = Vec::from_iter(acls.map(MetadataRecord::Security));
+            for pair @ (role, member) in toggled {
+                let key = (role.to_owned(), member.to_owned());
+                records.push(match members.insert(pair) || !members.remove(&pair) {
+                    true => MetadataRecord::put_row(&key, &RoleMember),
+                    false => MetadataRecord::remove_row::<RoleMember>(&key),
+                });
+            }
+            apply(&mut image, records);
+            images.send_replace(Arc::new(image.clone()));
+            let is_caller = |it: &str| {
+                it == "User:a" || it.strip_prefix("Group:").is_some_and(|it| groups.contains(&it))
+            };
+            let stored = image.acls();
+            let expanded = stored.keys().map(|acl| {
+                let role = acl.principal.strip_prefix("Role:");
+                let is_own = is_caller(&acl.principal)
+                    || members.iter().any(|it| role == Some(it.0) && is_caller(it.1));
+                if is_own { AclBinding { principal: "User:a".to_owned(), ..acl } } else { acl }
+            }).collect::<BTreeSet<_>>();
+            for &operation in OPERATIONS {
+                let plain = Access { operation, address: CLIENTS[0].parse().ok(), ..WRITE };
+                let names = NAMES.iter().chain(&[""]).flat_map(|it| [it.to_string(), format!("{it}z")]);
+                let expected = Vec::from_iter(names.clone().map(|it| model(&expanded, open, plain, 0, &it)));
+                let found = follower.read_for("User:a", Some(&login), |index, inherited| {
+                    let access = Access { inherited, ..plain };
+                    let each = names.map(|it| index.decide(&settings, access, &it).is_allowed());
+                    (Vec::from_iter(each), index.allows_any(&settings, access))
+                });
+                prop_assert_eq!(found, (expected.clone(), expected.contains(&true)), "{:?}", operation);
+            }
+        }
+    }
+}
+
+#[test]
+fn groups_have_no_effect_below_their_format_level() {
+    let (images, receiver) = watch::channel(Arc::default());
+    let (follower, login) = (AclFollower::new(receiver), Groups::new(["g".to_owned()].into()));
+    commit(&images, Vec::new());
+    let inherited = || follower.read_for("User:a", Some(&login), |_, all| all.len());
+    assert_eq!(inherited(), 0);
+    images.send_modify(|it| {
+        _ = Arc::make_mut(it).features.insert(FORMAT_FEATURE.to_owned(), ROLES_LEVEL)
+    });
+    assert_eq!(inherited(), 1);
+}
+
+const WRITE: Access<'static> = Access {
+    principal: "User:a",
+    inherited: &[],
+    address: None,
+    operation: Write,
+    resource_type: Topic,
+};
 
 fn allow(name: &str) -> AclBinding {
     AclBinding {

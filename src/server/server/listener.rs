@@ -273,9 +273,8 @@ impl Opened {
         let (mut stream, caller) = incoming.establish().await?;
         let mut first = vec![0; 4];
         stream.read_exact(&mut first).await?;
-        let mut on_behalf = None;
-        if first == OnBehalf::MAGIC {
-            on_behalf = Some(OnBehalf::read(&mut stream).await?);
+        let on_behalf = OnBehalf::read(&first, &mut stream).await?;
+        if on_behalf.is_some() {
             stream.read_exact(&mut first).await?;
         }
         let is_peer = may_be_peer && PeerServer::recognise(&mut stream, &mut first).await?;

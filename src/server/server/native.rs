@@ -87,13 +87,15 @@ async fn serve_calls(
     let (mut reader, mut writer) = stream.into_frames(limits.frame_size_max);
     let claim = context.claim();
     if let Some(login) = &mut login {
+        let before = operations.before_login();
         let accepted = accept_login(&mut reader, &mut writer, login).await;
         if login.authenticated().is_none() {
             operations.count_failed_login(&context, OWN_CLIENT_ID);
         }
         accepted?;
         let identity = login.authenticated().ok_or(io::ErrorKind::PermissionDenied)?;
-        context = RequestContext::of_login(identity, context.listener().clone(), context.address());
+        context = RequestContext::of_login(identity, context.listener().clone(), context.address())
+            .revocable(before, identity);
     }
     let mut context = operations.apply_claim(context, claim).await;
     let served = [Purpose::Client];
@@ -126,7 +128,7 @@ async fn serve_calls(
         }
         io::Result::Ok(())
     }));
-    let meter = operations.connection_meter(&context);
+    let (meter, mut revocation) = (operations.connection_meter(&context), context.revocation());
     let service = Service {
         operations,
         context,
@@ -155,8 +157,10 @@ async fn serve_calls(
             // Makes room, so it comes before the next frame.
             Some(_) = calls.join_next() => continue,
             frame = frames.try_next(), if calls.len() < limits.calls_max => frame,
+            Some(_) = revocation.join_next(), if calls.is_empty() => break LAST_ANSWERS,
         };
         match frame {
+            Ok(Some(_)) if service.context.is_revoked() => break LAST_ANSWERS,
             // Native clients renew a session by moving to a new connection.
             Ok(Some(_)) if login.as_ref().is_some_and(NativeLogin::note_expiry) => {
                 break LAST_ANSWERS;

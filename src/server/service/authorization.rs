@@ -3,6 +3,7 @@
 //! Invariant: `Policy::acls_allow` is the only caller of the [`Authorizer`].
 
 use std::fmt;
+use std::sync::Arc;
 
 use super::{Policy, RequestContext, Service};
 use crate::controller::Refusal;
@@ -10,7 +11,7 @@ use crate::metadata::deleted::is_hidden;
 pub use crate::metadata::security::AclOperation;
 use crate::metadata::security::{AclBinding, ResourceType};
 use crate::protocol::ErrorCode;
-use crate::security::acl::operations_of;
+use crate::security::acl::{Members, operations_of};
 use crate::types::ConfigResource;
 use crate::types::log::debug;
 
@@ -86,6 +87,11 @@ pub trait Authorizer: fmt::Debug + Send + Sync {
     /// loaded.
     fn is_ready_for(&self, _context: &RequestContext) -> bool {
         true
+    }
+
+    /// The members of the roles that decisions use.
+    fn members(&self) -> Arc<Members> {
+        Arc::default()
     }
 }
 

@@ -4,8 +4,10 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use super::Claim;
+use super::revocation::{BeforeLogin, StoredLogin};
 use crate::broker::usage::Client;
 use crate::protocol::kafka::Text;
+use crate::security::acl::Groups;
 use crate::security::quota::Meter;
 use crate::security::sasl::{Authenticated, Mechanism};
 use crate::types::listener::ListenerName;
@@ -50,6 +52,8 @@ pub enum Authentication {
     StoredUser(Mechanism),
     /// A SASL login with a delegation token, over the given SCRAM mechanism.
     Token(Mechanism),
+    /// A login to the console through OpenID Connect.
+    ConsoleLogin,
 }
 
 /// The origin of a request. Created once per connection; a copy for a request allocates nothing.
@@ -71,6 +75,9 @@ struct Connection {
     authentication: Authentication,
     claim: Option<Arc<Claim>>,
     principal: Principal,
+    /// `None` if the caller has no groups.
+    groups: Option<Arc<Groups>>,
+    stored_login: Option<Arc<StoredLogin>>,
     listener: ListenerName,
     address: IpAddr,
     knows_denial_codes: bool,
@@ -99,6 +106,8 @@ impl RequestContext {
             authentication: Authentication::None,
             claim: None,
             principal,
+            groups: None,
+            stored_login: None,
             listener,
             address,
             knows_denial_codes: true,
@@ -118,7 +127,41 @@ impl RequestContext {
             None if login.is_stored_user => Authentication::StoredUser(login.mechanism),
             None => Authentication::Sasl(login.mechanism),
         };
-        Self::new(Principal::user(&login.user), listener, address).authenticated_by(authentication)
+        Self::new(Principal::user(&login.user), listener, address)
+            .authenticated_by(authentication)
+            .in_groups(login.groups.clone())
+    }
+
+    /// Replaces the caller's groups. The names are those of the identity provider, without `Group:`.
+    pub fn in_groups(mut self, names: Arc<[String]>) -> Self {
+        let groups = (!names.is_empty()).then(|| Arc::new(Groups::new(names)));
+        Arc::make_mut(&mut self.connection).groups = groups;
+        self
+    }
+
+    pub fn groups(&self) -> Arc<[String]> {
+        self.cached_groups().map(|it| it.names().clone()).unwrap_or_default()
+    }
+
+    pub(super) fn cached_groups(&self) -> Option<&Groups> {
+        self.connection.groups.as_deref()
+    }
+
+    /// Makes the connection's access end when the credential of its `login` is deleted from the metadata.
+    pub(crate) fn revocable(mut self, before: Option<BeforeLogin>, login: &Authenticated) -> Self {
+        let stored = before.and_then(|it| it.into_stored(login));
+        Arc::make_mut(&mut self.connection).stored_login = stored.map(Arc::new);
+        self
+    }
+
+    pub(super) fn stored_login(&self) -> Option<&Arc<StoredLogin>> {
+        self.connection.stored_login.as_ref()
+    }
+
+    /// Whether the user or delegation token with which the connection has logged in was deleted since.
+    #[inline]
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.stored_login().is_some_and(|it| it.is_revoked())
     }
 
     pub fn authenticated_by(mut self, authentication: Authentication) -> Self {

@@ -8,11 +8,14 @@ use std::time::Duration;
 use super::AclOperation::{Alter, Create, Delete, Describe};
 use super::denied::Denied;
 use super::{Policy, RequestContext, Resource, Service};
+use crate::controller::envelope::Opened;
+use crate::controller::roles::ChangeRole;
 use crate::controller::{
     ControllerCall, ControllerReply, ControllerRequest, OperationRequest, Refusal, TopicSelector,
 };
 use crate::net::BoxFuture;
 use crate::protocol::ErrorCode;
+use crate::protocol::envelope::Message;
 use crate::protocol::native::{Frame, Kind};
 use crate::types::{MetadataIndex, random};
 
@@ -120,7 +123,11 @@ impl Service {
             self.authorize(context, operation, Resource::Cluster).map(|()| Denied::none())
         };
         if let Some(opened) = request.enveloped() {
-            let access = opened?.access;
+            let Opened { access, schema, .. } = opened?;
+            // Nodes without an authorizer refuse to start once a role's ACLs exist.
+            if schema.number == ChangeRole::SCHEMA.number {
+                self.admit_acl_request(context, Alter)?;
+            }
             if access.deletes_topic() {
                 self.policy.require_deletion_enabled()?;
             }

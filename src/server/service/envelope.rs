@@ -19,13 +19,16 @@ use super::hidden_topics::CountHiddenTopics;
 use super::link_calls::since_level_7::{
     AskSourceV2, CheckTruncation, DescribeLinksV2, ReadWriteRules, ReleaseGroup,
 };
+use super::link_calls::since_level_8::DescribeLinksV3;
 use super::link_calls::{AskSource, DescribeLinks, ListMirrorTopics};
 use super::protections::ListProtections;
 use super::review::facts::ReadFacts;
+use super::review::prefix::ReadPrefix;
 use super::schemas::CallRegistry;
 use super::share_lag::MeasureShareLag;
 use super::streams_readiness::ExplainStreamsGroup;
 use super::tier_calls::{CheckTier, FindRoot, RepairTier, ReportTiers, RestoreTier};
+use super::topic_limits::ListLimits;
 use super::usage::calls::{DescribeUses, ForecastDisks, ReportClients};
 use super::usage::lag::ReportLag;
 use super::{AclOperation, BrokerService, RequestContext, Resource, Service};
@@ -36,6 +39,7 @@ use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::controller::formats::require_level;
 use crate::link::source::ExportCredentials;
+use crate::metadata::roles::ListRoles;
 use crate::net::{BoxFuture, Reply};
 use crate::protocol::envelope::{Message, Registry, Schema, Sealed};
 use crate::protocol::native::Frame;
@@ -50,6 +54,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<CheckAccess>(),
     call::<CheckDeletion>(),
     call::<ReadFacts>(),
+    call::<ReadPrefix>(),
     call::<CountHiddenPartitions>(),
     call::<ExplainStreamsGroup>(),
     call::<ReportTopics>(),
@@ -62,6 +67,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<InspectSource>(),
     call::<AskSource>(),
     call::<DescribeLinksV2>(),
+    call::<DescribeLinksV3>(),
     call::<InspectSourceV2>(),
     call::<AskSourceV2>(),
     call::<ReadWriteRules>(),
@@ -83,6 +89,8 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<DescribeUses>(),
     call::<ReportLag>(),
     call::<ForecastDisks>(),
+    call::<ListRoles>(),
+    call::<ListLimits>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),
 ]);

@@ -57,6 +57,7 @@ impl Service {
         self.policy.audit.login(actor, "Forwarded", result);
         if is_node {
             RequestContext::new(principal, own.listener().clone(), caller.address)
+                .in_groups(caller.groups.clone())
         } else {
             own
         }

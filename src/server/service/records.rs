@@ -152,10 +152,10 @@ impl BrokerService {
         let is_reachable = |broker: &BrokerImage| broker_address(context, broker).is_some();
         let mut results = self.broker.fetch_for(&query, &is_reachable).await;
         // The client chooses how long a fetch waits, so the permission may have been revoked meanwhile.
-        let mut check = self.partition_check(context, Read);
+        let (login, mut check) = (context.require_unrevoked(), self.partition_check(context, Read));
         for (entry, result) in query.entries.iter().zip(&mut results) {
             if result.is_ok()
-                && let Err(denial) = check(entry.partition)
+                && let Err(denial) = login.clone().and_then(|()| check(entry.partition))
             {
                 *result = Err(denial);
             }

@@ -174,7 +174,7 @@ impl Service {
         request.check_size()
     }
 
-    fn admit_acl_request(
+    pub(super) fn admit_acl_request(
         &self,
         context: &RequestContext,
         operation: AclOperation,

@@ -217,7 +217,9 @@ impl BrokerService {
         let found = self.broker.acquire_shared(member, &partitions, query, config).await;
         let confirmed = found.into_iter().map(|(id, delivery)| async move {
             // The client chooses how long a fetch waits, so the permission may have been revoked meanwhile.
-            match delivery.and_then(|it| self.authorize_partition(context, Read, id).map(|()| it)) {
+            let allowed =
+                || context.require_unrevoked().and(self.authorize_partition(context, Read, id));
+            match delivery.and_then(|it| allowed().map(|()| it)) {
                 Ok(delivery) => (id, Ok(self.broker.confirm_delivery(delivery).await)),
                 Err(error) => (id, Err(error)),
             }

@@ -12,7 +12,7 @@ use super::{AclOperation, Authorizer, RequestContext, Resource, Service};
 use crate::controller::Refusal;
 use crate::metadata::MetadataImage;
 use crate::protocol::ErrorCode;
-use crate::security::acl::{Access, AclFollower, AclSettings};
+use crate::security::acl::{Access, AclFollower, AclSettings, Members};
 
 /// How long a new client connection waits for a starting node to load its ACLs, before it is refused so that the
 /// client tries another node.
@@ -56,11 +56,17 @@ impl Authorizer for StandardAuthorizer {
         let Some(acls) = self.acls.get() else { return self.is_super_user(context) };
         let (principal, address) = (context.principal().as_str(), Some(context.address()));
         let (resource_type, name) = resource.type_and_name();
-        let access = Access { principal, address, operation, resource_type };
-        acls.read(|index| match name {
-            Some(name) => index.decide(&self.settings, access, name).is_allowed(),
-            None => index.allows_any(&self.settings, access),
+        acls.read_for(principal, context.cached_groups(), |index, inherited| {
+            let access = Access { principal, inherited, address, operation, resource_type };
+            match name {
+                Some(name) => index.decide(&self.settings, access, name).is_allowed(),
+                None => index.allows_any(&self.settings, access),
+            }
         })
+    }
+
+    fn members(&self) -> Arc<Members> {
+        self.acls.get().map(AclFollower::members).unwrap_or_default()
     }
 
     fn is_ready_for(&self, context: &RequestContext) -> bool {

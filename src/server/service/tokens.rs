@@ -81,6 +81,10 @@ impl Service {
         if let Some(owner) = token.owner.as_deref().filter(|it| *it != context.principal().as_str())
         {
             self.authorize(context, CreateTokens, Resource::User(owner))?;
+        } else if context.cached_groups().is_some() {
+            let message = "a login with groups cannot create a delegation token for itself: \
+                           the token would have neither their rights nor their Deny ACLs";
+            return Err(Refusal::new(ErrorCode::DelegationTokenRequestNotAllowed, message));
         }
         self.require_secret_key()?;
         token.token_id = random::uuid().to_string();
@@ -129,7 +133,7 @@ fn require_login(context: &RequestContext) -> Result<(), Refusal> {
     let is_allowed = match context.authentication() {
         Authentication::Sasl(_) | Authentication::StoredUser(_) => true,
         Authentication::Certificate => *context.principal() != Principal::anonymous(),
-        Authentication::None | Authentication::Token(_) => false,
+        Authentication::None | Authentication::Token(_) | Authentication::ConsoleLogin => false,
     };
     if is_allowed {
         return Ok(());

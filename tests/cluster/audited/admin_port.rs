@@ -34,6 +34,13 @@ fn rule(route: &str) -> (Needs, &'static str) {
         "GET /v1/whoami" | "GET /v1/permissions" | "GET /v1/subjects" | "GET /v1/protections" => {
             (Login, "")
         }
+        // These nodes have no identity provider; `sso` tests them with one.
+        "POST /v1/logins/begin" => (Nothing, "{}"),
+        "POST /v1/logins" => {
+            (Nothing, r#"{"code": "c", "state": "s", "verifier": "v", "redirect_url": "u"}"#)
+        }
+        "DELETE /v1/logins/current" => (Login, ""),
+        "DELETE /v1/users/{user}/logins" => (Acl(Alter, Cluster, CLUSTER), ""),
         // What these need depends on the deleted topic; `undelete::commands` tests it.
         "GET /v1/deleted-topics" | "DELETE /v1/deleted-topics/{id}" => (Login, ""),
         "POST /v1/deleted-topics/{id}/undelete" => (Login, "{}"),
@@ -69,6 +76,11 @@ fn rule(route: &str) -> (Needs, &'static str) {
         "PATCH /v1/loggers" => {
             (Acl(AlterConfigs, Cluster, CLUSTER), r#"{"loggers": {"kontiki.server": "INFO"}}"#)
         }
+        "GET /v1/limits" => (Login, ""),
+        "POST /v1/limits" => {
+            (Acl(Alter, Cluster, CLUSTER), r#"{"prefix": "a", "max_partitions": 9}"#)
+        }
+        "DELETE /v1/limits" => (Acl(Alter, Cluster, CLUSTER), ""),
         "POST /v1/protections" => (Acl(Alter, Cluster, CLUSTER), r#"{"prefix": "a"}"#),
         "DELETE /v1/protections" => (Acl(Alter, Cluster, CLUSTER), ""),
         "GET /v1/metadata/log" => (Acl(Alter, Cluster, CLUSTER), ""),
@@ -95,6 +107,8 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
         | "GET /v1/links/{name}/verify"
         | "GET /v1/links/{name}/tasks/{task}"
         | "GET /v1/acls"
+        | "GET /v1/roles"
+        | "GET /v1/roles/{role}"
         | "GET /v1/users"
         | "GET /v1/users/{user}" => &[(Describe, Cluster, CLUSTER)],
         "GET /v1/acls/explain" => {
@@ -132,6 +146,10 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
         | "POST /v1/links/{name}/unfence"
         | "POST /v1/links/{name}/resync-group"
         | "POST /v1/links/{name}/tasks"
+        | "POST /v1/roles"
+        | "DELETE /v1/roles/{role}"
+        | "POST /v1/roles/{role}/members"
+        | "DELETE /v1/roles/{role}/members"
         | "POST /v1/acls"
         | "DELETE /v1/acls"
         | "POST /v1/users"
@@ -162,6 +180,8 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
 
 fn passed_body(route: &str) -> &'static str {
     match route {
+        "POST /v1/roles" => r#"{"name": "r"}"#,
+        "POST /v1/roles/{role}/members" => r#"{"members": ["User:a"]}"#,
         "POST /v1/reassignments/plan" => r#"{"partitions": []}"#,
         "PUT /v1/cluster/balancer" => r#"{"enabled": false}"#,
         "PATCH /v1/operations/{id}" => r#"{"throttle": null}"#,
@@ -201,7 +221,8 @@ fn target(route: &str) -> String {
         "GET /v1/metadata/log" => "?contains=orders",
         "DELETE /v1/acls" => "?principal=User:carol",
         "DELETE /v1/quotas" => "?user=carol",
-        "DELETE /v1/protections" => "?prefix=a",
+        "DELETE /v1/protections" | "DELETE /v1/limits" => "?prefix=a",
+        "DELETE /v1/roles/{role}/members" => "?member=User:a",
         // Each change of the routes that a node serves itself is counted below.
         "PUT /v1/cluster/balancer"
         | "DELETE /v1/brokers/{id}/drain"
@@ -212,6 +233,7 @@ fn target(route: &str) -> String {
     let route = route
         .replace("voters/{id}", "voters/9")
         .replace("{user}", "carol")
+        .replace("{role}", "r")
         .replace("{version}", "1");
     filled(&route.replace("{transactional_id}", "x").replace("{task}", "x")) + query
 }
@@ -242,6 +264,8 @@ async fn every_route_is_called_as_anonymous_denied_and_allowed() {
                 let is_passed =
                     matches!(needs, Needs::Passed(_)) && [400, 404, 409].contains(&status);
                 let is_unknown_id = route.contains("/deleted-topics/") && status == 404;
+                let is_passed =
+                    is_passed || (route.contains(" /v1/logins") && [400, 404].contains(&status));
                 if (200..300).contains(&status) || is_last_broker || is_passed || is_unknown_id {
                     200
                 } else {

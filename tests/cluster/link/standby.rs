@@ -37,6 +37,45 @@ async fn users_quotas_and_group_configs_are_named_or_copied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn roles_are_named_or_copied() {
+    let (source, target) = linked(&["a.t"]).await;
+    for role in ["team", "own", "admins"] {
+        source.ok(&format!("role create {role} --template owner --prefix a. --member User:u"));
+    }
+    target.ok("acl add --principal Role:admins --operation all --cluster");
+    target.pass();
+    target.ok("role create own --member User:local --yes");
+    target.pass();
+    let missing = "copied ACLs, but no members here: admins, team; set role.sync.enable=true";
+    let warnings = target.ok("link promote l --dry-run")["warnings"].take();
+    assert_names(&warnings, &[missing, "that these roles have in this cluster: own"]);
+
+    target.ok("link alter l --config role.sync.enable=true");
+    // Another option is sent without this one.
+    target.ok("link alter l --config acl.sync.ms=4000");
+    target.pass();
+    assert_eq!(target.ok("role describe team"), source.ok("role describe team"));
+    let left_out =
+        ["role own: it has other members here", "role admins: its members would get ACLs"];
+    target.reports("l", "warnings", &left_out).await;
+    target.refused("role describe admins", &["there is no role admins"]);
+
+    source.ok("role remove-member team User:u");
+    target.pass();
+    assert_eq!(target.ok("role describe team")["members"], json!([]));
+    ["team", "own"].iter().for_each(|it| _ = source.ok(&format!("role delete {it}")));
+    target.pass();
+    let own = json!([{ "name": "own", "members": ["User:local"], "acl_count": 0 }]);
+    assert_eq!(target.ok("role list"), own);
+
+    target.ok("link alter l --config role.sync.enable=false");
+    source.ok("role create later");
+    target.pass();
+    assert_eq!(target.ok("role list"), own);
+    target.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn new_mirrors_get_defaults_and_follow_deletions_if_asked() {
     let (source, target) = linked(&["again", "gone"]).await;
     target.refused("link alter l --config mirror.replication.factor=2", &["has 1 broker"]);
@@ -66,7 +105,9 @@ async fn a_reversal_leaves_the_primarys_retention_and_follows_changes_of_the_sta
     std::fs::write(source.directory.join("password"), "a long password").unwrap();
     source.ok("user create gone --password-file password");
     source.ok("quota set --user shop producer_byte_rate=5000");
-    target.ok("link alter l --config user.sync.enable=true --config quota.sync.enable=true");
+    source.ok("role create team --member User:gone");
+    source.ok("role create old --member User:gone");
+    target.ok("link alter l --config user.sync.enable=true --config quota.sync.enable=true --config role.sync.enable=true");
     target.ok(
         "link alter l --config mirror.retention=own --config mirror.default.retention.ms=3600000",
     );
@@ -77,6 +118,8 @@ async fn a_reversal_leaves_the_primarys_retention_and_follows_changes_of_the_sta
     assert_eq!(target.config("t", "retention.ms").await, "3600000");
     for line in [
         "user delete gone",
+        "role remove-member team User:gone",
+        "role delete old",
         "quota set --user shop producer_byte_rate=6000",
         "topic delete again",
         "topic create again",
@@ -90,6 +133,7 @@ async fn a_reversal_leaves_the_primarys_retention_and_follows_changes_of_the_sta
         (source.ok("user list"), source.ok("quota list")),
         (json!([]), target.ok("quota list"))
     );
+    assert_eq!(source.ok("role list"), json!([{ "name": "team", "members": [], "acl_count": 0 }]));
     assert_eq!(source.set_aside("again").await, "a b");
     source.finish();
 }

@@ -201,8 +201,8 @@ fn quotas_users_and_removed_acls_get_the_same_verdict_on_every_route() {
             ..Case::default()
         },
         Case {
-            finding: "the open connections of shop stay logged in; to stop them now, run: kontiki acl add --user User:shop --deny",
-            setup: "kontiki user create shop --password-stdin <<<secret",
+            finding: "the ACLs of shop stay until `kontiki acl remove --user User:shop`: Allow User:shop Read on topic",
+            setup: "kontiki user create shop --password-stdin <<<secret; kontiki acl add --user shop --operation read --topic t",
             command: "user delete shop".to_owned(),
             request: delete("users/shop"),
             file: prune("users", &["{name: ci}"]),
@@ -221,7 +221,7 @@ fn quotas_users_and_removed_acls_get_the_same_verdict_on_every_route() {
         },
         Case {
             finding: "may be the fence of a cluster link",
-            setup: "kontiki acl add --user '*' --deny --operation write --topic t",
+            setup: "kontiki acl remove --user shop --yes --if-exists; kontiki acl add --user '*' --deny --operation write --topic t",
             command: "acl remove --user '*' --deny --operation write --topic t".to_owned(),
             request: delete("acls?principal=User:*"),
             console_query: "force=true",
@@ -238,6 +238,49 @@ fn quotas_users_and_removed_acls_get_the_same_verdict_on_every_route() {
             file: prune("acls", &[OWN_ACLS]),
             is_made: "! has 'the cluster' acl list",
             stopped: &[Apply],
+        },
+    ]);
+}
+
+#[test]
+fn roles_get_the_same_verdict_on_every_route() {
+    let create = |members: &str, finding, setup, stopped| Case {
+        finding,
+        setup,
+        command: format!("role create team --member {members}"),
+        request: ("POST", "roles".to_owned(), json!({ "name": "team", "members": [members] })),
+        file: Some((
+            json!({ "roles": [{ "name": "team", "members": [members] }] }).to_string(),
+            "",
+        )),
+        is_made: "has team role list",
+        stopped,
+        ..Case::default()
+    };
+    const NO_ROLE: &str = "kontiki role delete team || true";
+    run(&[
+        create("User:ci", "", NO_ROLE, &[]),
+        create("Group:g", "Group:g matches nobody: no broker takes groups from tokens", NO_ROLE, &[]),
+        create("Role:other", "a role cannot be a member of another role", NO_ROLE, &ALL),
+        Case {
+            console_query: "force=true",
+            ..create(
+                "User:ci",
+                "these stored ACLs take effect for the members of role team: Allow Role:team Read",
+                "kontiki role delete team || true; kontiki acl add --principal Role:team --operation read --topic t",
+                &[Command, Http, Apply],
+            )
+        },
+        Case {
+            finding: "your own user, User:ci, loses Alter on the cluster",
+            setup: "kontiki role delete team; kontiki role create team --template admin --member User:ci
+                    kontiki acl remove --user ci --yes --if-exists",
+            command: "role remove-member team User:ci".to_owned(),
+            request: ("DELETE", "roles/team/members?member=User:ci".to_owned(), Value::Null),
+            console_query: "force=true",
+            file: Some(("roles: [{name: team, members: []}]".to_owned(), "--prune")),
+            is_made: "! has User:ci role list",
+            stopped: &[Command, Http, Apply],
         },
     ]);
 }

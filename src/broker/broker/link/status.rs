@@ -14,7 +14,7 @@ use crate::broker::membership::lifecycle::Phase;
 use crate::controller::Refusal;
 use crate::controller::link::unknown_link;
 use crate::metadata::link::{
-    CutOver, LinkOptions, LinkedAcl, LinkedSetting, MirrorState, Setting, schema,
+    CutOver, LinkOptions, LinkedAcl, LinkedRole, LinkedSetting, MirrorState, Setting, schema,
 };
 use crate::metadata::security::AclBinding;
 use crate::protocol::ErrorCode;
@@ -102,6 +102,9 @@ pub struct AddedStatus {
     pub deleted: Vec<String>,
     /// The copied users, quotas and group configs that were changed or removed in this cluster since the cut-over.
     pub changed_settings: Vec<(Setting, LinkedSetting)>,
+    /// The same for roles. They need format level 8, and are sent separately.
+    #[serde(skip)]
+    pub changed_roles: Vec<(String, LinkedRole)>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -256,6 +259,10 @@ impl Broker {
                     .cloned()
                     .collect(),
                 changed_settings: changed.collect(),
+                changed_roles: match link.is_cut_over {
+                    true => LinkedRole::changed(&view.image, name),
+                    false => Vec::new(),
+                },
             },
         })
     }

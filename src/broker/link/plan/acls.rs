@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use super::{Note, Plan, Subject, listed};
 use crate::link::source::{SourceAcls, is_fence};
-use crate::metadata::link::{LinkOptions, LinkedAcl};
+use crate::metadata::link::{LinkOptions, LinkedAcl, LinkedRole};
+use crate::metadata::roles::ROLE;
 use crate::metadata::security::{AclBinding, PatternType, ResourceType};
 use crate::types::gather::Gather;
 use crate::types::text::count;
@@ -60,6 +61,7 @@ impl Plan<'_> {
             .gather::<BTreeSet<_>>();
         let (mut changes, mut differing) = (AclChanges::default(), Vec::new());
         let (mut of_cluster, mut fences, mut unenforced) = (0, 0, 0);
+        let mut roles = BTreeSet::new();
         for acl in BTreeSet::from_iter(of_source.known) {
             let (was_copied, is_here) = (copies.remove(&acl), present.get(&acl).is_some());
             let is_of_mirror = || {
@@ -79,6 +81,7 @@ impl Plan<'_> {
                 }
                 _ => {
                     changes.count += 1;
+                    roles.extend(acl.principal.strip_prefix(ROLE).map(str::to_owned));
                     changes
                         .added
                         .extend((!is_here || (options.adopts_acls && !was_copied)).then_some(acl));
@@ -91,6 +94,7 @@ impl Plan<'_> {
                 false => changes.removed.push(acl),
             }
         }
+        notes.extend(self.own_roles(roles));
         let left_out = [
             (
                 of_cluster,
@@ -121,5 +125,16 @@ impl Plan<'_> {
             ))
         }));
         changes
+    }
+
+    /// A remark on those of `roles`, which the source's ACLs name, whose members here are not the link's copy.
+    fn own_roles(&self, mut roles: BTreeSet<String>) -> Option<Note> {
+        let here = if roles.is_empty() { return None } else { self.here.roles() };
+        roles.retain(|it| !LinkedRole::is_owned(self.here, (self.name, it), here.get(it)));
+        listed(roles).map(|roles| {
+            Subject::Link.remark(format!(
+                "the source's ACLs also apply to the members that these roles have in this cluster: {roles}"
+            ))
+        })
     }
 }

@@ -71,7 +71,7 @@ impl std::fmt::Display for Note {
 }
 
 /// Joins the first `NAMED_MAX` names with commas and counts the rest. Returns `None` if `names` is empty.
-fn listed(names: impl IntoIterator<Item = impl Display>) -> Option<String> {
+pub(crate) fn listed(names: impl IntoIterator<Item = impl Display>) -> Option<String> {
     let mut names = names.into_iter();
     let first = Vec::from_iter(names.by_ref().take(NAMED_MAX).map(|it| it.to_string()));
     match names.count() {

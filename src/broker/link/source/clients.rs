@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Layout, Result, Source, check, failed, needing};
 use crate::metadata::link::{Setting, SettingValue, level_7_schema};
+use crate::metadata::roles::Roles;
 use crate::metadata::security::{
     QuotaEntity, QuotaKey, QuotaValue, QuotaValues, ScramCredential, ScramMechanism,
 };
@@ -50,6 +51,13 @@ impl Source {
             .into_iter()
             .map(|(name, it)| (Setting::User(name), SettingValue::Credentials(it)))
             .gather())
+    }
+
+    pub async fn roles(&self, layout: &Layout) -> Result<Roles> {
+        let answer = self.connector.roles(&layout.asked).await.map_err(|error| {
+            failed(&layout.asked, format_args!("{error}; only Kontiki has roles"))
+        })?;
+        answer.map_err(|it| needing("Describe on the source cluster", it))
     }
 
     /// Reads the source's client quotas, omitting entity types and quota keys that Apache Kafka

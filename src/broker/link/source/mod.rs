@@ -24,6 +24,7 @@ pub use self::records::{Bound, SourceRead};
 pub use self::settings::{SourceAcls, SourceConfig, WriteLimit};
 pub use self::settings::{fence_of, is_fence, rollback_needs_alter};
 use crate::metadata::link::SourceAccess;
+use crate::metadata::roles::Roles;
 use crate::metadata::security::AclOperation;
 use crate::net::BoxFuture;
 use crate::protocol::kafka::{Api, Encoded, Request, decode_response, encode_request};
@@ -58,6 +59,11 @@ pub trait Connector: Send + Sync {
         _: &'a HostPort,
         _: ExportCredentials,
     ) -> BoxFuture<'a, io::Result<Result<Credentials>>> {
+        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
+    }
+
+    /// Requests the source's roles over Kontiki's native protocol. Unsupported by default.
+    fn roles<'a>(&'a self, _: &'a HostPort) -> BoxFuture<'a, io::Result<Result<Roles>>> {
         Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
     }
 }

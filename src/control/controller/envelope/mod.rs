@@ -22,12 +22,16 @@ use serde::de::DeserializeOwned;
 use super::deleted::{PurgeTopic, PurgeTopics, UndeleteTopic};
 use super::judge::Ruling;
 use super::link::{
-    ChangeLink, ChangeLinkV2, KeepLink, SyncAcls, SyncSettings, SyncTopics, UpdateMirrors,
+    ChangeLink, ChangeLinkV2, ChangeLinkV3, KeepLink, SyncAcls, SyncRole, SyncSettings, SyncTopics,
+    UpdateMirrors,
 };
+use super::logins::{ChangeLogin, EndLogins};
 use super::operations::CheckRemoval;
 use super::protection::ChangeProtection;
 use super::request::refuse;
+use super::roles::ChangeRole;
 use super::tier::{ChangeTiers, NoteBackup, ReportDamage};
+use super::topic_limits::ChangeLimits;
 use super::topic_use::ReportUses;
 use super::{
     ControllerReply, ControllerRequest, Decision, DecisionContext, OperationReply, RECORDS_MAX,
@@ -58,6 +62,12 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<KeepLink>(),
     request::<SyncSettings>(),
     request::<ReportUses>(),
+    request::<ChangeLogin>(),
+    request::<EndLogins>(),
+    request::<ChangeRole>(),
+    request::<ChangeLinkV3>(),
+    request::<SyncRole>(),
+    request::<ChangeLimits>(),
     #[cfg(any(test, feature = "testing"))]
     request::<testing::PutNote>(),
 ]);

@@ -10,8 +10,8 @@ use crate::controller::envelope::{Access, Request};
 use crate::controller::request::{invalid, refuse};
 use crate::controller::{DecisionContext, RECORDS_MAX, Refusal, protection};
 use crate::metadata::link::{
-    ADDITIONS_LEVEL, AddedOptions, Intent, Link, LinkAdditions, LinkOptions, LinkedAcl,
-    LinkedSetting, Mirror, MirrorTopic, Setting, SourceAccess, Start, schema,
+    ADDITIONS_LEVEL, AddedOptions, Intent, Link, LinkAdditions, LinkOptions, LinkedAcl, LinkedRole,
+    LinkedSetting, Mirror, MirrorTopic, RoleSync, Setting, SourceAccess, Start, schema,
 };
 use crate::metadata::security::AclOperation;
 use crate::metadata::topic_use::TopicUse;
@@ -82,6 +82,9 @@ pub struct AddedChange {
     /// Users, quotas and group configs of this cluster that a link in the opposite direction has copied to the other
     /// cluster. This link manages them as if it had copied them from there.
     pub copies: Vec<(Setting, LinkedSetting)>,
+    /// The same for roles, which `ChangeLinkV3` sends separately. It needs `options`.
+    #[serde(skip)]
+    pub role_copies: Vec<(String, LinkedRole)>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -215,7 +218,9 @@ impl ChangeLink {
             }
         }
         additions.options = added.options.clone().unwrap_or(additions.options);
-        link.options.added = additions.options.clone();
+        // Only `ChangeLinkV3` changes that option.
+        let syncs_roles = image.rows::<RoleSync>().get(name).is_some();
+        link.options.added = AddedOptions { syncs_roles, ..additions.options.clone() };
         additions
             .truncates
             .retain(|it| link.pending.contains_key(it) && !added.starts.contains_key(it));
@@ -479,6 +484,11 @@ impl<'a> Edit<'a> {
         for (topic, row) in self.stopped(&[])? {
             self.put(topic, MirrorTopic { link: None, intent: Intent::Stop, ..row });
         }
+        let syncs_roles = self.image.rows::<RoleSync>().get(self.name);
+        self.records.extend(syncs_roles.map(|_| MetadataRecord::remove_row::<RoleSync>(self.name)));
+        let roles = self.image.rows::<LinkedRole>();
+        let roles = roles.keys().filter(|(link, _)| link == self.name);
+        let roles = roles.map(|key| MetadataRecord::remove_row::<LinkedRole>(&key));
         let marks = self.image.rows::<LinkedAcl>();
         let own = marks.keys().filter(|(link, _)| link == self.name);
         // A mark that is left behind only lets a later link of this name remove its ACL.
@@ -488,9 +498,8 @@ impl<'a> Edit<'a> {
             .keys()
             .filter(|(link, _)| link == self.name)
             .map(|key| MetadataRecord::remove_row::<LinkedSetting>(&key));
-        self.records.extend(
-            settings.chain(own.map(|key| MetadataRecord::remove_row::<LinkedAcl>(&key))).take(room),
-        );
+        let acls = own.map(|key| MetadataRecord::remove_row::<LinkedAcl>(&key));
+        self.records.extend(roles.chain(settings).chain(acls).take(room));
         Ok(())
     }
 }

@@ -8,6 +8,7 @@ mod change;
 #[cfg(test)]
 mod link_test;
 mod mirrors;
+mod roles;
 mod settings;
 mod topics;
 mod upkeep;
@@ -17,7 +18,9 @@ pub use self::change::{
     AddedChange, ChangeLink, ChangeLinkV2, LinkChange, check_link_name, topic_flags, unknown_link,
 };
 pub use self::mirrors::{MirrorUpdate, UpdateMirrors};
+pub use self::roles::{ChangeLinkV3, SyncRole};
 pub use self::settings::SyncSettings;
+pub(super) use self::settings::accepted;
 pub use self::topics::{SyncTopics, WantedTopic};
 pub use self::upkeep::{KeepLink, Upkeep};
 use super::Refusal;

@@ -129,7 +129,7 @@ fn change(
 
 /// Returns the metadata records that the controller decided to write, or the first refusal if it refused any part of
 /// the request.
-pub(super) fn accepted(decision: Decision) -> Result<Vec<MetadataRecord>, Refusal> {
+pub(in crate::controller) fn accepted(decision: Decision) -> Result<Vec<MetadataRecord>, Refusal> {
     if let ControllerReply::AlterConfigs { results, .. }
     | ControllerReply::Security { reply: SecurityReply::Altered(results), .. } = decision.reply?
     {

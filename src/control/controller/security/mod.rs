@@ -71,8 +71,12 @@ pub(super) fn decide(
         return refuse(ErrorCode::PolicyViolation, message);
     }
     let records = if request.is_validate_only() { Vec::new() } else { records };
+    // A client may connect to a starting node before its initial user exists.
+    let is_seed = matches!(request, SecurityRequest::SeedUsers(_));
+    let origins = records.iter().filter_map(|it| users::origin(image, it, is_seed));
+    let origins = Vec::from_iter(origins);
     Ok(Decision {
-        records: records.into_iter().map(MetadataRecord::Security).collect(),
+        records: records.into_iter().map(MetadataRecord::Security).chain(origins).collect(),
         reply: Ok(ControllerReply::Security { reply, index: image.index }),
     })
 }

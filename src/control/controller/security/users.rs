@@ -1,9 +1,12 @@
 //! Altering SCRAM credentials, and applying the initial users of a node's settings.
 
 use super::{Outcome, Refusal, UserChange, UserSeed, check_length, each, refuse, repeated};
-use crate::metadata::MetadataImage;
-use crate::metadata::security::{ScramCredential, ScramMechanism, SecurityRecord};
+use crate::metadata::security::{
+    CredentialOrigin, ScramCredential, ScramMechanism, SecurityRecord,
+};
+use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::ErrorCode::{DuplicateResource, ResourceNotFound, UnacceptableCredential};
+use crate::protocol::envelope::Message;
 
 const SALT_SIZE_MAX: usize = 1024;
 
@@ -58,6 +61,23 @@ pub(super) fn seed(image: &MetadataImage, seeds: &[UserSeed]) -> Outcome {
         }
         Ok(records)
     })
+}
+
+/// The change of a [`CredentialOrigin`] that goes with `record`. With `only_removes`, a new credential gets none.
+pub(super) fn origin(
+    image: &MetadataImage,
+    record: &SecurityRecord,
+    only_removes: bool,
+) -> Option<MetadataRecord> {
+    let SecurityRecord::Scram { user, mechanism, credential } = record else { return None };
+    let key = (user.clone(), *mechanism);
+    if credential.is_none() {
+        let present = image.rows::<CredentialOrigin>().get(&key);
+        return present.map(|_| MetadataRecord::remove_row::<CredentialOrigin>(&key));
+    }
+    let is_new = !only_removes && image.scram_credential(user, *mechanism).is_none();
+    (is_new && image.format_level() >= CredentialOrigin::SCHEMA.level)
+        .then(|| MetadataRecord::put_row(&key, &CredentialOrigin(image.index)))
 }
 
 impl UserSeed {

@@ -18,12 +18,19 @@ use super::change_notes::{OldValues, RetentionChanged};
 use super::deleted::{EarlyPurges, FormerTopics, SoftDeletion, Undeletion};
 use super::demotion::Demotion;
 use super::incomplete::IncompleteReplicas;
-use super::link::{Link, LinkAdditions, LinkedAcl, LinkedSetting, Mirror, MirrorTopic, Truncation};
+use super::link::{
+    Link, LinkAdditions, LinkedAcl, LinkedRole, LinkedSetting, Mirror, MirrorTopic, RoleSync,
+    Truncation,
+};
+use super::logins::ConsoleLogin;
 use super::protection::Protection;
+use super::roles::{Role, RoleMember};
+use super::security::CredentialOrigin;
 use super::tables::{self, Configs, Table};
 use super::tier::{
     BucketFault, BucketMark, DamagedObjects, LastBackup, OnceCompacted, Purge, Tier,
 };
+use super::topic_limits::Limits;
 use super::topic_use::TopicUse;
 use super::wanted_factor::WantedFactor;
 use super::{FORMAT_LEVEL_MAX, MetadataImage, MetadataRecord};
@@ -57,6 +64,13 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<IncompleteReplicas>(),
     table::<WantedFactor>(),
     table::<TopicUse>(),
+    table::<ConsoleLogin>(),
+    table::<Role>(),
+    table::<RoleMember>(),
+    table::<RoleSync>(),
+    table::<LinkedRole>(),
+    table::<CredentialOrigin>(),
+    table::<Limits>(),
     #[cfg(any(test, feature = "testing"))]
     table::<testing::NoteV1>(),
     #[cfg(any(test, feature = "testing"))]

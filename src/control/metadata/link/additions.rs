@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Link, LinkOptions};
+use super::{Link, LinkOptions, RoleSync};
 use crate::metadata::MetadataImage;
 use crate::metadata::config::validate_topic;
 use crate::metadata::envelope::Row;
@@ -36,6 +36,9 @@ pub struct AddedOptions {
     /// If this link reverses the direction of an earlier one: the local topics that were that link's source topics.
     /// They keep their local configs.
     pub reversed: BTreeSet<String>,
+    /// It needs format level 8, so it is stored as a [`RoleSync`] row, and sent beside the other options.
+    #[serde(skip)]
+    pub syncs_roles: bool,
 }
 
 impl AddedOptions {
@@ -116,6 +119,7 @@ impl MetadataImage {
         let (name, additions) = (name.to_owned(), self.rows::<LinkAdditions>());
         let mut link = self.rows::<Link>().get(&name)?;
         link.options.added = additions.get(&name).unwrap_or_default().options;
+        link.options.added.syncs_roles = self.rows::<RoleSync>().get(&name).is_some();
         Some(link)
     }
 

@@ -7,6 +7,7 @@ mod additions;
 mod mirror;
 mod options;
 mod ownership;
+mod roles;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ pub use self::additions::{
 pub use self::mirror::{CutOver, Intent, Mirror, MirrorState, MirrorTopic, SourceEpochs};
 pub use self::options::LinkOptions;
 pub use self::ownership::{LinkedSetting, Moved, Setting, SettingValue};
+pub use self::roles::{LinkedRole, RoleSync};
 pub use self::view::Mirrors;
 use super::MetadataImage;
 use super::envelope::Row;

@@ -22,6 +22,7 @@ const RATE: &str = "link.max.bytes.per.second";
 const SYNCS_USERS: &str = "user.sync.enable";
 const SYNCS_QUOTAS: &str = "quota.sync.enable";
 const SYNCS_GROUP_CONFIGS: &str = "group.config.sync.enable";
+const SYNCS_ROLES: &str = "role.sync.enable";
 const FOLLOWS_DELETIONS: &str = "mirror.follow.deletions";
 const FACTOR: &str = "mirror.replication.factor";
 
@@ -80,7 +81,7 @@ impl Default for LinkOptions {
 
 impl LinkOptions {
     pub const RATE: &str = RATE;
-    pub const KEYS: [&str; 14] = [
+    pub const KEYS: [&str; 15] = [
         CREATES_TOPICS,
         SYNCS_OFFSETS,
         SYNCS_ACLS,
@@ -95,6 +96,7 @@ impl LinkOptions {
         SYNCS_GROUP_CONFIGS,
         FOLLOWS_DELETIONS,
         FACTOR,
+        SYNCS_ROLES,
     ];
 
     pub fn matches(pattern: &str, name: &str) -> bool {
@@ -146,6 +148,7 @@ impl LinkOptions {
             SYNCS_USERS => self.added.syncs_users = flag()?,
             SYNCS_QUOTAS => self.added.syncs_quotas = flag()?,
             SYNCS_GROUP_CONFIGS => self.added.syncs_group_configs = flag()?,
+            SYNCS_ROLES => self.added.syncs_roles = flag()?,
             FOLLOWS_DELETIONS => self.added.follows_deletions = flag()?,
             FACTOR if value == "default" => self.added.replication_factor = None,
             FACTOR => {
@@ -199,6 +202,7 @@ impl LinkOptions {
             self.added.syncs_group_configs.to_string(),
             self.added.follows_deletions.to_string(),
             self.added.replication_factor.map_or_else(|| "default".to_owned(), |it| it.to_string()),
+            self.added.syncs_roles.to_string(),
         ];
         let defaults = self.added.defaults.iter().map(|(config, value)| {
             (format!("{}{config}", AddedOptions::DEFAULT_PREFIX), value.clone())
@@ -268,7 +272,7 @@ mod tests {
     fn every_setting_is_read_back() {
         let values = [
             "false", "false", "false", "true", "200", "300", "400", "own", "5000", "true", "true",
-            "true", "true", "2",
+            "true", "true", "2", "true",
         ];
         let mut options = LinkOptions::default();
         for (key, value) in LinkOptions::KEYS.into_iter().zip(values) {

@@ -134,7 +134,7 @@ impl fmt::Display for Setting {
 pub struct LinkedSetting(Vec<u8>);
 
 impl LinkedSetting {
-    pub fn of(value: &SettingValue) -> Self {
+    pub fn of(value: &impl Serialize) -> Self {
         Self(ring::digest::digest(&ring::digest::SHA256, &codec::encode(value)).as_ref().to_vec())
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use super::{Link, LinkAdditions, Mirror, MirrorState, MirrorTopic, Truncation};
+use super::{Link, LinkAdditions, Mirror, MirrorState, MirrorTopic, RoleSync, Truncation};
 use crate::metadata::MetadataImage;
 use crate::metadata::envelope::Row;
 use crate::types::gather::Gather;
@@ -19,6 +19,7 @@ pub struct Mirrors {
     pub partitions: OrdMap<TopicIdPartition, Arc<Mirror>>,
     pub truncations: OrdMap<TopicIdPartition, Arc<Truncation>>,
     additions: OrdMap<String, Arc<LinkAdditions>>,
+    role_syncs: OrdMap<String, Arc<RoleSync>>,
 }
 
 impl Mirrors {
@@ -36,9 +37,12 @@ impl Mirrors {
         if old.configs.ptr_eq(&new.configs) {
             return BTreeSet::new();
         }
-        for name in
-            [update(&mut self.links, old, new), update(&mut self.additions, old, new)].concat()
-        {
+        let changed_links = [
+            update(&mut self.links, old, new),
+            update(&mut self.additions, old, new),
+            update(&mut self.role_syncs, old, new),
+        ];
+        for name in changed_links.concat() {
             if let Some(link) = new.link(&name) {
                 self.links.insert(name, Arc::new(link));
             }

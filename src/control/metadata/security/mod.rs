@@ -4,6 +4,7 @@
 mod acl;
 #[cfg(test)]
 mod golden_test;
+mod origin;
 mod quota;
 mod scram;
 mod secret;
@@ -16,6 +17,7 @@ pub use super::tables::Table;
 pub use acl::{
     AclBinding, AclFilter, AclOperation, AclPermission, PatternFilter, PatternType, ResourceType,
 };
+pub use origin::CredentialOrigin;
 pub use quota::{QuotaEntity, QuotaKey, QuotaName, QuotaValue, QuotaValues};
 pub use scram::{ScramCredential, ScramMechanism, ScramUser};
 pub use secret::SecretBytes;

@@ -39,7 +39,7 @@ async function identify(signal) {
       if (error instanceof ApiError && error.status === 401) return logIn(error, arrival);
       // The overview of `kontiki dev` can start a node when none runs.
       if (connection.isDev) return undefined;
-      // Without a quorum, a node can check a password but not a provider's login.
+      // A node that has not caught up cannot check a provider's login.
       const retreat = credentials.get() && button("Log in another way", forget);
       patch(waiting, h("div", { class: "stack" }, failure(error), retreat));
       await rest(RETRY_MS, signal);

@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{Sleep, sleep, sleep_until, timeout, timeout_at};
 
 use super::account::Account;
@@ -29,6 +30,7 @@ use crate::net::{BoxFuture, Stream};
 use crate::server::memory::work::Reservation;
 use crate::server::memory::{FREE_SIZE, Share};
 use crate::server::{HALF_CLOSE_WAIT, UNREAD_REPLY};
+use crate::service::REVOKED;
 use crate::types::time;
 
 /// Requests that may wait at once; then the socket is not read.
@@ -59,6 +61,9 @@ pub(super) trait Service: Send + 'static {
 
     /// Called when a quota admits a request that it has held for so long.
     fn on_held(&self, _held: Duration) {}
+
+    /// Called after a re-authentication, with the groups of the new login.
+    fn on_renewal(&mut self, _groups: Arc<[String]>) {}
 }
 
 pub(super) type Work = BoxFuture<'static, Answer>;
@@ -137,6 +142,7 @@ pub(super) struct Connection<S> {
     service: S,
     idle_max: Duration,
     shutdown: watch::Receiver<bool>,
+    revocation: JoinSet<()>,
     /// When the last whole request came.
     last_request: Instant,
     /// When the request that is not whole yet began to come.
@@ -167,6 +173,7 @@ impl<S: Service> Connection<S> {
             service,
             idle_max,
             shutdown,
+            revocation: JoinSet::new(),
             last_request,
             partial_since,
             coordinator_refusals: 0,
@@ -181,6 +188,11 @@ impl<S: Service> Connection<S> {
     /// Shares the account with the handlers.
     pub(super) fn with_account(self, account: Arc<Account>) -> Self {
         Self { account, ..self }
+    }
+
+    /// Closes the connection once a task of `revocation` has ended, and no request waits for its answer.
+    pub(super) fn ending_with(self, revocation: JoinSet<()>) -> Self {
+        Self { revocation, ..self }
     }
 
     /// Serves until something ends it.
@@ -325,6 +337,9 @@ impl<S: Service> Connection<S> {
             answer = front_answer(&mut self.pending) => Event::Answer(answer),
             _ = self.shutdown.wait_for(|stop| *stop), if self.pending.is_empty() => Event::Stop,
             read = fill, if may_read => Event::Read(read),
+            Some(_) = self.revocation.join_next(), if self.pending.is_empty() => {
+                return Err(Ended::Refused(REVOKED.to_owned()));
+            }
             () = timer.as_mut(), if may_read && !is_queued => Event::Timer,
         };
         match event {

@@ -30,7 +30,7 @@ use crate::protocol::kafka::{
 use crate::security::quota::{ConnectionMeter, Meter, timed, timed_polls};
 use crate::server::faults;
 use crate::server::memory::{FREE_SIZE, Share};
-use crate::service::{BrokerService, RequestContext};
+use crate::service::{Authentication, BrokerService, REVOKED, RequestContext};
 use crate::storage::Slice;
 use crate::types::log::debug;
 use crate::types::metrics::shortened;
@@ -175,7 +175,17 @@ impl Service for Dispatcher {
         }
     }
 
+    fn on_renewal(&mut self, groups: Arc<[String]>) {
+        // A node that acts on behalf of a caller renews its own login.
+        if matches!(self.context.authentication(), Authentication::Sasl(_)) {
+            self.context = self.context.clone().in_groups(groups);
+        }
+    }
+
     fn start(&mut self, frame: BytesMut) -> Started {
+        if self.context.is_revoked() {
+            return Started::Close(REVOKED.to_owned());
+        }
         if self.counted_id.is_none() {
             self.note_software(&frame);
         }

@@ -214,6 +214,7 @@ pub(super) async fn serve(
     context = context.on_socket(socket.clone());
     let mut session = authenticator.map(|it| Session::new(front.clone(), it, peer));
     if let Some(session) = &mut session {
+        let before = front.admin_service.before_login();
         // Boxed, so that other connections do not carry the login's state.
         let login = Box::pin(login::log_in(&mut stream, first, session, &context, &front));
         let result = tokio::select! {
@@ -224,18 +225,21 @@ pub(super) async fn serve(
             Ok(authenticated) => (context, first) = (authenticated, &[][..]),
             Err(ended) => return debug!(%peer, "a connection ended before its login: {ended}"),
         }
+        if let Some(login) = &session.identity {
+            context = context.revocable(before, login);
+        }
     }
     let context = front.admin_service.apply_claim(context, claim).await.on_socket(socket);
     if let Err(refusal) = front.admin_service.wait_for_acls(&context).await {
         return debug!(%peer, "closed a client connection: {}", refusal.message);
     }
     let frames = Frames::new(front.config.request_size_max, front.config.memory.clone(), first);
-    let idle_max = front.config.idle_max;
+    let (idle_max, revocation) = (front.config.idle_max, context.revocation());
     let dispatcher = Dispatcher::new(front, context).counted();
     let (gate, account) = (dispatcher.gate(), dispatcher.account.clone());
     let dispatcher = Guarded::new(dispatcher, session);
     let connection = Connection::new(stream, frames, dispatcher, idle_max, shutdown);
-    match connection.with_gate(gate).with_account(account).run().await {
+    match connection.with_gate(gate).with_account(account).ending_with(revocation).run().await {
         ended @ (Ended::Refused(_) | Ended::Frame(_) | Ended::Output(_)) => {
             info!(%peer, "closed a client's connection: {ended}");
         }

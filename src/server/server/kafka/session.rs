@@ -30,6 +30,8 @@ pub(super) struct Session {
     /// The identity established by the last successful login.
     pub(super) identity: Option<Authenticated>,
     expires_at: Option<Instant>,
+    /// True from a re-authentication until the next request.
+    is_renewed: bool,
 }
 
 enum State {
@@ -50,7 +52,8 @@ impl Session {
         authenticator: Arc<Authenticator>,
         from: SocketAddr,
     ) -> Self {
-        Self { front, authenticator, from, state: State::Idle, identity: None, expires_at: None }
+        let (state, is_renewed) = (State::Idle, false);
+        Self { front, authenticator, from, state, identity: None, expires_at: None, is_renewed }
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -148,6 +151,7 @@ impl Session {
     fn open(&mut self, identity: Authenticated) -> i64 {
         let lifetime = self.authenticator.session_lifetime(&identity);
         self.expires_at = lifetime.map(|lifetime| time::now() + lifetime);
+        self.is_renewed = self.identity.is_some();
         (self.state, self.identity) = (State::Idle, Some(identity));
         i64::try_from(lifetime.unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
     }
@@ -214,6 +218,11 @@ impl<S: Service> Service for Guarded<S> {
                 return Started::Close(
                     "its SASL session expired without re-authentication".to_owned(),
                 );
+            }
+            if std::mem::take(&mut session.is_renewed)
+                && let Some(login) = &session.identity
+            {
+                self.service.on_renewal(login.groups.clone());
             }
         }
         self.service.start(frame)

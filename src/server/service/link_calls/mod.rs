@@ -2,6 +2,7 @@
 //! its commands from these calls.
 
 pub mod since_level_7;
+pub mod since_level_8;
 
 use std::collections::{BTreeMap, BTreeSet};
 

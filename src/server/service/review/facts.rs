@@ -8,6 +8,7 @@ use super::configs::{RETENTION_CONFIGS, SIZE_CONFIGS, topic_key};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::protocol::envelope::{Message, Schema};
+use crate::security::acl::AclSettings;
 use crate::service::envelope::ClientCall;
 use crate::service::{AclOperation, BrokerService, RequestContext, Resource, Service};
 use crate::types::ConfigResource;
@@ -24,6 +25,10 @@ pub struct ReadFacts {
 pub struct Facts {
     /// The caller's principal.
     pub principal: String,
+    /// The names of the caller's groups.
+    pub groups: Vec<String>,
+    /// Whether a broker takes groups from tokens. Without one, the ACLs of groups match no client.
+    pub reads_groups: bool,
     /// The caller's IP address, as this node sees it.
     pub address: String,
     /// This node's defaults for retention and segment size, by the name of the topic config, and its [`CHECK_INTERVAL`].
@@ -57,6 +62,9 @@ impl Service {
         let is_told = resources.any(|it| self.allows(context, AclOperation::DescribeConfigs, it));
         Facts {
             principal: context.principal().as_str().to_owned(),
+            groups: context.groups().to_vec(),
+            reads_groups: (self.node.image().brokers.values())
+                .any(|it| AclSettings::reads_groups(&it.registration)),
             address: context.address().to_string(),
             defaults: if is_told { self.topic_defaults() } else { BTreeMap::new() },
         }

@@ -10,6 +10,7 @@ pub mod configs;
 pub mod facts;
 mod log;
 pub mod names;
+pub mod prefix;
 mod slips;
 
 pub use self::slips::slip;

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use super::Concern::{Dependency, Disruption, InternalTopic, Malformed, Unmatched, Warning};
 use super::Review;
 use crate::controller::check_topic_name;
+use crate::controller::roles::{check_member, check_role_name};
 use crate::link::source::is_fence;
 use crate::metadata::config::schemas::{SubjectStrategy, VALIDATION_CONFIGS};
+use crate::metadata::roles::{GROUP, ROLE, is_shared};
 use crate::metadata::security::{
     AclBinding, AclOperation, PatternType, QuotaEntity, QuotaName, ResourceType,
 };
@@ -38,12 +40,22 @@ pub fn new_acl(acl: &AclBinding) -> Review {
     };
     add(concern, problem);
     match principal.strip_prefix("User:") {
-        None => add(Malformed, Some("a principal begins with User:".to_owned())),
+        None => match (principal.strip_prefix(ROLE), principal.starts_with(GROUP)) {
+            (Some(role), _) => add(Malformed, check_role_name(role).err().map(|it| it.message)),
+            (None, true) => add(Malformed, check_member(principal).err().map(|it| it.message)),
+            _ => add(Malformed, Some("a principal begins with User:, Group: or Role:".to_owned())),
+        },
         Some("") => add(Unmatched, Some("the user name is empty".to_owned())),
         Some(user) if user.ends_with('*') && principal != ANY_PRINCIPAL => {
             add(
                 Unmatched,
                 Some("users have no prefixes; name each one, or '*' for all".to_owned()),
+            );
+        }
+        Some(user) if is_shared(user) => {
+            add(
+                Warning,
+                Some(format!("this is a user's name; did you mean the principal {user}?")),
             );
         }
         Some(user) => add(Unmatched, invisible(user)),
@@ -52,7 +64,8 @@ pub fn new_acl(acl: &AclBinding) -> Review {
         let problem = "the host must be an IP address or a CIDR range; names are not resolved";
         add(Unmatched, Some(problem.to_owned()));
     }
-    review.add(Warning, user_list(principal).into_iter().chain(resource_list(*kind, name)));
+    let users = user_list(principal.strip_prefix(GROUP).unwrap_or(principal));
+    review.add(Warning, users.into_iter().chain(resource_list(*kind, name)));
     review
 }
 

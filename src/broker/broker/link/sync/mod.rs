@@ -7,6 +7,7 @@
 mod acls;
 mod clients;
 mod offsets;
+mod roles;
 mod topics;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -244,7 +245,9 @@ impl Syncer {
             notes = Box::pin(topics::sync(pass, with_configs, &mut self.config_notes)).await;
             notes.extend(self.config_notes.values().flatten().cloned());
             if pass.is_due(&mut self.acls_at, link.options.acl_interval_ms) {
-                self.acl_notes = Box::pin(acls::sync(pass)).await;
+                self.acl_notes = Box::pin(roles::sync(pass)).await;
+                self.acl_notes.extend(Box::pin(acls::sync(pass)).await);
+                self.acl_notes.extend(roles::missing(pass));
                 self.client_notes = Box::pin(clients::sync(pass)).await;
             }
             notes.extend(self.acl_notes.iter().chain(&self.client_notes).cloned());

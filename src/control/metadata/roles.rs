@@ -1,0 +1,80 @@
+//! Roles: named lists of users and groups (`docs/roles.md`). A role's rights are the ACLs of the principal `Role:NAME`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::MetadataImage;
+use super::envelope::Row;
+use crate::protocol::envelope::{Message, Schema};
+
+/// The format level from which the ACLs of roles and groups apply.
+pub const ROLES_LEVEL: i16 = 8;
+/// What the principal of a role begins with.
+pub const ROLE: &str = "Role:";
+/// What the principal of a group of the identity provider begins with.
+pub const GROUP: &str = "Group:";
+
+/// The members of each role, as `User:NAME` or `Group:NAME`, by the role's name.
+pub type Roles = BTreeMap<String, BTreeSet<String>>;
+
+/// Whether `principal` is a role or a group, which callers inherit rights from.
+pub fn is_shared(principal: &str) -> bool {
+    principal.starts_with(ROLE) || principal.starts_with(GROUP)
+}
+
+/// The row of the role that its key names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Role;
+
+impl Message for Role {
+    const SCHEMA: Schema = Schema { name: "Role", number: 150, version: 1, level: ROLES_LEVEL };
+}
+
+impl Row for Role {
+    type Key = String;
+
+    fn describe(_: &MetadataImage, name: &String, row: Option<&Self>) -> Option<String> {
+        Some(format!("role {name} {}", if row.is_some() { "created" } else { "deleted" }))
+    }
+}
+
+/// The row of one member of a role. Its key is the role's name and the member's principal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RoleMember;
+
+impl Message for RoleMember {
+    const SCHEMA: Schema =
+        Schema { name: "RoleMember", number: 151, version: 1, level: ROLES_LEVEL };
+}
+
+impl Row for RoleMember {
+    type Key = (String, String);
+
+    fn describe(_: &MetadataImage, key: &Self::Key, row: Option<&Self>) -> Option<String> {
+        let ((role, member), verb) = (key, if row.is_some() { "added to" } else { "removed from" });
+        Some(format!("{member} {verb} role {role}"))
+    }
+}
+
+/// A client's call that returns the name and members of each role.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ListRoles;
+
+impl Message for ListRoles {
+    const SCHEMA: Schema =
+        Schema { name: "ListRoles", number: 150, version: 1, level: ROLES_LEVEL };
+}
+
+impl MetadataImage {
+    /// All roles. Decodes every member.
+    #[doc(hidden)]
+    pub fn roles(&self) -> Roles {
+        let names = self.rows::<Role>();
+        let mut roles = Roles::from_iter(names.keys().map(|name| (name, BTreeSet::new())));
+        for (role, member) in self.rows::<RoleMember>().keys() {
+            roles.entry(role).or_default().insert(member);
+        }
+        roles
+    }
+}
