@@ -223,6 +223,8 @@ site.test("while the provider is down, logins and passwords go on, and a conditi
   assert.deepEqual(await statuses(page, site, credentials), [200, 200, 200]);
   await logInAs(page, "admin", site.password);
   await see(page, "oidc-failing");
+  // A failure of the token endpoint alone is reported for five minutes, or until that node's next login.
+  await see(page, "/.well-known/openid-configuration");
   await screenshot(page, "sso-condition");
 
   await provider.start();
