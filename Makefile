@@ -46,7 +46,7 @@ test: toolchain
 test-all: test
 	$(MAKE) test-slow
 
-FEATURE_SCENARIOS = readme:: chaos_mixed:: chaos::the_command_breaks chaos_partial::writes_go_on safe_to_stop:: users:: \
+FEATURE_SCENARIOS = readme:: roles::manual:: chaos_mixed:: chaos::the_command_breaks chaos_partial::writes_go_on safe_to_stop:: users:: \
   dev_secure::the_printed_commands lost_files::a_replica_that_lost_files tools::a_directory_of_kafka
 # The part of `make test-slow` that CI runs. It has the README's commands, examples, doc tests, the model test on a real
 # cluster, and one scenario for each feature that is too slow for `make test`. Needs curl.

@@ -131,7 +131,9 @@ pub(super) async fn run(args: RoleArgs) -> Result<(), Failure> {
             confirm_change()?;
         }
     }
+    let shown = plan.warnings.len();
     let update = session.service.change_role(&session.context, &request, plan).await?;
+    warn(&update.warnings[shown..]);
     session.output.print(&update, || outcome(&request, &update))
 }
 

@@ -152,7 +152,7 @@ pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {
                 }
                 false => (service.delete_user(context, &name, mechanism).await?, "deleted"),
             };
-            user.warnings = review.texts();
+            user.warnings.splice(..0, review.texts());
             warn(&user.warnings);
             output.print(&user, || match mechanism.filter(|_| !user.credentials.is_empty()) {
                 Some(only) => format!("{verb} the {only} credential of user {}", escape(&name)),
@@ -161,6 +161,7 @@ pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {
         }
         UserCommand::Logout { name, dry_run } => {
             let logins = service.end_logins(context, &name, dry_run).await?;
+            warn(&logins.warnings);
             let (name, verb) = (escape(&name), if dry_run { "would end" } else { "ended" });
             output.print(&logins, || match logins.ended {
                 0 => format!(

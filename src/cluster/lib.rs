@@ -18,6 +18,7 @@ pub mod brokers;
 pub mod compare;
 pub mod conditions;
 pub mod configs;
+mod confirmation;
 pub(crate) mod contents;
 pub mod deleted;
 mod difference;

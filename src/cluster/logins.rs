@@ -13,10 +13,12 @@ pub struct EndedLogins {
     pub user: String,
     /// How many console logins were ended, or would be in a dry run.
     pub ended: u64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl ClusterService {
-    /// Ends all console logins of `user`. No live broker accepts them once this returns. Needs Alter on the cluster.
+    /// Ends all console logins of `user`. Warns of a live broker that may still accept them. Needs Alter on the cluster.
     pub async fn end_logins(
         &self,
         context: &RequestContext,
@@ -25,6 +27,10 @@ impl ClusterService {
     ) -> Result<EndedLogins> {
         let request = EndLogins { user: user.to_owned(), dry_run };
         let reply = Box::pin(self.source.submit(context, request.to_request())).await?;
-        Ok(EndedLogins { user: request.user, ended: EndLogins::read_reply(&reply)? })
+        let (ended, mut warnings) = (EndLogins::read_reply(&reply)?, Vec::new());
+        if ended > 0 && !dry_run {
+            warnings.extend(self.unconfirmed(context).await);
+        }
+        Ok(EndedLogins { user: request.user, ended, warnings })
     }
 }

@@ -193,7 +193,7 @@ impl ClusterService {
         &self,
         context: &RequestContext,
         request: &ChangeRole,
-        plan: RoleUpdate,
+        mut plan: RoleUpdate,
     ) -> Result<RoleUpdate> {
         if request.dry_run {
             return Ok(plan);
@@ -201,6 +201,9 @@ impl ClusterService {
         let effect = self.submit_role(context, request).await?;
         let is_idle =
             matches!(request.change, RoleChange::AddMembers(_)) && effect.added_members.is_empty();
+        if !effect.removed_members.is_empty() {
+            plan.warnings.extend(self.unconfirmed(context).await);
+        }
         Ok(RoleUpdate { changed: !is_idle, effect, ..plan })
     }
 

@@ -47,7 +47,9 @@ impl ClusterService {
         mechanism: Option<ScramMechanism>,
     ) -> Result<UserView> {
         let user = self.user(context, name).await?;
-        self.change_user(context, user, UserEdit::Delete(mechanism)).await
+        let mut view = self.change_user(context, user, UserEdit::Delete(mechanism)).await?;
+        view.warnings.extend(self.unconfirmed(context).await);
+        Ok(view)
     }
 
     /// The dry run of [`ClusterService::delete_user`].

@@ -113,8 +113,9 @@ async fn the_stored_acls_of_roles_and_groups_are_named_before_they_take_effect()
             New.json(address, &format!("cluster upgrade {line}"))["warnings"].to_string();
         assert!(warnings.contains("Allow Role:r Read") && warnings.contains("Allow Group:g Read"));
     }
-    let refusal = New.refusal(address, "role create r --member User:u");
-    assert!(refusal.contains("these stored ACLs take effect"), "{refusal}");
+    let refused = New.output(address, "role create r --member User:u");
+    assert_eq!(refused.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("these stored ACLs take effect"));
     New.run(address, "role create r --member User:u --yes");
     New.run(address, "explain access u read topic:t");
     golden.stop().await;

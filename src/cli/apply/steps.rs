@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::Target;
 use super::plan::Change;
+use crate::cli::output::warn;
 use crate::cli::schema::remote::Remote;
 use crate::client::{Error, NewTopic};
 use crate::cluster::topics::DeleteRequest;
@@ -137,7 +138,9 @@ async fn send(
         Step::Role(name, change) => {
             let request =
                 ChangeRole { name: name.clone(), change: change.clone(), dry_run: validate_only };
-            service.submit_role(context, &request).await?;
+            if !service.submit_role(context, &request).await?.removed_members.is_empty() {
+                warn(service.unconfirmed(context).await);
+            }
         }
         Step::Registry(call) if validate_only => Remote::new(admin).authorize(call).await?,
         Step::Registry(call) => _ = Remote::new(admin).ask::<Value>(call.clone()).await?,
@@ -146,7 +149,7 @@ async fn send(
         }
         Step::CreateUser(name, new) => _ = service.create_user(context, name, new).await?,
         Step::SetPassword(name, new) => _ = service.set_password(context, name, new).await?,
-        Step::DeleteUser(name) => _ = service.delete_user(context, name, None).await?,
+        Step::DeleteUser(name) => warn(service.delete_user(context, name, None).await?.warnings),
         Step::AddAcl(_) => return admin.create_acls(acls.collect()).await.map(refusals),
         Step::RemoveAcl(_) => {
             return admin.delete_acls(acls.map(Into::into).collect()).await.map(refusals);

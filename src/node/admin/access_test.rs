@@ -12,9 +12,9 @@ use hyper::Request;
 use super::fake::FakeNode;
 use super::handle::handle;
 use super::route::Routes;
-use super::{Access, Anonymous, Front};
-use crate::config::{Config, Settings};
+use super::{Access, Anonymous, ConsoleLogins, Front};
 use crate::net::{Caller, Places};
+use crate::security::sasl::oauth::oidc::Provider;
 use crate::security::sasl::{Authenticator, Shared};
 
 const REMOTE: &str = "192.0.2.1";
@@ -125,13 +125,16 @@ async fn a_connection_that_has_not_logged_in_gives_its_place_to_a_probe() {
 /// A port that takes passwords, and offers the login at a provider. No request of these tests reaches the provider.
 fn with_provider() -> Front {
     let set = [
-        ("node.id", "1"),
+        ("admin.oidc.scopes", "openid"),
         ("admin.oidc.issuer", "http://127.0.0.1:1"),
         ("admin.oidc.client.id", "console"),
         ("admin.oidc.redirect.urls", "https://console.test/"),
     ];
-    let config = Config::load(None, &set.map(|(key, value)| (key.to_owned(), value.to_owned())));
-    let console = Settings::of(&config.unwrap()).unwrap().listeners.admin.console;
+    let set = BTreeMap::from(set.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let (provider, lifetime_ms) = (Provider::load(&set).unwrap().unwrap(), 1000);
+    let (reserved, nodes, caught_up) = Default::default();
+    let console = ConsoleLogins { provider, lifetime_ms, reserved, nodes, caught_up };
+    let console = Some(Arc::new(console));
     let front = secured(Anonymous::Nowhere, false);
     Front { access: Arc::new(Access { console, ..(*front.access).clone() }), ..front }
 }

@@ -157,5 +157,5 @@ pub(super) async fn delete(
         }
         false => call.cluster.delete_user(&call.context, &call.name, mechanism).await?,
     };
-    Ok(Json(UserView { warnings: review.texts(), ..view }))
+    Ok(Json(UserView { warnings: [review.texts(), view.warnings].concat(), ..view }))
 }

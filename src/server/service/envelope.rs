@@ -24,6 +24,7 @@ use super::link_calls::{AskSource, DescribeLinks, ListMirrorTopics};
 use super::protections::ListProtections;
 use super::review::facts::ReadFacts;
 use super::review::prefix::ReadPrefix;
+use super::revocation::HasApplied;
 use super::schemas::CallRegistry;
 use super::share_lag::MeasureShareLag;
 use super::streams_readiness::ExplainStreamsGroup;
@@ -90,6 +91,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<ReportLag>(),
     call::<ForecastDisks>(),
     call::<ListRoles>(),
+    call::<HasApplied>(),
     call::<ListLimits>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),

@@ -47,7 +47,7 @@ mod quorum_progress;
 mod records;
 mod replicas;
 pub mod review;
-mod revocation;
+pub mod revocation;
 pub mod roles;
 pub mod schemas;
 pub mod search;

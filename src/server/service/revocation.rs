@@ -7,16 +7,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::{RequestContext, Service};
+use super::envelope::ClientCall;
+use super::{BrokerService, RequestContext, Service};
+use crate::controller::Refusal;
+use crate::controller::envelope::Access;
 use crate::metadata::MetadataImage;
 use crate::metadata::security::{CredentialOrigin, ScramMechanism, Table};
 use crate::protocol::ErrorCode;
+use crate::protocol::envelope::{Message, Schema};
 use crate::protocol::native::PartitionError;
 use crate::security::sasl::Authenticated;
+use crate::types::MetadataIndex;
 use crate::types::tasks::boxed;
 
 pub(crate) const REVOKED: &str = "its user or delegation token was deleted";
@@ -118,5 +124,40 @@ impl RequestContext {
             }));
         }
         task
+    }
+}
+
+/// A call that tells whether this broker authorizes by the metadata up to `index`. It waits briefly for that.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct HasApplied {
+    pub index: MetadataIndex,
+}
+
+impl Message for HasApplied {
+    const SCHEMA: Schema = Schema { name: "HasApplied", number: 151, version: 1, level: 8 };
+}
+
+impl ClientCall for HasApplied {
+    type Reply = bool;
+
+    fn access(&self) -> Access {
+        Access::AnyClient
+    }
+
+    async fn serve(self, service: &BrokerService, _: &RequestContext) -> Result<bool, Refusal> {
+        let Some(quorum) = &service.policy.quorum else { return Ok(false) };
+        let applied = async { quorum.images().wait_for(|it| it.index >= self.index).await.is_ok() };
+        Ok(timeout(Duration::from_secs(1), applied).await == Ok(true))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::testing::Golden;
+
+    #[test]
+    fn the_call_matches_its_golden_bytes() {
+        Golden::new("has-applied").with::<HasApplied>("HasApplied").check();
     }
 }

@@ -227,6 +227,7 @@ fn target(route: &str) -> String {
         "PUT /v1/cluster/balancer"
         | "DELETE /v1/brokers/{id}/drain"
         | "POST /v1/cluster/balance"
+        | "POST /v1/roles"
         | "PUT /v1/topics/{name}/replication-factor" => "?dry_run=true",
         _ => "",
     };

@@ -28,6 +28,10 @@ struct Site {
 
 impl Site {
     async fn start() -> Self {
+        Self::start_with(&[]).await
+    }
+
+    async fn start_with(more: &[(&str, &str)]) -> Self {
         let provider = Provider::start();
         let keys = format!("{}/keys", provider.issuer);
         let own_login = "org.apache.kafka.common.security.plain.PlainLoginModule required \
@@ -55,7 +59,7 @@ impl Site {
             ("delegation.token.secret.key", "secret"),
             ("admin.metrics.anonymous", "true"),
         ];
-        let cluster = Cluster::prepare(&settings, |_| Vec::new()).await;
+        let cluster = Cluster::prepare(&[&settings[..], more].concat(), |_| Vec::new()).await;
         let mut site = Self { cluster, provider, ports: Ports::reserve() };
         let registry = format!("http://127.0.0.1:{}", site.registry_port());
         site.cluster.node(1).set("schema.registry.listeners", &registry);
@@ -83,6 +87,10 @@ impl Site {
 
     fn node(&self, id: i32) -> Broker {
         Broker::of(&self.cluster, id)
+    }
+
+    async fn controller(&self) -> i32 {
+        self.cluster.client().await.admin().quorum_status().await.unwrap().leader_id.unwrap().0
     }
 
     async fn leader(&self, topic: &str) -> i32 {

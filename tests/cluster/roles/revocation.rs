@@ -105,8 +105,7 @@ async fn a_deleted_user_loses_its_connections_on_every_broker() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_misses_the_time_between_two_users_of_one_name_closes_the_first() {
     let mut site = site_with_users().await;
-    let controller =
-        site.node(1).client().await.admin().quorum_status().await.unwrap().leader_id.unwrap().0;
+    let controller = site.controller().await;
     let (admin, late) = (site.node(controller), controller % 3 + 1);
     let mut connection = scram_connection(&site.address(late), "gone");
     site.cluster.pause(late);
@@ -119,6 +118,19 @@ async fn a_broker_that_misses_the_time_between_two_users_of_one_name_closes_the_
         scram_connection(&site.address(late), "gone").call(3, &api_versions()).error_code,
         0
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_live_broker_that_does_not_confirm_a_revocation_is_named() {
+    let mut site = Site::start_with(&[("broker.session.timeout.ms", "600000")]).await;
+    let controller = site.controller().await;
+    let (admin, late) = (site.node(controller), controller % 3 + 1);
+    admin.ok("role create team --member User:a --member User:b");
+    assert!(!admin.ok("role remove-member team User:a").to_string().contains("not confirmed"));
+    site.cluster.pause(late);
+    let warnings = admin.ok("role remove-member team User:b")["warnings"].take();
+    assert_names(&warnings, &[&format!("may allow the old access until they have it: {late};")]);
+    site.cluster.resume(late);
 }
 
 #[tokio::test(flavor = "multi_thread")]
