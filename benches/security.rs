@@ -144,7 +144,8 @@ async fn start_with_token(provider: &Provider, has_roles: bool) -> (Cluster, Asy
         cluster.node(id).set("listeners", &listeners);
     }
     let leader = launch(&mut cluster).await;
-    let mut connection = AsyncConnection::to(cluster.spare_port((leader - 1) as u16)).await;
+    let mut connection =
+        AsyncConnection::to(cluster.spare_port((leader - 1).try_into().expect("an id"))).await;
     connection.call(1, &SaslHandshakeRequest { mechanism: "OAUTHBEARER".into() }).await;
     let groups = String::from_iter((0..GROUPS).map(|it| format!(" team-{it}")));
     let token = provider.access_token(&format!("alice{groups}"));
@@ -176,7 +177,7 @@ fn role_acl(number: usize) -> AclCreation {
     let principal = format!("Role:r{}", number % ROLES).into();
     let (name, resource_pattern_type) = match number {
         0..=20 => (TOPIC[..=number % TOPIC.len()].to_owned(), 4),
-        _ => (format!("team-{}.{number}", number % ROLES), 3 + (number / ROLES % 2) as i8),
+        _ => (format!("team-{}.{number}", number % ROLES), [3, 4][number / ROLES % 2]),
     };
     AclCreation { principal, resource_name: name.into(), resource_pattern_type, ..acl(0) }
 }

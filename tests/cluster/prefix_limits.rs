@@ -20,7 +20,7 @@ fn assert_alike(
     for (flag, query) in [(" --dry-run", "?dry_run=true"), ("", "")] {
         server.refused(&format!("{line}{flag}"), &[message, "POLICY_VIOLATION"]);
         let answer = request(server.admin_port, method, &format!("{path}{query}"), Some(body));
-        assert_names(&answer.unwrap().json(), &[message, "POLICY_VIOLATION"]);
+        assert_names(&answer.expect("valid").json(), &[message, "POLICY_VIOLATION"]);
     }
 }
 
