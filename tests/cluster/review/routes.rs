@@ -273,7 +273,7 @@ fn roles_get_the_same_verdict_on_every_route() {
         },
         Case {
             finding: "your own user, User:ci, loses Alter on the cluster",
-            setup: "kontiki role delete team || true; kontiki role create team --template admin --member User:ci
+            setup: "kontiki role delete team || true; kontiki role create team --template admin --member User:ci --yes
                     kontiki acl remove --user ci --yes --if-exists",
             command: "role remove-member team User:ci".to_owned(),
             request: ("DELETE", "roles/team/members?member=User:ci".to_owned(), Value::Null),
