@@ -12,8 +12,8 @@ use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 const SIZE_MAX: u32 = 16 << 10;
-/// Room for the 32 KiB of groups that a login may have, if JSON escapes every byte.
-const SIZE_WITH_GROUPS_MAX: u32 = 224 << 10;
+/// Room for the 32 KiB of groups that a login may have. It is read before the login, and no memory budget covers it.
+const SIZE_WITH_GROUPS_MAX: u32 = 64 << 10;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OnBehalf {
