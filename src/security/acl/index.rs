@@ -53,8 +53,9 @@ struct OfType {
     principals: ByName<Arc<Patterns<Rules>>>,
     /// The number of ACLs of each pattern, for any principal and host.
     counts: Patterns<usize>,
-    /// The ACLs of groups and roles again, by pattern first. A caller can have hundreds of them, but few cover one name.
-    shared: Patterns<Arc<ByName<Rules>>>,
+    /// The ACLs of groups and roles again, by permission and pattern first. A caller can have hundreds of groups and roles, but
+    /// few of them have a Deny for one name, and one Allow is enough.
+    shared: BTreeMap<AclPermission, Patterns<Arc<ByName<Rules>>>>,
 }
 
 /// The ACLs of one principal and pattern, sorted.
@@ -73,27 +74,20 @@ impl AclIndex {
         let Some(host) = Host::parse(&acl.host) else { return };
         let acl = Arc::new(acl);
         let patterns = of_type.principals.entry(acl.principal.as_str().into()).or_default();
-        let mut changed = None;
-        Arc::make_mut(patterns).update(&acl, |rules| {
-            let (list, rule) = (Arc::make_mut(&mut rules.0), (host, acl.clone()));
-            match list.binary_search(&rule) {
-                Err(at) if is_present => list.insert(at, rule),
-                Ok(at) if !is_present => _ = list.remove(at),
-                _ => {}
-            }
-            changed = (!list.is_empty()).then(|| rules.clone());
-            changed.is_some()
-        });
+        Arc::make_mut(patterns).update(&acl, |rules| rules.set((host, acl.clone()), is_present));
         if patterns.is_empty() {
             of_type.principals.remove(acl.principal.as_str());
         }
         if is_shared(&acl.principal) {
-            of_type.shared.update(&acl, |holders| {
+            of_type.shared.entry(acl.permission).or_default().update(&acl, |holders| {
                 let (holders, principal) = (Arc::make_mut(holders), acl.principal.as_str());
-                match changed {
-                    Some(rules) => holders.insert(principal.into(), rules),
-                    None => holders.remove(principal),
-                };
+                if !holders
+                    .entry(principal.into())
+                    .or_default()
+                    .set((host, acl.clone()), is_present)
+                {
+                    holders.remove(principal);
+                }
                 !holders.is_empty()
             });
         }
@@ -104,11 +98,18 @@ impl AclIndex {
             return Decision::SuperUser;
         }
         let mut allowing = None;
-        for acl in self.matching(access, name) {
+        for acl in self.matching_own(access, name) {
             match acl.permission {
                 AclPermission::Deny => return Decision::Denied(acl),
                 AclPermission::Allow => allowing = allowing.or(Some(acl)),
             }
+        }
+        if !access.inherited.is_empty() {
+            let first = |permission| self.matching_inherited(access, name, permission).next();
+            if let Some(acl) = first(AclPermission::Deny) {
+                return Decision::Denied(acl);
+            }
+            allowing = allowing.or_else(|| first(AclPermission::Allow));
         }
         match allowing {
             Some(acl) => Decision::Allowed(acl),
@@ -151,12 +152,31 @@ impl AclIndex {
         access: Access<'_>,
         name: &str,
     ) -> impl Iterator<Item = &'a AclBinding> {
+        let inherited = |permission| self.matching_inherited(access, name, permission);
+        let inherited = inherited(AclPermission::Deny).chain(inherited(AclPermission::Allow));
+        self.matching_own(access, name).chain(inherited)
+    }
+
+    fn matching_own<'a>(
+        &'a self,
+        access: Access<'_>,
+        name: &str,
+    ) -> impl Iterator<Item = &'a AclBinding> {
         let own = self.patterns_of(access, iter::empty());
-        let own = own.flat_map(move |patterns| patterns.covering(name));
-        let of_type = self.0.get(&access.resource_type).filter(|_| !access.inherited.is_empty());
-        let holders = of_type.into_iter().flat_map(move |it| it.shared.covering(name));
-        let inherited = holders.flat_map(move |it| held_by(it, access.inherited));
-        own.chain(inherited).flat_map(move |rules| rules.matching(access))
+        let rules = own.flat_map(move |patterns| patterns.covering(name));
+        rules.flat_map(move |rules| rules.matching(access))
+    }
+
+    fn matching_inherited<'a>(
+        &'a self,
+        access: Access<'_>,
+        name: &str,
+        permission: AclPermission,
+    ) -> impl Iterator<Item = &'a AclBinding> {
+        let shared = self.0.get(&access.resource_type).and_then(|it| it.shared.get(&permission));
+        let holders = shared.into_iter().flat_map(move |it| it.covering(name));
+        let rules = holders.flat_map(move |it| held_by(it, access.inherited));
+        rules.flat_map(move |rules| rules.matching(access))
     }
 
     /// The ACLs of the caller, of every user, and of `others`.
@@ -194,6 +214,17 @@ impl FromIterator<AclBinding> for AclIndex {
 }
 
 impl Rules {
+    /// Adds `rule` if `is_present`, and otherwise removes it. Returns whether any rule is left.
+    fn set(&mut self, rule: (Host, Arc<AclBinding>), is_present: bool) -> bool {
+        let rules = Arc::make_mut(&mut self.0);
+        match rules.binary_search(&rule) {
+            Err(at) if is_present => rules.insert(at, rule),
+            Ok(at) if !is_present => _ = rules.remove(at),
+            _ => {}
+        }
+        !rules.is_empty()
+    }
+
     /// Returns the ACLs that match the client's address and operation, with one binary search for
     /// each host mask in use.
     fn matching<'a>(&'a self, access: Access<'_>) -> impl Iterator<Item = &'a AclBinding> {
