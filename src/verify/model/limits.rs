@@ -4,7 +4,6 @@ use super::reference::Model;
 use super::step::Retention;
 use crate::controller::topic_limits::ChangeLimits;
 use crate::metadata::MetadataImage;
-use crate::metadata::deleted::Undeletion;
 use crate::metadata::protection::Scope;
 use crate::metadata::topic_limits::{Limits, partition_sum};
 use crate::types::random::Seeded;
@@ -77,7 +76,7 @@ fn find_worse(
     news.into_iter().find_map(|(name, new)| {
         let id = after.topic(name)?.topic_id;
         // An undeleted topic returns as it was.
-        if before.rows::<Undeletion>().get(&id) != after.rows::<Undeletion>().get(&id) {
+        if before.topic_by_id(id).is_some_and(|it| &*it.name != name) {
             return None;
         }
         let old = olds.iter().find(|it| it.0 == name).map(|it| it.1);

@@ -159,11 +159,10 @@ impl Driver<'_> {
                 answer => answer,
             };
             // At its timeout, a request is answered without the brokers that are slow.
-            let mut live = live_throughout(&before, &broker.image());
-            live.retain(|_| elapsed() < began + REQUEST_TIMEOUT);
-            Ok((answer, live))
+            let is_in_time = elapsed() < began + REQUEST_TIMEOUT;
+            Ok((answer, is_in_time.then(|| (broker.node_id(), before))))
         };
-        let (answer, live) =
+        let (answer, asked) =
             retry(async || cluster.at(cluster.any_broker()?, ask.clone()).await).await.ok()?;
         let Ok(ControllerReply::Operation { index, .. }) = answer else {
             if !self.model.is_rolled_back() {
@@ -171,7 +170,11 @@ impl Driver<'_> {
             }
             return None;
         };
-        for (node, incarnation) in live {
+        // The answer waits until the quorum's image shows a broker as fenced. The published image can still lack that.
+        let live = asked.and_then(|(node, before)| {
+            Some(live_throughout(&before, &cluster.life(node)?.1.quorum().image()))
+        });
+        for (node, incarnation) in live.into_iter().flatten() {
             mark(EVERYWHERE);
             let broker = cluster.broker(node).filter(|it| it.identity().incarnation == incarnation);
             if broker.is_some_and(|it| it.image().index < index) && !self.model.is_rolled_back() {
