@@ -16,6 +16,7 @@ COLUMNS = {
     "ops_s": "Operations/s",
     "seconds": "Seconds",
     "p50_ms": "p50 ms",
+    "worst_p50_ms": "Worst second's p50 ms",
     "p99_ms": "p99 ms",
     "max_ms": "Max ms",
     "unsent": "Unsent",

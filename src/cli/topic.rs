@@ -272,8 +272,8 @@ async fn delete(
 ) -> Result<(), Failure> {
     let Session { service, context, .. } = session;
     let change = async |dry_run| {
-        let plans = service.review_deletion(context, &request.names).await;
-        let deletion = service.delete_topics(context, DeleteRequest { dry_run, ..request.clone() }).await?;
+        let request = DeleteRequest { dry_run, ..request.clone() };
+        let (deletion, plans) = service.review_and_delete_topics(context, request).await?;
         Ok((deletion, plans.into_iter().map(|it| it.review).collect()))
     };
     let deletion = reviewed(request.dry_run, is_confirmed, change).await?;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::join;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
@@ -11,6 +12,7 @@ use super::configs::plain_configs;
 use super::preflight::after_deleting;
 use super::protections::covering;
 use super::quorum::has_separate_roles;
+use super::review::DeletionPlan;
 use super::{ClusterService, Error, Result};
 use crate::client::{Admin, ClusterView, NewTopic};
 use crate::controller::deleted::is_kept;
@@ -19,7 +21,7 @@ use crate::protocol::ErrorCode;
 use crate::service::inventory::{CONFIGS_HIDDEN, PartitionView, TopicDetail, TopicSummary};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
-use crate::types::{ConfigResource, NodeId, TimestampMs};
+use crate::types::{ConfigResource, NodeId, TimestampMs, TopicId};
 
 #[derive(Debug)]
 pub struct CreateRequest {
@@ -207,6 +209,28 @@ impl ClusterService {
         context: &RequestContext,
         request: DeleteRequest,
     ) -> Result<TopicDeletion> {
+        let checked = self.check_deletions(context, request.clone()).await?;
+        self.delete_checked(context, &request, checked).await
+    }
+
+    /// As [`ClusterService::delete_topics`]. Also returns the review of the topics as they were before.
+    pub async fn review_and_delete_topics(
+        &self,
+        context: &RequestContext,
+        request: DeleteRequest,
+    ) -> Result<(TopicDeletion, Vec<DeletionPlan>)> {
+        // Each read of the metadata waits for news of a dead broker, so they run side by side.
+        let review = Box::pin(self.review_deletion(context, &request.names));
+        let (plans, checked) = join(review, self.check_deletions(context, request.clone())).await;
+        Ok((self.delete_checked(context, &request, checked?).await?, plans))
+    }
+
+    /// Returns what the request would delete, with the topics' ids.
+    async fn check_deletions(
+        &self,
+        context: &RequestContext,
+        request: DeleteRequest,
+    ) -> Result<(TopicDeletion, Vec<TopicId>)> {
         let DeleteRequest { names, if_exists, permanent, dry_run } = request;
         let (mut deletion, mut ids) = (TopicDeletion::default(), Vec::new());
         for name in &names {
@@ -241,9 +265,19 @@ impl ClusterService {
                 deletion.found.iter().filter(|it| is_kept(deletion.window_ms, it)).cloned(),
             );
         }
+        Ok((deletion, ids))
+    }
+
+    async fn delete_checked(
+        &self,
+        context: &RequestContext,
+        &DeleteRequest { if_exists, permanent, dry_run, .. }: &DeleteRequest,
+        (mut deletion, ids): (TopicDeletion, Vec<TopicId>),
+    ) -> Result<TopicDeletion> {
         if dry_run {
             return Ok(deletion);
         }
+        let admin = self.source.admin().await?;
         for (deleted, name) in deletion.found.iter().enumerate() {
             match admin.delete_topic(name).await {
                 // It was deleted concurrently, or described by a node with stale metadata.

@@ -51,6 +51,7 @@ mod link;
 mod listeners;
 mod log_paths;
 mod lost_files;
+mod majority;
 #[cfg(target_os = "linux")]
 mod metadata_disk;
 #[cfg(target_os = "linux")]

@@ -27,10 +27,21 @@ fn rounds() -> u32 {
     if text.is_empty() { 1 } else { text.parse().expect("KONTIKI_POWER_ROUNDS is a number") }
 }
 
-/// Segments end all the time, and each round makes a topic just before the power goes.
 #[tokio::test(flavor = "multi_thread")]
 async fn power_loss_loses_nothing_that_was_acknowledged() {
-    let mut disks = Disks::whole(|_| Volume::new(1024, LAZY, None).expect(POSSIBLE), &[]).await;
+    lose_power_under_load(&[], 0).await;
+}
+
+/// In each round, another node's syncs are slow, so that it lacks acknowledged records.
+#[tokio::test(flavor = "multi_thread")]
+async fn power_loss_loses_nothing_that_a_majority_has_synced() {
+    lose_power_under_load(&[("log.sync.replicas", "majority")], 300).await;
+}
+
+/// Segments end all the time, and each round makes a topic just before the power goes.
+async fn lose_power_under_load(settings: &[(&str, &str)], slow_sync_ms: u64) {
+    let volume = |_| Volume::new(1024, LAZY, None).expect(POSSIBLE);
+    let mut disks = Disks::whole(volume, settings).await;
     let topic = NewTopic::new(TOPIC).partitions(6).replication_factor(3);
     let topic = topic.config("segment.ms", "500");
     let client = disks.cluster.client().await;
@@ -40,6 +51,7 @@ async fn power_loss_loses_nothing_that_was_acknowledged() {
         let started = time::now();
         let name = format!("round-{round}");
         disks.cluster.create_topic(&name, 1).await;
+        disks.cluster.node((round % 3).cast_signed() + 1).delay_syncs(slow_sync_ms);
         let producer = client.producer(ProducerConfig::default());
         let sent = producer.send(Record::to(&name).value("kept")).await.expect("taken");
         sent.await.expect("acknowledged");

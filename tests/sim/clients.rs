@@ -75,6 +75,9 @@ pub(crate) fn start(cluster: &Cluster) {
                 spawn(reassign(cluster.clone(), id));
             }
         }
+        if cluster.plan.syncs_majority {
+            spawn(crate::majority::reconfigure(cluster.clone()));
+        }
         spawn(administrate(cluster.clone()));
         // Registers have no records to lose.
         spawn(recover_single_replicas(cluster.clone(), REGISTER));
@@ -269,7 +272,7 @@ fn any_node(cluster: &Cluster) -> NodeId {
     NodeId(i32::try_from(node + 1).expect("a few"))
 }
 
-async fn ask(
+pub(crate) async fn ask(
     cluster: &Cluster,
     request: ControllerRequest,
 ) -> Option<Result<ControllerReply, ErrorCode>> {

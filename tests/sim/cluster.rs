@@ -37,6 +37,10 @@ pub(crate) struct Plan {
     pub(crate) moves: bool,
     /// Whether the cluster runs at the newest format level, or at level 1.
     pub(crate) is_upgraded: bool,
+    /// Whether the brokers have `log.sync.replicas=majority`.
+    pub(crate) syncs_majority: bool,
+    /// Whether five nodes have five replicas, and not three.
+    is_wide: bool,
 }
 
 impl Plan {
@@ -44,7 +48,7 @@ impl Plan {
         let pick = |random: &mut Seeded, choices: &[usize]| choices[random.below(choices.len())];
         let nodes = [1, 3, 3, 3, 5][random.below(5)];
         let durability = [Durability::Fsync, Durability::Fsync, Durability::PageCache];
-        Self {
+        let plan = Self {
             nodes,
             durability: durability[random.below(3)],
             partitions: 1 + i32::try_from(random.below(2)).expect("small"),
@@ -52,12 +56,18 @@ impl Plan {
             faults: 4 + random.below(8),
             moves: nodes > 1 && random.below(3) > 0,
             is_upgraded: random.below(8) > 0,
-        }
+            syncs_majority: false,
+            is_wide: false,
+        };
+        let has_choice = plan.is_upgraded && nodes > 1 && plan.durability == Durability::Fsync;
+        let syncs_majority = has_choice && random.below(2) == 0;
+        Self { syncs_majority, is_wide: syncs_majority && random.below(3) == 0, ..plan }
     }
 
-    /// Whether disks are rolled back and lose files. A move may leave a partition with a single copy.
+    /// Whether disks are rolled back and lose files. A move may leave a partition with a single copy, and so may a
+    /// power loss under `log.sync.replicas=majority`.
     pub(crate) fn spoils_disks(&self) -> bool {
-        self.is_upgraded && self.nodes > 1 && !self.moves
+        self.is_upgraded && self.nodes > 1 && !self.moves && !self.syncs_majority
     }
 
     pub(crate) fn node_ids(&self) -> impl Iterator<Item = NodeId> + use<> {
@@ -65,7 +75,7 @@ impl Plan {
     }
 
     pub(crate) fn replicas(&self) -> usize {
-        usize::try_from(self.nodes.min(3)).expect("a few")
+        usize::try_from(if self.is_wide { self.nodes } else { self.nodes.min(3) }).expect("a few")
     }
 }
 
@@ -126,7 +136,10 @@ impl Cluster {
         let brokers = plan.node_ids().count();
         let shape = Shape { brokers, dedicated_controllers: 0 };
         let durability = if plan.durability == Durability::Fsync { "fsync" } else { "page-cache" };
-        let settings = vec![("log.durability", durability.to_owned())];
+        let mut settings = vec![("log.durability", durability.to_owned())];
+        if plan.syncs_majority {
+            settings.extend(crate::majority::SETTINGS.map(|(key, value)| (key, value.to_owned())));
+        }
         let layout =
             Layout { shape, voters: brokers, flush_pause_ms: 12, interrupts_truncations: true };
         let nodes = world::Cluster::new(layout, settings, root);

@@ -22,6 +22,10 @@ pub(crate) fn start(cluster: &Cluster) {
             if cluster.plan.spoils_disks() && pick(&[true, false, false]) {
                 cluster.keep_backup();
             }
+            if cluster.plan.syncs_majority && pick(&[true, false, false, false]) {
+                crate::majority::lose_power_behind_slow_disks(&cluster).await;
+                continue;
+            }
             strike(&cluster);
             // What lies in wait comes to its moment soon, or is given up.
             for _ in 0..40 {

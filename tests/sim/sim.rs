@@ -16,6 +16,7 @@ mod invariants;
 
 mod clients;
 mod cluster;
+mod majority;
 mod mixed;
 mod nemesis;
 mod run;
@@ -45,12 +46,14 @@ const PATHS: &[&str] = &[
     "a leader is elected by comparing logs",
     "a leader without a majority makes way",
     "a log directory is rolled back",
+    "a majority has synced more",
     "a metadata directory is rolled back",
     "a node dies within a storage call",
     "a partition has no leader",
     "a power loss is rehearsed",
     "a proposed member is not eligible",
     "a push comes for a subscription that has ended",
+    "a record is committed before all replicas have synced it",
     "a replica uses a catch-up stream",
     "a slow member is to leave the ISR",
     "a snapshot of the leader is installed",
@@ -73,8 +76,11 @@ const FAILED_MAX: u64 = 10;
 const MIXED_SEEDS: u64 = 11;
 
 /// The regressions that the core workload must find.
-const OF_STORAGE: [Regression; 3] =
-    [Regression::TrustBegunFlush, Regression::SkipRecoveredSync, Regression::SkipTruncationSync];
+fn of_storage() -> impl Iterator<Item = Regression> {
+    [Regression::TrustBegunFlush, Regression::SkipRecoveredSync, Regression::SkipTruncationSync]
+        .into_iter()
+        .chain(majority::BUGS)
+}
 
 fn text(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|text| !text.is_empty())
@@ -249,7 +255,7 @@ impl Bug {
 /// Every old bug, or the one with this name, must be found by a seed that nothing else is wrong with.
 fn drill(name: &str, count: u64) {
     let all = || {
-        let of_core = Mutant::every().map(Bug::Core).chain(OF_STORAGE.map(Bug::Storage));
+        let of_core = Mutant::every().map(Bug::Core).chain(of_storage().map(Bug::Storage));
         of_core.chain(mixed::regressions().map(Bug::Mixed))
     };
     let is_wanted = |bug: &Bug| name == "1" || name.split(',').any(|it| it == bug.name());

@@ -10,7 +10,10 @@ use super::membership::isolation::Isolation;
 use super::partition::PartitionEvents;
 use super::publication::Publication;
 use super::streams::alter_partition::IsrChanges;
+use super::streams::quorum_changes::QuorumChanges;
 use super::ticks::Ticks;
+use crate::controller::sync_quorum::QuorumChange;
+use crate::metadata::sync_quorum::SyncQuorum;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::PartitionError;
 use crate::quorum::RecentWrites;
@@ -20,6 +23,7 @@ use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 pub(super) struct Events {
     pub(super) publication: Arc<Publication>,
     pub(super) isr_changes: Arc<IsrChanges>,
+    pub(super) quorum_changes: Arc<QuorumChanges>,
     pub(super) log_reporter: Arc<LogReporter>,
     pub(super) ticks: Arc<Ticks>,
     pub(super) isolation: Arc<Isolation>,
@@ -83,6 +87,14 @@ impl PartitionEvents for Events {
 
     fn follower_incomplete(&self, partition: TopicIdPartition, follower: NodeId, missing: Range<Offset>) {
         self.outcomes.incomplete.note(partition, follower, missing);
+    }
+
+    fn sync_quorum(&self, partition: TopicIdPartition) -> Option<SyncQuorum> {
+        self.publication.with_image(|image| image.sync_quorum(partition))
+    }
+
+    fn quorum_change_wanted(&self, partition: TopicIdPartition, change: QuorumChange) {
+        self.quorum_changes.want(partition, change);
     }
 
     fn comparison_wanted(&self, partition: TopicIdPartition) {

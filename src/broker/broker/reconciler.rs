@@ -38,6 +38,7 @@ use super::ticks::Ticks;
 use super::tier::{self, Tiering};
 use crate::metadata::config::{Durability, TopicSettings};
 use crate::metadata::link::Mirrors;
+use crate::metadata::sync_quorum::{SYNC_QUORUM_LEVEL, SyncQuorum};
 use crate::metadata::{
     BrokerDelta, BrokerImage, MetadataDelta, MetadataImage, PartitionDelta, PartitionImage,
 };
@@ -151,6 +152,7 @@ impl Reconciler {
         self.coordinators.follow(&image, &delta);
         self.follow_offline(&image);
         self.follow_configs(&delta, &image);
+        self.follow_sync_quorums(&image);
         retention_delay::follow_full_disks((&self.followed, &image), &delta, &self.registry);
         self.reconsider_isr(&delta.brokers, &image);
         if !held.is_empty() {
@@ -579,6 +581,21 @@ impl Reconciler {
                         self.deferred.configs.insert(*topic_id);
                     }
                 }
+            }
+        }
+    }
+
+    fn follow_sync_quorums(&mut self, image: &MetadataImage) {
+        let changes = image.rows::<SyncQuorum>().changes_since(&self.followed.rows());
+        let mut changed = Vec::from_iter(changes.filter_map(|(id, _)| self.registry.get(id)));
+        if self.followed.format_level() < SYNC_QUORUM_LEVEL && image.format_level() >= SYNC_QUORUM_LEVEL {
+            changed.extend(self.registry.all().values().cloned());
+        }
+        for partition in changed {
+            if partition.is_responsive() {
+                partition.on_sync_quorum();
+            } else {
+                self.deferred.configs.insert(partition.id().topic_id);
             }
         }
     }

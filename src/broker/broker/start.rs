@@ -14,6 +14,7 @@ use super::producer_limit::keep_counted;
 use super::reconciler::Reconciler;
 use super::registry::Registry;
 use super::streams::alter_partition::AlterPartitionSender;
+use super::streams::quorum_changes::QuorumChanges;
 use super::ticks::Ticks;
 use super::wiring::Wiring;
 use super::{Broker, BrokerConfig, BrokerSetup, ControlPlane, link, schemas};
@@ -161,6 +162,7 @@ pub(super) struct Work {
     pub(super) reconciler: Reconciler,
     pub(super) sender: AlterPartitionSender,
     pub(super) log_reporter: Arc<LogReporter>,
+    pub(super) quorum_changes: Arc<QuorumChanges>,
     pub(super) control: Arc<dyn ControlPlane>,
     pub(super) ticks: Arc<Ticks>,
     pub(super) isolation: Arc<Isolation>,
@@ -170,10 +172,12 @@ pub(super) struct Work {
 
 impl Work {
     async fn run(mut self, images: watch::Receiver<Arc<MetadataImage>>) {
+        let me = self.sender.identity.node_id;
         tokio::select! {
             () = self.reconciler.run(images) => {}
             () = self.sender.run() => {}
             () = self.log_reporter.run(&*self.control, |id| self.registry.get(id)) => {}
+            () = self.quorum_changes.run(&*self.control, me) => {}
             () = self.ticks.run(&self.registry, &self.logs) => {}
             () = self.isolation.run(&self.registry) => {}
         }

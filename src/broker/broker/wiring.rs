@@ -25,6 +25,7 @@ use super::salvage::Salvages;
 use super::settings::live::{LiveSettings, SettingsFollower};
 use super::start::{PartitionsThread, Work};
 use super::streams::alter_partition::{AlterPartitionSender, IsrChanges};
+use super::streams::quorum_changes::QuorumChanges;
 use super::streams::stream_follower::FollowerStreams;
 use super::streams::stream_leader::LeaderStreams;
 use super::streams::throttle::Throttle;
@@ -180,7 +181,9 @@ impl<'a> Wiring<'a> {
             self.logs.previous_broker_epoch() != BrokerEpoch::NONE,
         );
         let log_reporter = Arc::new(log_reporter.with_empty_at_stop(self.logs.empty_at_stop()));
+        let quorum_changes = Arc::<QuorumChanges>::default();
         let events = Events {
+            quorum_changes: quorum_changes.clone(),
             publication: self.publication.clone(),
             isr_changes: isr_changes.clone(),
             log_reporter: log_reporter.clone(),
@@ -201,6 +204,7 @@ impl<'a> Wiring<'a> {
                 metrics: self.setup.config.metrics.clone(),
             },
             log_reporter,
+            quorum_changes,
             control: self.control.clone(),
             ticks,
             isolation: self.isolation.clone(),

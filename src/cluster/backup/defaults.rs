@@ -67,7 +67,7 @@ pub(super) fn safest(key: &str, values: Vec<String>) -> Option<String> {
         Ok(..0) if key.starts_with("retention.") => i64::MAX,
         Ok(number) if key.starts_with("flush.") => number.saturating_neg(),
         Ok(number) => number,
-        Err(_) => i64::from(value == "fsync"),
+        Err(_) => i64::from(value == "fsync" || value == "all"),
     })
 }
 
@@ -453,6 +453,7 @@ mod tests {
             ("cleanup.policy", ["compact", "delete", "delete"], ""),
             ("flush.ms", ["50", "7", "9"], "7"),
             ("log.durability", ["page-cache", "fsync", "page-cache"], "fsync"),
+            ("log.sync.replicas", ["majority", "all", "majority"], "all"),
             ("compression.type", ["lz4", "zstd", "gzip"], "lz4"),
         ] {
             assert_eq!(safest(key, values.map(Into::into).into()).unwrap(), expected, "{key}");

@@ -67,8 +67,17 @@ impl ClusterService {
         topics: Vec<&mut TopicDetail>,
         with_groups: bool,
     ) {
+        self.add_details_from(context, Survey::start(self).await, topics, with_groups).await;
+    }
+
+    pub(crate) async fn add_details_from(
+        &self,
+        context: &RequestContext,
+        mut survey: Survey,
+        topics: Vec<&mut TopicDetail>,
+        with_groups: bool,
+    ) {
         let ids: BTreeSet<_> = topics.iter().map(|topic| topic.summary.id).collect();
-        let mut survey = Survey::start(self).await;
         let (mut second, used) =
             (survey.clone(), if with_groups { ids.clone() } else { BTreeSet::new() });
         let (reports, mut uses) =

@@ -6,6 +6,7 @@ use super::losses::{Setting, Settings};
 use super::{DRY_RUN_TIMEOUT, TIMEOUT, within};
 use crate::controller::ConfigOperation;
 use crate::metadata::config::{MIN_ISR, validate_topic};
+use crate::metadata::sync_quorum::SYNC_REPLICAS;
 use crate::metadata::tier::ENABLE;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::ConfigView;
@@ -87,7 +88,7 @@ impl ClusterService {
         let is_retention =
             changes_any(&RETENTION_CONFIGS) || changes_any(&SIZE_CONFIGS) || changes_any(&[ENABLE]);
         let (mut present, mut facts, mut replicas) = (Vec::new(), Facts::default(), None);
-        if dry_run || is_retention {
+        if dry_run || is_retention || changes_any(&[SYNC_REPLICAS]) {
             present =
                 within(limit, self.readable_configs(context, resource)).await.unwrap_or_default();
         }
@@ -95,7 +96,7 @@ impl ClusterService {
             facts = self.facts(context, topic).await;
         }
         // Asking for a hidden topic by name would count as a denial.
-        if let Some(topic) = topic.filter(|_| changes_any(&[MIN_ISR]))
+        if let Some(topic) = topic.filter(|_| changes_any(&[MIN_ISR, SYNC_REPLICAS]))
             && let Some(view) = within(limit, self.visible_metadata(context)).await
         {
             replicas =

@@ -1,8 +1,11 @@
 //! Reviews the deletion of topics and of subjects.
 
+use futures_util::future::join;
+
 use super::victims::recent_users;
 use super::{DRY_RUN_TIMEOUT, listed, within};
 use crate::ClusterService;
+use crate::contents::Survey;
 use crate::service::RequestContext;
 use crate::service::inventory::{PartitionView, TopicDetail, TopicSummary};
 use crate::service::review::{Concern, Review, names};
@@ -29,8 +32,9 @@ impl ClusterService {
         context: &RequestContext,
         topics: &[String],
     ) -> Vec<DeletionPlan> {
-        let view =
-            within(DRY_RUN_TIMEOUT, self.visible_metadata(context)).await.unwrap_or_default();
+        let view = within(DRY_RUN_TIMEOUT, self.visible_metadata(context));
+        let (view, survey) = join(view, Survey::start(self)).await;
+        let view = view.unwrap_or_default();
         let found = topics.iter().filter_map(|name| view.topics.get(name));
         let mut details = Vec::from_iter(found.map(|topic| TopicDetail {
             summary: TopicSummary::from(&**topic),
@@ -38,7 +42,8 @@ impl ClusterService {
             consumers: None,
         }));
         if !details.is_empty() {
-            Box::pin(self.add_details(context, details.iter_mut().collect(), true)).await;
+            Box::pin(self.add_details_from(context, survey, details.iter_mut().collect(), true))
+                .await;
         }
         details.into_iter().map(plan_deletion).collect()
     }

@@ -12,6 +12,7 @@ use crate::metadata::config::{
     ConfigDef, ConfigKind, ELECTION_KEYS, InvalidConfig, KEEP_THROTTLE, subscription_def, validate_subscription, check_scope, cluster_def, group_config_level, group_def,
     list_items, topic_def, validate_topic,
 };
+use crate::metadata::sync_quorum::{SYNC_QUORUM_LEVEL, SYNC_REPLICAS};
 use crate::metadata::{GROUP_TYPES_LEVEL, MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::types::ConfigResource;
@@ -70,11 +71,11 @@ fn alter_resource(
     for (key, operation) in change.operations.iter().filter(|(key, _)| key != KEEP_THROTTLE) {
         let value = altered(image, resource, key, operation, current.get(key).map(String::as_str))
             .map_err(|invalid| Refusal::new(invalid_code(resource, key, operation), invalid.0))?;
-        if let ConfigResource::Topic(topic) = resource
-            && current.get(key) != value.as_ref()
-        {
-            super::link::check_config(image, topic, key)?;
-            value.iter().try_for_each(|value| check_validation(image, key, value))?;
+        if current.get(key) != value.as_ref() {
+            if let ConfigResource::Topic(topic) = resource {
+                super::link::check_config(image, topic, key)?;
+            }
+            value.iter().try_for_each(|value| check_available(image, key, value))?;
         }
         if wanted.insert(key, value).is_some() {
             return Err(Refusal::new(
@@ -108,7 +109,12 @@ fn alter_resource(
         .collect())
 }
 
-pub(super) fn check_validation(image: &MetadataImage, key: &str, value: &str) -> Result<(), Refusal> {
+/// Refuses a config whose feature this cluster does not have.
+pub(super) fn check_available(image: &MetadataImage, key: &str, value: &str) -> Result<(), Refusal> {
+    if key == SYNC_REPLICAS {
+        return require_level(image, SYNC_QUORUM_LEVEL)
+            .map_err(|it| Refusal::new(ErrorCode::InvalidConfig, format!("{key}: {}", it.message)));
+    }
     let obstacle = crate::metadata::config::schemas::obstacle(image, key, value);
     obstacle.map_or(Ok(()), |it| Err(Refusal::new(ErrorCode::InvalidConfig, it)))
 }

@@ -42,6 +42,7 @@ mod security;
 mod static_defaults_test;
 mod steps;
 mod sweep;
+pub mod sync_quorum;
 #[cfg(test)]
 mod test_support;
 mod throttles;

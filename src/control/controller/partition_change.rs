@@ -19,6 +19,8 @@ pub(super) struct Rules<'a> {
     pub lost_disk: Option<NodeId>,
     /// The first replica leads if it may; otherwise a leader that may stay does.
     pub prefers_first: bool,
+    /// A reassignment does not complete yet, although its target replicas may be in sync.
+    pub holds_move: bool,
     pub min_isr: MinIsr,
     /// Whether a replica leads that lacks acknowledged records, rather than nobody. Asked only then; with `true` for one that
     /// is being added, which may lack nearly all of them.
@@ -60,7 +62,9 @@ pub(super) fn verified_change(
     restarted: Option<NodeId>,
 ) -> Option<PartitionImage> {
     let mut next = wanted;
-    complete_reassignment(&mut next);
+    if !rules.holds_move {
+        complete_reassignment(&mut next);
+    }
     let min_isr = rules.min_isr.of(next.settled_count());
     update_elr(old, &mut next, rules, min_isr);
     let mut unverified = std::mem::take(&mut next.last_known_elr);

@@ -31,6 +31,7 @@ struct Case<'a> {
 fn check(name: &str, case: Case<'_>) {
     let acceptable = nodes(case.acceptable);
     let rules = Rules {
+        holds_move: false,
         acceptable: &|node| acceptable.contains(&node),
         unclean_shutdown: case.unclean.map(NodeId),
         lost_disk: None,
@@ -241,6 +242,7 @@ fn the_leader_stays_where_it_can() {
 #[test]
 fn a_reassignment_completes_when_enough_of_the_wanted_are_in_sync() {
     let rules = Rules {
+        holds_move: false,
         acceptable: &|_| true,
         unclean_shutdown: None,
         lost_disk: None,
@@ -273,6 +275,7 @@ fn change_uncleanly(
 ) -> Option<PartitionImage> {
     let acceptable = nodes(acceptable);
     let rules = Rules {
+        holds_move: false,
         acceptable: &|node| acceptable.contains(&node),
         unclean_shutdown: None,
         lost_disk: None,

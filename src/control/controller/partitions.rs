@@ -99,6 +99,7 @@ fn alter_partition(
         unclean_shutdown: None,
         lost_disk: None,
         prefers_first: false,
+        holds_move: image.move_awaits_syncs(proposal.partition, current),
         min_isr: image.min_isr(&topic.name),
         unclean: &|_| false,
     };

@@ -28,6 +28,8 @@ pub(super) struct Sweep<'a> {
     pub unclean: Unclean,
     /// These become leaders only if no other member of the ISR can.
     pub demoted: Vec<NodeId>,
+    /// The same decision removes the sync quorums of the partitions that it changes.
+    pub ends_sync_quorum: bool,
 }
 
 /// When a replica leads that lacks acknowledged records, rather than nobody.
@@ -53,6 +55,7 @@ impl<'a> Sweep<'a> {
             prefers_first: false,
             unclean: Unclean::WhereConfigured,
             demoted: image.demotions().into_keys().collect(),
+            ends_sync_quorum: false,
         }
     }
 }
@@ -98,6 +101,7 @@ impl Sweep<'_> {
                 }
                 let state = if old.replicas.iter().all(|node| self.image.is_online(*node, id))
                     && incomplete.get(&id).is_none()
+                    && !self.image.move_awaits_syncs(id, old)
                 {
                     let key = (Arc::as_ptr(old), min_isr.0, allows_unclean);
                     outcomes.entry(key).or_insert_with(decide).clone()
@@ -142,6 +146,7 @@ impl Sweep<'_> {
             unclean_shutdown: self.unclean_shutdown,
             lost_disk: self.lost_disk,
             prefers_first: self.prefers_first,
+            holds_move: !self.ends_sync_quorum && self.image.move_awaits_syncs(id, &wanted),
             min_isr,
             unclean: &|is_added| match self.unclean {
                 Unclean::Never => false,

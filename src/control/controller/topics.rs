@@ -135,7 +135,7 @@ impl<'a> Creation<'a> {
         }
         let configs = check_configs(&topic.configs)?;
         for (key, value) in &configs {
-            super::configs::check_validation(self.image, key, value)?;
+            super::configs::check_available(self.image, key, value)?;
         }
         super::tier::check_configs(self.image, &topic.name, &|_| true, &|key| configs.get(key))?;
         let assignments = if topic.assignments.is_empty() {

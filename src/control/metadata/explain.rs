@@ -233,6 +233,25 @@ impl Subject<'_> {
             .find(|node| is_present(node) && self.image.is_unverified(state, **node))?;
         let absent: Vec<NodeId> =
             state.replicas.iter().copied().filter(|n| !is_present(n)).collect();
+        if let Some(quorum) = self.image.sync_quorum(self.id) {
+            let (back, away): (Vec<NodeId>, Vec<NodeId>) = quorum.members.iter().partition(|it| is_present(it));
+            if back.len() < quorum.logs_needed() {
+                return Some(format!(
+                    "{} more of {} to come back: with log.sync.replicas=majority, they may have the only synced copies of \
+                     acknowledged records",
+                    quorum.logs_needed() - back.len(),
+                    list(&away)
+                ));
+            }
+            if !away.is_empty() {
+                return Some(format!(
+                    "{} to come back for a comparison of logs, or {RECOVERY_TIMEOUT} to pass; with \
+                     log.sync.replicas=majority, it can wait without limit if the log of one of {} is empty",
+                    list(&away),
+                    list(&back)
+                ));
+            }
+        }
         Some(match absent[..] {
             [] => "the controller to compare the logs of the replicas".to_owned(),
             _ => format!(

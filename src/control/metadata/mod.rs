@@ -34,6 +34,7 @@ pub mod security;
 mod shared_states;
 mod snapshot;
 mod stop_impact;
+pub mod sync_quorum;
 mod tables;
 #[cfg(any(test, feature = "testing"))]
 pub mod test_support;

@@ -3,10 +3,14 @@
 //! Invariants: the high watermark never falls, never passes what every member of the maximal ISR vouches for, and stands
 //! still while the committed ISR is below the minimum, or replicas outside of it may be elected (11, 14, 17). A report
 //! counts only under the session and the leader epoch that it was made in (18). A follower enters a proposed ISR only
-//! with everything below the high watermark and all of this leader's past (16).
+//! with everything below the high watermark and all of this leader's past (16). With a sync quorum, a member of the ISR
+//! vouches for what it has appended (`majority`).
+
+mod majority;
 
 use std::time::Instant;
 
+use self::majority::Majority;
 use super::progress::{Remote, Session, StartState};
 use super::{Context, Effects, IsrState, LogEnds, Settings};
 use crate::controller::{AlterPartition, AlterPartitionRefusal};
@@ -38,6 +42,7 @@ pub struct Leader {
     settings: Settings,
     /// No proposal before this time: the controller has just refused one.
     quiet_until: Option<std::time::Instant>,
+    majority: Majority,
 }
 
 /// A subscription, as a fetch (replication.md 2.6).
@@ -132,6 +137,7 @@ impl Leader {
             ends,
             settings,
             quiet_until: None,
+            majority: Majority::default(),
         };
         leader.install(image, context);
         leader
@@ -155,7 +161,7 @@ impl Leader {
 
     /// The lowest log start of the replicas that are live or can be elected, where `own` is this one's. Nothing before it comes back.
     pub fn low_watermark(&self, own: Offset, is_live: impl Fn(NodeId) -> bool) -> Offset {
-        let can_be_elected = |node| self.can_be_elected(node) && !regressed!(TrimLiveReplicasOnly);
+        let can_be_elected = |node| (self.can_be_elected(node) || self.majority.has_member(node)) && !regressed!(TrimLiveReplicasOnly);
         let counted = self.remotes.iter().filter(|it| is_live(it.node) || can_be_elected(it.node));
         let starts = counted.map(|remote| remote.start_offset().unwrap_or(0));
         starts.fold(own, Offset::min)
@@ -189,7 +195,7 @@ impl Leader {
                 StartState::Complete
             } else if !is_final {
                 StartState::Doubted
-            } else if self.isr.maximal_contains(node) || self.electable.contains(&node) {
+            } else if self.isr.maximal_contains(node) || self.electable.contains(&node) || self.majority.has_member(node) {
                 StartState::Lacking
             } else {
                 StartState::Copying
@@ -240,7 +246,7 @@ impl Leader {
 
     /// Whether time alone may change something here: somebody is behind, or might join.
     pub fn needs_tick(&self) -> bool {
-        self.has_later_starts() || self.remotes.iter().any(|remote| {
+        self.has_later_starts() || self.needs_quorum_change() || self.remotes.iter().any(|remote| {
             if self.isr.committed().contains(&remote.node) {
                 remote.is_behind(self.ends.end)
             } else {
@@ -448,6 +454,7 @@ impl Leader {
         self.settled_count = image.settled_count();
         self.isr = IsrState::Committed(image.isr.clone());
         self.has_elr = !image.elr.is_empty();
+        self.majority.install(image);
         self.electable = [&image.elr[..], &image.last_known_elr].concat();
         self.remotes.retain(|remote| image.replicas.contains(&remote.node));
         self.remotes.reserve_exact((image.replicas.len() - 1).saturating_sub(self.remotes.len()));
@@ -558,7 +565,9 @@ impl Leader {
         // Keeping an electable replica out would protect no record, and stop writes.
         let may_join = match remote.start_state {
             StartState::Complete => true,
-            StartState::Doubted | StartState::Lacking => self.electable.contains(&remote.node),
+            StartState::Doubted | StartState::Lacking => {
+                self.electable.contains(&remote.node) || self.has_elr && self.majority.has_member(remote.node)
+            }
             StartState::Copying => false,
         };
         may_join && remote.session.is_some_and(|session| {
@@ -577,10 +586,14 @@ impl Leader {
             return Effects::NONE;
         }
         let timing = &self.settings.timing;
-        let mut target = self.ends.durable.min(self.ends.end);
+        let majority_end = self.syncs_in_force().map(|needed| self.majority_end(needed));
+        let mut target = majority_end.unwrap_or(self.ends.durable.min(self.ends.end));
         for remote in &self.remotes {
             if target <= self.high_watermark {
                 return Effects::NONE;
+            }
+            if majority_end.is_some() && self.isr.committed().contains(&remote.node) {
+                continue;
             }
             if self.isr.maximal_contains(remote.node)
                 || remote.is_joining(timing, context.now) && self.is_eligible(remote, context)

@@ -1,5 +1,7 @@
 //! Leaders under given events: the exact effects, and the ISR and high watermark after each.
 
+mod majority_test;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

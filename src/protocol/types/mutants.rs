@@ -139,6 +139,14 @@ pub enum Regression {
     IgnoreFailingWrites,
     /// `safe-to-stop` counts a voter whose broker is registered, also with an empty disk.
     CountReplacedVoter,
+    /// With `log.sync.replicas=majority`, a record is committed one sync short of a majority.
+    SyncOneReplicaTooFew,
+    /// An election compares one log fewer than it takes to meet every majority.
+    CompareOneLogTooFew,
+    /// A leader gives up its sync quorum before all in-sync replicas have synced what is committed.
+    EndQuorumWithoutSyncs,
+    /// A reassignment removes the replicas that have synced a committed record, and keeps one that has not.
+    MoveWithoutSyncs,
 }
 
 impl Regression {
@@ -182,6 +190,10 @@ impl Regression {
             Self::TrustOwnClock,
             Self::IgnoreFailingWrites,
             Self::CountReplacedVoter,
+            Self::SyncOneReplicaTooFew,
+            Self::CompareOneLogTooFew,
+            Self::EndQuorumWithoutSyncs,
+            Self::MoveWithoutSyncs,
         ]
         .into_iter()
     }

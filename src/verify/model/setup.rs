@@ -7,6 +7,7 @@
 
 use super::step::{FaultKind as F, OpKind as O, Retention};
 use crate::metadata::deleted::UNDELETE_WINDOW;
+use crate::metadata::sync_quorum::SYNC_REPLICAS;
 use crate::types::random::Seeded;
 
 /// The operations, faults and cluster shapes that a driver supports. `Write` and `CreateTopic` are assumed.
@@ -182,6 +183,8 @@ pub struct Setup {
     pub undelete_window_ms: u64,
     /// If true, a driver that can run `kontiki apply` uses it to create, change and delete topics.
     pub applies: bool,
+    /// If true, the brokers have `log.sync.replicas=majority`.
+    pub syncs_majority: bool,
     pub(super) capabilities: Capabilities,
     pub(super) stressed_ops: Vec<O>,
     pub(super) stressed_faults: Vec<F>,
@@ -268,6 +271,7 @@ impl Setup {
             transaction_timeout_ms: [2000, 6000, 10_000][random.below(3)],
             undelete_window_ms: windows[random.below(windows.len())],
             applies: random.below(2) == 0,
+            syncs_majority: random.below(2) == 0,
             ops,
             faults,
             capabilities: capabilities.clone(),
@@ -292,6 +296,7 @@ impl Setup {
         ];
         settings
             .extend(self.producer_ids_max.map(|max| ("max.broker.producer.ids", max.to_string())));
+        settings.extend(self.syncs_majority.then(|| (SYNC_REPLICAS, "majority".to_owned())));
         settings
     }
 }

@@ -422,7 +422,8 @@ pub(crate) fn seeds(first: u64, count: u64) {
 
 /// The known bugs that, when switched back on, must make some seed of the mixed workload fail.
 pub(crate) fn regressions() -> impl Iterator<Item = Regression> {
-    Regression::every().filter(|it| !OUT_OF_REACH.contains(it) && !crate::OF_STORAGE.contains(it))
+    Regression::every()
+        .filter(|it| !OUT_OF_REACH.contains(it) && crate::of_storage().all(|core| core != *it))
 }
 
 /// Returns true if one of `count` seeds fails with the regression and passes without it.

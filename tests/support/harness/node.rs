@@ -133,6 +133,13 @@ impl Node {
         writeln!(pipe, "{by_ms}").expect("it reads its input");
     }
 
+    /// Makes each of its disk syncs take this much longer, until it restarts. Takes effect a moment later.
+    #[allow(dead_code, reason = "other test crates share this harness")]
+    pub(crate) fn delay_syncs(&mut self, by_ms: u64) {
+        let pipe = self.child.as_mut().and_then(|child| child.stdin.as_mut()).expect("it was started");
+        writeln!(pipe, "sync-delay {by_ms}").expect("it reads its input");
+    }
+
     fn signal(&self, signal: Signal) {
         kill_process(self.pid(), signal).expect("a child that was not waited for can be signalled");
     }

@@ -169,7 +169,7 @@ impl Partition {
                 JoinSync::Later | JoinSync::Until(_) => return flushed,
             }
         }
-        self.log.durable_end_offset()
+        if state.reports_appends { flushed } else { self.log.durable_end_offset() }
     }
 
     /// Keeps the cleaner from removing tombstones and markers that a known follower has not copied.

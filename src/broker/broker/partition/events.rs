@@ -1,5 +1,7 @@
 //! What a partition asks of the broker that holds it.
 
+use crate::controller::sync_quorum::QuorumChange;
+use crate::metadata::sync_quorum::SyncQuorum;
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicIdPartition};
 
 /// Implemented by the broker. None of these may call a partition, wait, or take a lock that is held while one is called.
@@ -41,6 +43,14 @@ pub trait PartitionEvents: Send + Sync {
     /// A follower lacks these offsets, and stays in the ISR because that needs it. Repeated at each tick.
     #[doc(hidden)]
     fn follower_incomplete(&self, _partition: TopicIdPartition, _follower: NodeId, _missing: std::ops::Range<crate::types::Offset>) {}
+    /// The partition's sync quorum, by the published image.
+    #[doc(hidden)]
+    fn sync_quorum(&self, _partition: TopicIdPartition) -> Option<SyncQuorum> {
+        None
+    }
+    /// The leader needs this change of its sync quorum. Repeated at each tick until the image has it.
+    #[doc(hidden)]
+    fn quorum_change_wanted(&self, _partition: TopicIdPartition, _change: QuorumChange) {}
     /// Put the partition into the set that is ticked, every 100 ms or so.
     fn tick_wanted(&self, partition: TopicIdPartition);
 }

@@ -76,8 +76,8 @@ impl Partition {
         });
     }
 
-    /// Applies a push. The ack is there when batches were appended and this broker vouches for them already; otherwise
-    /// the slot is marked in the ack outbox once it does. An error ends the subscription.
+    /// Applies a push. The ack is there when batches were appended and this broker vouches for them already, or the
+    /// partition has a sync quorum. The slot is marked in the ack outbox after each sync. An error ends the subscription.
     pub fn append_from_leader(
         &self,
         slot: u32,
@@ -103,6 +103,7 @@ impl Partition {
                 self.log.append_copied(batches, ages)?;
             }
             self.on_copied(state, high_watermark);
+            self.sync_for_quorum(state);
             if std::mem::take(&mut state.was_compared) {
                 self.warn_if_stale(state, fetch_offset);
             }
@@ -111,7 +112,7 @@ impl Partition {
             if self.log.is_damaged() && ends.end >= high_watermark {
                 self.log.end_repair()?;
             }
-            let vouched = !batches.is_empty() && ends.durable == ends.end;
+            let vouched = !batches.is_empty() && (ends.durable == ends.end || state.reports_appends);
             Ok(vouched.then(|| self.acked(state, slot)))
         });
         applied.inspect_err(|error| self.end_failed_subscription(slot, error))

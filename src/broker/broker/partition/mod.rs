@@ -25,6 +25,7 @@ mod produce;
 mod producer_state;
 mod stage;
 mod state;
+mod sync_quorum;
 mod tiered;
 mod transactions;
 mod trim;
@@ -179,6 +180,7 @@ impl Partition {
                 state.fail_waiters(self.me, after);
             }
             self.take_effects(state, applied.effects, after);
+            self.follow_sync_quorum(state, context, after);
             applied.change
         })
     }
@@ -195,6 +197,7 @@ impl Partition {
             let settings = Settings { topic, ..state.replica.settings().clone() };
             let effects = state.replica.set_settings(settings, context);
             self.take_effects(state, effects, after);
+            self.follow_sync_quorum(state, context, after);
         });
         self.on_durable();
     }
@@ -262,6 +265,9 @@ impl Partition {
             self.settle_later_starts(state);
             if let Some(leader) = state.replica.leader_mut() {
                 let effects = leader.on_tick(context);
+                if let Some(change) = leader.take_quorum_change() {
+                    self.events.quorum_change_wanted(self.id, change);
+                }
                 self.take_effects(state, effects, after);
             }
             self.settle_trims(state, context, after);

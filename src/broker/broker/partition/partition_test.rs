@@ -23,6 +23,7 @@ use crate::broker::transactions::Demand;
 use crate::controller::AlterPartitionRefusal;
 use crate::metadata::LeaderRecovery;
 use crate::metadata::config::Durability;
+use crate::metadata::sync_quorum::SyncQuorum;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{OffsetQuery, PushEvent, Subscription};
 use crate::record::{BatchBuilder, Compression, EndMarker};
@@ -48,6 +49,7 @@ struct Asked {
     unclean_epoch: Mutex<Option<LeaderEpoch>>,
     is_before_level_6: Mutex<bool>,
     expects_trouble: Mutex<bool>,
+    sync_quorum: Mutex<Option<SyncQuorum>>,
 }
 
 impl PartitionEvents for Asked {
@@ -68,6 +70,9 @@ impl PartitionEvents for Asked {
     }
     fn format_level(&self) -> i16 {
         if *self.is_before_level_6.lock() { 5 } else { 6 }
+    }
+    fn sync_quorum(&self, _: TopicIdPartition) -> Option<SyncQuorum> {
+        self.sync_quorum.lock().clone()
     }
     fn tick_wanted(&self, _: TopicIdPartition) {
         *self.ticks.lock() += 1;

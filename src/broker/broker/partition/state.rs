@@ -47,6 +47,8 @@ pub(super) struct State {
     pub(super) sealed_epoch: Option<LeaderEpoch>,
     /// In the ISR or the ELR, by the last image.
     pub(super) is_complete: bool,
+    /// The partition has a sync quorum, so a follower acknowledges an append before it has synced it, too.
+    pub(super) reports_appends: bool,
     pub(super) fresh_copy: Option<FreshCopy>,
     /// The offset at which writes were last seen waiting, and since when.
     pub(super) waiting_at: Option<(Offset, Instant)>,
@@ -140,6 +142,7 @@ impl State {
             led_epoch: None,
             sealed_epoch: None,
             is_complete: false,
+            reports_appends: false,
             fresh_copy: None,
             waiting_at: None,
             written_at: None,

@@ -6,6 +6,7 @@ pub(super) mod isr_log;
 pub(super) mod number;
 pub(super) mod outbox;
 mod ping;
+pub(super) mod quorum_changes;
 pub(super) mod stream_follower;
 pub(super) mod stream_leader;
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::reports::LogReports;
 use super::{LogPosition, spans_epoch_gap};
 use crate::metadata::demotion::OUTCOMES_LEVEL;
+use crate::metadata::sync_quorum::SyncQuorum;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
@@ -47,11 +48,12 @@ pub(super) fn choose<'a>(
         reported,
         lost,
         isr_at_outage: reports.isr_at_outage(image, id),
+        sync_quorum: image.sync_quorum(id),
     };
     let is_due = |wait: Duration| round.age >= wait || election.has_all_answers();
     let unclean = || image.allows_unclean_election(&topic.name).then(|| election.among_all())?;
     match election.among_eligible().or_else(|| election.among_last_known()) {
-        Some((choice, wait)) if is_due(wait) => Some(choice),
+        Some((choice, wait)) if is_due(wait) && election.meets_every_majority() => Some(choice),
         Some((choice, _)) => unclean().filter(|_| is_due(GRACE)).and(Some(choice)),
         None => unclean().filter(|_| is_due(GRACE) || election.has_live_answers()).or_else(|| {
             let added = image.allows_unclean_election(&topic.name).then(|| election.among_added());
@@ -71,6 +73,8 @@ struct Election<'a> {
     lost: Vec<Report<'a>>,
     reports: &'a LogReports,
     isr_at_outage: &'a [NodeId],
+    /// Set if some committed records may be synced only on a majority of these replicas.
+    sync_quorum: Option<SyncQuorum>,
 }
 
 impl<'a> Election<'a> {
@@ -82,7 +86,8 @@ impl<'a> Election<'a> {
     /// replicas.
     fn among_eligible(&self) -> Option<(Choice<'a>, Duration)> {
         let eligible = self.select(|node, _| self.state.elr.contains(&node));
-        let candidate = self.best(&eligible)?;
+        let (complete, complete_log) = self.best(&eligible)?;
+        let candidate = self.with_synced_records((complete, complete_log));
         if eligible.len() >= 2 {
             // At most one of the two disks is stale.
             return Some((self.choice(self.longest_from(candidate), true), GRACE));
@@ -90,13 +95,13 @@ impl<'a> Election<'a> {
         let proven = self.most_committed(candidate, &self.reported);
         let best = self.longest_from(proven);
         let is_stale = proven.0 != candidate.0;
-        let witnesses = self.select(|node, log| node != candidate.0 && self.is_witness(node, log));
+        let witnesses = self.select(|node, log| node != complete && self.is_witness(node, log));
         let wait = if !witnesses.is_empty() {
             GRACE
         } else if is_stale && self.state.elr.len() > 1 {
             // The only copy known to be complete is elsewhere.
             return None;
-        } else if candidate.1.provenance.stopped_cleanly && !is_stale {
+        } else if complete_log.provenance.stopped_cleanly && !is_stale {
             GRACE
         } else {
             self.image.recovery_timeout()
@@ -120,6 +125,7 @@ impl<'a> Election<'a> {
                 || self.lost.iter().any(|(node, lost)| was_complete(node) && covers(lost))
         });
         let candidate = self.best(&candidates).filter(|_| self.state.elr.is_empty())?;
+        let candidate = self.with_synced_records(candidate);
         let best = self.longest_from(self.most_committed(candidate, &self.reported));
         Some((self.choice(best, false), self.image.recovery_timeout()))
     }
@@ -149,7 +155,38 @@ impl<'a> Election<'a> {
     }
 
     fn choice(&self, (leader, log): Report<'a>, is_clean: bool) -> Choice<'a> {
+        let is_clean = is_clean && self.meets_every_majority();
         Choice { leader, log, is_clean, is_partial: !self.has_all_answers() }
+    }
+
+    /// Whether every majority of the sync quorum has a member whose log was reported, or no further replica can report.
+    fn meets_every_majority(&self) -> bool {
+        let Some(quorum) = &self.sync_quorum else { return true };
+        // An empty log may stand in for one on a disk that was lost.
+        let intact = self.select(|node, log| {
+            quorum.members.contains(&node) && (log.end_offset > 0 || log.provenance.was_complete)
+        });
+        let is_awaited = |node: &NodeId| {
+            self.image.broker(*node).is_some()
+                && self.reported.iter().chain(&self.lost).all(|(reporter, _)| reporter != node)
+        };
+        intact.len() >= quorum.logs_needed() || !self.state.replicas.iter().any(is_awaited)
+    }
+
+    /// Returns the leader candidate `first`, unless the log of a member of the sync quorum continues it. A power loss
+    /// may then have taken committed records from `first`, and that member takes its place.
+    fn with_synced_records(&self, first: Report<'a>) -> Report<'a> {
+        let Some(quorum) = &self.sync_quorum else { return first };
+        let longer = self.select(|node, log| {
+            quorum.members.contains(&node)
+                && log.end_offset > first.1.end_offset
+                // A log without records has no epoch to compare, and all before its start is committed.
+                && (log.covers(first.1) || first.1.start_offset == first.1.end_offset)
+                && !self.is_overruled(log, first.1)
+        });
+        let Some(best) = self.best(&longer) else { return first };
+        mark!("a majority has synced more");
+        best
     }
 
     fn select(&self, is_wanted: impl Fn(NodeId, &LogPosition) -> bool) -> Vec<Report<'a>> {

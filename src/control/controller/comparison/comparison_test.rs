@@ -1,5 +1,7 @@
 //! Tests how the controller elects a leader after a partition's replicas have restarted, by comparing their logs.
 
+mod majority_test;
+
 use std::time::Duration;
 
 use super::*;

@@ -13,6 +13,7 @@ use super::Refusal;
 use crate::metadata::config::schemas::SCHEMAS_TOPIC;
 use crate::metadata::deleted::{FormerTopics, SoftDeletion};
 use crate::metadata::link::{Intent, MirrorTopic};
+use crate::metadata::sync_quorum::SyncQuorum;
 use crate::metadata::topic_use::TopicUse;
 use crate::metadata::wanted_factor::WantedFactor;
 use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, TopicImage};
@@ -67,6 +68,7 @@ fn removal(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
     records.extend(super::tier::deletion(image, topic, true));
     records.extend(WantedFactor::replace(image, topic.topic_id, None));
     records.extend(TopicUse::removal(image, topic.topic_id));
+    records.extend(SyncQuorum::removal(image, topic));
     records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });
     records
 }

@@ -30,6 +30,7 @@ use super::operations::CheckRemoval;
 use super::protection::ChangeProtection;
 use super::request::refuse;
 use super::roles::ChangeRole;
+use super::sync_quorum::ChangeSyncQuorums;
 use super::tier::{ChangeTiers, NoteBackup, ReportDamage};
 use super::topic_limits::ChangeLimits;
 use super::topic_use::ReportUses;
@@ -68,6 +69,7 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<ChangeLinkV3>(),
     request::<SyncRole>(),
     request::<ChangeLimits>(),
+    request::<ChangeSyncQuorums>(),
     #[cfg(any(test, feature = "testing"))]
     request::<testing::PutNote>(),
 ]);

@@ -26,6 +26,7 @@ pub use self::upkeep::{KeepLink, Upkeep};
 use super::Refusal;
 use super::request::refuse;
 use crate::metadata::link::{Link, LinkOptions, Mirror, MirrorTopic, Truncation};
+use crate::metadata::sync_quorum::SyncQuorum;
 use crate::metadata::topic_use::TopicUse;
 use crate::metadata::wanted_factor::WantedFactor;
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
@@ -90,6 +91,7 @@ fn setting_aside(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecor
     records.extend(super::tier::deletion(image, topic, false));
     records.extend(WantedFactor::replace(image, topic.topic_id, None));
     records.extend(TopicUse::removal(image, topic.topic_id));
+    records.extend(SyncQuorum::removal(image, topic));
     records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });
     records
 }

@@ -8,6 +8,7 @@ use super::throttle::MOVE_RATE;
 use crate::metadata::deleted::{UNDELETE_WINDOW, UNDELETE_WINDOW_DEFAULT};
 use crate::metadata::demotion::AUTO_DEMOTION;
 use crate::metadata::recovery::{RECOVERY_TIMEOUT, RECOVERY_TIMEOUT_DEFAULT};
+use crate::metadata::sync_quorum::SYNC_REPLICAS;
 
 /// One config.
 #[derive(Debug, PartialEq, Eq)]
@@ -221,6 +222,10 @@ const TOPIC_DEFS: &[ConfigDef] = &[
             "When a record counts as written: `fsync`, when it is on disk; `page-cache`, when the \
              operating system has it.",
         ),
+    config(SYNC_REPLICAS, Choice(&["all", "majority"]), "all").on_brokers(SYNC_REPLICAS).doc(
+        "How many in-sync replicas must sync a record before it is committed: `all`, or a \
+             `majority` that has at least `min.insync.replicas` members.",
+    ),
     config("max.compaction.lag.ms", Long { min: 1 }, "9223372036854775807")
         .on_brokers("log.cleaner.max.compaction.lag.ms")
         .doc("Age at which a record must have been considered by compaction."),

@@ -11,6 +11,7 @@ use super::static_defaults::is_inherited;
 use super::topic::{TopicConfig, assign};
 use crate::metadata::MetadataImage;
 use crate::metadata::link::MirrorTopic;
+use crate::metadata::sync_quorum::{SYNC_REPLICAS, SyncReplicas};
 use crate::metadata::tier::{self, TopicTiering};
 use crate::types::{ConfigResource, NodeId};
 
@@ -28,6 +29,7 @@ pub struct TopicSettings {
     /// True for a protected mirror topic. It does not adopt its source's log start offset, which a trim can have moved,
     /// and applies its retention configs instead.
     pub keeps_own_start: bool,
+    pub sync_replicas: SyncReplicas,
     pub tier: TopicTiering,
     /// The schema validation configs, for keys (index 0) and for values (index 1).
     pub validation: [Validation; 2],
@@ -54,6 +56,7 @@ impl TopicSettings {
             schemas::KEY_STRATEGY => assign(&mut self.validation[0].strategy, value),
             schemas::VALUE_VALIDATION => assign(&mut self.validation[1].is_on, value),
             schemas::VALUE_STRATEGY => assign(&mut self.validation[1].strategy, value),
+            SYNC_REPLICAS => assign(&mut self.sync_replicas, value),
             tier::ENABLE => assign(&mut self.tier.is_enabled, value),
             tier::COPY_DISABLE => assign(&mut self.tier.is_copy_disabled, value),
             tier::LOCAL_MS => assign(&mut self.tier.local.ms, value),
@@ -212,6 +215,7 @@ mod tests {
             ("leader.replication.throttled.replicas", "0:1"),
             ("follower.replication.throttled.replicas", "*"),
             (ACCEPTS_DEAD_LETTERS, "true"),
+            (SYNC_REPLICAS, "majority"),
             (schemas::KEY_VALIDATION, "true"),
             (schemas::KEY_STRATEGY, schemas::STRATEGIES[1]),
             (schemas::VALUE_VALIDATION, "true"),

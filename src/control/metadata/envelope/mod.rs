@@ -26,6 +26,7 @@ use super::logins::ConsoleLogin;
 use super::protection::Protection;
 use super::roles::{Role, RoleMember};
 use super::security::CredentialOrigin;
+use super::sync_quorum::SyncQuorum;
 use super::tables::{self, Configs, Table};
 use super::tier::{
     BucketFault, BucketMark, DamagedObjects, LastBackup, OnceCompacted, Purge, Tier,
@@ -71,6 +72,7 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<LinkedRole>(),
     table::<CredentialOrigin>(),
     table::<Limits>(),
+    table::<SyncQuorum>(),
     #[cfg(any(test, feature = "testing"))]
     table::<testing::NoteV1>(),
     #[cfg(any(test, feature = "testing"))]

@@ -251,10 +251,11 @@ impl LinkOptions {
     /// Returns true if the topic config `key` of a mirror is set locally by the operator. The link copies all other
     /// configs from the source.
     pub fn is_local_config(key: &str, follows_start: bool) -> bool {
-        const LOCAL: [&str; 5] = [
+        const LOCAL: [&str; 6] = [
             "min.insync.replicas",
             "unclean.leader.election.enable",
             "log.durability",
+            "log.sync.replicas",
             "leader.replication.throttled.replicas",
             "follower.replication.throttled.replicas",
         ];

@@ -3,9 +3,11 @@
 use super::{Concern, Review, slip};
 use crate::controller::ConfigOperation;
 use crate::metadata::InternalTopic;
-use crate::metadata::config::{cluster_def, topic_def};
+use crate::metadata::config::{MIN_ISR, MinIsr, cluster_def, topic_def};
+use crate::metadata::sync_quorum::{SYNC_REPLICAS, SyncQuorum};
 use crate::metadata::tier::ENABLE;
 use crate::types::ConfigResource;
+use crate::types::text::count;
 use crate::types::units::{with_unit, without_unit};
 
 pub const POLICY: &str = "cleanup.policy";
@@ -72,6 +74,7 @@ pub fn values(
     if let ConfigResource::Topic(topic) = resource {
         review.add(Concern::InternalTopic, internal_loss(topic, operations));
     }
+    review.add(Concern::Warning, idle_majority(operations, replicas, &inherited));
     [review, sizes(resource, operations, inherited)].into_iter().collect()
 }
 
@@ -82,6 +85,28 @@ fn assignments(
         ConfigOperation::Set(value) => Some((key, value)),
         _ => None,
     })
+}
+
+/// Warns if `log.sync.replicas=majority` is set where it changes nothing.
+fn idle_majority(
+    operations: &[(String, ConfigOperation)],
+    replicas: Option<usize>,
+    inherited: impl Fn(&str) -> Option<String>,
+) -> Option<String> {
+    let own = |name: &str| assignments(operations).find(|it| it.0 == name).map(|it| it.1.trim());
+    own(SYNC_REPLICAS).filter(|it| *it == "majority")?;
+    let after = |name| own(name).map(str::to_owned).or_else(|| inherited(name));
+    let reason = if after("log.durability").is_some_and(|it| it == "page-cache") {
+        "with log.durability=page-cache, a write waits for no sync".to_owned()
+    } else {
+        let replicas = replicas?;
+        let min_isr = MinIsr(after(MIN_ISR).and_then(|it| it.parse().ok())).of(replicas);
+        if SyncQuorum::syncs_needed(replicas, min_isr) < replicas {
+            return None;
+        }
+        format!("with {} and {MIN_ISR}={min_isr}, all must sync", count(replicas, "replica"))
+    };
+    Some(format!("{SYNC_REPLICAS}=majority has no effect: {reason}"))
 }
 
 /// The part of [`values`] that warns of a size limit below the segment size.
@@ -163,6 +188,25 @@ mod tests {
         }
         assert!(!warns("__consumer_offsets", POLICY, Some("compact")));
         assert!(!warns("__consumer_offsets", SEGMENT_BYTES, None));
+    }
+
+    #[test]
+    fn a_majority_that_changes_nothing_has_a_warning() {
+        let warnings = |replicas, key: &str, value: &str| {
+            let operations = [(SYNC_REPLICAS.to_owned(), ConfigOperation::Set("majority".into()))];
+            let inherited = |it: &str| (it == key).then(|| value.to_owned());
+            values(&ConfigResource::Topic("t".into()), &operations, replicas, inherited).texts()
+        };
+        assert_eq!(warnings(Some(3), MIN_ISR, "2"), [""; 0]);
+        assert_eq!(warnings(None, MIN_ISR, "3"), [""; 0]);
+        for (replicas, key, value, reason) in [
+            (Some(2), "", "", "with 2 replicas and min.insync.replicas=1, all must sync"),
+            (Some(3), MIN_ISR, "3", "with 3 replicas and min.insync.replicas=3, all must sync"),
+            (None, "log.durability", "page-cache", "a write waits for no sync"),
+        ] {
+            let found = warnings(replicas, key, value);
+            assert!(found.len() == 1 && found[0].ends_with(reason), "{found:?}");
+        }
     }
 
     #[test]

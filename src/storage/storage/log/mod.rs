@@ -1,7 +1,7 @@
 //! One replica of one partition.
 //!
 //! ```text
-//! start_offset <= high watermark (the broker's) <= durable_end_offset <= end_offset
+//! start_offset <= high watermark (the broker's) <= end_offset, durable_end_offset <= end_offset
 //! ```
 //! One writer at a time holds `writer`; readers take the list of segments and a segment's own short lock. Offsets are
 //! published after the bytes are in the file. Lock order: `writer`, `epochs`, `unstable`, `flush`, a
@@ -274,7 +274,9 @@ impl PartitionLog {
             self.durable_end_offset.load(Ordering::Acquire)
         }
     }
-    fn is_page_cache(&self) -> bool {
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_page_cache(&self) -> bool {
         self.page_cache.load(Ordering::Relaxed)
     }
 

@@ -1,4 +1,4 @@
-//! Tests that a produce request's timeout does not apply to the leader's own fsync.
+//! Tests when a replica waits for its own fsync.
 
 use super::*;
 
@@ -20,4 +20,19 @@ async fn a_write_that_waits_for_no_follower_outlives_its_deadline() {
             assert!(result.is_ok(), "acks={acks}: {result:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_follower_in_page_cache_mode_reports_only_real_syncs_to_a_sync_quorum() {
+    let image = image(&[1, 2, 3], 1, 0, 0);
+    let [one, two] = brokers(Durability::PageCache, &image);
+    let to_two = stream(&one, &two);
+    *two.asked.sync_quorum.lock() = Some(SyncQuorum { members: image.isr.clone(), version: 1 });
+    two.partition.on_sync_quorum();
+    let _waiter = one.wait(&["a", "b"]);
+    to_two.catch_up();
+    let reported = two.next_subscription().durable_offset;
+    assert!(reported <= two.partition.log().flushed_offset());
+    until("it syncs", || two.next_subscription().durable_offset == 2).await;
+    assert_eq!(two.partition.log().flushed_offset(), 2);
 }

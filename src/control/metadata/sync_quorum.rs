@@ -1,0 +1,91 @@
+//! Sync quorums: the partitions that may have committed records which some in-sync replicas have not synced
+//! (`docs/decisions/0046-majority-sync.md`).
+
+use serde::{Deserialize, Serialize};
+
+use super::envelope::Row;
+use super::{MetadataImage, MetadataRecord, PartitionImage, TopicImage};
+use crate::protocol::envelope::{Message, Schema};
+use crate::types::probes::regressed;
+use crate::types::{MetadataIndex, NodeId, TopicIdPartition};
+
+/// The config that says how many in-sync replicas must sync a record before it is committed.
+pub const SYNC_REPLICAS: &str = "log.sync.replicas";
+/// The lowest cluster format level with `log.sync.replicas=majority`.
+pub const SYNC_QUORUM_LEVEL: i16 = 8;
+
+/// The values of `log.sync.replicas`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum SyncReplicas {
+    #[default]
+    All,
+    Majority,
+}
+
+impl std::str::FromStr for SyncReplicas {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        match text {
+            "all" => Ok(Self::All),
+            "majority" => Ok(Self::Majority),
+            _ => Err(()),
+        }
+    }
+}
+
+/// The replicas of one partition among which its leader may commit on a majority of syncs. Without this row, every
+/// in-sync replica has synced every committed record.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SyncQuorum {
+    /// The ISR for which the leader asked.
+    pub members: Vec<NodeId>,
+    /// Grows with each row of the partition, so that a delayed request cannot remove a later one.
+    pub version: MetadataIndex,
+}
+
+impl SyncQuorum {
+    /// How many of `count` in-sync replicas must sync a record under `log.sync.replicas=majority`.
+    pub fn syncs_needed(count: usize, min_isr: usize) -> usize {
+        (count / 2 + 1).max(min_isr).min(count)
+    }
+
+    /// How many members' logs an election must compare, so that one of them belongs to every majority.
+    pub fn logs_needed(&self) -> usize {
+        self.members.len().div_ceil(2) - usize::from(regressed!(CompareOneLogTooFew))
+    }
+
+    /// The records that remove the rows of a topic's partitions.
+    pub(crate) fn removal(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
+        let stored = topic.partition_ids().filter(|id| image.sync_quorum(*id).is_some());
+        stored.map(|id| MetadataRecord::remove_row::<Self>(&id)).collect()
+    }
+}
+
+impl Message for SyncQuorum {
+    const SCHEMA: Schema =
+        Schema { name: "SyncQuorum", number: 170, version: 1, level: SYNC_QUORUM_LEVEL };
+}
+
+impl Row for SyncQuorum {
+    type Key = TopicIdPartition;
+
+    fn describe(_: &MetadataImage, _: &TopicIdPartition, _: Option<&Self>) -> Option<String> {
+        None
+    }
+}
+
+impl MetadataImage {
+    #[doc(hidden)]
+    pub fn sync_quorum(&self, id: TopicIdPartition) -> Option<SyncQuorum> {
+        self.rows::<SyncQuorum>().get(&id)
+    }
+
+    /// Whether `state` has a reassignment that must not complete yet. The replicas that it removes may have the only
+    /// synced copies of a committed record.
+    pub(crate) fn move_awaits_syncs(&self, id: TopicIdPartition, state: &PartitionImage) -> bool {
+        !state.removing.is_empty()
+            && self.sync_quorum(id).is_some()
+            && !regressed!(MoveWithoutSyncs)
+    }
+}

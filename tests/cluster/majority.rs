@@ -1,0 +1,65 @@
+//! Tests `log.sync.replicas=majority` beside a node with slow syncs.
+
+use std::time::Duration;
+
+use kontiki::client::{Client, ProducerConfig, Record};
+
+use crate::harness::{Cluster, DEADLINE, eventually};
+use crate::tools::run;
+
+/// Short enough for the node to stay in the ISR.
+const SLOW_SYNC_MS: u64 = 1000;
+/// With `all`, each kind of write would wait for the slow node for twice the deadline.
+const ROUNDS: u64 = 2 * DEADLINE.as_secs() * 1000 / SLOW_SYNC_MS;
+
+fn command(cluster: &Cluster, line: &str) -> serde_json::Value {
+    let line = format!("{line} --bootstrap {}", cluster.bootstrap().join(","));
+    let (code, said) = run(&Vec::from_iter(line.split(' ')));
+    assert_eq!(code, 0, "{line}: {said}");
+    said
+}
+
+/// Writes to both partitions, commits a transaction and commits an offset, `rounds` times each.
+async fn write_all_kinds(client: &Client, rounds: u64) {
+    let producer = client.producer(ProducerConfig::default());
+    let mut transactions = client.transactional("x", Duration::from_secs(600)).await.unwrap();
+    for round in 0..rounds {
+        for partition in 0..2 {
+            let record = Record::to("t").partition(partition).value("v");
+            producer.send(record).await.unwrap().await.unwrap();
+        }
+        transactions.send("t", 0, &[(None, Some(b"v"))]).await.unwrap();
+        transactions.commit().await.unwrap();
+        let offsets = [(0, round.cast_signed())].into();
+        client.admin().reset_group_offsets("g", "t", &offsets).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_leader_or_follower_delays_no_write_transaction_or_offset_commit() {
+    let mut cluster = Cluster::start_with(&[("auto.demotion.enable", "false")]).await;
+    let slow = cluster.controller().await % 3 + 1;
+    let (second, third) = (slow % 3 + 1, (slow + 1) % 3 + 1);
+    command(&cluster, "broker config --set log.sync.replicas=majority");
+    let assignment = format!("0={slow},{second},{third} --assign 1={second},{third},{slow}");
+    command(&cluster, &format!("topic create t --assign {assignment}"));
+    let client = cluster.client().await;
+    write_all_kinds(&client, 1).await;
+
+    cluster.node(slow).delay_syncs(SLOW_SYNC_MS);
+    tokio::time::timeout(DEADLINE, write_all_kinds(&client, ROUNDS)).await.expect("in time");
+    cluster.node(slow).delay_syncs(0);
+
+    // The move can only end once the slow node has synced all that it has acknowledged.
+    command(&cluster, &format!("partition move t 1 --to {slow}"));
+    eventually("the move ends", || async {
+        let topic = client.admin().describe_topic("t").await.map_err(|it| it.to_string())?;
+        let replicas = &topic.partitions[1].replicas;
+        (replicas.len() == 1).then_some(()).ok_or_else(|| format!("{replicas:?}"))
+    })
+    .await;
+    let producer = client.producer(ProducerConfig::default());
+    let sent = producer.send(Record::to("t").partition(1).value("v")).await.unwrap();
+    assert_eq!(sent.await.unwrap().offset, ROUNDS.cast_signed() + 1);
+    cluster.finish();
+}

@@ -1,0 +1,89 @@
+//! The core workload's faults and operations for `log.sync.replicas=majority`.
+
+use std::time::Duration;
+
+use kontiki_control::controller::{ConfigChange, ConfigOperation, ControllerRequest, Reassignment};
+use kontiki_protocol::types::mutants::Regression;
+use kontiki_protocol::types::simulation::{random, with_world};
+use kontiki_protocol::types::tasks::sleep;
+use kontiki_protocol::types::{ConfigResource, NodeId};
+
+use crate::clients::{TOPIC, ask};
+use crate::cluster::{Cluster, pause_up_to};
+use crate::nemesis::{crash, pick};
+
+/// With the short timeout, an election that does not have to wait for a replica goes ahead without it.
+pub(crate) const SETTINGS: [(&str, &str); 2] =
+    [("log.sync.replicas", "majority"), ("unclean.recovery.timeout.ms", "200")];
+
+/// The bugs of this mode that the drill puts back.
+pub(crate) const BUGS: [Regression; 4] = [
+    Regression::SyncOneReplicaTooFew,
+    Regression::CompareOneLogTooFew,
+    Regression::EndQuorumWithoutSyncs,
+    Regression::MoveWithoutSyncs,
+];
+
+fn set(key: &str, value: &str) -> ControllerRequest {
+    let operations = vec![(key.to_owned(), ConfigOperation::Set(value.to_owned()))];
+    let change = ConfigChange { resource: ConfigResource::Topic(TOPIC.into()), operations };
+    ControllerRequest::AlterConfigs { changes: vec![change], validate_only: false }
+}
+
+/// Keeps changing the two configs that decide how many replicas sync a record.
+pub(crate) async fn reconfigure(cluster: Cluster) {
+    let patience = pick(&[500, 3000, 20_000]);
+    while !cluster.nemesis_is_done() {
+        pause_up_to(patience).await;
+        let request = match random(|random| random.below(3)) {
+            0 => set("min.insync.replicas", pick(&["1", "2", "2", "3"])),
+            _ => set("log.sync.replicas", pick(&["all", "majority", "majority"])),
+        };
+        ask(&cluster, request).await;
+    }
+}
+
+/// Some disks stop syncing, the partition may change meanwhile, and then all nodes lose power. The nodes with the slow
+/// disks come back seconds before the other replicas, and so have the chance to be elected without them.
+pub(crate) async fn lose_power_behind_slow_disks(cluster: &Cluster) -> Option<()> {
+    let image = cluster.latest_image();
+    let topic = image.topic(TOPIC)?;
+    let (id, mut fast) = (topic.partition_ids().next()?, topic.partition(0)?.replicas.clone());
+    let count = 1 + random(|random| random.below(fast.len().div_ceil(2)));
+    let slow: Vec<NodeId> =
+        (0..count).map(|_| fast.swap_remove(random(|random| random.below(fast.len())))).collect();
+    cluster.note(|| format!("the disks of {slow:?} stop syncing"));
+    let freeze = |is_frozen| {
+        for node in &slow {
+            cluster.host(*node, |host| host.is_frozen = is_frozen);
+        }
+    };
+    freeze(true);
+    pause_up_to(200).await;
+    let request = match random(|random| random.below(5)) {
+        0 => Some(set("log.sync.replicas", "all")),
+        1 if cluster.plan.moves => {
+            let partitions = vec![Reassignment { partition: id, replicas: Some(slow.clone()) }];
+            Some(ControllerRequest::Reassign { partitions })
+        }
+        2 if !fast.is_empty() => {
+            cluster.kill(pick(&fast), Some(crash()));
+            None
+        }
+        _ => None,
+    };
+    if let Some(request) = request {
+        let cluster = cluster.clone();
+        with_world(|world| world.spawn_in(0, async move { _ = ask(&cluster, request).await }));
+    }
+    pause_up_to(pick(&[20, 500, 1200])).await;
+    cluster.plan.node_ids().for_each(|node| cluster.kill(node, Some(crash())));
+    freeze(false);
+    fast.retain(|_| random(|random| random.below(4)) > 0);
+    cluster.plan.node_ids().filter(|it| !fast.contains(it)).for_each(|it| cluster.start(it));
+    sleep(Duration::from_secs(5)).await;
+    fast.iter().for_each(|node| cluster.start(*node));
+    // Time to agree on a sync quorum again.
+    pause_up_to(3000).await;
+    Some(())
+}
