@@ -30,7 +30,7 @@ mod write_back;
 
 pub(super) use change::Change;
 pub(super) use lease::take_lease;
-pub(super) use unsynced::Unsynced;
+pub(super) use unsynced::{SINGLE_SYNCS_MAX, Unsynced};
 pub(super) use whole::{is_little_unwritten, open_file_system};
 pub(super) use write_back::{set_direct, skip_access_times, start_write_back, write_back};
 

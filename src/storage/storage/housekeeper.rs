@@ -73,7 +73,7 @@ pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
                 if chores.stopping {
                     return;
                 }
-                if !chores.sealed.is_empty() || !chores.write_backs.is_empty() || chores.is_starved
+                if !chores.sealed.is_empty() || !chores.write_backs.is_empty() || !chores.unlinked.is_empty() || chores.is_starved
                 {
                     break;
                 }
@@ -105,6 +105,7 @@ fn do_chores(
     due: &mut Timetable,
     on_durable: &OnDurable,
 ) {
+    super::unlinked::close_all(dir);
     find_descriptor(dir);
     watch(dir, due);
     retain(dir, due);
@@ -355,6 +356,7 @@ fn find_descriptor(dir: &LogDir) {
     }
     let _stands_still = dir.starvation.begin();
     loop {
+        super::unlinked::close_all(dir);
         // The first look only forgets that a file was in use.
         close_files(dir, |log| log.cool() || log.cool());
         let found = File::open(&dir.path).map_err(Error::io("open", &dir.path));

@@ -179,6 +179,8 @@ pub(super) struct Chores {
     /// Logs with segments that are complete and not synced.
     pub(super) sealed: Vec<Arc<PartitionLog>>,
     pub(super) write_backs: VecDeque<super::early_write_back::Step>,
+    /// Files that have no name any more, and are to be closed.
+    pub(super) unlinked: Vec<super::open_files::KeptFile>,
     /// Logs with open files.
     pub(super) warm: Vec<Arc<PartitionLog>>,
     /// Somebody had to open a file and found no free descriptor.

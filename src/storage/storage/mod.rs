@@ -58,6 +58,7 @@ mod sync_times;
 mod syncer;
 mod together;
 mod transactions;
+mod unlinked;
 
 
 pub use absent::EmptyAtStop;

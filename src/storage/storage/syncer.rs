@@ -115,7 +115,9 @@ pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
 }
 
 fn is_one_sync_cheaper(dir: &LogDir, logs: usize) -> bool {
-    logs > GROUP_MAX && !dir.spans_devices.load(Ordering::Acquire) && fs::is_little_unwritten(logs)
+    logs > fs::SINGLE_SYNCS_MAX
+        && !dir.spans_devices.load(Ordering::Acquire)
+        && fs::is_little_unwritten(logs)
 }
 
 fn sync_groups(dir: &LogDir, logs: &[Arc<PartitionLog>], on_durable: &OnDurable) {

@@ -10,7 +10,7 @@ use crate::storage::log_dir::LogDir;
 use crate::storage::{Result, fs};
 
 /// Up to this many files and directories are synced one by one. For more, one sync of the file system is cheaper.
-const SINGLE_SYNCS_MAX: usize = 8;
+pub(in crate::storage) const SINGLE_SYNCS_MAX: usize = 8;
 /// The maximum number of threads that sync one set of files in parallel.
 const THREADS_MAX: usize = 12;
 const STACK_SIZE: usize = 256 << 10;

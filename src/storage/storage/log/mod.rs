@@ -65,7 +65,7 @@ use super::open_files::has_room;
 use super::producers::Producers;
 use super::segment::{Segment, file_name};
 use super::transactions::{Unstable, Verifications};
-use super::{AppendError, Result};
+use super::{AppendError, Result, unlinked};
 use crate::metadata::config::{Durability, TopicConfig, TopicSettings};
 use crate::types::cluster_clock::ClusterClock;
 use crate::types::time::now;
@@ -416,7 +416,7 @@ impl PartitionLog {
             return Ok(());
         }
         let text = format_epochs(epochs.entries());
-        fs::replace(&self.path().join(EPOCHS), text.as_bytes(), Durable::Later).map_err(|error| {
+        unlinked::replace(&self.dir(), &self.path().join(EPOCHS), text.as_bytes()).map_err(|error| {
             epochs.set_changed();
             self.on_write_failed(error)
         })
@@ -460,7 +460,7 @@ impl PartitionLog {
 
     fn remove_oldest_snapshots(&self, writer: &mut Writer, count: usize) -> Result<()> {
         for offset in writer.snapshots.drain(..count) {
-            fs::remove_if_exists(&self.snapshot_path(offset))?;
+            unlinked::remove(&self.dir(), &self.snapshot_path(offset))?;
         }
         Ok(())
     }
