@@ -22,16 +22,17 @@ fn command(cluster: &Cluster, line: &str) -> serde_json::Value {
 /// Writes to both partitions, commits a transaction and commits an offset, `rounds` times each.
 async fn write_all_kinds(client: &Client, rounds: u64) {
     let producer = client.producer(ProducerConfig::default());
-    let mut transactions = client.transactional("x", Duration::from_secs(600)).await.unwrap();
+    let mut transactions =
+        client.transactional("x", Duration::from_secs(600)).await.expect("acknowledged");
     for round in 0..rounds {
         for partition in 0..2 {
             let record = Record::to("t").partition(partition).value("v");
-            producer.send(record).await.unwrap().await.unwrap();
+            producer.send(record).await.expect("acknowledged").await.expect("acknowledged");
         }
-        transactions.send("t", 0, &[(None, Some(b"v"))]).await.unwrap();
-        transactions.commit().await.unwrap();
+        transactions.send("t", 0, &[(None, Some(b"v"))]).await.expect("acknowledged");
+        transactions.commit().await.expect("acknowledged");
         let offsets = [(0, round.cast_signed())].into();
-        client.admin().reset_group_offsets("g", "t", &offsets).await.unwrap();
+        client.admin().reset_group_offsets("g", "t", &offsets).await.expect("acknowledged");
     }
 }
 

@@ -60,8 +60,12 @@ impl Plan {
             is_wide: false,
         };
         let has_choice = plan.is_upgraded && nodes > 1 && plan.durability == Durability::Fsync;
-        let syncs_majority = has_choice && random.below(2) == 0;
-        Self { syncs_majority, is_wide: syncs_majority && random.below(3) == 0, ..plan }
+        if !has_choice || random.below(2) == 0 {
+            return plan;
+        }
+        // Only five nodes have a controller while one of three replicas is back. Moves often leave fewer than three.
+        let (nodes, moves) = ([3, 5, 5][random.below(3)], plan.moves && random.below(2) == 0);
+        Self { nodes, moves, syncs_majority: true, is_wide: random.below(4) == 0, ..plan }
     }
 
     /// Whether disks are rolled back and lose files. A move may leave a partition with a single copy, and so may a

@@ -32,7 +32,7 @@ fn set(key: &str, value: &str) -> ControllerRequest {
 
 /// Keeps changing the two configs that decide how many replicas sync a record.
 pub(crate) async fn reconfigure(cluster: Cluster) {
-    let patience = pick(&[500, 3000, 20_000]);
+    let patience = pick(&[500, 3000, 60_000, 60_000]);
     while !cluster.nemesis_is_done() {
         pause_up_to(patience).await;
         let request = match random(|random| random.below(3)) {
@@ -49,7 +49,7 @@ pub(crate) async fn lose_power_behind_slow_disks(cluster: &Cluster) -> Option<()
     let image = cluster.latest_image();
     let topic = image.topic(TOPIC)?;
     let (id, mut fast) = (topic.partition_ids().next()?, topic.partition(0)?.replicas.clone());
-    let count = 1 + random(|random| random.below(fast.len().div_ceil(2)));
+    let count = pick(&[1, (fast.len() / 2).max(1), fast.len().div_ceil(2)]);
     let slow: Vec<NodeId> =
         (0..count).map(|_| fast.swap_remove(random(|random| random.below(fast.len())))).collect();
     cluster.note(|| format!("the disks of {slow:?} stop syncing"));
@@ -66,12 +66,12 @@ pub(crate) async fn lose_power_behind_slow_disks(cluster: &Cluster) -> Option<()
             let partitions = vec![Reassignment { partition: id, replicas: Some(slow.clone()) }];
             Some(ControllerRequest::Reassign { partitions })
         }
-        2 if !fast.is_empty() => {
-            cluster.kill(pick(&fast), Some(crash()));
-            None
-        }
         _ => None,
     };
+    // The first to leave the ISR is no eligible leader. Otherwise that would be a slow one, which returns first.
+    if !fast.is_empty() && pick(&[true, true, false]) {
+        cluster.kill(pick(&fast), Some(crash()));
+    }
     if let Some(request) = request {
         let cluster = cluster.clone();
         with_world(|world| world.spawn_in(0, async move { _ = ask(&cluster, request).await }));
@@ -79,7 +79,7 @@ pub(crate) async fn lose_power_behind_slow_disks(cluster: &Cluster) -> Option<()
     pause_up_to(pick(&[20, 500, 1200])).await;
     cluster.plan.node_ids().for_each(|node| cluster.kill(node, Some(crash())));
     freeze(false);
-    fast.retain(|_| random(|random| random.below(4)) > 0);
+    fast.retain(|_| random(|random| random.below(6)) > 0);
     cluster.plan.node_ids().filter(|it| !fast.contains(it)).for_each(|it| cluster.start(it));
     sleep(Duration::from_secs(5)).await;
     fast.iter().for_each(|node| cluster.start(*node));

@@ -29,6 +29,8 @@ pub(crate) struct Truth {
     exposed: BTreeMap<(NodeId, TopicIdPartition), Offset>,
     seen: BTreeMap<(NodeId, TopicIdPartition), (Weak<Partition>, [i64; 5])>,
     touched: BTreeSet<(NodeId, TopicIdPartition)>,
+    /// Each replica's `min.insync.replicas` before and after the last step of its node.
+    minimums: BTreeMap<(NodeId, TopicIdPartition), [Option<u32>; 2]>,
     acknowledged: Vec<(TopicIdPartition, Offset, Written)>,
     latest: Arc<MetadataImage>,
     /// The largest index of the metadata that an answer of a controller was built on.
@@ -91,6 +93,8 @@ impl Truth {
             partition.high_watermark(),
             partition.leader_epoch().0.into(),
         ];
+        let minimums = self.minimums.entry(key).or_default();
+        *minimums = [minimums[1], log.config().min_insync_replicas];
         let before = self.seen.insert(key, (Arc::downgrade(partition), offsets));
         let before = before.filter(|it| it.0.as_ptr() == Arc::as_ptr(partition));
         if before.is_none() {
@@ -251,6 +255,8 @@ impl Cluster {
             if let Some(leading) = &status.leading
                 && status.high_watermark > moved
                 && moved > 0
+                // In one step, a leader can be elected under the old minimum, and then get the new one.
+                && truth.minimums.get(&(*node, *id)).is_none_or(|[old, new]| old == new)
             {
                 assert!(
                     leading.isr.len() >= leading.min_isr,

@@ -233,25 +233,6 @@ impl Subject<'_> {
             .find(|node| is_present(node) && self.image.is_unverified(state, **node))?;
         let absent: Vec<NodeId> =
             state.replicas.iter().copied().filter(|n| !is_present(n)).collect();
-        if let Some(quorum) = self.image.sync_quorum(self.id) {
-            let (back, away): (Vec<NodeId>, Vec<NodeId>) = quorum.members.iter().partition(|it| is_present(it));
-            if back.len() < quorum.logs_needed() {
-                return Some(format!(
-                    "{} more of {} to come back: with log.sync.replicas=majority, they may have the only synced copies of \
-                     acknowledged records",
-                    quorum.logs_needed() - back.len(),
-                    list(&away)
-                ));
-            }
-            if !away.is_empty() {
-                return Some(format!(
-                    "{} to come back for a comparison of logs, or {RECOVERY_TIMEOUT} to pass; with \
-                     log.sync.replicas=majority, it can wait without limit if the log of one of {} is empty",
-                    list(&away),
-                    list(&back)
-                ));
-            }
-        }
         Some(match absent[..] {
             [] => "the controller to compare the logs of the replicas".to_owned(),
             _ => format!(
@@ -261,10 +242,30 @@ impl Subject<'_> {
         })
     }
 
+    /// What an election waits for while members of the sync quorum are away.
+    fn pending_majority(&self) -> Option<String> {
+        let quorum = self.image.sync_quorum(self.id)?;
+        let (back, away): (Vec<NodeId>, Vec<NodeId>) =
+            quorum.members.iter().partition(|it| self.image.can_serve(**it, self.id));
+        match quorum.logs_needed().saturating_sub(back.len()) {
+            _ if away.is_empty() => None,
+            0 => Some(format!(
+                "{}; with log.sync.replicas=majority, it can wait without limit if the log of one of {} is empty",
+                self.pending_comparison()?,
+                list(&back)
+            )),
+            lacking => Some(format!(
+                "{lacking} of {} to come back: with log.sync.replicas=majority, they may have the only synced copies \
+                 of acknowledged records",
+                list(&away)
+            )),
+        }
+    }
+
     fn waits_for(&self) -> Vec<String> {
         let state = self.state;
         if state.leader == NodeId::NONE {
-            if let Some(wait) = self.pending_comparison() {
+            if let Some(wait) = self.pending_majority().or_else(|| self.pending_comparison()) {
                 return vec![wait];
             }
             let complete = self.complete();
@@ -305,9 +306,11 @@ impl Subject<'_> {
         let mut advice = Vec::new();
         if state.leader == NodeId::NONE {
             let complete = self.complete();
+            let quorum = self.image.sync_quorum(self.id);
             let first = complete
                 .iter()
                 .chain(&state.last_known_elr)
+                .chain(quorum.iter().flat_map(|it| &it.members))
                 .find(|node| !self.image.can_serve(**node, self.id));
             if complete.is_empty() && state.last_known_elr.is_empty() && self.image.compares_logs()
             {
@@ -328,7 +331,10 @@ impl Subject<'_> {
                         format!("restore the files or the disk of node {node}, and restart it")
                     }
                 };
-                format!("{action}: it then becomes the leader without data loss")
+                match quorum {
+                    Some(_) => format!("{action}: the election then compares its log"),
+                    None => format!("{action}: it then becomes the leader without data loss"),
+                }
             }));
             let topic = self.image.topic_by_id(self.id.topic_id).map_or("", |topic| &topic.name);
             advice.push(format!(

@@ -41,9 +41,12 @@ fn one_log_is_never_enough_and_any_two_are() {
 #[test]
 fn the_explanation_names_the_awaited_replicas() {
     let mut world = power_loss();
-    restart(&mut world, 3, plain(10));
     let waits = world.image.explain("t", 0, &[]).unwrap().waits_for;
-    assert!(waits[0].starts_with("1 more of nodes 1, 2 to come back"), "{waits:?}");
+    assert!(waits[0].starts_with("2 of nodes 1, 2, 3 to come back"), "{waits:?}");
+    restart(&mut world, 3, plain(10));
+    let found = world.image.explain("t", 0, &[]).unwrap();
+    assert!(found.waits_for[0].starts_with("1 of nodes 1, 2 to come back"), "{found:?}");
+    assert!(found.advice[0].ends_with("the election then compares its log"), "{found:?}");
 }
 
 #[test]
