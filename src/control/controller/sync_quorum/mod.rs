@@ -83,7 +83,8 @@ impl ChangeSyncQuorums {
             }
             // A reassignment may have waited only for this.
             let (wanted, min_isr) = (PartitionImage::clone(state), image.min_isr(&topic.name));
-            let completion = sweep.change(*id, state, wanted, min_isr);
+            let completion =
+                sweep.change(*id, state, wanted, min_isr).filter(|_| state.is_moving());
             let after: &PartitionImage = match &completion {
                 Some(MetadataRecord::PartitionChange(change)) => &change.state,
                 _ => state,

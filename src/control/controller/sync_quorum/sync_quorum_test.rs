@@ -1,3 +1,5 @@
+//! Tests how the controller stores and removes sync quorums.
+
 use super::*;
 use crate::codec::testing::Golden;
 use crate::controller::test_support::World;
