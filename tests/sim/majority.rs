@@ -7,6 +7,7 @@ use kontiki_protocol::types::mutants::Regression;
 use kontiki_protocol::types::simulation::{random, with_world};
 use kontiki_protocol::types::tasks::sleep;
 use kontiki_protocol::types::{ConfigResource, NodeId};
+use kontiki_storage::storage::tape::Crash;
 
 use crate::clients::{TOPIC, ask};
 use crate::cluster::{Cluster, pause_up_to};
@@ -15,6 +16,9 @@ use crate::nemesis::{crash, pick};
 /// With the short timeout, an election that does not have to wait for a replica goes ahead without it.
 pub(crate) const SETTINGS: [(&str, &str); 2] =
     [("log.sync.replicas", "majority"), ("unclean.recovery.timeout.ms", "200")];
+
+/// Longer than the voters wait for an absent one after a power loss, and then an election for an absent replica.
+const LATE_BY: Duration = Duration::from_secs(12);
 
 /// The bugs of this mode that the drill puts back.
 pub(crate) const BUGS: [Regression; 4] = [
@@ -46,6 +50,14 @@ pub(crate) async fn reconfigure(cluster: Cluster) {
 /// Some disks stop syncing, the partition may change meanwhile, and then all nodes lose power. The nodes with the slow
 /// disks come back seconds before the other replicas, and so have the chance to be elected without them.
 pub(crate) async fn lose_power_behind_slow_disks(cluster: &Cluster) -> Option<()> {
+    for _ in 0..50 {
+        let image = cluster.latest_image();
+        let has_quorum = image.sync_quorum(image.topic(TOPIC)?.partition_ids().next()?).is_some();
+        if has_quorum && cluster.is_whole() {
+            break;
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
     let image = cluster.latest_image();
     let topic = image.topic(TOPIC)?;
     let (id, mut fast) = (topic.partition_ids().next()?, topic.partition(0)?.replicas.clone());
@@ -59,31 +71,32 @@ pub(crate) async fn lose_power_behind_slow_disks(cluster: &Cluster) -> Option<()
         }
     };
     freeze(true);
-    pause_up_to(200).await;
+    sleep(Duration::from_millis(pick(&[10, 100, 200]))).await;
     let request = match random(|random| random.below(5)) {
         0 => Some(set("log.sync.replicas", "all")),
-        1 if cluster.plan.moves => {
+        1 | 2 if cluster.plan.moves => {
             let partitions = vec![Reassignment { partition: id, replicas: Some(slow.clone()) }];
             Some(ControllerRequest::Reassign { partitions })
         }
         _ => None,
     };
     // The first to leave the ISR is no eligible leader. Otherwise that would be a slow one, which returns first.
-    if !fast.is_empty() && pick(&[true, true, false]) {
-        cluster.kill(pick(&fast), Some(crash()));
+    if !fast.is_empty() && pick(&[true, request.is_none(), false]) {
+        cluster.kill(pick(&fast), pick(&[None, None, Some(crash())]));
     }
     if let Some(request) = request {
         let cluster = cluster.clone();
         with_world(|world| world.spawn_in(0, async move { _ = ask(&cluster, request).await }));
     }
-    pause_up_to(pick(&[20, 500, 1200])).await;
-    cluster.plan.node_ids().for_each(|node| cluster.kill(node, Some(crash())));
+    sleep(Duration::from_millis(pick(&[20, 400, 1000]))).await;
+    for node in cluster.plan.node_ids() {
+        cluster.kill(node, Some(pick(&[Crash::PowerLost, crash()])));
+    }
     freeze(false);
     fast.retain(|_| random(|random| random.below(6)) > 0);
     cluster.plan.node_ids().filter(|it| !fast.contains(it)).for_each(|it| cluster.start(it));
-    sleep(Duration::from_secs(5)).await;
+    sleep(LATE_BY).await;
     fast.iter().for_each(|node| cluster.start(*node));
-    // Time to agree on a sync quorum again.
-    pause_up_to(3000).await;
+    pause_up_to(2000).await;
     Some(())
 }

@@ -78,7 +78,7 @@ impl ControllerLoop {
     pub(in crate::quorum) fn set_judging_term(&self, number: Option<u64>) {
         let (work, now) = (&self.tools.contacts.work, time::now());
         *work.term.lock() = number.map(|number| Term {
-            judge: Judge::new(self.tools.identity.node_id, self.session),
+            judge: Judge::taking_over(self.tools.identity.node_id, self.session, &self.image()),
             has_majority: true,
             number,
             began: now,

@@ -241,6 +241,15 @@ fn a_slow_disk_leads_in_place_of_a_stalled_one_unless_it_hangs_too() {
 }
 
 #[test]
+fn a_new_controller_names_a_demoted_broker_before_it_has_judged() {
+    let mut world = World::new();
+    world.sync_ms[0] = 400;
+    world.run(7000);
+    world.judge = Judge::taking_over(NodeId(2), ms(700), &world.image);
+    assert_eq!(world.findings(), [(1, Symptom::SlowDisk, true)]);
+}
+
+#[test]
 fn each_relapse_doubles_the_probation() {
     let mut world = World::new();
     for probation in [2100, 4200, 8400, 16_800, 16_800] {

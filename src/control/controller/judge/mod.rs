@@ -106,6 +106,14 @@ impl Judge {
         }
     }
 
+    /// As [`Judge::new`], for a controller that takes over. It names the demoted brokers before its first evaluation,
+    /// so that no other node passes for safe to stop meanwhile.
+    pub fn taking_over(controller: NodeId, session: Duration, image: &MetadataImage) -> Self {
+        let mut judge = Self::new(controller, session);
+        judge.add_probations(image, &image.demotions());
+        judge
+    }
+
     pub fn on_report(
         &mut self,
         image: &MetadataImage,
