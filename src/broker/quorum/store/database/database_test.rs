@@ -114,15 +114,22 @@ fn torn(synced: &[u8], written: &[u8], random: &mut Seeded) -> Vec<u8> {
     torn
 }
 
-/// Reads sled's data file, and retries if its length changed meanwhile. sled shortens the file on another thread, and a
-/// concurrent read can end inside a segment, which no crash would cause.
+/// Reads sled's data file until two reads agree. sled changes its length on other threads, and a concurrent read can
+/// end inside a segment, which no crash would cause.
 fn data_file(path: &Path) -> Vec<u8> {
     loop {
         let file = fs::read(path.join("db")).unwrap();
-        if fs::metadata(path.join("db")).unwrap().len() == file.len() as u64 {
+        if fs::read(path.join("db")).unwrap() == file {
             return file;
         }
     }
+}
+
+/// Returns true if `file` differs from `synced` by more than its length. sled cuts off each free segment on a thread
+/// of its own. If two of those threads change places, the second extends the file again, with zeros.
+fn was_written_since(synced: &[u8], file: &[u8]) -> bool {
+    let end = file.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    !synced.starts_with(&file[..end])
 }
 
 fn recovered(file: &[u8]) -> Option<Content> {
@@ -146,9 +153,11 @@ fn many_batches_between_two_syncs_survive_power_loss() {
             tree.remove(&index.to_be_bytes()).unwrap();
         }
         let states = [Some(before), Some(content(&tree))];
-        assert!(synced.starts_with(&file()), "sled wrote without a sync");
+        assert!(!was_written_since(&synced, &file()), "sled wrote without a sync");
+        let mut has_written = false;
         let sync = || {
             let written = file();
+            has_written |= was_written_since(&synced, &written);
             assert!(states.contains(&recovered(&written)), "kill in round {round}");
             let found = recovered(&torn(&synced, &written, &mut random));
             assert!(states.contains(&found), "power loss in round {round}");
@@ -156,6 +165,7 @@ fn many_batches_between_two_syncs_survive_power_loss() {
             Ok(())
         };
         database.write_out(sync).unwrap();
+        assert!(has_written, "round {round}");
     }
     assert!(recovered(&synced) == Some(content(&tree)));
 }
