@@ -1,4 +1,4 @@
-# For a tag such as v0.3.0: builds and tests the packages and images, and attaches them to a draft release.
+# For a tag such as v0.4.0: builds and tests the packages and images, and attaches them to a draft release.
 name: release
 
 on:
