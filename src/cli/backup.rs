@@ -28,7 +28,7 @@ pub(super) struct BackupArgs {
 
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
-    /// Add a generation with records, configs, group offsets, ACLs and quotas; copies only new records
+    /// Add a generation with records, group offsets, configs and access rules; copies only new records
     #[command(
         after_help = "Examples:\n  kontiki backup create /backups/prod --keep 14\n  kontiki backup create /backups/orders --topic 'orders-*' --skip acls,quotas\n  kontiki backup create s3://backups/prod --bucket-credentials environment"
     )]

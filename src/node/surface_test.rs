@@ -52,7 +52,7 @@ const TABLE: &[(&str, Standing)] = &[
     ),
     ("DeleteRecords, POST /v1/topics/{name}/trim", Drawn(&[O::Trim])),
     ("AlterConfigs, IncrementalAlterConfigs, PATCH /v1/topics/{name}", Drawn(&[O::AlterTopic])),
-    ("PATCH /v1/brokers", Drawn(&[O::AlterDefaultRetention])),
+    ("PATCH /v1/brokers", Drawn(&[O::AlterDefaultRetention, O::AlterSyncReplicas])),
     ("PATCH /v1/brokers/{id}, PATCH /v1/operations/{id}", Drawn(&[O::Unthrottle])),
     ("CreateTopics, POST /v1/topics", Drawn(&[O::CreateTopic])),
     ("CreatePartitions, POST /v1/topics/{name}/partitions", Drawn(&[O::GrowTopic])),

@@ -1,6 +1,6 @@
 //! Tests `log.sync.replicas=majority` beside a node with slow syncs.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kontiki::client::{Client, ProducerConfig, Record};
 
@@ -62,5 +62,40 @@ async fn a_slow_leader_or_follower_delays_no_write_transaction_or_offset_commit(
     let producer = client.producer(ProducerConfig::default());
     let sent = producer.send(Record::to("t").partition(1).value("v")).await.unwrap();
     assert_eq!(sent.await.unwrap().offset, ROUNDS.cast_signed() + 1);
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_names_the_replicas_that_an_election_waits_for() {
+    let mut cluster = Cluster::start_with(&[("auto.demotion.enable", "false")]).await;
+    let members = [1, 2, cluster.grow().await];
+    let [first, second, slow] = members;
+    let assignment = format!("--assign 0={first},{second},{slow}");
+    command(&cluster, &format!("topic create t {assignment} --config log.sync.replicas=majority"));
+    let producer = cluster.client().await.producer(ProducerConfig::default());
+    cluster.node(slow).delay_syncs(SLOW_SYNC_MS);
+    eventually("a write is committed without the slow node's sync", || async {
+        let started = Instant::now();
+        producer.send(Record::to("t").value("v")).await.unwrap().await.unwrap();
+        let took = started.elapsed();
+        (took < Duration::from_millis(SLOW_SYNC_MS)).then_some(()).ok_or(format!("{took:?}"))
+    })
+    .await;
+
+    // None may live to see that another has died.
+    members.iter().for_each(|id| cluster.pause(*id));
+    members.iter().for_each(|id| cluster.kill(*id));
+    cluster.restart(second).await;
+    let expected = format!(
+        "1 partition without a leader (unavailable): t-0: its election waits for 1 of nodes {first}, {slow} to come back"
+    );
+    let bootstrap = cluster.bootstrap().join(",");
+    eventually("the status names them", || async {
+        let said = run(&["cluster", "status", "--bootstrap", &bootstrap]).1.to_string();
+        said.contains(&expected).then_some(()).ok_or(said)
+    })
+    .await;
+    cluster.restart(first).await;
+    cluster.leader("t", 0).await;
     cluster.finish();
 }

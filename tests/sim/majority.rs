@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_control::controller::{ConfigChange, ConfigOperation, ControllerRequest, Reassignment};
+use kontiki_control::controller::{ControllerRequest, Reassignment};
 use kontiki_protocol::types::mutants::Regression;
 use kontiki_protocol::types::simulation::{random, with_world};
 use kontiki_protocol::types::tasks::sleep;
@@ -11,6 +11,7 @@ use kontiki_storage::storage::tape::Crash;
 
 use crate::clients::{TOPIC, ask};
 use crate::cluster::{Cluster, pause_up_to};
+use crate::mixed::operator::alter_configs;
 use crate::nemesis::{crash, pick};
 
 /// With the short timeout, an election that does not have to wait for a replica goes ahead without it.
@@ -28,10 +29,8 @@ pub(crate) const BUGS: [Regression; 4] = [
     Regression::MoveWithoutSyncs,
 ];
 
-fn set(key: &str, value: &str) -> ControllerRequest {
-    let operations = vec![(key.to_owned(), ConfigOperation::Set(value.to_owned()))];
-    let change = ConfigChange { resource: ConfigResource::Topic(TOPIC.into()), operations };
-    ControllerRequest::AlterConfigs { changes: vec![change], validate_only: false }
+fn set(key: &'static str, value: &str) -> ControllerRequest {
+    alter_configs(ConfigResource::Topic(TOPIC.into()), [(key, Some(value.to_owned()))])
 }
 
 /// Keeps changing the two configs that decide how many replicas sync a record.

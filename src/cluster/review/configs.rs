@@ -138,7 +138,8 @@ impl ClusterService {
         typed: &[(String, String)],
         replication_factor: Option<i16>,
     ) -> Review {
-        let facts = match typed.iter().any(|(key, _)| SIZE_CONFIGS.contains(&&**key)) {
+        let needs_defaults = |key: &str| SIZE_CONFIGS.contains(&key) || key == SYNC_REPLICAS;
+        let facts = match typed.iter().any(|(key, _)| needs_defaults(key)) {
             true => self.facts(context, Some(name)).await,
             false => Facts::default(),
         };

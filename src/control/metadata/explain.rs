@@ -88,6 +88,21 @@ struct Subject<'a> {
     voters: &'a [NodeId],
 }
 
+impl MetadataImage {
+    /// What the election of a leaderless partition waits for, if too few members of its sync quorum are running.
+    #[doc(hidden)]
+    pub fn awaited_majority(&self, id: TopicIdPartition) -> Option<String> {
+        let quorum = self.sync_quorum(id)?;
+        let (back, away) = quorum.split(self, id);
+        let lacking = quorum.logs_needed().checked_sub(back.len()).filter(|it| *it > 0)?;
+        Some(format!(
+            "{lacking} of {} to come back: with log.sync.replicas=majority, they may have the only synced copies of \
+             acknowledged records",
+            list(&away)
+        ))
+    }
+}
+
 impl Subject<'_> {
     /// An operator has elected a damaged replica. It serves once it has dropped its unreadable records.
     fn is_leader_damaged(&self) -> bool {
@@ -244,22 +259,14 @@ impl Subject<'_> {
 
     /// What an election waits for while members of the sync quorum are away.
     fn pending_majority(&self) -> Option<String> {
-        let quorum = self.image.sync_quorum(self.id)?;
-        let (back, away): (Vec<NodeId>, Vec<NodeId>) =
-            quorum.members.iter().partition(|it| self.image.can_serve(**it, self.id));
-        match quorum.logs_needed().saturating_sub(back.len()) {
-            _ if away.is_empty() => None,
-            0 => Some(format!(
-                "{}; with log.sync.replicas=majority, it can wait without limit if the log of one of {} is empty",
-                self.pending_comparison()?,
+        self.image.awaited_majority(self.id).or_else(|| {
+            let (back, away) = self.image.sync_quorum(self.id)?.split(self.image, self.id);
+            let comparison = self.pending_comparison().filter(|_| !away.is_empty())?;
+            Some(format!(
+                "{comparison}; with log.sync.replicas=majority, it can wait without limit if the log of one of {} is empty",
                 list(&back)
-            )),
-            lacking => Some(format!(
-                "{lacking} of {} to come back: with log.sync.replicas=majority, they may have the only synced copies \
-                 of acknowledged records",
-                list(&away)
-            )),
-        }
+            ))
+        })
     }
 
     fn waits_for(&self) -> Vec<String> {

@@ -55,6 +55,15 @@ impl SyncQuorum {
         self.members.len().div_ceil(2) - usize::from(regressed!(CompareOneLogTooFew))
     }
 
+    /// The members that can serve the partition `id`, and the others.
+    pub(super) fn split(
+        &self,
+        image: &MetadataImage,
+        id: TopicIdPartition,
+    ) -> (Vec<NodeId>, Vec<NodeId>) {
+        self.members.iter().partition(|it| image.can_serve(**it, id))
+    }
+
     /// The records that remove the rows of a topic's partitions.
     pub(crate) fn removal(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
         let stored = topic.partition_ids().filter(|id| image.sync_quorum(*id).is_some());

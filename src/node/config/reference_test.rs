@@ -1,7 +1,7 @@
 //! Renders `docs/settings.md` from the tables that define Kontiki's and Kafka's settings.
 
 use super::KEYS;
-use crate::metadata::config::cluster_def;
+use crate::metadata::config::{cluster_def, cluster_defs};
 use crate::types::settings::{self, Setting, Support};
 
 const INTRODUCTION: &str = "# Settings
@@ -41,6 +41,12 @@ fn render() -> String {
         let of_kafka = settings::find(key.name).map_or("not in Kafka".to_owned(), default);
         vec![code(key.name), code(key.default), of_kafka, key.documentation.replace('|', "\\|")]
     });
+    let dynamic = cluster_defs().filter_map(|def| {
+        let is_listed =
+            |name| settings::find(name).is_some() || KEYS.iter().any(|it| it.name == name);
+        let name = def.cluster_name.filter(|name| !is_listed(name))?;
+        Some(vec![code(name), code(def.default), def.doc.to_owned()])
+    });
     let kafka = settings::all().iter().map(|it| {
         vec![code(it.name), format!("{:?}", it.kind).to_lowercase(), default(it), treatment(it)]
     });
@@ -56,6 +62,7 @@ fn render() -> String {
             all - honoured - idle
         ),
         table("Node settings", &["Key", "Default", "Kafka's default", "Meaning"], own),
+        table("Other broker configs", &["Key", "Default", "Meaning"], dynamic),
         table("Kafka 4.4 settings", &["Key", "Type", "Kafka's default", "In Kontiki"], kafka),
         table("Removed, internal and vendor keys", &["Key", "Default", "In Kontiki"], others),
     ]

@@ -74,7 +74,7 @@ pub struct DevArgs {
     /// A setting for every node; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
-    /// Create the topics, ACLs, users and quotas of this file, as `kontiki apply` does
+    /// Create the topics, users and all else that this file lists, as `kontiki apply` does
     #[arg(long, value_name = "FILE")]
     apply: Option<PathBuf>,
     /// Return when the cluster is ready, and leave it running until `kontiki dev down`

@@ -88,7 +88,7 @@ const SUBJECTS: &[Subject] = &[
     },
     Subject {
         name: "durability",
-        ops: &[O::Move, O::Move, O::SetFactor],
+        ops: &[O::Move, O::Move, O::SetFactor, O::AlterSyncReplicas],
         faults: &[F::StopAll, F::PowerLossAll],
         suits: |shape| shape.brokers <= 3,
     },
@@ -183,7 +183,7 @@ pub struct Setup {
     pub undelete_window_ms: u64,
     /// If true, a driver that can run `kontiki apply` uses it to create, change and delete topics.
     pub applies: bool,
-    /// If true, the brokers have `log.sync.replicas=majority`.
+    /// If true, the brokers start with `log.sync.replicas=majority`.
     pub syncs_majority: bool,
     pub(super) capabilities: Capabilities,
     pub(super) stressed_ops: Vec<O>,

@@ -86,6 +86,8 @@ pub enum Op {
     },
     /// Sets `log.retention.ms` for all brokers to [`Retention::ms`].
     AlterDefaultRetention(Retention),
+    /// Sets `log.sync.replicas` for all brokers to this value.
+    AlterSyncReplicas(&'static str),
     /// Creates a topic. The outcome is also `Ok` if the topic exists, because an earlier attempt created it.
     CreateTopic(TopicSpec),
     /// Raises the partition count. The outcome is also `Ok` if the topic already has that many partitions.
@@ -405,6 +407,7 @@ kinds! {
         Trim,
         AlterTopic,
         AlterDefaultRetention,
+        AlterSyncReplicas,
         CreateTopic,
         GrowTopic,
         /// Deletes a topic, which is created again or undeleted afterwards.
@@ -448,6 +451,7 @@ impl Op {
             Self::Trim { .. } => OpKind::Trim,
             Self::AlterTopic { .. } => OpKind::AlterTopic,
             Self::AlterDefaultRetention(_) => OpKind::AlterDefaultRetention,
+            Self::AlterSyncReplicas(_) => OpKind::AlterSyncReplicas,
             Self::CreateTopic(_) => OpKind::CreateTopic,
             Self::GrowTopic { .. } => OpKind::GrowTopic,
             Self::DeleteTopic { .. } => OpKind::DeleteTopic,

@@ -339,6 +339,11 @@ fn topics_and_configs_get_the_same_verdict_on_every_route() {
         config("cleanup.policy", "compact", "the new policy may delete some of 1 record", &[Apply]),
         config("retention.bytes", "2MB", BELOW_SEGMENT, &[]),
         config("min.insync.replicas", "2", "exceeds the topic's 1 replica", &[]),
+        config("log.sync.replicas", "majority", "has no effect: with 1 replica", &[]),
+        Case {
+            setup: "kontiki topic delete new --if-exists; kontiki broker config --set log.durability=page-cache",
+            ..new_topic("log.sync.replicas", "majority", "a write waits for no sync")
+        },
         new_topic("retention.bytes", "2MB", BELOW_SEGMENT),
         new_topic("min.insync.replicas", "2", "exceeds the topic's 1 replica"),
         new_topic("retention.ms", "7", "is in milliseconds"),
@@ -354,6 +359,23 @@ fn topics_and_configs_get_the_same_verdict_on_every_route() {
             ),
             is_made: "has 30m broker config",
             ..Case::default()
+        },
+    ]);
+}
+
+#[test]
+fn limits_and_protections_stop_every_route() {
+    const LIMITED: &str = "kontiki topic limit --prefix new --max-retention 1d";
+    const PROTECTED: &str = "kontiki topic create t --if-not-exists; kontiki topic protect t";
+    run(&[
+        Case {
+            setup: LIMITED,
+            stopped: &ALL,
+            ..new_topic("retention.ms", "2d", "--max-retention")
+        },
+        Case {
+            setup: PROTECTED,
+            ..config("retention.ms", "30m", "is protected by its name", &ALL)
         },
     ]);
 }

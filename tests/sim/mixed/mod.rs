@@ -12,7 +12,7 @@ mod limits;
 mod link;
 mod maintenance;
 mod old_metadata;
-mod operator;
+pub(crate) mod operator;
 mod producers;
 mod progress;
 mod protection;

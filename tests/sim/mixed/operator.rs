@@ -30,7 +30,7 @@ const RATES: [&str; 2] =
 /// The failure of a step whose request could not be sent.
 const UNSENT: Failed = Failed { code: NO_ANSWER, outcome: Outcome::Refused };
 
-pub(super) fn alter_configs(
+pub(crate) fn alter_configs(
     resource: ConfigResource,
     configs: impl IntoIterator<Item = (&'static str, Option<String>)>,
 ) -> ControllerRequest {
@@ -181,6 +181,9 @@ impl Driver<'_> {
             Op::AlterDefaultRetention(retention) => {
                 let value = retention.ms().map(|ms| ms.to_string());
                 alter_configs(ConfigResource::Cluster, [("log.retention.ms", value)])
+            }
+            Op::AlterSyncReplicas(mode) => {
+                alter_configs(ConfigResource::Cluster, [("log.sync.replicas", Some(mode.into()))])
             }
             Op::Move { partition, to, throttle: None } => reassign(self.id(&partition)?, Some(to)),
             Op::Move { partition, to, throttle } => {

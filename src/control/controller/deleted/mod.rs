@@ -64,8 +64,17 @@ pub(super) fn deletion(
 
 /// The records that remove a topic for good, with its replicas, offsets and objects.
 fn removal(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
+    removal_with(image, topic, super::tier::deletion(image, topic, true))
+}
+
+/// The records that remove a topic and all its rows from the metadata. `of_tier` decides what happens to its objects.
+pub(super) fn removal_with(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    of_tier: impl IntoIterator<Item = MetadataRecord>,
+) -> Vec<MetadataRecord> {
     let mut records = super::link::removed_rows(image, topic);
-    records.extend(super::tier::deletion(image, topic, true));
+    records.extend(of_tier);
     records.extend(WantedFactor::replace(image, topic.topic_id, None));
     records.extend(TopicUse::removal(image, topic.topic_id));
     records.extend(SyncQuorum::removal(image, topic));

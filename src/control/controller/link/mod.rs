@@ -26,9 +26,6 @@ pub use self::upkeep::{KeepLink, Upkeep};
 use super::Refusal;
 use super::request::refuse;
 use crate::metadata::link::{Link, LinkOptions, Mirror, MirrorTopic, Truncation};
-use crate::metadata::sync_quorum::SyncQuorum;
-use crate::metadata::topic_use::TopicUse;
-use crate::metadata::wanted_factor::WantedFactor;
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 
@@ -87,11 +84,5 @@ pub(super) fn removed_rows(image: &MetadataImage, topic: &TopicImage) -> Vec<Met
 /// The metadata records that remove a mirror topic but keep its data: brokers keep its log files, and its objects stay
 /// in tiered storage.
 fn setting_aside(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
-    let mut records = removed_rows(image, topic);
-    records.extend(super::tier::deletion(image, topic, false));
-    records.extend(WantedFactor::replace(image, topic.topic_id, None));
-    records.extend(TopicUse::removal(image, topic.topic_id));
-    records.extend(SyncQuorum::removal(image, topic));
-    records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });
-    records
+    super::deleted::removal_with(image, topic, super::tier::deletion(image, topic, false))
 }

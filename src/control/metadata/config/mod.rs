@@ -27,7 +27,7 @@ mod topic_settings;
 mod value;
 
 pub use defs::{
-    ConfigDef, ConfigKind, cluster_def, in_milliseconds, topic_def, topic_defs,
+    ConfigDef, ConfigKind, cluster_def, cluster_defs, in_milliseconds, topic_def, topic_defs,
 };
 pub use describe::{ConfigSource, ConfigSynonym, DescribedConfig};
 pub use group_defs::group_def;

@@ -29,8 +29,8 @@ use crate::metadata::roles::ROLES_LEVEL;
 use crate::metadata::wanted_factor::WantedFactor;
 use crate::protocol::envelope::{Message, Schema};
 use crate::security::acl::AclSettings;
-use crate::types::NodeId;
 use crate::types::text::{count, nodes};
+use crate::types::{NodeId, TopicIdPartition};
 
 /// The text appended to the description of a broker's fault if the controller has demoted the broker, that is, lets it
 /// lead only the partitions that no other broker can.
@@ -83,10 +83,14 @@ impl Service {
                 all.iter_mut().for_each(hide_cause);
             }
         } else {
-            // The caller sees these two in its own metadata.
+            // The caller sees these two in its own metadata, but not their causes.
             let known = [&kinds::PARTITION_OFFLINE, &kinds::UNDER_REPLICATED];
-            let found = observe_metadata(&self.node.image()).into_iter();
-            all.extend(found.filter(|it| !known.iter().any(|kind| it.kind.is(kind))));
+            let is_news = |found: &Observation| {
+                !known.iter().any(|kind| found.kind.is(kind))
+                    || (!found.cause.is_empty()
+                        && found.topic().is_some_and(|it| is_visible(Resource::Topic(it))))
+            };
+            all.extend(observe_metadata(&self.node.image()).into_iter().filter(is_news));
             all.iter_mut().for_each(|it| hide_names(it, is_visible));
         }
         all
@@ -99,7 +103,11 @@ pub fn observe_metadata(image: &MetadataImage) -> Vec<Observation> {
     for topic in image.topics.values() {
         for (number, state) in (0..).zip(&topic.partitions) {
             if state.leader.known().is_none() {
-                found.add_partition(&kinds::PARTITION_OFFLINE, &topic.name, number, "");
+                let id = TopicIdPartition { topic_id: topic.topic_id, partition: number };
+                let awaited = image.awaited_majority(id);
+                let cause = awaited.map(|it| format!("its election waits for {it}"));
+                let cause = cause.unwrap_or_default();
+                found.add_partition(&kinds::PARTITION_OFFLINE, &topic.name, number, &cause);
             } else if ReplicaSet::from(state).is_under_replicated() {
                 found.add_partition(&kinds::UNDER_REPLICATED, &topic.name, number, "");
                 if state.isr.len() < image.min_isr(&topic.name).of(state.settled_count()) {

@@ -17,10 +17,13 @@ pub const COMPACTION_LAG: &str = "min.compaction.lag.ms";
 pub const TOMBSTONES: &str = "delete.retention.ms";
 const LOCAL_BYTES: &str = "local.retention.bytes";
 const SEGMENT_BYTES: &str = "segment.bytes";
+const DURABILITY: &str = "log.durability";
 
 /// The topic configs that decide which records stay, and that have a default on brokers.
 pub const RETENTION_CONFIGS: [&str; 5] =
     [POLICY, RETENTION_MS, RETENTION_BYTES, COMPACTION_LAG, TOMBSTONES];
+/// The topic configs that decide whether `log.sync.replicas=majority` has an effect.
+pub(super) const SYNC_CONFIGS: [&str; 2] = [DURABILITY, MIN_ISR];
 /// The topic configs that decide how large a partition can grow on a disk.
 pub const SIZE_CONFIGS: [&str; 3] = [RETENTION_BYTES, LOCAL_BYTES, SEGMENT_BYTES];
 
@@ -96,7 +99,7 @@ fn idle_majority(
     let own = |name: &str| assignments(operations).find(|it| it.0 == name).map(|it| it.1.trim());
     own(SYNC_REPLICAS).filter(|it| *it == "majority")?;
     let after = |name| own(name).map(str::to_owned).or_else(|| inherited(name));
-    let reason = if after("log.durability").is_some_and(|it| it == "page-cache") {
+    let reason = if after(DURABILITY).is_some_and(|it| it == "page-cache") {
         "with log.durability=page-cache, a write waits for no sync".to_owned()
     } else {
         let replicas = replicas?;

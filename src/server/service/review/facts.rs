@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::configs::{RETENTION_CONFIGS, SIZE_CONFIGS, topic_key};
+use super::configs::{RETENTION_CONFIGS, SIZE_CONFIGS, SYNC_CONFIGS, topic_key};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::protocol::envelope::{Message, Schema};
@@ -31,7 +31,7 @@ pub struct Facts {
     pub reads_groups: bool,
     /// The caller's IP address, as this node sees it.
     pub address: String,
-    /// This node's defaults for retention and segment size, by the name of the topic config, and its [`CHECK_INTERVAL`].
+    /// This node's defaults for retention, segment size and syncs, by the name of the topic config, and its [`CHECK_INTERVAL`].
     /// Empty without DescribeConfigs on the topic or the cluster.
     pub defaults: BTreeMap<String, String>,
 }
@@ -76,8 +76,8 @@ impl Service {
         let configs = self.node.describe_configs(&this_node);
         let configs = configs.or_else(|_| self.node.describe_configs(&ConfigResource::Cluster));
         let known = configs.unwrap_or_default().into_iter().filter_map(|it| {
-            let is_needed =
-                |key: &&str| RETENTION_CONFIGS.contains(key) || SIZE_CONFIGS.contains(key);
+            let needed = [&RETENTION_CONFIGS[..], &SIZE_CONFIGS, &SYNC_CONFIGS];
+            let is_needed = |key: &&str| needed.iter().any(|it| it.contains(key));
             let key = topic_key(&this_node, &it.name).filter(is_needed);
             let key = key.or((it.name == CHECK_INTERVAL).then_some(CHECK_INTERVAL))?;
             Some((key.to_owned(), it.value?))

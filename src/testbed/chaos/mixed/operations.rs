@@ -52,6 +52,10 @@ impl Trial {
                     json!({ "log.retention.ms": retention.ms().map(|ms| ms.to_string()) });
                 ("PATCH", "/v1/brokers".to_owned(), json!({ "configs": configs }))
             }
+            Op::AlterSyncReplicas(mode) => {
+                let body = json!({ "configs": { "log.sync.replicas": mode } });
+                ("PATCH", "/v1/brokers".to_owned(), body)
+            }
             Op::GrowTopic { topic, partitions } => {
                 let (path, body) = (
                     format!("/v1/topics/{topic}/partitions"),

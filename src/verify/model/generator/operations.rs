@@ -46,6 +46,9 @@ impl Generator {
                 let choices = [Retention::Day, Retention::Day, Retention::Forever];
                 Some(Op::AlterDefaultRetention(self.among(&choices)))
             }
+            OpKind::AlterSyncReplicas => {
+                Some(Op::AlterSyncReplicas(self.among(&["all", "majority", "majority"])))
+            }
             OpKind::GrowTopic => {
                 let count = model.partitions().iter().filter(|it| it.topic == topic).count();
                 let partitions = i32::try_from(count + 1).unwrap_or(i32::MAX);
