@@ -179,7 +179,7 @@ fn losses(
     let away: Vec<NodeId> = absent.iter().copied().filter(|node| complete.contains(node)).collect();
     losses.push(match away[..] {
         [] if absent.is_empty() => "every replica is there: nothing else can be lost".to_owned(),
-        [] => format!("records from offset {end} on that only {} had are lost", nodes(absent)),
+        [] => format!("records from offset {end} on that only {} had are lost; they may have been acknowledged", nodes(absent)),
         _ => format!(
             "{} had everything: acknowledged records from offset {end} on are lost, even if it returns",
             nodes(&away)

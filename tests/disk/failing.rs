@@ -77,6 +77,39 @@ async fn a_disk_that_became_read_only_moves_leaders_away() {
     disks.cluster.finish();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_does_not_offer_a_replica_whose_directory_has_failed() {
+    let volume = Volume::new(256, "errors=remount-ro", None).expect(POSSIBLE);
+    // The second directory keeps the broker in the cluster.
+    let (bad, good) = (volume.path().join("logs"), tempfile::tempdir().expect(POSSIBLE));
+    let dirs = ("log.dirs".to_owned(), format!("{},{}", bad.display(), good.path().display()));
+    let mut cluster =
+        Cluster::start_in(&[], |id| Vec::from_iter((id == 1).then(|| dirs.clone()))).await;
+    cluster.expect_errors("log directory goes offline");
+    let bootstrap = cluster.bootstrap().join(",");
+    let run = |line: &str| {
+        let mut command = crate::harness::kontiki();
+        command.args(line.split(' ')).args(["--bootstrap", &bootstrap]).output().expect(POSSIBLE)
+    };
+    let mut loads = Vec::new();
+    for topic in ["a", "b"] {
+        assert!(run(&format!("topic create {topic} --assign 0=1")).status.success());
+        loads.push(Load::start(&cluster, topic).await);
+    }
+    let topic = ["a", "b"].into_iter().find(|it| bad.join(format!("{it}-0")).exists());
+    let recover = format!("partition recover {} 0 --dry-run", topic.expect("one in each"));
+    volume.make_read_only().expect(POSSIBLE);
+    offline_directory(&cluster, 2, 1).await;
+
+    eventually("recovery finds no replica", || async {
+        let output = run(&recover);
+        assert!(!output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        said.contains("no replica is reachable").then_some(()).ok_or(said)
+    })
+    .await;
+}
+
 /// Has room for all of ext4's journal. A failed write to that would make the file system read-only, which an append can
 /// meet before the sync returns.
 fn thin_volume() -> Volume {

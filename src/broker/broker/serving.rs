@@ -147,6 +147,9 @@ impl Broker {
     pub fn replica_state(&self, id: TopicIdPartition) -> Result<ReplicaState, PartitionError> {
         let partition = self.find_partition(id)?;
         let log = partition.log();
+        if !log.is_online() {
+            return Err(PartitionError::new(ErrorCode::KafkaStorageError, "its log directory has failed"));
+        }
         Ok(ReplicaState {
             log_start_offset: log.start_offset(),
             high_watermark: partition.high_watermark(),

@@ -12,7 +12,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::ConfigView;
 use crate::service::inventory::TopicSummary;
 use crate::service::review::configs::{
-    self, RETENTION_CONFIGS, SIZE_CONFIGS, may_delete, topic_key,
+    self, RETENTION_CONFIGS, SIZE_CONFIGS, SYNC_CONFIGS, may_delete, topic_key,
 };
 use crate::service::review::facts::{CHECK_INTERVAL, Facts};
 use crate::service::review::{Concern, Review};
@@ -88,7 +88,7 @@ impl ClusterService {
         let is_retention =
             changes_any(&RETENTION_CONFIGS) || changes_any(&SIZE_CONFIGS) || changes_any(&[ENABLE]);
         let (mut present, mut facts, mut replicas) = (Vec::new(), Facts::default(), None);
-        if dry_run || is_retention || changes_any(&[SYNC_REPLICAS]) {
+        if dry_run || is_retention || changes_any(&SYNC_CONFIGS) {
             present =
                 within(limit, self.readable_configs(context, resource)).await.unwrap_or_default();
         }
@@ -138,7 +138,7 @@ impl ClusterService {
         typed: &[(String, String)],
         replication_factor: Option<i16>,
     ) -> Review {
-        let needs_defaults = |key: &str| SIZE_CONFIGS.contains(&key) || key == SYNC_REPLICAS;
+        let needs_defaults = |key: &str| SIZE_CONFIGS.contains(&key) || SYNC_CONFIGS.contains(&key);
         let facts = match typed.iter().any(|(key, _)| needs_defaults(key)) {
             true => self.facts(context, Some(name)).await,
             false => Facts::default(),

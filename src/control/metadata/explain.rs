@@ -92,7 +92,7 @@ impl MetadataImage {
     /// What the election of a leaderless partition waits for, if too few members of its sync quorum are running.
     #[doc(hidden)]
     pub fn awaited_majority(&self, id: TopicIdPartition) -> Option<String> {
-        let quorum = self.sync_quorum(id)?;
+        let quorum = self.election_quorum(id)?;
         let (back, away) = quorum.split(self, id);
         let lacking = quorum.logs_needed().checked_sub(back.len()).filter(|it| *it > 0)?;
         Some(format!(
@@ -171,6 +171,12 @@ impl Subject<'_> {
             reasons.push(
                 "out of sync, but has all acknowledged records (eligible leader replica)"
                     .to_owned(),
+            );
+        } else if state.leader == NodeId::NONE
+            && self.image.election_quorum(self.id).is_some_and(|it| it.members.contains(&node_id))
+        {
+            reasons.push(
+                "may have the only synced copy of acknowledged records (log.sync.replicas=majority)".to_owned(),
             );
         } else if state.adding.contains(&node_id) {
             reasons.push("is being added by a reassignment and is catching up".to_owned());
@@ -260,10 +266,12 @@ impl Subject<'_> {
     /// What an election waits for while members of the sync quorum are away.
     fn pending_majority(&self) -> Option<String> {
         self.image.awaited_majority(self.id).or_else(|| {
-            let (back, away) = self.image.sync_quorum(self.id)?.split(self.image, self.id);
-            let comparison = self.pending_comparison().filter(|_| !away.is_empty())?;
+            let (back, away) = self.image.election_quorum(self.id)?.split(self.image, self.id);
+            self.pending_comparison().filter(|_| !away.is_empty())?;
             Some(format!(
-                "{comparison}; with log.sync.replicas=majority, it can wait without limit if the log of one of {} is empty",
+                "{} to come back for a comparison of logs: with log.sync.replicas=majority, without limit if the log of \
+                 one of {} is empty",
+                list(&away),
                 list(&back)
             ))
         })
@@ -313,12 +321,14 @@ impl Subject<'_> {
         let mut advice = Vec::new();
         if state.leader == NodeId::NONE {
             let complete = self.complete();
-            let quorum = self.image.sync_quorum(self.id);
+            let quorum = self.image.election_quorum(self.id);
             let first = complete
                 .iter()
                 .chain(&state.last_known_elr)
                 .chain(quorum.iter().flat_map(|it| &it.members))
-                .find(|node| !self.image.can_serve(**node, self.id));
+                .filter(|node| !self.image.can_serve(**node, self.id))
+                // Starting a node is easier than repairing one.
+                .min_by_key(|node| (quorum.is_none() && !complete.contains(node), !self.image.is_online(**node, self.id)));
             if complete.is_empty() && state.last_known_elr.is_empty() && self.image.compares_logs()
             {
                 advice.push(

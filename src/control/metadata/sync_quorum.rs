@@ -7,7 +7,7 @@ use super::envelope::Row;
 use super::{MetadataImage, MetadataRecord, PartitionImage, TopicImage};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::probes::regressed;
-use crate::types::{MetadataIndex, NodeId, TopicIdPartition};
+use crate::types::{ConfigResource, MetadataIndex, NodeId, TopicIdPartition};
 
 /// The config that says how many in-sync replicas must sync a record before it is committed.
 pub const SYNC_REPLICAS: &str = "log.sync.replicas";
@@ -88,6 +88,36 @@ impl MetadataImage {
     #[doc(hidden)]
     pub fn sync_quorum(&self, id: TopicIdPartition) -> Option<SyncQuorum> {
         self.rows::<SyncQuorum>().get(&id)
+    }
+
+    /// The replicas whose logs an election of this partition must compare: those of its row, or else those that its
+    /// configs call for. Metadata that was restored from an older copy may have forgotten the row.
+    pub(crate) fn election_quorum(&self, id: TopicIdPartition) -> Option<SyncQuorum> {
+        self.sync_quorum(id).or_else(|| {
+            let (topic, state) = self.topic_and_partition(id)?;
+            let is_wanted = |node: &NodeId| {
+                let config = |key| self.config_on(*node, &topic.name, key);
+                config(SYNC_REPLICAS) == Some("majority")
+                    && config("log.durability") != Some("page-cache")
+            };
+            if self.format_level() < SYNC_QUORUM_LEVEL || !state.replicas.iter().any(is_wanted) {
+                return None;
+            }
+            let settled = state.replicas.iter().filter(|it| !state.adding.contains(it));
+            let members = Vec::from_iter(settled.copied());
+            let count = members.len();
+            let needed = SyncQuorum::syncs_needed(count, self.min_isr(&topic.name).of(count));
+            (needed < count).then_some(SyncQuorum { members, version: 0 })
+        })
+    }
+
+    /// The value that a topic has on one broker for a config whose default has the same name.
+    fn config_on(&self, node: NodeId, topic: &str, key: &str) -> Option<&str> {
+        let default = |resource| self.configs.get(&resource)?.get(key);
+        let dynamic = (self.topic_configs(topic).and_then(|it| it.get(key)))
+            .or_else(|| default(ConfigResource::Broker(node)))
+            .or_else(|| default(ConfigResource::Cluster));
+        dynamic.map(String::as_str).or_else(|| self.static_default(key, node))
     }
 
     /// Whether `state` has a reassignment that must not complete yet. The replicas that it removes may have the only

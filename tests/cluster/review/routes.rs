@@ -344,6 +344,10 @@ fn topics_and_configs_get_the_same_verdict_on_every_route() {
             setup: "kontiki topic delete new --if-exists; kontiki broker config --set log.durability=page-cache",
             ..new_topic("log.sync.replicas", "majority", "a write waits for no sync")
         },
+        Case {
+            setup: "kontiki broker config --set log.sync.replicas=majority; fresh",
+            ..config("unclean.leader.election.enable", "true", "if some nodes return late", &[])
+        },
         new_topic("retention.bytes", "2MB", BELOW_SEGMENT),
         new_topic("min.insync.replicas", "2", "exceeds the topic's 1 replica"),
         new_topic("retention.ms", "7", "is in milliseconds"),

@@ -48,13 +48,18 @@ pub(super) fn choose<'a>(
         reported,
         lost,
         isr_at_outage: reports.isr_at_outage(image, id),
-        sync_quorum: image.sync_quorum(id),
+        sync_quorum: image.election_quorum(id),
     };
     let is_due = |wait: Duration| round.age >= wait || election.has_all_answers();
     let unclean = || image.allows_unclean_election(&topic.name).then(|| election.among_all())?;
     match election.among_eligible().or_else(|| election.among_last_known()) {
         Some((choice, wait)) if is_due(wait) && election.meets_every_majority() => Some(choice),
-        Some((choice, _)) => unclean().filter(|_| is_due(GRACE)).and(Some(choice)),
+        Some((choice, _)) => {
+            // After a power loss, the absent replicas may have the only synced copies, and are about to return.
+            let wait =
+                if election.meets_every_majority() { GRACE } else { image.recovery_timeout() };
+            unclean().filter(|_| is_due(wait)).and(Some(choice))
+        }
         None => unclean().filter(|_| is_due(GRACE) || election.has_live_answers()).or_else(|| {
             let added = image.allows_unclean_election(&topic.name).then(|| election.among_added());
             added.flatten().filter(|(_, wait)| round.age >= *wait).map(|(choice, _)| choice)
@@ -160,6 +165,7 @@ impl<'a> Election<'a> {
     }
 
     /// Whether every majority of the sync quorum has a member whose log was reported, or no further replica can report.
+    /// An eligible leader that was shut down cleanly needs no other: it has synced every committed record.
     fn meets_every_majority(&self) -> bool {
         let Some(quorum) = &self.sync_quorum else { return true };
         // An empty log may stand in for one on a disk that was lost.
@@ -170,7 +176,12 @@ impl<'a> Election<'a> {
             self.image.broker(*node).is_some()
                 && self.reported.iter().chain(&self.lost).all(|(reporter, _)| reporter != node)
         };
-        intact.len() >= quorum.logs_needed() || !self.state.replicas.iter().any(is_awaited)
+        let has_synced_all = |(node, log): &Report<'_>| {
+            self.state.elr.contains(node) && log.provenance.stopped_cleanly
+        };
+        intact.len() >= quorum.logs_needed()
+            || self.reported.iter().any(has_synced_all)
+            || !self.state.replicas.iter().any(is_awaited)
     }
 
     /// Returns the leader candidate `first`, unless the log of a member of the sync quorum continues it. A power loss

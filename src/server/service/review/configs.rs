@@ -18,12 +18,13 @@ pub const TOMBSTONES: &str = "delete.retention.ms";
 const LOCAL_BYTES: &str = "local.retention.bytes";
 const SEGMENT_BYTES: &str = "segment.bytes";
 const DURABILITY: &str = "log.durability";
+const UNCLEAN: &str = "unclean.leader.election.enable";
 
 /// The topic configs that decide which records stay, and that have a default on brokers.
 pub const RETENTION_CONFIGS: [&str; 5] =
     [POLICY, RETENTION_MS, RETENTION_BYTES, COMPACTION_LAG, TOMBSTONES];
-/// The topic configs that decide whether `log.sync.replicas=majority` has an effect.
-pub(super) const SYNC_CONFIGS: [&str; 2] = [DURABILITY, MIN_ISR];
+/// The topic configs that decide how many replicas sync a record, and which of them an election needs.
+pub const SYNC_CONFIGS: [&str; 4] = [SYNC_REPLICAS, UNCLEAN, DURABILITY, MIN_ISR];
 /// The topic configs that decide how large a partition can grow on a disk.
 pub const SIZE_CONFIGS: [&str; 3] = [RETENTION_BYTES, LOCAL_BYTES, SEGMENT_BYTES];
 
@@ -78,6 +79,7 @@ pub fn values(
         review.add(Concern::InternalTopic, internal_loss(topic, operations));
     }
     review.add(Concern::Warning, idle_majority(operations, replicas, &inherited));
+    review.add(Concern::Warning, unclean_majority(operations, &inherited));
     [review, sizes(resource, operations, inherited)].into_iter().collect()
 }
 
@@ -110,6 +112,25 @@ fn idle_majority(
         format!("with {} and {MIN_ISR}={min_isr}, all must sync", count(replicas, "replica"))
     };
     Some(format!("{SYNC_REPLICAS}=majority has no effect: {reason}"))
+}
+
+/// Warns if a change combines `log.sync.replicas=majority` with unclean elections.
+fn unclean_majority(
+    operations: &[(String, ConfigOperation)],
+    inherited: impl Fn(&str) -> Option<String>,
+) -> Option<String> {
+    let own = |name: &str| assignments(operations).find(|it| it.0 == name).map(|it| it.1.trim());
+    let is = |name, value: &str| {
+        let after = own(name).map(str::to_owned).or_else(|| inherited(name));
+        after.is_some_and(|it| it.eq_ignore_ascii_case(value))
+    };
+    own(SYNC_REPLICAS).or(own(UNCLEAN))?;
+    (is(SYNC_REPLICAS, "majority") && is(UNCLEAN, "true")).then(|| {
+        format!(
+            "with {SYNC_REPLICAS}=majority and {UNCLEAN}=true, a power loss can lose acknowledged records if some \
+             nodes return late"
+        )
+    })
 }
 
 /// The part of [`values`] that warns of a size limit below the segment size.

@@ -98,7 +98,51 @@ fn an_election_without_enough_logs_is_allowed_only_as_an_unclean_one() {
     let mut world = power_loss();
     configure(&mut world, "unclean.leader.election.enable", "true");
     restart(&mut world, 3, plain(10));
-    assert_eq!(report(&mut world, 3, plain(10), 1), -1);
-    assert_eq!(report(&mut world, 3, plain(10), 2), 3);
+    assert_eq!(report(&mut world, 3, plain(10), 19), -1);
+    assert_eq!(report(&mut world, 3, plain(10), 20), 3);
     assert!(world.image.unclean.contains_key(&id()));
+}
+
+#[test]
+fn the_config_stands_in_for_a_row_that_older_metadata_lacks() {
+    for (key, value, leader) in [
+        ("min.insync.replicas", "2", -1),
+        ("min.insync.replicas", "3", 3),
+        ("log.durability", "page-cache", 3),
+    ] {
+        let mut world = power_loss();
+        apply(&mut world.image, vec![MetadataRecord::remove_row::<SyncQuorum>(&id())]);
+        configure(&mut world, "log.sync.replicas", "majority");
+        configure(&mut world, key, value);
+        restart(&mut world, 3, plain(10));
+        assert_eq!(report(&mut world, 3, plain(10), LATE), leader, "{key}={value}");
+        if leader == -1 {
+            restart(&mut world, 1, plain(100));
+            assert_eq!(report(&mut world, 1, plain(100), LATE), 1);
+        }
+    }
+}
+
+#[test]
+fn an_eligible_leader_that_was_shut_down_cleanly_needs_no_second_log() {
+    for (node, leader) in [(3, 3), (1, -1)] {
+        let mut clean = plain(100);
+        clean.provenance.stopped_cleanly = true;
+        let mut world = power_loss();
+        restart(&mut world, node, clean.clone());
+        assert_eq!(report(&mut world, node, clean, 2), leader);
+        assert!(world.image.unclean.is_empty());
+    }
+}
+
+#[test]
+fn the_advice_prefers_a_stopped_member_to_a_damaged_one() {
+    let mut world = power_loss();
+    restart(&mut world, 3, plain(10));
+    let mut offline = crate::metadata::OfflineImage::default();
+    offline.replicas.insert(id());
+    world.image.offline.insert(NodeId(2), offline.into());
+    let found = world.image.explain("t", 0, &[]).unwrap();
+    assert!(found.advice[0].starts_with("start node 1"), "{found:?}");
+    assert!(found.replicas[0].reasons[1].starts_with("may have the only synced copy"), "{found:?}");
 }
