@@ -92,7 +92,7 @@ impl MetadataImage {
     /// What the election of a leaderless partition waits for, if too few members of its sync quorum are running.
     #[doc(hidden)]
     pub fn awaited_majority(&self, id: TopicIdPartition) -> Option<String> {
-        let quorum = self.election_quorum(id)?;
+        let quorum = self.sync_quorum(id)?;
         let (back, away) = quorum.split(self, id);
         let lacking = quorum.logs_needed().checked_sub(back.len()).filter(|it| *it > 0)?;
         Some(format!(
@@ -173,7 +173,7 @@ impl Subject<'_> {
                     .to_owned(),
             );
         } else if state.leader == NodeId::NONE
-            && self.image.election_quorum(self.id).is_some_and(|it| it.members.contains(&node_id))
+            && self.image.sync_quorum(self.id).is_some_and(|it| it.members.contains(&node_id))
         {
             reasons.push(
                 "may have the only synced copy of acknowledged records (log.sync.replicas=majority)".to_owned(),
@@ -266,13 +266,12 @@ impl Subject<'_> {
     /// What an election waits for while members of the sync quorum are away.
     fn pending_majority(&self) -> Option<String> {
         self.image.awaited_majority(self.id).or_else(|| {
-            let (back, away) = self.image.election_quorum(self.id)?.split(self.image, self.id);
+            let configured = || self.image.configured_quorum(self.id, &self.state.replicas);
+            let (_, away) = self.image.sync_quorum(self.id).or_else(configured)?.split(self.image, self.id);
             self.pending_comparison().filter(|_| !away.is_empty())?;
             Some(format!(
-                "{} to come back for a comparison of logs: with log.sync.replicas=majority, without limit if the log of \
-                 one of {} is empty",
-                list(&away),
-                list(&back)
+                "{} to come back for a comparison of logs: with log.sync.replicas=majority, that wait can have no limit",
+                list(&away)
             ))
         })
     }
@@ -321,7 +320,7 @@ impl Subject<'_> {
         let mut advice = Vec::new();
         if state.leader == NodeId::NONE {
             let complete = self.complete();
-            let quorum = self.image.election_quorum(self.id);
+            let quorum = self.image.sync_quorum(self.id);
             let first = complete
                 .iter()
                 .chain(&state.last_known_elr)

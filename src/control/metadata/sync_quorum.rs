@@ -90,25 +90,25 @@ impl MetadataImage {
         self.rows::<SyncQuorum>().get(&id)
     }
 
-    /// The replicas whose logs an election of this partition must compare: those of its row, or else those that its
-    /// configs call for. Metadata that was restored from an older copy may have forgotten the row.
-    pub(crate) fn election_quorum(&self, id: TopicIdPartition) -> Option<SyncQuorum> {
-        self.sync_quorum(id).or_else(|| {
-            let (topic, state) = self.topic_and_partition(id)?;
-            let is_wanted = |node: &NodeId| {
-                let config = |key| self.config_on(*node, &topic.name, key);
-                config(SYNC_REPLICAS) == Some("majority")
-                    && config("log.durability") != Some("page-cache")
-            };
-            if self.format_level() < SYNC_QUORUM_LEVEL || !state.replicas.iter().any(is_wanted) {
-                return None;
-            }
-            let settled = state.replicas.iter().filter(|it| !state.adding.contains(it));
-            let members = Vec::from_iter(settled.copied());
-            let count = members.len();
-            let needed = SyncQuorum::syncs_needed(count, self.min_isr(&topic.name).of(count));
-            (needed < count).then_some(SyncQuorum { members, version: 0 })
-        })
+    /// The sync quorum that the configs call for while the ISR is `isr`. It stands in for a row that metadata from an
+    /// older copy may lack.
+    pub(crate) fn configured_quorum(
+        &self,
+        id: TopicIdPartition,
+        isr: &[NodeId],
+    ) -> Option<SyncQuorum> {
+        let (topic, state) = self.topic_and_partition(id)?;
+        let is_wanted = |node: &NodeId| {
+            let config = |key| self.config_on(*node, &topic.name, key);
+            config(SYNC_REPLICAS) == Some("majority")
+                && config("log.durability") != Some("page-cache")
+        };
+        if self.format_level() < SYNC_QUORUM_LEVEL || !isr.iter().any(is_wanted) {
+            return None;
+        }
+        let min_isr = self.min_isr(&topic.name).of(state.settled_count());
+        let has_effect = SyncQuorum::syncs_needed(isr.len(), min_isr) < isr.len();
+        has_effect.then(|| SyncQuorum { members: isr.to_vec(), version: 0 })
     }
 
     /// The value that a topic has on one broker for a config whose default has the same name.

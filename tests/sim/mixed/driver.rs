@@ -363,6 +363,13 @@ impl<'a> Driver<'a> {
             }
         }
         partitions.sort_by(|left, right| left.partition.cmp(&right.partition));
+        // The ISRs still name a broker whose crash the controller has not noticed.
+        let is_stale = image.brokers.iter().any(|(node, registered)| {
+            let running = self.cluster.broker(*node).map(|it| it.identity().incarnation);
+            !registered.fenced
+                && running != Some(registered.registration.incarnation)
+                && !self.cluster.host(*node, |host| host.is_gone)
+        });
         self.facts = Facts {
             brokers: image.brokers.keys().copied().collect(),
             voters: status.voter_ids(),
@@ -370,7 +377,7 @@ impl<'a> Driver<'a> {
             partitions,
             operation: controller.running_operation().map(|it| format!("{:?}", it.goal)),
             health: None,
-            is_stale: false,
+            is_stale,
         };
         if !self.model.is_rolled_back()
             && let Some(text) = find_step_back(&self.image, &image)

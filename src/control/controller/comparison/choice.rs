@@ -40,6 +40,7 @@ pub(super) fn choose<'a>(
         (is_current && (log.is_lost || image.can_serve(*node, id))).then_some((*node, log))
     });
     let (lost, reported) = reported.partition(|(_, log)| log.is_lost);
+    let isr_at_outage = reports.isr_at_outage(image, id);
     let election = Election {
         image,
         id,
@@ -47,8 +48,8 @@ pub(super) fn choose<'a>(
         reports,
         reported,
         lost,
-        isr_at_outage: reports.isr_at_outage(image, id),
-        sync_quorum: image.election_quorum(id),
+        isr_at_outage,
+        sync_quorum: image.sync_quorum(id).or_else(|| image.configured_quorum(id, isr_at_outage)),
     };
     let is_due = |wait: Duration| round.age >= wait || election.has_all_answers();
     let unclean = || image.allows_unclean_election(&topic.name).then(|| election.among_all())?;

@@ -23,8 +23,10 @@ const UNCLEAN: &str = "unclean.leader.election.enable";
 /// The topic configs that decide which records stay, and that have a default on brokers.
 pub const RETENTION_CONFIGS: [&str; 5] =
     [POLICY, RETENTION_MS, RETENTION_BYTES, COMPACTION_LAG, TOMBSTONES];
-/// The topic configs that decide how many replicas sync a record, and which of them an election needs.
-pub const SYNC_CONFIGS: [&str; 4] = [SYNC_REPLICAS, UNCLEAN, DURABILITY, MIN_ISR];
+/// The topic configs whose change can bring a warning about `log.sync.replicas=majority`.
+pub const SYNC_CONFIGS: [&str; 2] = [SYNC_REPLICAS, UNCLEAN];
+/// The other topic configs that such a warning depends on.
+pub(super) const SYNC_CONTEXT: [&str; 2] = [DURABILITY, MIN_ISR];
 /// The topic configs that decide how large a partition can grow on a disk.
 pub const SIZE_CONFIGS: [&str; 3] = [RETENTION_BYTES, LOCAL_BYTES, SEGMENT_BYTES];
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::configs::{RETENTION_CONFIGS, SIZE_CONFIGS, SYNC_CONFIGS, topic_key};
+use super::configs::{RETENTION_CONFIGS, SIZE_CONFIGS, SYNC_CONFIGS, SYNC_CONTEXT, topic_key};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::protocol::envelope::{Message, Schema};
@@ -76,7 +76,7 @@ impl Service {
         let configs = self.node.describe_configs(&this_node);
         let configs = configs.or_else(|_| self.node.describe_configs(&ConfigResource::Cluster));
         let known = configs.unwrap_or_default().into_iter().filter_map(|it| {
-            let needed = [&RETENTION_CONFIGS[..], &SIZE_CONFIGS, &SYNC_CONFIGS];
+            let needed = [&RETENTION_CONFIGS[..], &SIZE_CONFIGS, &SYNC_CONFIGS, &SYNC_CONTEXT];
             let is_needed = |key: &&str| needed.iter().any(|it| it.contains(key));
             let key = topic_key(&this_node, &it.name).filter(is_needed);
             let key = key.or((it.name == CHECK_INTERVAL).then_some(CHECK_INTERVAL))?;

@@ -86,7 +86,7 @@ fn an_empty_disk_does_not_count_as_a_compared_log() {
     assert_eq!(report(&mut world, 1, empty(), LATE), -1);
     let waits = world.image.explain("t", 0, &[]).unwrap().waits_for;
     assert!(
-        waits[0].contains("without limit if the log of one of nodes 1, 3 is empty"),
+        waits[0].starts_with("node 2 to come back") && waits[0].ends_with("can have no limit"),
         "{waits:?}"
     );
     restart(&mut world, 2, plain(100));
@@ -105,17 +105,18 @@ fn an_election_without_enough_logs_is_allowed_only_as_an_unclean_one() {
 
 #[test]
 fn the_config_stands_in_for_a_row_that_older_metadata_lacks() {
-    for (key, value, leader) in [
-        ("min.insync.replicas", "2", -1),
-        ("min.insync.replicas", "3", 3),
-        ("log.durability", "page-cache", 3),
+    for (key, value, earlier, leader) in [
+        ("min.insync.replicas", "2", &[][..], -1),
+        ("min.insync.replicas", "2", &[1], 3),
+        ("min.insync.replicas", "3", &[], 3),
+        ("log.durability", "page-cache", &[], 3),
     ] {
-        let mut world = power_loss();
-        apply(&mut world.image, vec![MetadataRecord::remove_row::<SyncQuorum>(&id())]);
+        let mut world = outage(&[1, 2, 3], earlier);
+        world.image.features.insert("metadata.version".to_owned(), 8);
         configure(&mut world, "log.sync.replicas", "majority");
         configure(&mut world, key, value);
         restart(&mut world, 3, plain(10));
-        assert_eq!(report(&mut world, 3, plain(10), LATE), leader, "{key}={value}");
+        assert_eq!(report(&mut world, 3, plain(10), LATE), leader, "{key}={value}, {earlier:?}");
         if leader == -1 {
             restart(&mut world, 1, plain(100));
             assert_eq!(report(&mut world, 1, plain(100), LATE), 1);
