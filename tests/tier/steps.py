@@ -240,8 +240,14 @@ def deletion(stage: Stage) -> None:
     topic.verify()
     topic.check("--read")
 
+    topic.client("delete", topic=topic.name)
+    cluster.ask("topic", "undelete", topic.name)
+    cluster.wait_until_healthy()
+    topic.verify()
+
     for name in {it["topic"] for it in cluster.describe()["partitions"]}:
         topic.client("delete", topic=name)
+    cluster.ask("topic", "purge", "--all", "--yes")
     until(
         "only the identity is left",
         lambda: {it.split("/")[0] for it in stage.objects()} == {"identity"},
