@@ -92,7 +92,8 @@ impl MetadataImage {
     /// What the election of a leaderless partition waits for, if too few members of its sync quorum are running.
     #[doc(hidden)]
     pub fn awaited_majority(&self, id: TopicIdPartition) -> Option<String> {
-        let quorum = self.sync_quorum(id)?;
+        // With a replica that has synced everything, the ELR tells whom to wait for.
+        let quorum = self.sync_quorum(id).filter(|it| it.synced.is_empty())?;
         let (back, away) = quorum.split(self, id);
         let lacking = quorum.logs_needed().checked_sub(back.len()).filter(|it| *it > 0)?;
         Some(format!(

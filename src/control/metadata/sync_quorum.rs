@@ -42,9 +42,16 @@ pub struct SyncQuorum {
     pub members: Vec<NodeId>,
     /// Grows with each row of the partition, so that a delayed request cannot remove a later one.
     pub version: MetadataIndex,
+    /// The replicas that have since synced every committed record, while an eligible leader outside the ISR keeps the row
+    /// from being removed. No leader commits on a row that names any.
+    pub synced: Vec<NodeId>,
 }
 
 impl SyncQuorum {
+    pub fn new(members: Vec<NodeId>, version: MetadataIndex) -> Self {
+        Self { members, version, synced: Vec::new() }
+    }
+
     /// How many of `count` in-sync replicas must sync a record under `log.sync.replicas=majority`.
     pub fn syncs_needed(count: usize, min_isr: usize) -> usize {
         (count / 2 + 1).max(min_isr).min(count)
@@ -108,7 +115,7 @@ impl MetadataImage {
         }
         let min_isr = self.min_isr(&topic.name).of(state.settled_count());
         let has_effect = SyncQuorum::syncs_needed(isr.len(), min_isr) < isr.len();
-        has_effect.then(|| SyncQuorum { members: isr.to_vec(), version: 0 })
+        has_effect.then(|| SyncQuorum::new(isr.to_vec(), 0))
     }
 
     /// The value that a topic has on one broker for a config whose default has the same name.

@@ -166,7 +166,7 @@ impl<'a> Election<'a> {
     }
 
     /// Whether every majority of the sync quorum has a member whose log was reported, or no further replica can report.
-    /// An eligible leader that was shut down cleanly needs no other: it has synced every committed record.
+    /// An eligible leader needs no other if it has synced every committed record, as it has after a clean shutdown.
     fn meets_every_majority(&self) -> bool {
         let Some(quorum) = &self.sync_quorum else { return true };
         // An empty log may stand in for one on a disk that was lost.
@@ -178,7 +178,8 @@ impl<'a> Election<'a> {
                 && self.reported.iter().chain(&self.lost).all(|(reporter, _)| reporter != node)
         };
         let has_synced_all = |(node, log): &Report<'_>| {
-            self.state.elr.contains(node) && log.provenance.stopped_cleanly
+            self.state.elr.contains(node)
+                && (log.provenance.stopped_cleanly || quorum.synced.contains(node))
         };
         intact.len() >= quorum.logs_needed()
             || self.reported.iter().any(has_synced_all)

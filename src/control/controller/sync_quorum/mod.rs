@@ -70,15 +70,16 @@ impl ChangeSyncQuorums {
         let mut records = Vec::new();
         for (id, change) in &self.0 {
             let Some((topic, state)) = image.topic_and_partition(*id) else { continue };
-            let stored = image.sync_quorum(*id).map(|it| it.version);
-            if state.leader_epoch != change.leader_epoch || stored != change.replaces {
+            let stored = image.sync_quorum(*id);
+            let version = stored.as_ref().map(|it| it.version);
+            if state.leader_epoch != change.leader_epoch || version != change.replaces {
                 continue;
             }
             // A reassignment may have begun or ended since the leader asked.
             let is_assigned = change.members.iter().all(|it| state.replicas.contains(it));
             if is_assigned && !change.members.is_empty() && !state.is_moving() {
                 let (members, version) = (change.members.clone(), provisional_index(image));
-                records.push(MetadataRecord::put_row(id, &SyncQuorum { members, version }));
+                records.push(MetadataRecord::put_row(id, &SyncQuorum::new(members, version)));
                 continue;
             }
             // A reassignment may have waited only for this.
@@ -89,10 +90,14 @@ impl ChangeSyncQuorums {
                 Some(MetadataRecord::PartitionChange(change)) => &change.state,
                 _ => state,
             };
-            // The leader may have counted on that reassignment to remove the eligible leaders.
-            if stored.is_some() && after.elr.is_empty() {
+            let Some(stored) = stored else { continue };
+            if after.elr.is_empty() {
                 records.push(MetadataRecord::remove_row::<SyncQuorum>(id));
                 records.extend(completion);
+            } else if stored.synced.is_empty() {
+                // The eligible leaders may lack syncs, so the row stays for their sake.
+                let synced = state.isr.clone();
+                records.push(MetadataRecord::put_row(id, &SyncQuorum { synced, ..stored }));
             }
         }
         records

@@ -76,6 +76,7 @@ fn a_quorum_outlasts_the_eligible_leaders() {
     world.fence(2);
     world.fence(3);
     assert_eq!(change(&mut world, 0, version, &[]), version);
+    assert_eq!(world.image.sync_quorum(id()).unwrap().synced, nodes(&[1]));
     let partitions = vec![Reassignment { partition: id(), replicas: Some(nodes(&[1])) }];
     world.call(ControllerRequest::Reassign { partitions }).unwrap();
     assert_eq!(change(&mut world, 0, version, &[]), None);

@@ -76,10 +76,13 @@ impl Leader {
     /// Whether the metadata has another sync quorum than this leader needs.
     #[inline]
     pub(super) fn needs_quorum_change(&self) -> bool {
-        match self.majority.stored {
+        match &self.majority.stored {
             // An idle partition needs none.
             None => self.wanted_syncs().is_some() && self.ends.end > self.epoch_start,
-            Some(_) => self.syncs_in_force().is_none() && !self.majority.has_unknown_syncs,
+            Some(stored) => {
+                self.syncs_in_force().is_none()
+                    && (!self.majority.has_unknown_syncs || stored.synced.is_empty())
+            }
         }
     }
 
@@ -98,6 +101,7 @@ impl Leader {
     pub(super) fn syncs_in_force(&self) -> Option<usize> {
         let (stored, isr) = (self.majority.stored.as_ref()?, self.isr.committed());
         let is_usable = Some(stored.version) > self.majority.retired
+            && stored.synced.is_empty()
             && stored.members.len() == isr.len()
             && isr.iter().all(|node| stored.members.contains(node));
         self.wanted_syncs().filter(|_| is_usable)

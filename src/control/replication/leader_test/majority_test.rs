@@ -23,9 +23,13 @@ impl Case {
     }
 
     fn follow(&mut self, stored: Option<(u64, &[i32])>, is_wanted: bool) -> Effects {
-        let stored =
-            stored.map(|(version, members)| SyncQuorum { members: nodes(members), version });
+        let stored = stored.map(|(version, members)| SyncQuorum::new(nodes(members), version));
         self.event(|leader, context| leader.set_sync_quorum(stored, is_wanted, context))
+    }
+
+    fn follow_synced(&mut self, synced: &[i32]) -> Effects {
+        let stored = SyncQuorum { synced: nodes(synced), ..SyncQuorum::new(nodes(&[1, 2, 3]), 4) };
+        self.event(|leader, context| leader.set_sync_quorum(Some(stored), true, context))
     }
 
     fn change(&mut self) -> Option<(Option<u64>, Vec<NodeId>)> {
@@ -55,7 +59,7 @@ fn min_insync_replicas_must_sync_if_that_is_more_than_a_majority() {
     let needed = |min_isr| Vec::from_iter((1..=5).map(|it| SyncQuorum::syncs_needed(it, min_isr)));
     assert_eq!([needed(1), needed(4)], [[1, 2, 2, 3, 3], [1, 2, 3, 4, 4]]);
     for count in 1..=7 {
-        let quorum = SyncQuorum { members: Vec::from_iter((0..count).map(NodeId)), version: 0 };
+        let quorum = SyncQuorum::new(Vec::from_iter((0..count).map(NodeId)), 0);
         let count = quorum.members.len();
         assert_eq!(SyncQuorum::syncs_needed(count, 1) + quorum.logs_needed(), count + 1);
     }
@@ -94,12 +98,22 @@ fn a_quorum_ends_only_when_all_have_synced_what_is_committed() {
 fn a_quorum_stays_while_an_eligible_leader_may_lack_syncs() {
     let mut case = Case::with_lagging_sync();
     let _ = case.install(&PartitionImage { elr: nodes(&[3]), ..image(&[1], 8) });
+    assert_eq!(case.change(), Some((Some(4), Vec::new())), "the controller notes who has synced");
+    let _ = case.follow_synced(&[1]);
     assert_eq!(case.change(), None);
     let leaving = |removing| PartitionImage { elr: nodes(&[3]), removing, ..image(&[1], 9) };
     let _ = case.install(&leaving(nodes(&[3])));
     assert_eq!(case.change(), None);
     let _ = case.install(&leaving(nodes(&[2, 3])));
     assert_eq!(case.change(), Some((Some(4), Vec::new())), "the end of the move removes it");
+}
+
+#[test]
+fn no_leader_commits_on_a_quorum_that_names_synced_replicas() {
+    let mut case = Case::with_quorum();
+    let _ = case.follow_synced(&[2]);
+    assert_eq!([case.log(20, 20), case.ack(2, 20, 10), case.ack(3, 20, 20)], [NONE; 3]);
+    assert_eq!(case.change(), Some((Some(4), nodes(&[1, 2, 3]))));
 }
 
 #[test]

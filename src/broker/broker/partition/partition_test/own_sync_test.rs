@@ -27,7 +27,7 @@ async fn a_follower_in_page_cache_mode_reports_only_real_syncs_to_a_sync_quorum(
     let image = image(&[1, 2, 3], 1, 0, 0);
     let [one, two] = brokers(Durability::PageCache, &image);
     let to_two = stream(&one, &two);
-    *two.asked.sync_quorum.lock() = Some(SyncQuorum { members: image.isr.clone(), version: 1 });
+    *two.asked.sync_quorum.lock() = Some(SyncQuorum::new(image.isr.clone(), 1));
     two.partition.on_sync_quorum();
     let _waiter = one.wait(&["a", "b"]);
     to_two.catch_up();

@@ -10,7 +10,7 @@ const LATE: u64 = 3600;
 fn power_loss() -> World {
     let mut world = outage(&[1, 2, 3], &[]);
     world.image.features.insert("metadata.version".to_owned(), 8);
-    let quorum = SyncQuorum { members: nodes(&[1, 2, 3]), version: 1 };
+    let quorum = SyncQuorum::new(nodes(&[1, 2, 3]), 1);
     apply(&mut world.image, vec![MetadataRecord::put_row(&id(), &quorum)]);
     world
 }
@@ -68,7 +68,7 @@ fn a_log_that_ends_at_its_start_is_continued_by_any_longer_one() {
 #[test]
 fn replicas_that_have_replaced_members_are_awaited() {
     let mut world = power_loss();
-    let quorum = SyncQuorum { members: nodes(&[3, 4, 5]), version: 2 };
+    let quorum = SyncQuorum::new(nodes(&[3, 4, 5]), 2);
     apply(&mut world.image, vec![MetadataRecord::put_row(&id(), &quorum)]);
     restart(&mut world, 3, plain(10));
     assert_eq!(report(&mut world, 3, plain(10), LATE), -1);
@@ -133,6 +133,17 @@ fn an_eligible_leader_that_was_shut_down_cleanly_needs_no_second_log() {
         restart(&mut world, node, clean.clone());
         assert_eq!(report(&mut world, node, clean, 2), leader);
         assert!(world.image.unclean.is_empty());
+    }
+}
+
+#[test]
+fn an_eligible_leader_that_has_synced_everything_needs_no_second_log() {
+    for (node, leader) in [(3, 3), (2, -1)] {
+        let mut world = power_loss();
+        let quorum = SyncQuorum { synced: nodes(&[3]), ..SyncQuorum::new(nodes(&[1, 2, 3]), 1) };
+        apply(&mut world.image, vec![MetadataRecord::put_row(&id(), &quorum)]);
+        restart(&mut world, node, plain(100));
+        assert_eq!(report(&mut world, node, plain(100), LATE), leader);
     }
 }
 
