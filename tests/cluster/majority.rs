@@ -1,8 +1,9 @@
 //! Tests `log.sync.replicas=majority` beside a node with slow syncs.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kontiki::client::{Client, ProducerConfig, Record};
+use tokio::time::Instant;
 
 use crate::harness::{Cluster, DEADLINE, eventually};
 use crate::tools::run;
