@@ -18,6 +18,7 @@ COLUMNS = {
     "p50_ms": "p50 ms",
     "worst_p50_ms": "Worst second's p50 ms",
     "p99_ms": "p99 ms",
+    "p99_9_ms": "p99.9 ms",
     "max_ms": "Max ms",
     "unsent": "Unsent",
     "cpu_us_record": "CPU µs/record",

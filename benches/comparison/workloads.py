@@ -60,6 +60,7 @@ WARM_UPS = (
     WORKLOADS["txn-16"],
 )
 WARM_UP_SECONDS = 2
+PERCENTILES = ("p50", "p99", "p99_9", "max")
 PROGRESS = re.compile(r" *\d+ s  ")
 
 
@@ -85,7 +86,7 @@ def measure(brokers: Brokers, name: str, seconds: int, megabytes: int) -> Figure
     figures = observe(brokers, line, has_neighbour=name.endswith("neighbour"))
     if "max" in name.split("-"):
         # Unthrottled latency is the wait in the client's buffer.
-        return {k: v for k, v in figures.items() if k not in ("p50_ms", "p99_ms", "max_ms")}
+        return {k: v for k, v in figures.items() if k.removesuffix("_ms") not in PERCENTILES}
     return figures
 
 
@@ -133,7 +134,7 @@ def observe(brokers: Brokers, line: str, has_neighbour: bool = False) -> Figures
     if transactions := report.get("transactions"):
         figures["ops_s"] = transactions["per_second"]
     if latency := (transactions or report["consume"] or report["produce"])["latency_ms"]:
-        figures |= {f"{it}_ms": latency[it] for it in ("p50", "p99", "max")}
+        figures |= {f"{it}_ms": latency[it] for it in PERCENTILES}
     if report["rate"]:
         figures["unsent"] = report["rate"]["unsent"]
 
