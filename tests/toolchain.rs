@@ -71,11 +71,11 @@ impl Machine {
 fn make_run_checks_the_toolchain_and_announces_a_first_build() {
     let missing = format!("needs Rust {RUST_MIN} or later: install it");
     Machine::without_compilers().assert_refusal(&missing);
-    let rustup_without_a_toolchain = Machine::with_rust("1.95.0");
+    let rustup_without_a_toolchain = Machine::with_rust("1.200.0");
     rustup_without_a_toolchain.install("cargo", "echo 'no default is configured' >&2; exit 1");
     rustup_without_a_toolchain.assert_refusal(&missing);
 
-    for old in ["1.63.0", "1.94.1", "1.9.0", "1.94.0-nightly"] {
+    for old in ["1.63.0", "1.99.1", "1.9.0", "1.99.0-nightly"] {
         Machine::with_rust(old).assert_refusal(&format!("{RUST_MIN} or later and found {old}"));
     }
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from syntax import Generics, Json, Syntax, UnnameableError, angled, foreign_path, tagged
 
-FORMAT_VERSION = 57
+FORMAT_VERSION = 61
 # Programs cannot name these on stable Rust.
 UNSTABLE_TRAITS = {"StructuralPartialEq", "TrivialClone"}
 # Their associated types are not checked, because some are generic.
@@ -43,7 +43,7 @@ class Crate:
     def __init__(self, file: Path) -> None:
         document = json.loads(file.read_text())
         if document["format_version"] != FORMAT_VERSION:
-            sys.exit(f"{file} has format {document['format_version']}; use Rust 1.95, which writes {FORMAT_VERSION}")
+            sys.exit(f"{file} has format {document['format_version']}; use Rust 1.100, which writes {FORMAT_VERSION}")
         self.index: dict[int, Json] = {int(key): it for key, it in document["index"].items()}
         self.keys: dict[int, Key] = {int(key): (it["kind"], *it["path"]) for key, it in document["paths"].items()}
         self.root = self.index[document["root"]]
