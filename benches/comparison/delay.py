@@ -63,7 +63,7 @@ class DistantBrokers(Brokers):
 
 def build_relay(directory: str) -> Path:
     relay = Path(directory, "relay")
-    run("cc", "-O2", "-pthread", "-o", relay, Path(__file__).with_name("relay.c"))
+    run("cc", "-std=c23", "-O2", "-pthread", "-o", relay, Path(__file__).with_name("relay.c"))
     return relay
 
 

@@ -37,27 +37,27 @@ struct direction {
 
 static int64_t delay_ns, rate;
 
-static void require(int holds, const char *what) {
+static void require(bool holds, const char *what) {
     if (!holds) {
         perror(what);
         exit(1);
     }
 }
 
-static int64_t now_ns(void) {
+static int64_t now_ns() {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
     return (int64_t)now.tv_sec * SECOND_NS + now.tv_nsec;
 }
 
-/* Queues one read. Returns 0 at the end of the stream. */
-static int receive(struct direction *way) {
+/* Queues one read. Returns false at the end of the stream. */
+static bool receive(struct direction *way) {
     struct chunk *chunk = way->spare;
     if (chunk) way->spare = chunk->next;
     else chunk = malloc(sizeof *chunk);
-    require(chunk != NULL, "malloc");
+    require(chunk != nullptr, "malloc");
     ssize_t size = recv(way->from, chunk->bytes, CHUNK_BYTES, 0);
-    chunk->next = NULL;
+    chunk->next = nullptr;
     chunk->due_ns = now_ns() + delay_ns;
     chunk->size = size > 0 ? size : 0;
     chunk->sent = 0;
@@ -65,7 +65,7 @@ static int receive(struct direction *way) {
         if (way->free_ns < now_ns() - BURST_NS) way->free_ns = now_ns() - BURST_NS;
         way->free_ns += (int64_t)chunk->size * SECOND_NS / rate;
         struct timespec until = {way->free_ns / SECOND_NS, way->free_ns % SECOND_NS};
-        clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
+        clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, nullptr);
     }
     if (way->first) way->last->next = chunk;
     else way->first = chunk;
@@ -73,10 +73,10 @@ static int receive(struct direction *way) {
     return size > 0;
 }
 
-/* Sends what is due without blocking. Returns 0 at the end of the stream or after an error. */
-static int deliver(struct direction *way) {
+/* Sends what is due without blocking. Returns false at the end of the stream or after an error. */
+static bool deliver(struct direction *way) {
     for (struct chunk *chunk; (chunk = way->first) && chunk->due_ns <= now_ns();) {
-        if (chunk->size == 0) return 0;
+        if (chunk->size == 0) return false;
         ssize_t sent = send(way->to, chunk->bytes + chunk->sent, chunk->size - chunk->sent,
                             MSG_DONTWAIT | MSG_NOSIGNAL);
         if (sent < 0) return errno == EAGAIN;
@@ -86,7 +86,7 @@ static int deliver(struct direction *way) {
         chunk->next = way->spare;
         way->spare = chunk;
     }
-    return 1;
+    return true;
 }
 
 static void free_chunks(struct chunk *chunk) {
@@ -98,14 +98,14 @@ static void free_chunks(struct chunk *chunk) {
 
 static void *forward(void *argument) {
     struct direction *way = argument;
-    for (int is_open = 1; deliver(way);) {
+    for (bool is_open = true; deliver(way);) {
         int64_t wait_ns = way->first ? way->first->due_ns - now_ns() : 0;
         struct timespec wait = {wait_ns / SECOND_NS, wait_ns % SECOND_NS};
         struct pollfd ends[] = {
             {.fd = is_open ? way->from : -1, .events = POLLIN},
             {.fd = way->first && wait_ns <= 0 ? way->to : -1, .events = POLLOUT},
         };
-        ppoll(ends, 2, wait_ns > 0 ? &wait : NULL, NULL);
+        ppoll(ends, 2, wait_ns > 0 ? &wait : nullptr, nullptr);
         if (ends[0].revents) is_open = receive(way);
     }
     shutdown(way->to, SHUT_WR);
@@ -114,17 +114,17 @@ static void *forward(void *argument) {
     free_chunks(way->first);
     free_chunks(way->spare);
     free(way);
-    return NULL;
+    return nullptr;
 }
 
 static void start_direction(int from, int to) {
     struct direction *way = malloc(sizeof *way);
-    require(way != NULL, "malloc");
+    require(way != nullptr, "malloc");
     *way = (struct direction){.from = dup(from), .to = dup(to)};
     require(way->from >= 0 && way->to >= 0, "dup");
     setsockopt(to, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     pthread_t thread;
-    errno = pthread_create(&thread, NULL, forward, way);
+    errno = pthread_create(&thread, nullptr, forward, way);
     require(errno == 0, "pthread_create");
     pthread_detach(thread);
 }
@@ -150,7 +150,7 @@ int main(int count, char **arguments) {
     require(listen(listener, SOMAXCONN) == 0, "listen");
     struct pollfd events[] = {{.fd = STDIN_FILENO, .events = POLLIN}, {.fd = listener, .events = POLLIN}};
     while (poll(events, 2, -1) > 0 && !events[0].revents) {
-        int caller = accept(listener, NULL, NULL), node = socket(AF_INET, SOCK_STREAM, 0);
+        int caller = accept(listener, nullptr, nullptr), node = socket(AF_INET, SOCK_STREAM, 0);
         require(caller >= 0 && node >= 0, "accept");
         if (connect(node, (struct sockaddr *)&target, sizeof target) == 0) {
             start_direction(caller, node);

@@ -46,7 +46,8 @@ def build(name: str, sources: list[Path], *compiler: str) -> str:
 
 
 def shim() -> str:
-    return build("hosts-shim.so", [HERE / "shim.c"], "cc", "-shared", "-fPIC", "shim.c", "-ldl")
+    command = ["cc", "-std=c23", "-shared", "-fPIC", "shim.c", "-ldl"]
+    return build("hosts-shim.so", [HERE / "shim.c"], *command)
 
 
 @cache

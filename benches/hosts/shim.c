@@ -8,17 +8,17 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#define REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
+#define REAL(name) ((typeof(&name))dlsym(RTLD_NEXT, #name))
 
-static int read_word(const char *path, char word[static 64]) {
-    FILE *file = path ? fopen(path, "re") : NULL;
-    if (!file) return 0;
-    int found = fscanf(file, "%63s", word) == 1;
+static bool read_word(const char *path, char word[static 64]) {
+    FILE *file = path ? fopen(path, "re") : nullptr;
+    if (!file) return false;
+    bool found = fscanf(file, "%63s", word) == 1;
     fclose(file);
     return found;
 }
 
-static void delay(void) {
+static void delay() {
     char ms[64];
     if (read_word(getenv("SYNC_MS_FILE"), ms)) usleep(1000 * atoi(ms));
 }

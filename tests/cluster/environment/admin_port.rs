@@ -41,8 +41,7 @@ async fn the_admin_port_answers_before_the_cluster_has_formed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_admin_port_answers_while_every_data_thread_hangs() {
     let mut server = Server::new("num.io.threads=1 log.dirs=bad-disk");
-    fs::write(server.path("hang.c"), include_str!("hang.c")).expect("written");
-    server.launch("cc -shared -fPIC -o hang.so hang.c -ldl; export LD_PRELOAD=./hang.so");
+    server.launch_with_hangs();
     server.ready().await;
     server.create_topic("t", 1).await;
     eventually("a first record", || async {

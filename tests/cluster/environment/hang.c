@@ -6,10 +6,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#define REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
+#define REAL(name) ((typeof(&name))dlsym(RTLD_NEXT, #name))
 
 static void hang(int fd, const char *flag) {
-    char link[64], path[4096] = {0};
+    char link[64], path[4096] = {};
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     if (readlink(link, path, sizeof path - 1) > 0 && strstr(path, "/bad-disk/"))
         while (access(flag, F_OK) == 0) usleep(20000);

@@ -20,9 +20,8 @@ const PARTITIONS: i32 = 6;
 
 async fn start() -> [Server; 3] {
     let mut servers = Server::three("num.io.threads=2 broker.session.timeout.ms=60000");
-    fs::write(servers[0].path("hang.c"), include_str!("hang.c")).expect("written");
     servers[0].set("log.dirs=bad-disk,good-disk");
-    servers[0].launch("cc -shared -fPIC -o hang.so hang.c -ldl; export LD_PRELOAD=./hang.so");
+    servers[0].launch_with_hangs();
     servers[1..].iter_mut().for_each(|server| server.launch(""));
     for server in &servers {
         server.ready().await;
@@ -146,8 +145,7 @@ async fn a_hung_rename_of_a_deleted_topic_holds_up_only_its_successor() {
 async fn delete_on_a_hung_disk(window_ms: i64, check: impl AsyncFn(&Server)) {
     let mut server =
         Server::new(&format!("log.dirs=bad-disk,good-disk topic.undelete.window.ms={window_ms}"));
-    fs::write(server.path("hang.c"), include_str!("hang.c")).expect("written");
-    server.launch("cc -shared -fPIC -o hang.so hang.c -ldl; export LD_PRELOAD=./hang.so");
+    server.launch_with_hangs();
     server.ready().await;
     server.create_topic("old", 2).await;
     write(std::slice::from_ref(&server), &[("old", 0), ("old", 1)], 0).await;

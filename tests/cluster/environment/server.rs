@@ -69,6 +69,14 @@ impl Server {
         self.child = Some(command.spawn().expect("it starts"));
     }
 
+    /// Runs the node with `hang.c` preloaded, so that a test can make one of its disks hang.
+    pub(super) fn launch_with_hangs(&mut self) {
+        fs::write(self.path("hang.c"), include_str!("hang.c")).expect("written");
+        self.launch(
+            "cc -std=c23 -shared -fPIC -o hang.so hang.c -ldl; export LD_PRELOAD=./hang.so",
+        );
+    }
+
     pub(super) async fn restart(&mut self, prelude: &str) {
         self.stop(Signal::TERM).await;
         self.launch(prelude);

@@ -18,7 +18,7 @@ impl Shim {
         fs::write(&source, include_str!("shim.c")).expect("written");
         let mut cc = Command::new("cc");
         cc.arg(format!("-DSHIM_DIR=\"{}\"", shim.0.path().display()));
-        cc.args(["-shared", "-fPIC", "-o"]).arg(shim.library()).arg(source).arg("-ldl");
+        cc.args(["-std=c23", "-shared", "-fPIC", "-o"]).arg(shim.library()).arg(source).arg("-ldl");
         assert!(cc.status().expect("cc is installed").success());
         shim
     }

@@ -18,7 +18,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
+#define REAL(name) ((typeof(&name))dlsym(RTLD_NEXT, #name))
 
 static int setting(const char *path) {
     int value = 0;
@@ -39,7 +39,7 @@ static void record(const char *path, int value) {
 }
 
 static void delay(int fd) {
-    char link[64], path[4096] = {0};
+    char link[64], path[4096] = {};
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     if (readlink(link, path, sizeof path - 1) > 0 && strstr(path, "/meta/"))
         usleep(1000 * setting(SHIM_DIR "/sync-ms"));
@@ -55,14 +55,14 @@ int fdatasync(int fd) {
     return REAL(fdatasync)(fd);
 }
 
-static int is_of_node(const char *path, const char *control) {
+static bool is_of_node(const char *path, const char *control) {
     char folder[64];
     snprintf(folder, sizeof folder, "/node-%d/logs/t-", setting(control));
-    return strstr(path, folder) != NULL;
+    return strstr(path, folder) != nullptr;
 }
 
 ssize_t pwrite64(int fd, const void *bytes, size_t size, off64_t position) {
-    char link[64], path[4096] = {0};
+    char link[64], path[4096] = {};
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     if (readlink(link, path, sizeof path - 1) > 0 && strstr(path, "/logs/t-") && strstr(path, ".log")) {
         if (is_of_node(path, SHIM_DIR "/slow-node")) usleep(400000);
@@ -101,15 +101,15 @@ int bind(int fd, const struct sockaddr *address, socklen_t size) {
     return REAL(bind)(fd, address, size);
 }
 
-static int holds_open_file(const char *directory) {
+static bool holds_open_file(const char *directory) {
     char link[64], path[4096];
     size_t length = strlen(directory);
     for (int fd = 0; fd < 1024; fd++) {
         snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
         ssize_t size = readlink(link, path, sizeof path);
-        if (size > (ssize_t)length && !strncmp(path, directory, length) && path[length] == '/') return 1;
+        if (size > (ssize_t)length && !strncmp(path, directory, length) && path[length] == '/') return true;
     }
-    return 0;
+    return false;
 }
 
 int rename(const char *from, const char *to) {
