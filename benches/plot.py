@@ -49,14 +49,14 @@ class Axis:
     is_log: bool
 
     @staticmethod
-    def linear(values: list[float]) -> "Axis":
+    def linear(values: list[float]) -> Axis:
         largest = max(values) or 1.0
         power = 10.0 ** math.floor(math.log10(largest / 6))
         step = next(power * n for n in (1, 2, 5, 10, 20) if largest / (power * n) <= 6)
         return Axis([step * n for n in range(math.ceil(largest / step) + 1)], False)
 
     @staticmethod
-    def logarithmic(values: list[float]) -> "Axis":
+    def logarithmic(values: list[float]) -> Axis:
         positive = [value for value in values if value > 0] or [1.0]
         # Start below the smallest value, so that its bar is visible.
         low = math.floor(math.log10(min(positive) / 1.2))

@@ -129,7 +129,7 @@ class Syntax:
     def bounds(self, values: list[Json]) -> str:
         return " + ".join(map(self.bound, values))
 
-    def generics(self, value: Json) -> "Generics":
+    def generics(self, value: Json) -> Generics:
         parameters, predicates = [], []
         for parameter in value["params"]:
             name, (kind, it) = parameter["name"], tagged(parameter["kind"])
@@ -150,7 +150,7 @@ class Generics:
     parameters: tuple[str, ...] = ()
     predicates: tuple[str, ...] = ()
 
-    def __add__(self, other: "Generics") -> "Generics":
+    def __add__(self, other: Generics) -> Generics:
         return Generics(self.parameters + other.parameters, self.predicates + other.predicates)
 
     def names(self) -> list[str]:

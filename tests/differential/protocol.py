@@ -37,7 +37,7 @@ class Field:
     tag: int | None
     default: Any
     # Empty unless `type` is a struct.
-    fields: tuple["Field", ...]
+    fields: tuple[Field, ...]
 
 
 @dataclass(frozen=True)

@@ -21,9 +21,9 @@ CARGO = [Need("cargo"), Need("cc", apt="build-essential")]
 # The first of these suites also builds the simulator, which takes 25 minutes on two slow cores.
 SIMULATOR_SECONDS = 3 * 3600
 VENV = Need("Python's venv", probe="python3 -c 'import ensurepip'", apt="python3-venv")
-JAVA = debian("javac:default-jdk-headless", "mvn:maven")
+JAVA = [Need("javac", conda="openjdk>=25"), Need("mvn", conda="maven")]
 NAMESPACES = [ROOT, *debian("ip:iproute2", "unshare:util-linux")]
-NODE = Need("npm", apt="npm", conda="nodejs")
+NODE = Need("npm", conda="nodejs>=26")
 HELM = Need("helm", conda="kubernetes-helm")
 DEPLOY = [
     *NAMESPACES,

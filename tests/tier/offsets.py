@@ -38,7 +38,7 @@ class Answer:
     # The offset's distance from 0, and from each end of the closed segments so far.
     distances: list[int] = field(repr=False)
 
-    def matches(self, other: "Answer") -> bool:
+    def matches(self, other: Answer) -> bool:
         is_at = any(a == b for a, b in zip(self.distances, other.distances, strict=True))
         return is_at and (self.epoch, self.timestamp) == (other.epoch, other.timestamp)
 
