@@ -114,7 +114,7 @@ impl ClusterService {
         let pruned = match request.keep {
             Some(keep) => {
                 // On a schedule, reading all files each time would cost as much as a full backup.
-                let checked = Some(&manifest).filter(|_| !is_scheduled);
+                let checked = (!is_scheduled).then_some(&manifest);
                 prune(&mut store, checked, keep, !request.prune_dropped, observer).map_err(
                     |error| match error {
                         Error::Damaged(_) if is_scheduled => error,

@@ -85,14 +85,14 @@ async fn every_shorter_retention_waits_one_interval_and_can_be_taken_back() {
     }
     changed.push(("restless", change(&server, Some("restless"), "retention.ms=1800000").await));
     let keep_changing = async {
-        for less in 1.. {
+        for less in 1..1_800_000 {
             change(&server, Some("restless"), &format!("retention.ms={}", 1_800_000 - less)).await;
             tokio::time::sleep(INTERVAL / 20).await;
         }
     };
     tokio::select! {
         _ = join_all(changed.iter().map(|(topic, at)| loses_late(&server, topic, *at))) => {}
-        () = keep_changing => {}
+        () = keep_changing => panic!("the topics kept their records through every change"),
     }
     assert_eq!(server.read("undone").await.records, ALL);
     server.finish();

@@ -305,7 +305,7 @@ async fn inspect_groups(
 ) {
     let ((groups, failures), notes) = (source.groups(plan.source).await, &mut found.notes);
     let names = Vec::from_iter(groups.iter().map(|it| it.name.as_str()));
-    plan.patterns(before, Some(&names[..]).filter(|_| failures.is_empty()), notes);
+    plan.patterns(before, failures.is_empty().then_some(&names[..]), notes);
     notes.extend(failures.into_iter().map(|it| Subject::Link.remark(it.message)));
     if plan.link.options.syncs_offsets {
         let mut offsets = source.group_offsets(plan.source, &groups).await;

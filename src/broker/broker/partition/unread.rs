@@ -120,6 +120,6 @@ impl Partition {
             }
             (offsets.start, latest_ms) = (header.next_offset(), Some(header.max_timestamp_ms));
         }
-        Ok(Some(FirstBatch::new(latest_ms, true)).filter(|_| !offsets.is_empty()))
+        Ok((!offsets.is_empty()).then(|| FirstBatch::new(latest_ms, true)))
     }
 }

@@ -149,7 +149,7 @@ impl Lead {
         if let Some(list) = list {
             self.publish(list).await?;
         }
-        Ok(Some(pass).filter(|_| !has_ended))
+        Ok((!has_ended).then_some(pass))
     }
 
     /// Compacts `group` into one object and uploads it. Returns no object if the group is a single object that is unchanged.

@@ -118,7 +118,7 @@ impl Backlog {
         let rank = |it: &Self| {
             (it.loss_in_ms.is_none(), it.loss_cause == Some(LossCause::Tombstones), it.loss_in_ms)
         };
-        let first = Some(std::cmp::min_by_key(self, other, rank)).filter(|_| age_ms.is_some());
+        let first = age_ms.is_some().then(|| std::cmp::min_by_key(self, other, rank));
         Self {
             lost: self.lost.saturating_add(other.lost),
             has_unread: self.has_unread || other.has_unread,

@@ -101,7 +101,7 @@ impl Reader {
             'x' if self.eat('{') => self.number(16, usize::MAX, u32::MAX).filter(|_| self.eat('}')),
             'x' => self.hexadecimal(2),
             'u' => self.utf16(),
-            other => Some(other.into()).filter(|_| !other.is_ascii_alphanumeric()),
+            other => (!other.is_ascii_alphanumeric()).then_some(other.into()),
         };
         code.and_then(char::from_u32).ok_or_else(|| format!("\\{letter} is invalid or unsupported"))
     }

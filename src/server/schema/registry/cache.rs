@@ -100,8 +100,7 @@ impl Cache {
         timeout: Duration,
     ) {
         self.streaks.retain(|_, it| started < it.last + FAILURE_LIFETIME);
-        let asker =
-            Some(asker).filter(|_| !error.is_unavailable && self.streaks.len() < ENTRIES_MAX);
+        let asker = (!error.is_unavailable && self.streaks.len() < ENTRIES_MAX).then_some(asker);
         let earlier = self.streaks.get(&asker).filter(|it| started < it.last + FAILURE_GAP);
         let cost = (now - started).max(timeout / FAILURES_MAX)
             + earlier.map_or(Duration::ZERO, |it| it.cost);

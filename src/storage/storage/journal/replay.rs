@@ -89,7 +89,7 @@ pub(in super::super) fn recover(expected: &Expectation, lock: Option<&File>) -> 
         let opened = File::open(dir).map_err(Error::io("open", dir))?;
         let journal = StoredJournal::load_marked(path.clone(), &marks)?;
         replay.run(&journal)?;
-        replay.unsynced.sync_in(dir, Some(&opened).filter(|_| !replay.spans_devices))?;
+        replay.unsynced.sync_in(dir, (!replay.spans_devices).then_some(&opened))?;
         let Replayed { restored, loss } = &mut replay.result;
         *loss = journal.damage.or(loss.take());
         if let Some(reason) = loss.take_if(|_| expected.kept_page_cache) {
@@ -126,7 +126,7 @@ fn sync_all_logs(dir: &Path, opened: &File) -> Result<()> {
         }
     }
     let is_one_device = unsynced.dirs.iter().all(|it| fs::device(it) == fs::device(dir));
-    unsynced.sync_in(dir, Some(opened).filter(|_| is_one_device))
+    unsynced.sync_in(dir, is_one_device.then_some(opened))
 }
 
 struct Replay<'a> {

@@ -124,7 +124,7 @@ impl JournalState {
     fn choose(&self, segments: &[Arc<Segment>]) -> Option<&Cover> {
         let cover = self.cover.as_ref()?;
         let sizes = cover.rest(segments)?.map(|(_, bytes, _)| bytes.end.checked_sub(bytes.start));
-        Some(cover).filter(|_| sizes.sum::<Option<u64>>().is_some_and(|it| !self.prefers_sync(it)))
+        sizes.sum::<Option<u64>>().is_some_and(|it| !self.prefers_sync(it)).then_some(cover)
     }
 }
 

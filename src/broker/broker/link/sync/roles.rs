@@ -46,7 +46,7 @@ async fn copy(pass: &Pass<'_>, notes: &mut Vec<Note>) -> Result<(), Refusal> {
 
 /// A remark on the roles that copied ACLs name and that do not exist here, if the link does not copy roles.
 pub(super) fn missing(pass: &Pass<'_>) -> Option<Note> {
-    let image = Some(pass.broker.image()).filter(|_| !pass.link.options.added.syncs_roles)?;
+    let image = (!pass.link.options.added.syncs_roles).then(|| pass.broker.image())?;
     let copies = image.rows::<LinkedAcl>();
     let principals = copies.keys().filter(|it| it.0 == pass.name).map(|it| it.1.principal);
     let mut roles =

@@ -137,7 +137,7 @@ impl OffsetSync {
             if is_hopeless || time::now() >= deadline {
                 self.notes.clone_from(&held.notes);
                 status.offsets_held_by = Some(holder);
-                self.held = Some(held).filter(|_| !is_hopeless && pass.wanted.is_none());
+                self.held = (!is_hopeless && pass.wanted.is_none()).then_some(held);
                 return ends;
             }
             sleep(POLL).await;
