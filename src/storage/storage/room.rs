@@ -210,7 +210,7 @@ impl Room {
     /// Room for `size` bytes in `dir`.
     pub(super) fn take(&self, dir: &Path, size: u64, writer: Writer) -> Result<(), AppendError> {
         let take = |credit: u64| credit.checked_sub(size);
-        if self.credit.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
+        if self.credit.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
             return Ok(());
         }
         // If the disk does not answer, writing to it tells more.

@@ -212,7 +212,7 @@ pub async fn run(args: ChaosArgs) -> Result<(), Failure> {
     match (check::show(&judgement, args.output), done) {
         (_, Err(why)) if is_history_clean => Err(why),
         (Err(verdict), Err(why)) => {
-            why.report();
+            let _ = why.report();
             Err(verdict)
         }
         (judged, done) => judged.and(done),
