@@ -5,12 +5,11 @@
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages as oracle;
-use kafka_protocol::protocol::{Decodable, Encodable, Message};
+use kafka_protocol::protocol::{Decodable, Encodable};
 use proptest::prelude::*;
 
 use super::sample::{Sample, Source};
 use super::*;
-use crate::types::Uuid;
 
 /// Hands a table of our types, their oracles and the lowest version in which every nullable field may be null to
 /// `$check`.
@@ -91,13 +90,11 @@ macro_rules! for_each_message {
         $check! { AlterShareGroupOffsets: AlterShareGroupOffsetsRequest 0, AlterShareGroupOffsetsResponse 0 }
         $check! { DeleteShareGroupOffsets: DeleteShareGroupOffsetsRequest 0, DeleteShareGroupOffsetsResponse 0 }
         $check! { DescribeTopicPartitions: DescribeTopicPartitionsRequest 0, DescribeTopicPartitionsResponse 0 }
+        $check! { StreamsGroupHeartbeat: StreamsGroupHeartbeatRequest 0, StreamsGroupHeartbeatResponse 0 }
+        $check! { StreamsGroupDescribe: StreamsGroupDescribeRequest 0, StreamsGroupDescribeResponse 0 }
+        $check! { StreamsGroupTopologyDescriptionUpdate: StreamsGroupTopologyDescriptionUpdateRequest 0, StreamsGroupTopologyDescriptionUpdateResponse 0 }
+        $check! { UnregisterController: UnregisterControllerRequest 0, UnregisterControllerResponse 0 }
     };
-}
-
-/// The oracle has no UnregisterController and no streams groups. `make exactly-once` checks the latter with Kafka's own client.
-fn known_to_oracle() -> impl Iterator<Item = &'static Api> {
-    let all = Api::ALL.iter().filter(|api| **api != Api::UnregisterController);
-    all.filter(|api| !api.name().starts_with("Streams"))
 }
 
 fn encode<T: Wire>(api: Api, version: i16, message: &T) -> Bytes {
@@ -119,6 +116,14 @@ fn decode<T: Wire>(api: Api, version: i16, bytes: &[u8]) -> Result<T, Error> {
 /// A debug text without what differs for no reason: names of types, wrappers of one value, forms of ids.
 fn normalise(debug: &str) -> String {
     let mut text = debug.replace(", unknown_tagged_fields: {}", "").replace("Null", "None");
+    // Task lists share their type with stored records, whose tagged field the oracle does not know.
+    for (first, last) in [(", assignment_epochs: ", " "), (", unknown_tagged_fields: {0: ", "\"} ")]
+    {
+        while let Some(start) = text.find(first) {
+            let rest = text[start..].find(&format!("{last}}}")).expect("the end of the struct");
+            text.replace_range(start..start + rest + last.len(), "");
+        }
+    }
     text = text.replace("None(None)", "None").replace("None(Some(", "Some((");
     let mut out = String::new();
     let mut word = String::new();
@@ -142,27 +147,10 @@ fn normalise(debug: &str) -> String {
         }
     }
     // Of a field that the version does not have, the oracle makes an empty string where we make none.
-    let mut out = (out + &word).replace("\"\"", "None").replace("configs:[]", "configs:None");
-    // It does not know whom ApiVersions is for, the messages of DeleteGroups, versions of transactions in markers,
-    // cordoned directories, nor ids of topics in TxnOffsetCommit; the value of an id is left out of all of them.
-    for (field, rest) in [
-        (",error_message:None}", "}"),
-        (",transaction_version:0}", "}"),
-        (",is_cordoned:false}", "}"),
-        (",ack_when_committed:true}", "}"),
-        ("topic_id:ID,", ""),
-        // Fields of share requests in versions that one of the two sides does not have.
-        (",share_acquire_mode:0", ""),
-        (",is_renew_ack:false", ""),
-        (",partition_max_bytes:0,", ","),
-        (",acquisition_lock_timeout_ms:0", ""),
-        (",delivery_complete_count:-1", ""),
-        (",lag:-1", ""),
-        (",cluster_id:None,node_id:-1}", "}"),
-    ] {
-        out = out.replace(field, rest);
-    }
-    out
+    let out = (out + &word).replace("\"\"", "None").replace("configs:[]", "configs:None");
+    // One field has a newer name in the oracle, and another exists only in a version that is not served.
+    out.replace("generation_id_or_member_epoch", "generation_id")
+        .replace(",partition_max_bytes:0,", ",")
 }
 
 fn check<T, O>(api: Api, version: i16, nulls: bool)
@@ -192,8 +180,7 @@ fn every_message_reads_and_writes_as_the_oracle_does() {
             check_both! { @one $api $response $response_nulls }
         };
         (@one $api:ident $message:ident $nulls_from:literal) => {
-            let theirs = <oracle::$message as Message>::VERSIONS;
-            for version in Api::$api.served().filter(|v| (theirs.min..=theirs.max).contains(v)) {
+            for version in Api::$api.served() {
                 check::<$message, oracle::$message>(Api::$api, version, false);
                 if version >= $nulls_from {
                     check::<$message, oracle::$message>(Api::$api, version, true);
@@ -203,78 +190,13 @@ fn every_message_reads_and_writes_as_the_oracle_does() {
         };
     }
     for_each_message!(check_both);
-    // All versions in the table, both ways, but those that the oracle does not know: ListOffsets 11,
-    // ApiVersions 5, DescribeLogDirs 5, DeleteGroups 3, WriteTxnMarkers 2, TxnOffsetCommit 6, and the requests of
-    // OffsetCommit 10 and OffsetFetch 10.
-    let served: usize = known_to_oracle().map(|api| api.served().count()).sum();
-    // Nor does it know AddRaftVoter 1, ShareFetch 2, ShareAcknowledge 2, and version 1 of keys 85, 87 and 90.
-    let served = served - 6;
-    assert_eq!(checked, 2 * served - 14);
-}
-
-#[test]
-fn quorum_changes_that_the_oracle_does_not_know_have_these_bytes() {
-    let request = AddRaftVoterRequest {
-        timeout_ms: 5,
-        voter_id: 4,
-        voter_directory_id: Uuid([9; 16]),
-        listeners: vec![VoterListener { name: "C".into(), host: "h".into(), port: 258 }],
-        ..Default::default()
-    };
-    let listeners = [2, 2, b'C', 2, b'h', 1, 2, 0];
-    let bytes = [&[0, 0, 0, 0, 5, 0, 0, 0, 4][..], &[9; 16], &listeners, &[1, 0]].concat();
-    assert_eq!(encode(Api::AddRaftVoter, 1, &request), &bytes[..]);
-    assert_eq!(decode(Api::AddRaftVoter, 1, &bytes), Ok(request));
-
-    let request = UnregisterControllerRequest { controller_id: 4 };
-    assert_eq!(decode(Api::UnregisterController, 0, &[0, 0, 0, 4, 0]), Ok(request));
-    let response = UnregisterControllerResponse { error_code: 136, ..Default::default() };
-    assert_eq!(encode(Api::UnregisterController, 0, &response), &[0, 0, 0, 0, 0, 136, 0, 0][..]);
-}
-
-#[test]
-fn versions_that_the_oracle_does_not_know_have_these_bytes() {
-    let marker = WritableTxnMarker {
-        producer_id: 7,
-        producer_epoch: 5,
-        transaction_result: true,
-        topics: Vec::new(),
-        coordinator_epoch: 3,
-        transaction_version: 2,
-    };
-    let request = WriteTxnMarkersRequest { markers: vec![marker] };
-    let bytes = [2, 0, 0, 0, 0, 0, 0, 0, 7, 0, 5, 1, 1, 0, 0, 0, 3, 2, 0, 0];
-    assert_eq!(encode(Api::WriteTxnMarkers, 2, &request), &bytes[..]);
-    assert_eq!(decode(Api::WriteTxnMarkers, 2, &bytes), Ok(request));
-
-    let request = ApiVersionsRequest {
-        client_software_name: "a".into(),
-        client_software_version: "1".into(),
-        cluster_id: Some("c".into()),
-        node_id: 3,
-    };
-    let bytes = [2, b'a', 2, b'1', 2, b'c', 0, 0, 0, 3, 0];
-    assert_eq!(encode(Api::ApiVersions, 5, &request), &bytes[..]);
-    assert_eq!(decode(Api::ApiVersions, 5, &bytes), Ok(request));
-
-    let response = TxnOffsetCommitResponse {
-        topics: vec![TxnOffsetCommitResponseTopic {
-            topic_id: Uuid([9; 16]),
-            partitions: vec![PartitionCode { partition_index: 1, error_code: 3 }],
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
-    let mut bytes = vec![0, 0, 0, 0, 2];
-    bytes.extend_from_slice(&[9; 16]);
-    bytes.extend_from_slice(&[2, 0, 0, 0, 1, 0, 3, 0, 0, 0]);
-    assert_eq!(encode(Api::TxnOffsetCommit, 6, &response), bytes);
-    assert_eq!(decode(Api::TxnOffsetCommit, 6, &bytes), Ok(response));
+    let served: usize = Api::ALL.iter().map(|api| api.served().count()).sum();
+    assert_eq!(checked, 2 * served);
 }
 
 #[test]
 fn headers_are_as_the_oracle_writes_them() {
-    for api in known_to_oracle() {
+    for api in Api::ALL {
         let key = oracle::ApiKey::try_from(api.key()).expect("a key of Kafka's");
         for version in api.served() {
             let header = oracle::RequestHeader::default()
