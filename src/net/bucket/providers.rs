@@ -235,6 +235,8 @@ fn build(
             // Its default options would look like those of a metadata service to `Http`.
             let mut builder = GoogleCloudStorageBuilder::new()
                 .with_client_options(ClientOptions::new())
+                // Batches belong to the JSON API, which an endpoint of the XML API may lack.
+                .with_disable_bulk_delete(true)
                 .with_bucket_name(name);
             for (key, value) in options {
                 builder = builder.with_config(key.parse()?, value);

@@ -75,9 +75,13 @@ impl<'a> Refusal<'a> {
     }
 
     /// Returns true only for a 404 with the store's own error code, so that an unrelated server's 404 page cannot
-    /// make an object count as lost.
+    /// make an object count as lost. A listing gets that code when the store takes the bucket's name for a key.
     pub(super) fn is_missing_object(&self) -> bool {
-        self.response.status() == 404 && ["NoSuchKey", "BlobNotFound"].contains(&self.code.as_str())
+        let query = self.request.uri().query().unwrap_or_default();
+        let is_listing = query.split('&').any(|it| it == "list-type=2" || it == "comp=list");
+        !is_listing
+            && self.response.status() == 404
+            && ["NoSuchKey", "BlobNotFound"].contains(&self.code.as_str())
     }
 
     pub(super) fn is_passing(&self) -> bool {

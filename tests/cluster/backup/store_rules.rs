@@ -52,6 +52,16 @@ async fn uploads_ask_for_the_encryption_that_a_policy_requires() {
     stage.assert_restores(AT).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_listing_that_is_not_found_is_a_wrong_address_and_no_missing_object() {
+    let stage = Stage::new(0).await;
+    stage.run(CREATE, 0, "");
+    stage.bucket.script(|it| it.key.is_empty().then_some(Fault::Refuse(404, "NoSuchKey")));
+    for command in [CREATE, &format!("backup verify {AT}"), &format!("backup list {AT}")] {
+        stage.run(command, 1, "404 Not Found (NoSuchKey); check the URL");
+    }
+}
+
 /// The mock bucket also acts as the proxy, so the bucket's host name is never resolved.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_configured_proxy_leads_to_a_store_with_virtual_hosts() {
