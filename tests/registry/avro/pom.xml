@@ -9,7 +9,8 @@
     <dependency>
       <groupId>org.apache.avro</groupId>
       <artifactId>avro</artifactId>
-      <version>1.12.2</version>
+      <!-- The registry follows this version. Later ones parse some rare schemas differently, such as a type that is defined twice. -->
+      <version>1.12.0</version>
     </dependency>
   </dependencies>
 </project>
