@@ -57,6 +57,6 @@ use_rust_for() {
   conda_install "rust-$1" rust "rust-std-$1>=1.94" || fail "Rust has no library for $1; run 'rustup target add $1'"
   export PATH=$cache/rust-$1/bin:$PATH
   export "CARGO_TARGET_$(rustc --print host-tuple | tr a-z- A-Z_)_LINKER=cc"
-  # conda-forge's compiler may be a release behind.
-  if [[ $(rustc -V) == "rustc 1.94."* ]]; then export RUSTC_WORKSPACE_WRAPPER=$PWD/tests/arm/older-rustc; fi
+  # conda-forge's compiler may be some releases behind.
+  if [[ $(rustc -V) == "rustc 1.94."* ]]; then export RUSTC_WRAPPER=$PWD/tests/arm/older-rustc; fi
 }
