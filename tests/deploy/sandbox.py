@@ -57,6 +57,8 @@ class Container:
         # The image has curl for its health check and for the chart's preStop hook.
         for name, program in {"kontiki": BINARY, "curl": shutil.which("curl")}.items():
             self.add_program(program, f"/usr/bin/{name}")
+        # The loader finds libraries outside its default directories only through this file.
+        shutil.copy("/etc/ld.so.cache", self.path("/etc/ld.so.cache"))
         self.path("/proc").mkdir()
         for path, text in {"/etc/nsswitch.conf": "hosts: files\n", **files}.items():
             self.path(path).write_text(text)
