@@ -182,6 +182,8 @@ impl Trial {
                 }
                 self.site.end(ids, Signal::KILL).await;
                 self.site.nodes.values_mut().for_each(|node| node.may_give_up = true);
+                // The copy may list topics that were deleted since.
+                self.metadata.deleted.clear();
                 for &id in ids {
                     empty(&self.site.data(id))?;
                     copy(&self.site.directory.join(METADATA_COPY), &self.site.data(id))?;
