@@ -182,6 +182,8 @@ class Generator:
             [
                 f'syntax = "proto{2 if self.is_proto2 else 3}"; package {self.package};',
                 f'import {self.maybe("public")} "options.proto"; {self.option("file")}',
+                # Before the first message of a file, protoc takes any message inside a group for nested too deeply.
+                "message First {}",
                 *(self.definition("") for _ in range(3)),
                 self.maybe(f"service Calls {{ {method} {self.option('service')} }}"),
             ]
