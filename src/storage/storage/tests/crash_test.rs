@@ -80,6 +80,16 @@ struct Version {
     batches: Vec<Vec<u8>>,
     start: Offset,
     end: Offset,
+    /// The last sequence numbers of the producers whose deleted batches came before `batches`.
+    earlier_sequences: BTreeMap<i64, i32>,
+}
+
+impl Version {
+    /// A log that has no batches. It may still know the producers of deleted ones.
+    fn of_empty(log: &PartitionLog) -> Self {
+        let (start, end) = (log.start_offset(), log.end_offset());
+        Self { batches: Vec::new(), start, end, earlier_sequences: log.last_sequences() }
+    }
 }
 
 /// At `len` operations and later, up to the next moment, the log is `version` or becomes the next one.
@@ -172,17 +182,15 @@ impl Run {
                 if end < before {
                     // Nobody appends under an epoch that was cut.
                     self.epoch += 1;
-                    self.sequences = BTreeMap::new();
-                    let producers = replay(&self.version.batches);
-                    for (producer, last) in producers.last_sequences() {
-                        self.sequences.insert(producer, last + 1);
-                    }
+                    let earlier = self.version.earlier_sequences.clone().into_iter();
+                    let lasts = earlier.chain(replay(&self.version.batches).last_sequences());
+                    self.sequences = lasts.map(|(producer, last)| (producer, last + 1)).collect();
                 }
             }
             Step::TruncateFully { ahead } => {
                 let start = before + ahead;
                 self.log.truncate_fully(start).unwrap();
-                self.version = Version { batches: Vec::new(), start, end: start };
+                self.version = Version { start, end: start, ..Version::default() };
                 self.sequences.clear();
                 self.epoch += 1;
             }
@@ -233,7 +241,7 @@ impl Run {
             // A start reaches the disk lazily, and so does one that is ahead of all records.
             let (start, end) = (self.log.start_offset(), self.log.end_offset());
             if self.version.batches.is_empty() || end < self.version.start {
-                self.version = Version { batches: Vec::new(), start, end };
+                self.version = Version::of_empty(&self.log);
             } else {
                 self.version.start = start;
             }
@@ -256,13 +264,12 @@ impl Run {
         self.log.update_config(Arc::new(self.config.clone()));
         let files = scan_files(&self.disk.partition_path("t"));
         // A power loss may bring back the deleted batches before them.
-        let mut versions = self.moments.iter().rev().map(|moment| &moment.version.batches);
-        let batches = versions.find_map(|batches| {
-            let last = batches.iter().position(|bytes| Some(bytes) == files.last())?;
-            Some(batches[..=last].to_vec())
-        });
         let (start, end) = (self.log.start_offset(), self.log.end_offset());
-        self.version = Version { batches: batches.unwrap_or_default(), start, end };
+        let found = self.moments.iter().rev().find_map(|Moment { version, .. }| {
+            let last = version.batches.iter().position(|bytes| Some(bytes) == files.last())?;
+            Some(Version { batches: version.batches[..=last].to_vec(), start, end, ..version.clone() })
+        });
+        self.version = found.unwrap_or_else(|| Version::of_empty(&self.log));
         let sequences = self.log.last_sequences().into_iter();
         self.sequences = sequences.map(|(producer, last)| (producer, last + 1)).collect();
         self.epoch += 1;
@@ -562,6 +569,26 @@ fn a_deleted_segment_that_a_power_loss_brings_back_in_part_is_no_damage() {
         assert!(!log.is_damaged());
         assert_eq!((log.start_offset(), log.end_offset()), (start, start));
     }
+}
+
+#[test]
+fn a_producer_goes_on_after_all_its_batches_were_deleted_and_the_log_was_cut() {
+    let mut run = Run::with_journal(Durability::Fsync, 32 << 10);
+    let segments = |run: &Run| run.disk.files("t").iter().filter(|it| it.ends_with(".log")).count();
+    run.take(&Step::AppendIdempotent { producer: 0 });
+    let mut start = 0;
+    while segments(&run) < 2 {
+        start = run.version.end;
+        run.take(&Step::Append { records: 3 });
+    }
+    run.log.raise_start_offset(start).unwrap();
+    run.version.start = start;
+    wait_until("the first segment is deleted", || segments(&run) == 1);
+    let cut = Step::Truncate { percent: 0 };
+    let steps = [Step::Flush, Step::Interrupt { percent: 99 }, Step::Append { records: 1 }];
+    [&cut].into_iter().chain(&steps).chain([&cut]).for_each(|step| run.take(step));
+    run.take(&Step::AppendIdempotent { producer: 0 });
+    assert_eq!(run.log.last_sequences(), BTreeMap::from([(0, 3)]));
 }
 
 /// Without a manifest, the next start would trust whatever is left of them.
