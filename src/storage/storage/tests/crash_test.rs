@@ -261,8 +261,9 @@ impl Run {
         self.moments[last].is_interrupted = true;
 
         self.log = self.disk.open().pop().unwrap_or_else(|| self.disk.create("t", &self.config));
-        self.log.update_config(Arc::new(self.config.clone()));
+        // Once the log has its config, the housekeeper may roll and delete segments.
         let files = scan_files(&self.disk.partition_path("t"));
+        self.log.update_config(Arc::new(self.config.clone()));
         // A power loss may bring back the deleted batches before them.
         let (start, end) = (self.log.start_offset(), self.log.end_offset());
         let found = self.moments.iter().rev().find_map(|Moment { version, .. }| {
