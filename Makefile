@@ -19,7 +19,7 @@ export RUST_TEST_THREADS := $(or $(RUST_TEST_THREADS),$(call jobs,$(CORES) + 2,7
 # Three nodes on localhost, in the foreground. Ctrl-C stops them. `make run ARGS="--ephemeral"`.
 run: toolchain
 	@[ -x '$(or $(CARGO_TARGET_DIR),target)/release/kontiki' ] || \
-	echo 'The first build takes about 20 minutes on two slow cores, and up to 4 GB of memory. Later starts take a second.' >&2
+	echo 'The first build takes about 15 minutes on two fast cores, and up to 4 GB of memory. Later starts take a second.' >&2
 	cargo run --release --locked -- dev $(ARGS)
 
 # Lists the targets.
