@@ -2,7 +2,7 @@
 
 .PHONY: dist install-test macos-check workflow-check deploy-test image image-test kubernetes-test kafka-examples-test arm-test
 
-# A tarball, a .deb and a wheel for glibc 2.28, and the sources, in target/dist. Needs jq, Python and micromamba. BIN packs an existing binary.
+# A tarball, a .deb and a wheel for glibc 2.28, and the sources, in target/dist. Needs jq, Python, rustup and micromamba. BIN packs an existing binary.
 dist:
 	deploy/package/build
 
@@ -10,7 +10,7 @@ dist:
 install-test:
 	tests/install/run
 
-# Type-checks the workspace and its tests for macOS. Needs jq, and Rust's library for aarch64-apple-darwin or micromamba.
+# Type-checks the workspace and its tests for macOS. Needs jq and rustup.
 macos-check:
 	deploy/package/macos-check $(ARGS)
 

@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# The tools of a release, installed on first use into CACHE [default: ~/.cache/kontiki]. The caller defines `fail`.
+# The tools of a release, installed on first use by rustup or into CACHE [default: ~/.cache/kontiki].
+# The caller defines `fail`.
 
 readonly GLIBC_OLDEST=2.28
 cache=${CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kontiki}
@@ -31,14 +32,11 @@ install_old_system() {
   conda_install "${old_system##*/}" "sysroot_linux-$(uname -m | sed s/x86_//)=$GLIBC_OLDEST" libgcc patchelf
 }
 
-# Sets `profdata` to the llvm-profdata of rustc's LLVM version: rustup's if it is installed, or else conda-forge's.
+# Sets `profdata` to the llvm-profdata of the Rust toolchain. That of an older LLVM cannot read its profiles.
 find_profdata() {
-  local version
   profdata=$(rustc --print target-libdir)/../bin/llvm-profdata
-  [ ! -x "$profdata" ] || return 0
-  version=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
-  profdata=$cache/llvm-$version/bin/llvm-profdata
-  conda_install "llvm-$version" "llvm-tools=$version"
+  [ -x "$profdata" ] || rustup component add llvm-tools >&2 ||
+    fail "'llvm-profdata' is missing, and 'rustup component add llvm-tools' failed; PGO=0 builds without it"
 }
 
 # Prints the oldest supported glibc that has every symbol version which binary $1 asks for.
@@ -51,12 +49,8 @@ glibc_needed() {
   } | sort -V | tail -1
 }
 
-# Switches to conda-forge's Rust if the installed one has no library for target $1. Call it at the root of the repository.
-use_rust_for() {
-  [ ! -d "$(rustc --print target-libdir --target "$1")" ] || return 0
-  conda_install "rust-$1" rust "rust-std-$1>=1.94" || fail "Rust has no library for $1; run 'rustup target add $1'"
-  export PATH=$cache/rust-$1/bin:$PATH
-  export "CARGO_TARGET_$(rustc --print host-tuple | tr a-z- A-Z_)_LINKER=cc"
-  # conda-forge's compiler may be some releases behind.
-  if [[ $(rustc -V) == "rustc 1.94."* ]]; then export RUSTC_WRAPPER=$PWD/tests/arm/older-rustc; fi
+# Adds Rust's standard library for target $1, if it is missing.
+install_rust_target() {
+  [ -d "$(rustc --print target-libdir --target "$1")" ] || rustup target add "$1" >&2 ||
+    fail "Rust has no standard library for $1, and 'rustup target add $1' failed"
 }

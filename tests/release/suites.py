@@ -52,6 +52,7 @@ KUBERNETES = [
 IMAGE = [*NAMESPACES, Need("cargo"), *debian("buildah", "mmdebstrap", "runc", "umoci", "jq")]
 ARM = [
     *CARGO,
+    Need("rustup"),
     *debian("aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu", "qemu-aarch64:qemu-user"),
     Need("aarch64 C library", probe="ls /usr/aarch64-linux-gnu/include/stdio.h", apt="libc6-dev-arm64-cross"),
 ]
@@ -102,10 +103,10 @@ SUITES = [
     Suite(
         "install",
         "BIN= PGO=1 make install-test",
-        [*CARGO, ROOT, VENV, Need("micromamba"), *debian("jq", "ps:procps")],
+        [*CARGO, ROOT, VENV, Need("rustup"), Need("micromamba"), *debian("jq", "ps:procps")],
         seconds_max=3 * 3600,
     ),
-    Suite("macos", "make macos-check", [*CARGO, Need("micromamba"), *debian("jq")]),
+    Suite("macos", "make macos-check", [*CARGO, Need("rustup"), *debian("jq")]),
     Suite("workflow", "make workflow-check", [Need("micromamba")]),
     Suite("arm", "make arm-test", ARM),
     Suite("share-drill", "make share-drill", CARGO),
