@@ -19,6 +19,8 @@ use crate::types::NodeId;
 /// The offset of the restore cluster's ports from the ports of the cluster under test.
 const TARGET_PORT_OFFSET: u16 = 7;
 const TARGET_NODE: NodeId = NodeId(1);
+/// The name under which one topic is restored a second time.
+const COPY: &str = "copy";
 /// Long enough for the brokers to run a few retention checks.
 const RETENTION_CHECKS: Duration = Duration::from_millis(700);
 
@@ -75,6 +77,11 @@ impl Trial {
         }
         match &restored {
             Ok(()) => {
+                target.model = backed_up.clone();
+                if let Some(topic) = Box::pin(target.restore_copy(backup, self.steps)).await {
+                    self.remark(&format!("restore --topic {topic} --as {COPY}"));
+                }
+                // The originals have their own retention and compaction, and must not notice the copy.
                 target.model = backed_up;
                 target.judge_only_replicas().await;
                 target.model.reserve_schema_ids(&self.model);
@@ -94,6 +101,30 @@ impl Trial {
             findings.map(|it| Finding { text: format!("after a restore, {}", it.text), ..it }),
         );
         restored
+    }
+
+    /// Restores the topic that `choice` selects under another name, and checks the copy. Returns the original's name.
+    async fn restore_copy(&mut self, backup: &str, choice: usize) -> Option<String> {
+        let mut originals = self.model.partitions();
+        let topic = originals.get(choice.checked_rem(originals.len())?)?.topic.clone();
+        originals.retain(|it| it.topic == topic);
+        let arguments =
+            ["restore", backup, "--replication-factor", "1", "--topic", &topic, "--as", COPY];
+        let earlier = self.findings.len();
+        match self.command(&arguments).await {
+            Ok(()) => {
+                self.refresh().await;
+                for original in &originals {
+                    let copy = Partition { topic: COPY.to_owned(), index: original.index };
+                    Box::pin(self.judge_copy(&copy, original, TARGET_NODE)).await;
+                }
+            }
+            Err(miss) => self.findings.push(Finding::new(Anomaly::Blocked, None, miss.text)),
+        }
+        for finding in &mut self.findings[earlier..] {
+            finding.text = format!("in a copy of {topic}, {}", finding.text);
+        }
+        Some(topic)
     }
 
     /// Sets a cluster-wide default retention, and creates a topic that inherits it and holds old

@@ -201,6 +201,16 @@ impl Trial {
         partition: &Partition,
         node: NodeId,
     ) -> Option<Served> {
+        self.judge_copy(partition, partition, node).await
+    }
+
+    /// As [`Trial::judge_replica`], for a partition that must hold the records of the model's partition `original`.
+    pub(super) async fn judge_copy(
+        &mut self,
+        partition: &Partition,
+        original: &Partition,
+        node: NodeId,
+    ) -> Option<Served> {
         let (deadline, mut is_first) = (time::now() + self.options.heal_timeout, true);
         self.reads += 1;
         loop {
@@ -208,7 +218,7 @@ impl Trial {
             let findings = match self.read_replica(partition, node).await {
                 Ok(served) => {
                     let replicas = [(node, served)];
-                    let findings = self.model.judge_replicas(partition, &replicas);
+                    let findings = self.model.judge_replicas(original, &replicas);
                     if findings.is_empty() {
                         return replicas.into_iter().next().map(|(_, served)| served);
                     }
