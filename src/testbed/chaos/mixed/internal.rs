@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::admin::items;
+use super::pages::Pages;
 use super::producers::producer_of;
-use super::trial::{Done, Miss, Trial};
+use super::trial::{Done, Trial};
 use crate::metadata::InternalTopic;
 use crate::model::{Anomaly, Finding, StoredTransaction};
-use crate::types::time;
 
 /// The records per HTTP request when reading an internal topic; few, so that pages end inside batches and transactions.
 const PAGE_RECORDS: usize = 29;
@@ -68,12 +68,13 @@ impl Trial {
     /// that was not decoded.
     async fn replay(&mut self, topic: InternalTopic) -> Done<(Table, Vec<Finding>)> {
         let (topic, mut table, mut findings) = (topic.name(), Table::new(), Vec::new());
-        let mut position = "until=latest".to_owned();
+        let mut pages = Pages::new(self.options.heal_timeout);
         self.refresh().await;
         while self.metadata.topic_ids.contains_key(topic) {
             let path = format!(
                 "/v1/topics/{topic}/records?decode=true&read_committed=true\
-                 &limit={PAGE_RECORDS}&{position}"
+                 &limit={PAGE_RECORDS}&{}",
+                pages.position
             );
             let page = self.change("GET", &path, Value::Null).await?;
             for record in items(&page["records"]) {
@@ -85,12 +86,8 @@ impl Trial {
                     (Err(finding), _) | (_, Err(finding)) => findings.push(finding),
                 }
             }
-            if page["at_end"] == true {
+            if !pages.advance(&page)? {
                 break;
-            }
-            position = format!("cursor={}", page["cursor"].as_str().unwrap_or_default());
-            if time::now() > self.deadline {
-                return Err(Miss::unknown(format!("it does not end; {position}")));
             }
         }
         Ok((table, findings))

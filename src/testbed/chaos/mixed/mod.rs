@@ -19,6 +19,7 @@ mod link;
 mod member;
 mod mirrors;
 mod operations;
+mod pages;
 mod producers;
 mod read;
 mod schemas;

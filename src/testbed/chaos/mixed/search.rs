@@ -5,12 +5,12 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
 use super::admin::items;
+use super::pages::Pages;
 use super::trial::{Done, Miss, Trial};
 use super::wire::Whom;
 use crate::model::{Finding, ID_HEADER, Partition, Seen};
 use crate::net::fetch::BODY_SIZE_MAX;
 use crate::protocol::kafka::TIMESTAMP_EARLIEST;
-use crate::types::time;
 
 /// The URL-encoded regular expressions `[02468]$` and `[13579]$`, which match even and odd keys.
 const PATTERNS: [&str; 2] = ["%5B02468%5D%24", "%5B13579%5D%24"];
@@ -58,11 +58,12 @@ impl Trial {
         let Partition { topic, index } = partition;
         let mut found = Vec::new();
         for (remainder, pattern) in (0_u32..).zip(PATTERNS) {
-            let mut position = "until=latest".to_owned();
+            let mut pages = Pages::new(self.options.heal_timeout);
             loop {
                 let path = format!(
                     "/v1/topics/{topic}/records?partition={index}&read_committed={is_committed}\
-                     &grep={pattern}&regex=true&in=key&limit={limit}&{position}"
+                     &grep={pattern}&regex=true&in=key&limit={limit}&{}",
+                    pages.position
                 );
                 let page = self.change("GET", &path, Value::Null).await?;
                 for mut seen in items(&page["records"]).map(seen) {
@@ -70,12 +71,8 @@ impl Trial {
                     seen.record = seen.record.filter(|it| it.key % 2 == remainder);
                     found.push(seen);
                 }
-                if page["at_end"] == true {
+                if !pages.advance(&page)? {
                     break;
-                }
-                position = format!("cursor={}", page["cursor"].as_str().unwrap_or_default());
-                if time::now() > self.deadline {
-                    return Err(Miss::unknown(format!("it does not end; {position}")));
                 }
             }
         }
