@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki::client::{Client, ProducerConfig, Record};
+use kontiki::client::{Client, Producer, ProducerConfig, Record};
 use tokio::time::Instant;
 
 use crate::harness::{Cluster, DEADLINE, eventually};
@@ -66,6 +66,42 @@ async fn a_slow_leader_or_follower_delays_no_write_transaction_or_offset_commit(
     cluster.finish();
 }
 
+/// Writes one record to the topic `t`, and returns how long its acknowledgement took.
+async fn timed_write(producer: &Producer) -> Duration {
+    let started = Instant::now();
+    producer.send(Record::to("t").value("v")).await.unwrap().await.unwrap();
+    started.elapsed()
+}
+
+async fn commit_without_the_slow_node(producer: &Producer) {
+    eventually("a write is committed without the slow node's sync", || async {
+        let took = timed_write(producer).await;
+        (took < Duration::from_millis(SLOW_SYNC_MS)).then_some(()).ok_or(format!("{took:?}"))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_in_page_cache_mode_is_no_part_of_a_majority() {
+    let mut cluster = Cluster::start_with(&[("auto.demotion.enable", "false")]).await;
+    let slow = cluster.controller().await % 3 + 1;
+    let (leader, unsynced) = (slow % 3 + 1, (slow + 1) % 3 + 1);
+    command(&cluster, &format!("broker config {unsynced} --set log.durability=page-cache"));
+    let assignment = format!("--assign 0={leader},{unsynced},{slow}");
+    command(&cluster, &format!("topic create t {assignment} --config log.sync.replicas=majority"));
+    let producer = cluster.client().await.producer(ProducerConfig::default());
+    cluster.node(slow).delay_syncs(SLOW_SYNC_MS);
+    for _ in 0..4 {
+        let took = timed_write(&producer).await;
+        assert!(took >= Duration::from_millis(SLOW_SYNC_MS), "acknowledged after {took:?}");
+    }
+
+    command(&cluster, &format!("broker config {unsynced} --set log.durability=fsync"));
+    commit_without_the_slow_node(&producer).await;
+    cluster.node(slow).delay_syncs(0);
+    cluster.finish();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_status_names_the_replicas_that_an_election_waits_for() {
     let mut cluster = Cluster::start_with(&[("auto.demotion.enable", "false")]).await;
@@ -75,13 +111,7 @@ async fn the_status_names_the_replicas_that_an_election_waits_for() {
     command(&cluster, &format!("topic create t {assignment} --config log.sync.replicas=majority"));
     let producer = cluster.client().await.producer(ProducerConfig::default());
     cluster.node(slow).delay_syncs(SLOW_SYNC_MS);
-    eventually("a write is committed without the slow node's sync", || async {
-        let started = Instant::now();
-        producer.send(Record::to("t").value("v")).await.unwrap().await.unwrap();
-        let took = started.elapsed();
-        (took < Duration::from_millis(SLOW_SYNC_MS)).then_some(()).ok_or(format!("{took:?}"))
-    })
-    .await;
+    commit_without_the_slow_node(&producer).await;
 
     // None may live to see that another has died.
     members.iter().for_each(|id| cluster.pause(*id));

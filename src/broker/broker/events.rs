@@ -93,6 +93,10 @@ impl PartitionEvents for Events {
         self.publication.with_image(|image| image.sync_quorum(partition))
     }
 
+    fn has_page_cache_replica(&self, partition: TopicIdPartition) -> bool {
+        self.publication.with_image(|image| image.has_page_cache_replica(partition))
+    }
+
     fn quorum_change_wanted(&self, partition: TopicIdPartition, change: QuorumChange) {
         self.quorum_changes.want(partition, change);
     }

@@ -106,9 +106,8 @@ impl MetadataImage {
     ) -> Option<SyncQuorum> {
         let (topic, state) = self.topic_and_partition(id)?;
         let is_wanted = |node: &NodeId| {
-            let config = |key| self.config_on(*node, &topic.name, key);
-            config(SYNC_REPLICAS) == Some("majority")
-                && config("log.durability") != Some("page-cache")
+            self.config_on(*node, &topic.name, SYNC_REPLICAS) == Some("majority")
+                && !self.uses_page_cache(*node, &topic.name)
         };
         if self.format_level() < SYNC_QUORUM_LEVEL || !isr.iter().any(is_wanted) {
             return None;
@@ -116,6 +115,19 @@ impl MetadataImage {
         let min_isr = self.min_isr(&topic.name).of(state.settled_count());
         let has_effect = SyncQuorum::syncs_needed(isr.len(), min_isr) < isr.len();
         has_effect.then(|| SyncQuorum::new(isr.to_vec(), 0))
+    }
+
+    /// Whether an in-sync replica of the partition `id` is in page-cache mode, and so reports appends as if they were
+    /// synced.
+    #[doc(hidden)]
+    pub fn has_page_cache_replica(&self, id: TopicIdPartition) -> bool {
+        self.topic_and_partition(id).is_some_and(|(topic, state)| {
+            state.isr.iter().any(|node| self.uses_page_cache(*node, &topic.name))
+        })
+    }
+
+    fn uses_page_cache(&self, node: NodeId, topic: &str) -> bool {
+        self.config_on(node, topic, "log.durability") == Some("page-cache")
     }
 
     /// The value that a topic has on one broker for a config whose default has the same name.

@@ -48,6 +48,11 @@ pub trait PartitionEvents: Send + Sync {
     fn sync_quorum(&self, _partition: TopicIdPartition) -> Option<SyncQuorum> {
         None
     }
+    /// Whether an in-sync replica of the partition is in page-cache mode, by the published image.
+    #[doc(hidden)]
+    fn has_page_cache_replica(&self, _partition: TopicIdPartition) -> bool {
+        false
+    }
     /// The leader needs this change of its sync quorum. Repeated at each tick until the image has it.
     #[doc(hidden)]
     fn quorum_change_wanted(&self, _partition: TopicIdPartition, _change: QuorumChange) {}

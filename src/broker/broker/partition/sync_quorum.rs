@@ -29,12 +29,14 @@ impl Partition {
         };
         let is_wanted = self.log.settings().sync_replicas == SyncReplicas::Majority
             && !self.log.is_page_cache()
+            && !self.events.has_page_cache_replica(self.id)
             && self.events.format_level() >= SYNC_QUORUM_LEVEL;
         let effects = leader.set_sync_quorum(stored, is_wanted, context);
         self.take_effects(state, effects, after);
     }
 
-    /// A follower in page-cache mode may count towards the majority of a leader in fsync mode, so it must sync too.
+    /// A follower that changes to page-cache mode counts towards the majority until its leader has given up the sync
+    /// quorum, so it must keep syncing until then.
     pub(super) fn sync_for_quorum(&self, state: &State) {
         if state.reports_appends && self.log.flushed_offset() < self.log.end_offset() {
             self.log.flush_soon();
