@@ -214,7 +214,11 @@ impl Subject<'_> {
         if broker.fenced {
             let because = self.image.absences.get(&node_id).map(|absence| &*absence.because);
             absences.push(match because.filter(|because| !because.is_empty()) {
-                Some(because) => format!("broker {node_id} is fenced ({because})"),
+                Some(because) => {
+                    let request = format!("fence broker {node_id}: ");
+                    let cause = because.strip_prefix(&request).unwrap_or(because);
+                    format!("broker {node_id} is fenced ({cause})")
+                }
                 None => format!("broker {node_id} is fenced: it is down or unreachable"),
             });
         }
@@ -489,6 +493,23 @@ mod tests {
             explanation.advice,
             ["do not stop any of nodes 1, 2: acks=all would be refused"]
         );
+    }
+
+    #[test]
+    fn a_fenced_replica_is_listed_with_the_cause() {
+        let mut image = image_with_topic("t", 1);
+        let broker_epoch = image.broker(NodeId(3)).unwrap().broker_epoch;
+        let fence = BrokerChangeRecord {
+            node_id: NodeId(3),
+            broker_epoch,
+            fenced: Some(true),
+            in_controlled_shutdown: None,
+        };
+        apply(&mut image, vec![MetadataRecord::BrokerChange(fence)]);
+        let because = "fence broker 3: no heartbeat for 700 ms".to_owned();
+        image.absences.insert(NodeId(3), crate::metadata::Absence { since_ms: 0, because });
+        let replicas = image.explain("t", 0, &nodes(&[1, 2, 3])).unwrap().replicas;
+        assert_eq!(replicas[2].reasons[0], "broker 3 is fenced (no heartbeat for 700 ms)");
     }
 
     #[test]
