@@ -116,7 +116,7 @@ impl Trial {
                 self.refresh().await;
                 for original in &originals {
                     let copy = Partition { topic: COPY.to_owned(), index: original.index };
-                    Box::pin(self.judge_copy(&copy, original, TARGET_NODE)).await;
+                    self.judge_restored(&copy, original).await;
                 }
             }
             Err(miss) => self.findings.push(Finding::new(Anomaly::Blocked, None, miss.text)),
@@ -160,17 +160,18 @@ impl Trial {
     async fn judge_only_replicas(&mut self) {
         self.refresh().await;
         for partition in self.model.partitions() {
-            if self.metadata.facts.find_partition(&partition).is_none()
-                && !self.metadata.facts.is_stale
-            {
-                self.findings.push(Finding::new(
-                    Anomaly::Lost,
-                    Some(&partition),
-                    "it does not exist".to_owned(),
-                ));
-            } else {
-                Box::pin(self.judge_replica(&partition, TARGET_NODE)).await;
-            }
+            self.judge_restored(&partition, &partition).await;
+        }
+    }
+
+    /// Checks that a restored partition exists, and holds the records of the model's partition `original`.
+    async fn judge_restored(&mut self, partition: &Partition, original: &Partition) {
+        let facts = &self.metadata.facts;
+        if facts.find_partition(partition).is_none() && !facts.is_stale {
+            let text = "it does not exist".to_owned();
+            self.findings.push(Finding::new(Anomaly::Lost, Some(partition), text));
+        } else {
+            Box::pin(self.judge_copy(partition, original, TARGET_NODE)).await;
         }
     }
 
