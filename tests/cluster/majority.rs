@@ -73,31 +73,44 @@ async fn timed_write(producer: &Producer) -> Duration {
     started.elapsed()
 }
 
-async fn commit_without_the_slow_node(producer: &Producer) {
+async fn commit_without_the_slow_node(producer: &Producer, sync_ms: u64) {
     eventually("a write is committed without the slow node's sync", || async {
         let took = timed_write(producer).await;
-        (took < Duration::from_millis(SLOW_SYNC_MS)).then_some(()).ok_or(format!("{took:?}"))
+        (took < Duration::from_millis(sync_ms)).then_some(()).ok_or(format!("{took:?}"))
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_in_page_cache_mode_is_no_part_of_a_majority() {
+    /// Short enough for the node to stay in the ISR although it acknowledges only syncs.
+    const SYNC_MS: u64 = 200;
     let mut cluster = Cluster::start_with(&[("auto.demotion.enable", "false")]).await;
     let slow = cluster.controller().await % 3 + 1;
     let (leader, unsynced) = (slow % 3 + 1, (slow + 1) % 3 + 1);
     command(&cluster, &format!("broker config {unsynced} --set log.durability=page-cache"));
     let assignment = format!("--assign 0={leader},{unsynced},{slow}");
     command(&cluster, &format!("topic create t {assignment} --config log.sync.replicas=majority"));
-    let producer = cluster.client().await.producer(ProducerConfig::default());
-    cluster.node(slow).delay_syncs(SLOW_SYNC_MS);
-    for _ in 0..4 {
+    let client = cluster.client().await;
+    let producer = client.producer(ProducerConfig::default());
+    let epoch =
+        async || client.admin().describe_topic("t").await.unwrap().partitions[0].partition_epoch;
+    let first_epoch = epoch().await;
+    cluster.node(slow).delay_syncs(SYNC_MS);
+    eventually("the delay takes effect", || async {
         let took = timed_write(&producer).await;
-        assert!(took >= Duration::from_millis(SLOW_SYNC_MS), "acknowledged after {took:?}");
+        (took >= Duration::from_millis(SYNC_MS)).then_some(()).ok_or(format!("{took:?}"))
+    })
+    .await;
+    for _ in 0..8 {
+        let took = timed_write(&producer).await;
+        // A write need not wait for a node that a stall of the machine has taken out of the ISR.
+        let is_right = took >= Duration::from_millis(SYNC_MS) || epoch().await != first_epoch;
+        assert!(is_right, "acknowledged after {took:?}");
     }
 
     command(&cluster, &format!("broker config {unsynced} --set log.durability=fsync"));
-    commit_without_the_slow_node(&producer).await;
+    commit_without_the_slow_node(&producer, SYNC_MS).await;
     cluster.node(slow).delay_syncs(0);
     cluster.finish();
 }
@@ -111,7 +124,7 @@ async fn the_status_names_the_replicas_that_an_election_waits_for() {
     command(&cluster, &format!("topic create t {assignment} --config log.sync.replicas=majority"));
     let producer = cluster.client().await.producer(ProducerConfig::default());
     cluster.node(slow).delay_syncs(SLOW_SYNC_MS);
-    commit_without_the_slow_node(&producer).await;
+    commit_without_the_slow_node(&producer, SLOW_SYNC_MS).await;
 
     // None may live to see that another has died.
     members.iter().for_each(|id| cluster.pause(*id));
