@@ -6,7 +6,7 @@
 release-check:
 	tests/release/run $(ARGS)
 
-# Compiles a program that uses the whole Rust API of b65ab687. `make test` includes it.
+# Compiles a program that uses the whole Rust API of the last release. `make test` includes it.
 api-check:
 	cargo test --locked --test released-api
 

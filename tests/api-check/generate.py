@@ -37,6 +37,10 @@ def is_hidden(item: Json) -> bool:
     return {"other": "#[doc(hidden)]"} in item["attrs"]
 
 
+def is_promised(member: Json, path: str) -> bool:
+    return not is_hidden(member) or path in RELEASED_HIDDEN
+
+
 class Crate:
     """Writes the checks of the items that one crate defines."""
 
@@ -116,7 +120,8 @@ class Crate:
                 yield user.function(f"it: {path}", f"impl {syntax.bounds(it['bounds']) or 'Sized'}", "it")
                 required.append(f"type {item['name']} = {path};")
                 continue
-            yield member(syntax, user, item, path)
+            if is_promised(item, path):
+                yield member(syntax, user, item, path)
             if kind == "assoc_const" and it["value"] is None:
                 required.append(f"const {item['name']}: {self.syntax.type(it['type'])} = panic!();")
             elif kind == "function" and not it["has_body"]:
@@ -146,12 +151,16 @@ class Crate:
                 continue
             try:
                 owner = self.syntax.type(block["for"])
+            except UnnameableError:
+                # Programs cannot name an internal type, so its impls are no part of the API.
+                continue
+            try:
                 syntax = replace(self.syntax, self_type=owner)
                 generics, items = syntax.generics(block["generics"]), self.items(block["items"])
                 if not block["trait"]:
                     for it in items:
                         path = f"<{owner}>::{it['name']}"
-                        if not is_hidden(it) or path in RELEASED_HIDDEN:
+                        if is_promised(it, path):
                             yield owner, member(syntax, generics, it, path)
                     continue
                 name = block["trait"]["path"].split("::")[-1]

@@ -74,6 +74,7 @@ class Checks(unittest.TestCase):
 
     def test_hidden_members_may_change(self) -> None:
         source = "pub struct It { #[doc(hidden)] pub a: u8 } impl It { #[doc(hidden)] pub fn b(_: u8) {} }"
+        source += "pub trait Events { #[doc(hidden)] fn c(&self, _: u8) {} }"
         self.generate(sample=source)
         self.assertEqual(self.errors(sample=source.replace("u8", "u16")), "")
 
