@@ -64,11 +64,11 @@ test-slow: toolchain
 
 # Only unit tests. `make unit CRATE=storage ARGS=journal` builds none of the crates above that one.
 unit:
-	cargo test --locked --lib $(if $(CRATE),--package kontiki-$(CRATE)) $(ARGS)
+	cargo test --locked --lib $(if $(CRATE),--package kontiki-$(CRATE),--bins) $(ARGS)
 
 # The unit tests, with the code for systems other than Linux.
 portable-test:
-	cargo test --locked --lib --no-fail-fast --features portable -- $(ARGS)
+	cargo test --locked --lib --bins --no-fail-fast --features portable -- $(ARGS)
 
 # rustfmt and clippy on the files added since 57761fd, tests included. Any warning fails.
 lint:
@@ -105,7 +105,7 @@ chaos:
 
 # Rewrites the generated pages in docs/.
 docs:
-	KONTIKI_DOCS=write cargo test --locked --lib generated_docs_
+	KONTIKI_DOCS=write cargo test --locked --lib --bins generated_docs_
 
 # The reference of the Rust API, in target/doc.
 doc:

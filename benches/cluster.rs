@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use harness::Cluster;
 use kontiki::client::{ProducerConfig, Record};
-use kontiki::types::time;
+use kontiki_protocol::types::time;
 
 const RECORD_SIZE: usize = 1000;
 const PARTITIONS: i32 = 6;

@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kontiki::metadata::config::{CleanupPolicy, Durability, TopicConfig};
-use kontiki::record::{BatchBuilder, Compression};
-use kontiki::storage::{
+use kontiki_control::metadata::config::{CleanupPolicy, Durability, TopicConfig};
+use kontiki_protocol::record::{BatchBuilder, Compression};
+use kontiki_storage::storage::{
     Admission, CompactionConfig, CompactionFigures, LogDirs, Owner, PartitionLog, StorageConfig,
 };
-use kontiki::types::{LeaderEpoch, NodeId, TopicPartition, Uuid, time};
+use kontiki_protocol::types::{LeaderEpoch, NodeId, TopicPartition, Uuid, time};
 
 const KEYS: u64 = 10_000_000;
 const RECORDS: u64 = 2 * KEYS;

@@ -13,9 +13,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use harness::Cluster;
 use harness::kafka::AsyncConnection;
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::*;
-use kontiki::types::time;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::types::time;
 use tokio::sync::Mutex;
 
 const GROUPS: usize = 1_000;

@@ -22,9 +22,9 @@ use std::time::Duration;
 use bytes::BytesMut;
 use harness::Cluster;
 use harness::kafka::{decode, frame, read_frame, read_frame_into};
-use kontiki::protocol::kafka::*;
-use kontiki::record::{BatchBuilder, Compression};
-use kontiki::types::time;
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::record::{BatchBuilder, Compression};
+use kontiki_protocol::types::time;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 const TOPIC: &str = "bench";

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use harness::{Cluster, DEADLINE, kontiki};
 use kontiki::client::{NewTopic, Producer, ProducerConfig, Record};
-use kontiki::types::{NodeId, time};
+use kontiki_protocol::types::{NodeId, time};
 use serde_json::Value;
 use tokio::time::sleep;
 

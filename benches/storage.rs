@@ -10,12 +10,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki::metadata::config::{Durability, TopicConfig};
-use kontiki::record::{BatchBuilder, Compression, ProduceRules, validate};
-use kontiki::storage::{
+use kontiki_control::metadata::config::{Durability, TopicConfig};
+use kontiki_protocol::record::{BatchBuilder, Compression, ProduceRules, validate};
+use kontiki_storage::storage::{
     Admission, CompactionConfig, LogDirs, OnDurable, Owner, PartitionLog, StorageConfig,
 };
-use kontiki::types::{LeaderEpoch, NodeId, TopicPartition, Uuid, time};
+use kontiki_protocol::types::{LeaderEpoch, NodeId, TopicPartition, Uuid, time};
 use tokio::sync::watch;
 
 const RECORD_SIZE: usize = 1000;

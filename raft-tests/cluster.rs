@@ -7,17 +7,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kontiki::controller::{
+use kontiki_control::controller::{
     ControllerCall, ControllerReply, ControllerRequest, HeartbeatRequest, Refusal,
     RegisterBrokerRequest,
 };
-use kontiki::metadata::{MetadataImage, RegisterBrokerRecord};
-use kontiki::net::{BoxFuture, Error as NetError, Identity, ProbeOutcome, Reply};
-use kontiki::protocol::native::{Frame, Kind, NodeHello, QuorumStatus, Refused, WhoAmIReply};
-use kontiki::quorum::state_machine::Fault;
-use kontiki::quorum::transport::{Router, Transport};
-use kontiki::quorum::{Error, MetaDirectory, Quorum, QuorumConfig, directory};
-use kontiki::types::{BrokerEpoch, Endpoints, HostPort, NodeId};
+use kontiki_control::metadata::{MetadataImage, RegisterBrokerRecord};
+use kontiki_net::{BoxFuture, Error as NetError, Identity, ProbeOutcome, Reply};
+use kontiki_protocol::protocol::native::{Frame, Kind, NodeHello, QuorumStatus, Refused, WhoAmIReply};
+use kontiki_quorum::state_machine::Fault;
+use kontiki_quorum::transport::{Router, Transport};
+use kontiki_quorum::{Error, MetaDirectory, Quorum, QuorumConfig, directory};
+use kontiki_protocol::types::{BrokerEpoch, Endpoints, HostPort, NodeId};
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use kontiki::controller::{ControllerReply, ControllerRequest, CreatableTopic, Refusal};
-use kontiki::protocol::ErrorCode;
-use kontiki::types::{NodeId, Uuid};
+use kontiki_control::controller::{ControllerReply, ControllerRequest, CreatableTopic, Refusal};
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::types::{NodeId, Uuid};
 use tokio::task::JoinHandle;
 
 use crate::cluster::{Cluster, Node, eventually, hello, registration};
@@ -215,7 +215,7 @@ async fn a_twin_of_a_living_broker_is_refused() {
     let cluster = Cluster::started(3).await;
     let beats = unfenced(&cluster, &[1, 2, 3]).await;
     let living = &cluster.node(3).identity;
-    let twin = kontiki::net::Identity::new(NodeId(3), living.directory_id, living.cluster_id());
+    let twin = kontiki_net::Identity::new(NodeId(3), living.directory_id, living.cluster_id());
     match cluster.node(1).submit(registration(&twin)).await {
         Ok(Err(Refusal { code: ErrorCode::DuplicateBrokerRegistration, .. })) => {}
         other => panic!("a twin was registered: {other:?}"),
@@ -235,7 +235,7 @@ async fn a_registration_replaces_only_the_process_that_was_probed_for_it() {
     let node = cluster.node(1);
     node.register().await;
     let life =
-        || kontiki::net::Identity::new(NodeId(9), Uuid([9; 16]), node.identity.cluster_id());
+        || kontiki_net::Identity::new(NodeId(9), Uuid([9; 16]), node.identity.cluster_id());
     let holder = || node.quorum.image().broker(NodeId(9)).map(|it| it.registration.incarnation);
     // First without a predecessor, and then with a dead one.
     for _ in 0..2 {

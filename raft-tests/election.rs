@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use kontiki::controller::ControllerReply;
-use kontiki::quorum::Error;
-use kontiki::types::NodeId;
+use kontiki_control::controller::ControllerReply;
+use kontiki_quorum::Error;
+use kontiki_protocol::types::NodeId;
 
 use crate::cluster::{Cluster, eventually};
 

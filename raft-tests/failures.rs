@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kontiki::controller::{
+use kontiki_control::controller::{
     ConfigChange, ConfigOperation, ControllerCall, ControllerReply, ControllerRequest,
 };
-use kontiki::types::{ConfigResource, NodeId};
+use kontiki_protocol::types::{ConfigResource, NodeId};
 use tokio::time::Instant;
 
 use crate::cluster::{Cluster, eventually};

@@ -1,10 +1,10 @@
 //! Forming and joining, with crashes and with mistakes.
 
-use kontiki::codec;
-use kontiki::net::Identity;
-use kontiki::protocol::native::{Frame, JoinReply, JoinRequest, Kind, NodeHello, QuorumStatus};
-use kontiki::quorum::{Error, MetaDirectory};
-use kontiki::types::{BrokerEpoch, NodeId, random};
+use kontiki_protocol::codec;
+use kontiki_net::Identity;
+use kontiki_protocol::protocol::native::{Frame, JoinReply, JoinRequest, Kind, NodeHello, QuorumStatus};
+use kontiki_quorum::{Error, MetaDirectory};
+use kontiki_protocol::types::{BrokerEpoch, NodeId, random};
 use tokio::time::timeout;
 
 use crate::cluster::{Cluster, PATIENCE, address, eventually};
@@ -190,7 +190,7 @@ async fn a_member_may_move_while_the_leader_needs_it_for_a_majority() {
     cluster.kill(node).await;
     let remaining = 3 - node;
     eventually("the lease ends", async || {
-        let request = kontiki::controller::ControllerRequest::DescribeQuorum;
+        let request = kontiki_control::controller::ControllerRequest::DescribeQuorum;
         let answer =
             timeout(std::time::Duration::from_secs(1), cluster.node(remaining).submit(request))
                 .await;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use kontiki::controller::{ControllerReply, ControllerRequest};
-use kontiki::quorum::recover::recover;
-use kontiki::types::NodeId;
+use kontiki_control::controller::{ControllerReply, ControllerRequest};
+use kontiki_quorum::recover::recover;
+use kontiki_protocol::types::NodeId;
 
 use crate::cluster::{Cluster, eventually};
 

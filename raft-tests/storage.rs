@@ -6,11 +6,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kontiki::metadata::{BATCH_VERSION, MetadataBatch, MetadataRecord};
-use kontiki::quorum::log_store::LogStore;
-use kontiki::quorum::raft::{Entry, Proposal, TypeConfig, Vote};
-use kontiki::quorum::snapshot_store::SnapshotStore;
-use kontiki::quorum::state_machine::{Fault, StateMachine};
+use kontiki_control::metadata::{BATCH_VERSION, MetadataBatch, MetadataRecord};
+use kontiki_quorum::log_store::LogStore;
+use kontiki_quorum::raft::{Entry, Proposal, TypeConfig, Vote};
+use kontiki_quorum::snapshot_store::SnapshotStore;
+use kontiki_quorum::state_machine::{Fault, StateMachine};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -43,7 +43,7 @@ async fn openraft_s_suite_passes_on_our_store() {
 fn entry(index: u64, size: usize) -> Entry {
     let value = Some("x".repeat(size));
     let record = MetadataRecord::Config {
-        resource: kontiki::types::ConfigResource::Cluster,
+        resource: kontiki_protocol::types::ConfigResource::Cluster,
         key: index.to_string(),
         value,
     };

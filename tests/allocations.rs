@@ -19,9 +19,9 @@ use bytes::BytesMut;
 use kontiki::client::{Client, NewTopic};
 use kontiki::config::Config;
 use kontiki::node::Node;
-use kontiki::protocol::kafka::*;
-use kontiki::record::{BatchBuilder, Compression};
-use kontiki::types::time;
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::record::{BatchBuilder, Compression};
+use kontiki_protocol::types::time;
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 
 #[global_allocator]

@@ -1,14 +1,10 @@
 # Tests with earlier releases, other clients and other systems.
 
-.PHONY: registry-test usage-test application-test release-check api-check upgrade-test compat security-test snippets-test ecosystem link-test differential-test bucket-test tier-test alerts-test api-test console-test sso-test exactly-once
+.PHONY: registry-test usage-test application-test release-check upgrade-test compat security-test snippets-test ecosystem link-test differential-test bucket-test tier-test alerts-test api-test console-test sso-test exactly-once
 
 # Every suite that CI leaves out, against one release binary or BIN. SUITES selects some; ARGS=--install only installs.
 release-check:
 	tests/release/run $(ARGS)
-
-# Compiles a program that uses the whole Rust API of the last release. `make test` includes it.
-api-check:
-	cargo test --locked --test released-api
 
 # Rolling upgrades under load from each release, or only from the commit FROM, to BIN or a debug build.
 upgrade-test:

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use kontiki::client::{NewTopic, ProducerConfig, Record};
-use kontiki::types::{NodeId, time};
+use kontiki_protocol::types::{NodeId, time};
 
 use super::harness::{Cluster, kontiki, request};
 use super::{Leader, RECORD_SIZE, ROUNDS, compare, latencies};

@@ -3,7 +3,7 @@
 #![no_main]
 
 use bytes::BytesMut;
-use kontiki::protocol::kafka::{Api, Reader, RequestHeader};
+use kontiki_protocol::protocol::kafka::{Api, Reader, RequestHeader};
 
 kontiki_fuzz::target!(64 << 20, |input| {
     let mut frame = Reader::new(BytesMut::from(input));

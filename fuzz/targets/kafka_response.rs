@@ -3,7 +3,7 @@
 #![no_main]
 
 use bytes::BytesMut;
-use kontiki::protocol::kafka::Api;
+use kontiki_protocol::protocol::kafka::Api;
 
 kontiki_fuzz::target!(64 << 20, |input| {
     let [key, version, body @ ..] = input else { return };

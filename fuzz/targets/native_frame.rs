@@ -2,9 +2,9 @@
 
 #![no_main]
 
-use kontiki::codec;
-use kontiki::controller::ControllerCall;
-use kontiki::protocol::native::{self, FRAME_HEADER_SIZE, FrameHeader};
+use kontiki_protocol::codec;
+use kontiki_control::controller::ControllerCall;
+use kontiki_protocol::protocol::native::{self, FRAME_HEADER_SIZE, FrameHeader};
 
 const FRAME_SIZE_MAX: usize = 16 << 20;
 
@@ -23,6 +23,6 @@ kontiki_fuzz::target!(64 << 20, |input| {
         4 => read::<native::ListOffsetsRequest>(body),
         5 => read::<native::MetadataRequest>(body),
         6 => read::<native::DeleteRecordsRequest>(body),
-        _ => read::<kontiki::metadata::MetadataBatch>(body),
+        _ => read::<kontiki_control::metadata::MetadataBatch>(body),
     }
 });

@@ -5,7 +5,7 @@
 use std::fs;
 use std::sync::OnceLock;
 
-use kontiki::storage::inspect::{read, verify};
+use kontiki_storage::storage::inspect::{read, verify};
 use tempfile::TempDir;
 
 const NAMES: [&str; 7] = [

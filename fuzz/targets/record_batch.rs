@@ -2,7 +2,7 @@
 
 #![no_main]
 
-use kontiki::record::{
+use kontiki_protocol::record::{
     Compression, DECOMPRESSED_SIZE_MAX, ProduceRules, batches, records, select, validate,
     visit_timestamps,
 };

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 static CHECK: LazyLock<fn(&[u8])> = LazyLock::new(|| {
     let name = std::env::var("PARSER").unwrap_or_default();
-    kontiki::fuzzing::find_parser(&name).expect("PARSER names a directory of fuzz/seeds")
+    kontiki_node::fuzzing::find_parser(&name).expect("PARSER names a directory of fuzz/seeds")
 });
 
 kontiki_fuzz::target!(256 << 20, |input| {

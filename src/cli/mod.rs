@@ -116,7 +116,7 @@ enum Command {
 }
 
 /// Parses the command line of this process, does what it says, and returns the code to exit with.
-pub fn run() -> ExitCode {
+pub(crate) fn run() -> ExitCode {
     crate::security::sasl::gssapi::export_krb5_config();
     let matches = Cli::command().get_matches();
     let cli = Cli::from_arg_matches(&matches)

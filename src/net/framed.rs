@@ -59,7 +59,6 @@ impl FrameReader {
     }
 
     /// A second handle of the connection, with which another task can shut it down.
-    #[doc(hidden)]
     pub fn duplicate_socket(&self) -> io::Result<socket2::Socket> {
         match &self.socket {
             Stream::Plain(socket) => socket2::SockRef::from(socket.as_ref()).try_clone(),
@@ -75,7 +74,6 @@ impl FrameReader {
     }
 
     /// Grows while a frame arrives.
-    #[doc(hidden)]
     pub fn buffered_size(&self) -> usize {
         self.buffer.len()
     }
@@ -105,14 +103,12 @@ impl FrameReader {
     }
 
     /// Whether [`FrameReader::read_frame`] has a whole frame without reading.
-    #[doc(hidden)]
     pub fn has_frame(&self) -> bool {
         let length = self.buffer.split_first_chunk();
         length.is_some_and(|(length, rest)| rest.len() >= u32::from_be_bytes(*length) as usize)
     }
 
     /// Waits for the first bytes of a frame or the end of the stream, without holding a buffer. Cancel safe.
-    #[doc(hidden)]
     pub async fn wait_idle(&mut self) -> io::Result<()> {
         if self.buffer.is_empty() {
             read_pooled(&mut self.socket, &mut self.buffer, READ_SIZE).await?;
@@ -137,7 +133,6 @@ impl FrameReader {
     }
 
     /// The header stays in the buffer.
-    #[doc(hidden)]
     pub async fn read_header(&mut self) -> io::Result<Option<FrameHeader>> {
         while self.buffer.len() < FRAME_HEADER_SIZE {
             self.buffer.reserve(READ_SIZE);
@@ -181,7 +176,6 @@ impl FrameWriter {
     }
 
     /// As [`FrameWriter::write_parts`], with any number of parts.
-    #[doc(hidden)]
     pub async fn write_chain(&mut self, mut parts: impl Buf) -> io::Result<()> {
         self.socket.write_all_buf(&mut parts).await?;
         self.socket.flush().await

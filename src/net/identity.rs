@@ -56,12 +56,10 @@ impl Identity {
 
     /// Whether the quorum's history includes the metadata that this process found on disk. If not, a replica that only
     /// that metadata lists was not necessarily deleted. Settled before the broker registers.
-    #[doc(hidden)]
     pub fn trusts_stored_metadata(&self) -> bool {
         self.trusts_stored_metadata.load(Ordering::Acquire)
     }
 
-    #[doc(hidden)]
     pub fn distrust_stored_metadata(&self) {
         self.trusts_stored_metadata.store(false, Ordering::Release);
     }

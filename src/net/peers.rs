@@ -143,7 +143,6 @@ impl Peers {
     }
 
     /// Native connections through `connector`: a node's, or without an identity a client's.
-    #[doc(hidden)]
     pub fn over(
         connector: Connector,
         identity: Option<Arc<Identity>>,
@@ -199,13 +198,11 @@ impl Peers {
     }
 
     /// Sizes the time-outs of this node's new connections for a network that needs this election time-out.
-    #[doc(hidden)]
     pub fn scale_timeouts(&self, election_timeout: Duration) {
         self.shared.connector.scale_timeouts(election_timeout);
     }
 
     /// Looks the host up in the background, so that its address is known during a resolver outage.
-    #[doc(hidden)]
     pub fn resolve_ahead(&self, address: &HostPort) {
         self.shared.connector.resolve_ahead(address);
     }

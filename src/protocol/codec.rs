@@ -98,7 +98,6 @@ impl Envelope {
     }
 
     /// Checks the envelope and returns its version and body, for a caller that knows the layout of each version.
-    #[doc(hidden)]
     pub fn open_versioned<'a>(&self, bytes: &'a [u8]) -> Result<(u16, &'a [u8]), Error> {
         let body = self.open_bytes(bytes)?;
         match u16::from_be_bytes([bytes[4], bytes[5]]) {

@@ -7,7 +7,7 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use kontiki::client::NewTopic;
-use kontiki::types::NodeId;
+use kontiki_protocol::types::NodeId;
 use serde_json::json;
 
 use super::harness::{Cluster, Ports, closed, eventually, kontiki, request};

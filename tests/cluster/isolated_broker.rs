@@ -4,12 +4,12 @@
 use std::io::{Read, Write};
 use std::time::Duration;
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::{
     AddOffsetsToTxnRequest, FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic,
     FindCoordinatorRequest, MetadataRequest,
 };
-use kontiki::types::time;
+use kontiki_protocol::types::time;
 
 use super::harness::kafka::{Connection, api_versions, frame};
 use super::harness::{Cluster, eventually};

@@ -1,7 +1,7 @@
 //! Tests a slow metadata disk, and a metadata log that gets large entries or is damaged.
 
-use kontiki::controller::ConfigOperation;
-use kontiki::types::{ConfigResource, time};
+use kontiki_control::controller::ConfigOperation;
+use kontiki_protocol::types::{ConfigResource, time};
 
 use super::harness::Cluster;
 use super::shim::Shim;
@@ -64,7 +64,7 @@ async fn large_entries_are_purged_long_before_they_are_many() {
     for id in cluster.ids() {
         cluster.stop(id).await;
         let log = cluster.directory().join(format!("node-{id}/meta/log"));
-        let purged = kontiki::quorum::log_store::LogStore::open(&log).expect("intact").purged();
+        let purged = kontiki_quorum::log_store::LogStore::open(&log).expect("intact").purged();
         assert!(purged.is_some_and(|last| last.index > 150), "node {id} purged {purged:?}");
         cluster.restart(id).await;
     }

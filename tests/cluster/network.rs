@@ -1,6 +1,6 @@
 //! Tests DNS resolver outages and connection timeouts.
 
-use kontiki::types::time;
+use kontiki_protocol::types::time;
 
 use super::harness::{eventually, kontiki};
 use super::shim::Shim;

@@ -1,7 +1,7 @@
 //! Tests that every client gets the same verdict from the limits of a prefix, and that backups and links heed them.
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::*;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::*;
 use serde_json::{Value, json};
 
 use crate::applications::scenario;

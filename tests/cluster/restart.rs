@@ -1,7 +1,7 @@
 //! Nodes that are stopped and come back.
 
 use kontiki::client::NewTopic;
-use kontiki::protocol::kafka::MetadataRequest;
+use kontiki_protocol::protocol::kafka::MetadataRequest;
 
 use super::harness::{Cluster, DEADLINE, kafka};
 use super::workload::{Load, TOPIC, under_load};
@@ -121,11 +121,11 @@ async fn after_a_crash_of_all_nodes_ready_nodes_name_every_leader() {
         for step in [Cluster::pause, Cluster::kill, Cluster::launch] {
             cluster.ids().into_iter().for_each(|id| step(&mut cluster, id));
         }
-        let deadline = kontiki::types::time::now() + DEADLINE;
+        let deadline = kontiki_protocol::types::time::now() + DEADLINE;
         for id in cluster.ids() {
             // The harness polls too rarely to meet the election.
             while !cluster.get(id, "/readyz").is_ok_and(|it| it.status == 200) {
-                assert!(kontiki::types::time::now() < deadline, "node {id} is not ready");
+                assert!(kontiki_protocol::types::time::now() < deadline, "node {id} is not ready");
                 tokio::time::sleep(std::time::Duration::from_millis(1)).await;
             }
         }

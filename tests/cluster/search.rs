@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kontiki::types::time::wall_ms;
+use kontiki_protocol::types::time::wall_ms;
 use serde_json::{Value, json};
 
 use super::harness::{Cluster, eventually};

@@ -4,10 +4,10 @@ use std::fs;
 use std::time::Duration;
 
 use kontiki::client::{Client, ClientConfig, Security};
-use kontiki::controller::ConfigOperation;
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::*;
-use kontiki::types::ConfigResource;
+use kontiki_control::controller::ConfigOperation;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::types::ConfigResource;
 
 use crate::acls::{USERS, User, start_with};
 use crate::harness::kafka::Connection;

@@ -202,7 +202,7 @@ async fn every_metric_is_documented_and_every_documented_metric_is_there() {
 async fn replicas_move_while_records_are_written() {
     let cluster = Cluster::start().await;
     let admin = cluster.client().await.admin();
-    let node = |id: i32| kontiki::types::NodeId(id);
+    let node = |id: i32| kontiki_protocol::types::NodeId(id);
     let mut topic = NewTopic::new(TOPIC);
     topic.assignments.insert(0, vec![node(1), node(2)]);
     admin.create_topic(topic).await.expect("created");
@@ -223,7 +223,7 @@ async fn replicas_move_while_records_are_written() {
         assert_eq!(cluster.leader(TOPIC, 0).await, leads);
     }
     let none = admin.reassign(TOPIC, vec![(0, None)]).await.expect_err("nothing moves");
-    assert_eq!(none.code(), Some(kontiki::protocol::ErrorCode::NoReassignmentInProgress));
+    assert_eq!(none.code(), Some(kontiki_protocol::protocol::ErrorCode::NoReassignmentInProgress));
 
     load.check(&cluster).await;
     cluster.finish();

@@ -3,7 +3,7 @@
 
 mod whole_job;
 
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::kafka::{
     AlterShareGroupOffsetsRequest, AlterShareOffset, AlterShareOffsetsTopic,
     SaslAuthenticateRequest, SaslHandshakeRequest,
 };

@@ -5,14 +5,14 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 
 use kontiki::client::Client;
-use kontiki::protocol::kafka::*;
-use kontiki::record::{BatchBuilder, Compression};
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::record::{BatchBuilder, Compression};
 
 use crate::wire::{Server, api_versions};
 
 pub(crate) fn produce_request(acks: i16, timeout_ms: i32) -> ProduceRequest {
     let mut builder = BatchBuilder::new(Compression::None);
-    builder.push(kontiki::types::time::wall_ms(), None, Some(b"value"), &[]);
+    builder.push(kontiki_protocol::types::time::wall_ms(), None, Some(b"value"), &[]);
     let records = Records::Bytes(builder.build().as_slice().into());
     let partition_data = vec![ProducePartition { index: 0, records }];
     let topic_data = vec![ProduceTopic { name: "t".into(), partition_data, ..Default::default() }];

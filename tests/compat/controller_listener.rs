@@ -1,6 +1,6 @@
 //! Tests Kafka's admin clients on controller listeners, as with `--bootstrap-controller`.
 
-use kontiki::protocol::kafka::*;
+use kontiki_protocol::protocol::kafka::*;
 
 use crate::quorum::{DEDICATED, describe_request};
 use crate::wire::{Connection, Server, api_versions};

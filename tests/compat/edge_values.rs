@@ -1,7 +1,7 @@
 //! Tests requests with edge values against the answers of Apache Kafka 4.4.
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::*;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::*;
 
 use crate::quorum::DEDICATED;
 use crate::share_groups::{find_coordinator, until};

@@ -3,9 +3,9 @@
 //! Number 17, a preferred replica in an incremental fetch response, is with the fetch sessions.
 
 use bytes::{Bytes, BytesMut};
-use kontiki::protocol::kafka::*;
-use kontiki::record::{BatchBuilder, Compression};
-use kontiki::types::time;
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::record::{BatchBuilder, Compression};
+use kontiki_protocol::types::time;
 
 use crate::wire::{Connection, DEADLINE, Server, api_versions};
 

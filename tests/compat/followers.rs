@@ -1,7 +1,7 @@
 //! Tests what a follower and its leader answer about their replicas, against the answers of Apache Kafka 4.4.
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::*;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::*;
 
 use crate::share_groups::until;
 use crate::wire::Server;

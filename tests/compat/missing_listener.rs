@@ -1,7 +1,7 @@
 //! Tests that responses omit a broker that lacks the client's listener, and never substitute its other
 //! addresses.
 
-use kontiki::protocol::kafka::*;
+use kontiki_protocol::protocol::kafka::*;
 
 use crate::admin_answers::{describe, produce_request};
 use crate::wire::Server;

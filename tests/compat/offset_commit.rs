@@ -1,11 +1,11 @@
 //! Tests that OffsetCommit returns the same error codes as Kafka 4.4.
 
-use kontiki::protocol::ErrorCode::{
+use kontiki_protocol::protocol::ErrorCode::{
     self, GroupIdNotFound, IllegalGeneration, UnknownMemberId, UnknownTopicOrPartition,
     UnsupportedVersion,
 };
-use kontiki::protocol::kafka::*;
-use kontiki::types::time;
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::types::time;
 
 use crate::wire::{Connection, DEADLINE, Server};
 

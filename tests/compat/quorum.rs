@@ -1,8 +1,8 @@
 //! Tests DescribeQuorum, and the voter changes that `kafka-metadata-quorum` and `kafka-cluster`
 //! request.
 
-use kontiki::protocol::kafka::*;
-use kontiki::types::{Uuid, time};
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::types::{Uuid, time};
 
 use crate::wire::{Connection, DEADLINE, Server};
 

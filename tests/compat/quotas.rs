@@ -1,7 +1,7 @@
 //! Tests DescribeClientQuotas and AlterClientQuotas, and the throttle time of `request_percentage`.
 
-use kontiki::protocol::kafka::*;
-use kontiki::types::time;
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::types::time;
 
 use crate::wire::{DEADLINE, Server};
 

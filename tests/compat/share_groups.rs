@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::*;
-use kontiki::record::{self, BatchBuilder, Compression};
-use kontiki::types::Uuid;
-use kontiki::types::time::{now, wall_ms};
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::record::{self, BatchBuilder, Compression};
+use kontiki_protocol::types::Uuid;
+use kontiki_protocol::types::time::{now, wall_ms};
 
 use crate::wire::{Connection, DEADLINE, Server};
 

@@ -1,7 +1,7 @@
 //! Tests streams groups over Kafka's protocol: internal topics, descriptions and limits.
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::*;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::*;
 
 use crate::wire::{Connection, DEADLINE, Server, api_versions};
 
@@ -17,7 +17,7 @@ fn start(overrides: &[(&str, &str)]) -> (Server, Connection) {
     server.create_topic("in", None);
     let mut connection = server.connect();
     let find = FindCoordinatorRequest { key: "app".into(), ..Default::default() };
-    let started = kontiki::types::time::now();
+    let started = kontiki_protocol::types::time::now();
     while connection.call(3, &find).error_code != 0
         || describe(&mut connection).error_code != ErrorCode::GroupIdNotFound.code()
     {

@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::BytesMut;
 use kontiki::config::Config;
 use kontiki::node::Node;
-use kontiki::protocol::kafka::{CreatableConfig, CreatableTopic, CreateTopicsRequest};
-use kontiki::types::{Endpoints, Uuid};
+use kontiki_protocol::protocol::kafka::{CreatableConfig, CreatableTopic, CreateTopicsRequest};
+use kontiki_protocol::types::{Endpoints, Uuid};
 
 pub(crate) use self::kafka::{Connection, api_versions};
 

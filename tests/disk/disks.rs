@@ -67,7 +67,7 @@ impl Disks {
             volume.unmount().expect(POSSIBLE);
             volume.mount().expect(POSSIBLE);
         }
-        let started = kontiki::types::time::now();
+        let started = kontiki_protocol::types::time::now();
         for id in self.cluster.ids() {
             self.cluster.launch(id);
         }

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kontiki::types::time;
+use kontiki_protocol::types::time;
 use rustix::fs::{major, minor};
 
 use crate::POSSIBLE;

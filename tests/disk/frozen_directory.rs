@@ -1,7 +1,7 @@
 //! Tests a broker with two log directories, one of which is on a frozen file system.
 
 use kontiki::client::NewTopic;
-use kontiki::types::{NodeId, time};
+use kontiki_protocol::types::{NodeId, time};
 
 use crate::POSSIBLE;
 use crate::harness::Cluster;

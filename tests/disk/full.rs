@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kontiki::client::{Client, NewTopic, OffsetQuery};
-use kontiki::types::time;
+use kontiki_protocol::types::time;
 
 use crate::POSSIBLE;
 use crate::disks::Disks;

@@ -115,7 +115,7 @@ fn used(logs: &Path, topic: &str) -> u64 {
 async fn await_records_left(disks: &Disks, topic: &str, records: u64) {
     for id in disks.cluster.ids() {
         let logs = disks.volume(id).path().join("kontiki/logs");
-        let start = kontiki::types::time::now();
+        let start = kontiki_protocol::types::time::now();
         eventually(&format!("node {id} frees the space of {topic}"), || async {
             let found = used(&logs, topic) / RECORD_SIZE as u64;
             assert!(start.elapsed() < Duration::from_secs(50), "node {id} has {found} of {topic}");

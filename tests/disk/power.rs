@@ -6,8 +6,8 @@ use std::time::Duration;
 use kontiki::client::{
     Client, ConsumerConfig, NewTopic, OffsetQuery, ProducerConfig, Record, StartAt,
 };
-use kontiki::types::random::Seeded;
-use kontiki::types::time;
+use kontiki_protocol::types::random::Seeded;
+use kontiki_protocol::types::time;
 
 use crate::POSSIBLE;
 use crate::disks::Disks;

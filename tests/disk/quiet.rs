@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kontiki::client::Admin;
-use kontiki::types::time;
+use kontiki_protocol::types::time;
 
 use crate::POSSIBLE;
 use crate::disks::Disks;

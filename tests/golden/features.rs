@@ -1,9 +1,9 @@
 //! Tests the format level as `kafka-features`, `kontiki cluster upgrade` and `kontiki --version`
 //! see it.
 
-use kontiki::metadata::FORMAT_LEVEL_MAX;
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::{FeatureUpdate, UpdateFeaturesRequest};
+use kontiki_control::metadata::FORMAT_LEVEL_MAX;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::{FeatureUpdate, UpdateFeaturesRequest};
 use serde_json::json;
 
 use crate::harness::{Cluster, eventually, kontiki};

@@ -4,7 +4,7 @@
 use std::fs;
 
 use kontiki::client::{Client, Error};
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::kafka::{
     ShareFetchRequest, ShareGroupHeartbeatRequest, SharePartitionAcknowledgements, ShareTopic,
     StreamsGroupDescribeRequest,
 };

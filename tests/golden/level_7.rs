@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use kontiki::metadata::FORMAT_LEVEL_MAX;
+use kontiki_control::metadata::FORMAT_LEVEL_MAX;
 
 use crate::harness::eventually;
 use crate::level_5::rows;

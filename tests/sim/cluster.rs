@@ -8,7 +8,7 @@ use std::time::Duration;
 use kontiki_verify::model::Shape;
 use kontiki_node::simulated::SimulatedNode;
 use kontiki_broker::broker::Broker;
-use kontiki_broker::quorum::database;
+use kontiki_quorum::database;
 use kontiki_control::metadata::MetadataImage;
 use kontiki_control::metadata::config::Durability;
 use kontiki_protocol::types::NodeId;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use kontiki_broker::quorum::database;
+use kontiki_quorum::database;
 use kontiki_protocol::types::mutants::{Mutant, mutate};
 use kontiki_protocol::types::random::Seeded;
 use kontiki_protocol::types::simulation::{World, take_marks, with_world};

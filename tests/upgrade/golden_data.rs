@@ -7,8 +7,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kontiki::client::{Client, Error};
-use kontiki::protocol::kafka::UnregisterBrokerRequest;
-use kontiki::types::NodeId;
+use kontiki_protocol::protocol::kafka::UnregisterBrokerRequest;
+use kontiki_protocol::types::NodeId;
 
 use crate::harness::{Node, eventually, kafka};
 use crate::release::Release::Old;

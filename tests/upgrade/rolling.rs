@@ -6,9 +6,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kontiki::client::{Client, ClientConfig, Error, ProducerConfig, Record};
-use kontiki::controller::ConfigOperation;
-use kontiki::metadata::FORMAT_LEVEL_MAX;
-use kontiki::types::ConfigResource;
+use kontiki_control::controller::ConfigOperation;
+use kontiki_control::metadata::FORMAT_LEVEL_MAX;
+use kontiki_protocol::types::ConfigResource;
 
 use crate::harness::{Cluster, DEADLINE, Ports, eventually};
 use crate::level_6::{self, TierAndLink};

@@ -52,7 +52,6 @@ pub struct DiskReport {
 impl Broker {
     /// Reports the offsets and sizes of the partitions of `topic` that this broker leads, and the
     /// topic's rates. Reads no records.
-    #[doc(hidden)]
     pub async fn report_topic(&self, topic: &TopicImage) -> TopicReport {
         let mut report = TopicReport::default();
         let mut counters = Vec::new();
@@ -70,7 +69,6 @@ impl Broker {
     }
 
     /// How many partitions of a topic this broker leads and can measure, and their bytes on its disks.
-    #[doc(hidden)]
     pub fn led_size(&self, topic_id: TopicId) -> (usize, u64) {
         let ids = self.image().topic_by_id(topic_id).map(|topic| topic.partition_ids());
         let held = ids.into_iter().flatten().filter_map(|id| self.registry.get(id));
@@ -106,7 +104,6 @@ impl Broker {
 
     /// Reports this broker's disk usage. `None` if a disk does not respond. A file system with several
     /// log directories counts once.
-    #[doc(hidden)]
     pub fn report_disks(&self) -> Option<DiskReport> {
         if self.logs.stall() > STALL_MAX {
             return None;

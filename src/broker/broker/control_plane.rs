@@ -33,7 +33,6 @@ pub trait ControlPlane: fmt::Debug + Send + Sync + 'static {
     fn status(&self) -> QuorumStatus;
 
     /// The time that the broker goes by, and its permission to expire data.
-    #[doc(hidden)]
     fn clock(&self) -> Arc<ClusterClock> {
         Arc::new(ClusterClock::unchecked())
     }

@@ -72,7 +72,6 @@ impl Broker {
     }
 
     /// As [`Broker::describe_configs`], with types and synonyms.
-    #[doc(hidden)]
     pub fn config_entries(
         &self,
         resource: &ConfigResource,

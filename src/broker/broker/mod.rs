@@ -124,7 +124,6 @@ pub struct Broker {
     publication: Arc<Publication>,
     registry: Arc<Registry>,
     departures: Arc<Departures>,
-    #[doc(hidden)]
     pub recent_writes: Arc<RecentWrites>,
     isolation: Arc<Isolation>,
     work: Arc<membership::work::Work>,
@@ -218,13 +217,11 @@ impl Broker {
     }
 
     /// Whether this broker is out of touch with the active controller, so that others may have newer metadata.
-    #[doc(hidden)]
     pub fn may_be_outdated(&self) -> bool {
         self.isolation.is_suspected()
     }
 
     /// Returns once the cluster goes on without this process, so that another one may have taken its address.
-    #[doc(hidden)]
     pub async fn left_behind(&self) {
         self.isolation.left_behind().await;
     }

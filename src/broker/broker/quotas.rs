@@ -32,7 +32,6 @@ pub struct Quotas {
 }
 
 impl super::Broker {
-    #[doc(hidden)]
     pub fn quotas(&self) -> Option<&Quotas> {
         self.quotas.as_ref()
     }

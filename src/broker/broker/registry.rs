@@ -15,7 +15,6 @@ use super::partition::Partition;
 use crate::types::{TopicId, TopicIdPartition};
 
 /// The beginning of the error for a replica that its broker could not create. The cause follows.
-#[doc(hidden)]
 pub const NOT_CREATED: &str = "its log cannot be created";
 
 #[derive(Debug, Default)]

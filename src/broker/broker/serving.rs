@@ -49,7 +49,6 @@ impl Broker {
     }
 
     /// As [`Broker::produce`]. What a link's rollback returns was accepted by the other cluster, and passes the registry's guards.
-    #[doc(hidden)]
     pub fn produce_as(
         &self,
         client: Option<&Client>,
@@ -74,7 +73,6 @@ impl Broker {
     }
 
     /// As [`Broker::produce_enlisted`], and counts the bytes for `client`.
-    #[doc(hidden)]
     pub fn produce_enlisted_as(
         &self,
         client: Option<&Client>,
@@ -236,7 +234,6 @@ impl Broker {
     }
 
     /// As [`Broker::fetch`]. Only a broker that the client can reach becomes its preferred read replica.
-    #[doc(hidden)]
     pub async fn fetch_for(
         &self,
         query: &FetchQuery,
@@ -380,7 +377,6 @@ impl Broker {
 
     /// As [`Broker::list_offset`], and waits for the bucket if it has the records (KIP-1075). The search has begun
     /// when this returns, so that those of several partitions overlap.
-    #[doc(hidden)]
     pub fn find_offset(
         &self,
         id: TopicIdPartition,
@@ -392,7 +388,6 @@ impl Broker {
     }
 
     /// As [`Broker::find_offset`], for tools that compare replicas: also on a follower, and up to the log end offset.
-    #[doc(hidden)]
     pub fn find_replica_offset(&self, id: TopicIdPartition, query: OffsetQuery, leader_epoch: LeaderEpoch) -> Search {
         self.search(id, (query, leader_epoch, None))
     }
@@ -404,7 +399,6 @@ impl Broker {
         search
     }
 
-    #[doc(hidden)]
     pub fn tier_offset(
         &self,
         id: TopicIdPartition,

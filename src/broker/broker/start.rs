@@ -54,7 +54,6 @@ impl Broker {
     }
 
     /// As [`Broker::start`], with settings that are parsed already.
-    #[doc(hidden)]
     pub fn start_with(
         setup: BrokerSetup,
         identity: Arc<Identity>,

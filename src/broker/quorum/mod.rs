@@ -34,7 +34,6 @@ mod peer_directory;
 mod permissions;
 mod planning;
 mod propose;
-#[doc(hidden)]
 pub mod raft;
 mod recent_writes;
 pub mod recover;
@@ -47,7 +46,6 @@ mod runtime;
 mod set_aside;
 mod slow_disk;
 mod store;
-#[doc(hidden)]
 pub mod transport;
 mod wire;
 pub(crate) mod work;
@@ -81,23 +79,18 @@ use crate::types::{HostPort, MetadataIndex, NodeId, RaftNodeId};
 
 pub use config::{QuorumConfig, Timing};
 pub use membership::discovery::Plan;
-#[doc(hidden)]
 pub use membership::roll_call::{Absence, RollCall};
 pub use peer_directory::PeerDirectory;
 pub(crate) use recent_writes::RecentWrites;
 pub use report::QuorumReport;
 #[cfg(feature = "simulation")]
-#[doc(hidden)]
 pub use store::database;
 #[cfg(not(feature = "simulation"))]
 pub use store::database::panics::{allow_restart, allow_restart_with_copy};
 pub use store::directory;
 pub use store::directory::MetaDirectory;
-#[doc(hidden)]
 pub use store::log_store;
-#[doc(hidden)]
 pub use store::snapshot_store;
-#[doc(hidden)]
 pub use store::state_machine;
 
 /// Why the quorum did not do what it was asked.
@@ -178,7 +171,6 @@ impl Quorum {
     }
 
     /// As [`Quorum::open`], on any transport.
-    #[doc(hidden)]
     pub async fn open_on(
         config: QuorumConfig,
         identity: Arc<Identity>,
@@ -254,7 +246,6 @@ impl Quorum {
     }
 
     /// The batch at this index of the local log; `None` if the entry is purged or holds none.
-    #[doc(hidden)]
     pub fn batch_at(
         &self,
         index: MetadataIndex,
@@ -347,19 +338,16 @@ impl Quorum {
     }
 
     /// While this node is the active controller, these partitions fail over first. Later calls have no effect.
-    #[doc(hidden)]
     pub fn prioritize(&self, recent_writes: Arc<RecentWrites>) {
         let _ = self.inner.recent_writes.set(recent_writes);
     }
 
     /// Why this node is held back from the quorum, if it is.
-    #[doc(hidden)]
     pub fn obstacle(&self) -> Option<String> {
         self.inner.gate.state().obstacle
     }
 
     /// A control connection of that node opened.
-    #[doc(hidden)]
     pub fn on_peer_connected(&self, node: NodeHello) {
         self.inner.contacts.on_connected(&node);
     }
@@ -385,7 +373,6 @@ impl Quorum {
     }
 
     /// As [`Quorum::shut_down`], but the others have to notice.
-    #[doc(hidden)]
     pub async fn halt(&self) {
         let inner = &self.inner;
         inner.stopping.send_replace(true);

@@ -15,7 +15,6 @@ use crate::types::roles::Roles;
 pub struct PeerDirectory(Weak<Inner>);
 
 impl Quorum {
-    #[doc(hidden)]
     pub fn peer_directory(&self) -> PeerDirectory {
         PeerDirectory(Arc::downgrade(&self.inner))
     }

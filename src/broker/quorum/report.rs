@@ -76,7 +76,6 @@ type Answered = (Result<ControllerReply, Refusal>, Option<Members>);
 
 impl Quorum {
     /// Asks the active controller, on this node or another, for the quorum status and its report on each member.
-    #[doc(hidden)]
     pub async fn report(&self, within: Duration) -> Result<QuorumReport, Error> {
         match self.inner.inquire(Inquiry::Report, within).await? {
             (Ok(ControllerReply::Quorum(status)), members) => {
@@ -87,7 +86,6 @@ impl Quorum {
     }
 
     /// Asks the active controller to remove a stopped, non-voting controller from the quorum.
-    #[doc(hidden)]
     pub async fn unregister(
         &self,
         node_id: NodeId,

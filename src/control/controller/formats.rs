@@ -27,7 +27,6 @@ pub fn is_forming(image: &MetadataImage) -> bool {
 impl ControllerRequest {
     /// The format level (the cluster-wide version of stored and sent formats) that the cluster must have finalised
     /// before this request may be sent or handled.
-    #[doc(hidden)]
     pub fn format_level(&self) -> i16 {
         match self {
             // An unreadable envelope is refused at every level.

@@ -76,7 +76,6 @@ pub struct Liveness {
     mass_silence_until: Option<Duration>,
     /// No session is shorter than this.
     patience: Duration,
-    #[doc(hidden)]
     pub log_reports: LogReports,
 }
 
@@ -268,13 +267,11 @@ impl Liveness {
     }
 
     /// How much of the time since a node was last heard counts as its silence.
-    #[doc(hidden)]
     pub fn silence(&self, last_heard: Duration, now: Duration) -> Duration {
         self.listening.silence(last_heard, now)
     }
 
     /// Lengthens all sessions to `patience`, and renews those of the brokers that this controller cannot hear by its own fault.
-    #[doc(hidden)]
     pub fn excuse(&mut self, patience: Duration, unheard: &[NodeId], now: Duration) {
         self.patience = patience;
         for (_, contact) in self.brokers.iter_mut().filter(|(node, _)| unheard.contains(node)) {
@@ -294,7 +291,6 @@ impl Liveness {
     }
 
     /// A copy with what is known of the brokers' sessions, without the log reports.
-    #[doc(hidden)]
     pub fn sessions(&self) -> Self {
         let (brokers, listening) = (self.brokers.clone(), self.listening.clone());
         Self { brokers, listening, now: self.now, ..Self::new(self.config.clone()) }

@@ -126,13 +126,11 @@ impl<'a> Turn<'a> {
     }
 
     /// Names the quorum members that must be registered, and support a format level, before it is finalised.
-    #[doc(hidden)]
     pub fn with_members(self, members: BTreeSet<NodeId>) -> Self {
         Self { members, ..self }
     }
 
     /// Names the nodes that are about to register as brokers. Topics with the default replication factor wait for them.
-    #[doc(hidden)]
     pub fn with_starting_brokers(self, starting_brokers: BTreeSet<NodeId>) -> Self {
         Self { starting_brokers, ..self }
     }
@@ -145,7 +143,6 @@ impl<'a> Turn<'a> {
     }
 
     /// As [`Turn::decide`], but adds nothing yet. Call [`Turn::step`] next, before any other decision.
-    #[doc(hidden)]
     pub fn plan(
         &mut self,
         request: &DecisionRequest,
@@ -156,7 +153,6 @@ impl<'a> Turn<'a> {
     }
 
     /// Adds the next step. `None` if more remain: this turn must end, and the next one must begin with them.
-    #[doc(hidden)]
     pub fn step(
         &mut self,
         request: &DecisionRequest,
@@ -239,7 +235,6 @@ impl<'a> Turn<'a> {
         Ok(())
     }
 
-    #[doc(hidden)]
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }

@@ -59,13 +59,11 @@ pub trait StateMachine: Send + Sized + 'static {
     fn on_image(&mut self, context: &Context<'_>) -> Changes<Self>;
 
     /// Topic names have changed. Called before any other operation sees that image, and again until it returns nothing.
-    #[doc(hidden)]
     fn on_names(&mut self, _context: &Context<'_>) -> Vec<Changes<Self>> {
         Vec::new()
     }
 
     /// When the work began that `effect` completes, by the wall clock.
-    #[doc(hidden)]
     fn began_ms(&self, _effect: &Self::Effect) -> TimestampMs {
         0
     }
@@ -76,7 +74,6 @@ pub trait StateMachine: Send + Sized + 'static {
     fn on_time(&mut self, context: &Context<'_>) -> Changes<Self>;
 
     /// While suspended, [`StateMachine::on_time`] deletes nothing because of its age. Time-outs go on.
-    #[doc(hidden)]
     fn suspend_expiry(&mut self, _is_suspended: bool) {}
 }
 

@@ -136,7 +136,6 @@ impl Row for EarlyPurges {
 
 impl TopicImage {
     /// Whether the topic is deleted, and only kept for an undelete.
-    #[doc(hidden)]
     #[inline]
     pub fn is_deleted(&self) -> bool {
         self.name.starts_with('~')
@@ -145,7 +144,6 @@ impl TopicImage {
 
 impl MetadataImage {
     /// How long a topic that is deleted now is kept. With 0, a deletion removes it at once.
-    #[doc(hidden)]
     pub fn undelete_window_ms(&self) -> TimestampMs {
         let dynamic =
             self.configs.get(&ConfigResource::Cluster).and_then(|it| it.get(UNDELETE_WINDOW));
@@ -155,26 +153,22 @@ impl MetadataImage {
     }
 
     /// The topics that clients see: all but the deleted ones.
-    #[doc(hidden)]
     pub fn live_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topics.values().filter(|topic| !topic.is_deleted())
     }
 
     /// The topic with this id, unless it is deleted. Look up an id from a client with this method.
-    #[doc(hidden)]
     #[inline]
     pub fn live_topic(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topic_by_id(id).filter(|topic| !topic.is_deleted())
     }
 
     /// The topic of this name, which may be a hidden name. A hidden name also finds a topic that was undeleted since.
-    #[doc(hidden)]
     pub fn any_topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
         hidden_id(name).map_or_else(|| self.topic(name), |id| self.topic_by_id(id))
     }
 
     /// All deleted topics, the earliest deletion first.
-    #[doc(hidden)]
     pub fn deleted_topics(&self) -> Vec<(&Arc<TopicImage>, SoftDeletion)> {
         let rows = self.rows::<SoftDeletion>();
         let mut all =
@@ -184,7 +178,6 @@ impl MetadataImage {
     }
 
     /// The topics that were deleted under `name` and still exist; see [`FormerTopics`].
-    #[doc(hidden)]
     pub fn former_topics(&self, name: &str) -> Vec<(TopicId, TimestampMs)> {
         let rows = self.rows::<FormerTopics>();
         let row = (!rows.is_empty()).then(|| rows.get(&name.to_owned())).flatten();
@@ -194,7 +187,6 @@ impl MetadataImage {
     }
 
     /// Whether the topic with this id has `name` now, or has had it, or has it as its hidden name.
-    #[doc(hidden)]
     pub fn has_had_name(&self, id: TopicId, name: &str) -> bool {
         self.any_topic(name).is_some_and(|topic| topic.topic_id == id)
             || self.former_topics(name).iter().any(|(former, _)| *former == id)

@@ -129,13 +129,11 @@ impl Row for Demotion {
 
 impl MetadataImage {
     /// Returns true if nodes send health reports to the active controller, which uses them to detect partial failures.
-    #[doc(hidden)]
     pub fn reports_work(&self) -> bool {
         self.format_level() >= LEVEL
     }
 
     /// Returns true if the active controller demotes brokers based on their work reports.
-    #[doc(hidden)]
     pub fn demotes(&self) -> bool {
         let dynamic =
             self.configs.get(&ConfigResource::Cluster).and_then(|it| it.get(AUTO_DEMOTION));
@@ -144,7 +142,6 @@ impl MetadataImage {
     }
 
     /// The demotions that are in force.
-    #[doc(hidden)]
     pub fn demotions(&self) -> BTreeMap<NodeId, Demotion> {
         let is_current = |(node, row): &(NodeId, Demotion)| {
             self.broker(*node).is_some_and(|it| it.broker_epoch == row.broker_epoch)
@@ -156,7 +153,6 @@ impl MetadataImage {
 impl PartitionImage {
     /// Returns true if the ISR still has `min_isr` members, and at least two, without `node`. Always false during a
     /// reassignment, which ends only with a full ISR.
-    #[doc(hidden)]
     pub fn can_spare(&self, node: NodeId, min_isr: usize) -> bool {
         !self.is_moving() && self.isr.iter().filter(|it| **it != node).count() >= min_isr.max(2)
     }

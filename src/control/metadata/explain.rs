@@ -90,7 +90,6 @@ struct Subject<'a> {
 
 impl MetadataImage {
     /// What the election of a leaderless partition waits for, if too few members of its sync quorum are running.
-    #[doc(hidden)]
     pub fn awaited_majority(&self, id: TopicIdPartition) -> Option<String> {
         // With a replica that has synced everything, the ELR tells whom to wait for.
         let quorum = self.sync_quorum(id).filter(|it| it.synced.is_empty())?;

@@ -40,7 +40,6 @@ impl MetadataImage {
     }
 
     /// Whether every node can coordinate share groups and streams groups.
-    #[doc(hidden)]
     pub fn has_all_group_types(&self) -> bool {
         self.format_level() >= GROUP_TYPES_LEVEL
     }
@@ -48,7 +47,6 @@ impl MetadataImage {
 
 impl RegisterBrokerRecord {
     /// The versions of the cluster's on-disk and protocol formats that the registered broker's binary supports.
-    #[doc(hidden)]
     pub fn format_levels(&self) -> RangeInclusive<i16> {
         self.features.get(FORMAT_FEATURE).map_or(1..=1, |(min, max)| *min..=*max)
     }
@@ -56,7 +54,6 @@ impl RegisterBrokerRecord {
 
 impl MetadataRecord {
     /// The version of the cluster's on-disk and protocol formats that introduced this kind of record.
-    #[doc(hidden)]
     pub fn format_level(&self) -> i16 {
         match self {
             Self::Config { .. } if let Some(change) = self.row_change() => change.format_level(),

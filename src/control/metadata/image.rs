@@ -142,7 +142,6 @@ impl fmt::Debug for MetadataImage {
 }
 
 impl TopicImage {
-    #[doc(hidden)]
     pub fn partition_ids(&self) -> impl Iterator<Item = TopicIdPartition> + use<> {
         let (topic_id, numbers) = (self.topic_id, (0..).take(self.partitions.len()));
         numbers.map(move |partition| TopicIdPartition { topic_id, partition })

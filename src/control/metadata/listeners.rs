@@ -13,23 +13,19 @@ const PROTOCOL: &str = "protocol:";
 const INTER_BROKER: &str = "inter-broker:";
 
 impl RegisterBrokerRecord {
-    #[doc(hidden)]
     pub fn advertise(&mut self, listener: &ListenerName, address: &HostPort) {
         self.features.insert(format!("{PREFIX}{listener}://{address}"), (0, 0));
     }
 
-    #[doc(hidden)]
     pub fn advertise_protocol(&mut self, listener: &ListenerName, protocol: SecurityProtocol) {
         self.features.insert(format!("{PROTOCOL}{listener}={}", protocol.name()), (0, 0));
     }
 
-    #[doc(hidden)]
     pub fn advertise_inter_broker(&mut self, listener: &ListenerName) {
         self.features.insert(format!("{INTER_BROKER}{listener}"), (0, 0));
     }
 
     /// The security protocol of `listener`. `None` if the broker's registration does not state it.
-    #[doc(hidden)]
     pub fn protocol(&self, listener: &ListenerName) -> Option<SecurityProtocol> {
         let prefix = format!("{PROTOCOL}{listener}=");
         self.features.keys().find_map(|key| key.strip_prefix(&prefix))?.parse().ok()
@@ -37,7 +33,6 @@ impl RegisterBrokerRecord {
 
     /// The broker's inter-broker listener and its security protocol. `None` if the registration does not state them. A
     /// release without named listeners always uses plaintext.
-    #[doc(hidden)]
     pub fn inter_broker(&self) -> Option<(ListenerName, SecurityProtocol)> {
         if self.named_listeners().next().is_none() {
             return Some((ListenerName::default(), SecurityProtocol::Plaintext));
@@ -50,7 +45,6 @@ impl RegisterBrokerRecord {
     /// Where clients of `listener` reach this broker. `None` if it has no such listener.
     ///
     /// A release without named listeners has one client address, which stands for every name.
-    #[doc(hidden)]
     pub fn endpoint(&self, listener: &ListenerName) -> Option<HostPort> {
         if self.named_listeners().next().is_none() {
             return Some(self.endpoints.client.clone());
@@ -59,7 +53,6 @@ impl RegisterBrokerRecord {
     }
 
     /// All client listeners of this broker.
-    #[doc(hidden)]
     pub fn listeners(&self) -> Vec<(ListenerName, HostPort)> {
         if self.named_listeners().next().is_none() {
             return vec![(ListenerName::default(), self.endpoints.client.clone())];

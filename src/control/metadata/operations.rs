@@ -51,13 +51,11 @@ pub struct PlannedMove {
 }
 
 impl PlannedMove {
-    #[doc(hidden)]
     pub fn adding(&self) -> impl Iterator<Item = NodeId> {
         self.to.iter().copied().filter(|node| !self.from.contains(node))
     }
 
     /// The bytes that this move copies: the partition's size for each added replica.
-    #[doc(hidden)]
     pub fn bytes(&self) -> u64 {
         self.size.saturating_mul(self.adding().count() as u64)
     }
@@ -117,7 +115,6 @@ pub enum OperationRecord {
 }
 
 impl MetadataImage {
-    #[doc(hidden)]
     pub fn running_operation(&self) -> Option<Operation> {
         self.table(Name::RunningOperation).get(&())
     }
@@ -127,7 +124,6 @@ impl MetadataImage {
     }
 
     /// The running operation and the retained ended ones, newest first.
-    #[doc(hidden)]
     pub fn operations(&self) -> Vec<Operation> {
         let ended = self.table::<u64, Operation>(Name::EndedOperations);
         let mut all: Vec<_> =
@@ -136,29 +132,24 @@ impl MetadataImage {
         all
     }
 
-    #[doc(hidden)]
     pub fn balancer(&self) -> Option<Balancer> {
         self.table(Name::Balancer).get(&())
     }
 
-    #[doc(hidden)]
     pub fn has_chosen_factor(&self, topic_id: TopicId) -> bool {
         self.table::<_, ()>(Name::ChosenFactors).get(&topic_id).is_some()
     }
 
     /// Decommissioned brokers, each with its metadata directory if it was registered.
-    #[doc(hidden)]
     pub fn removed_brokers(&self) -> Table<NodeId, Option<RaftNodeId>> {
         self.table(Name::RemovedBrokers)
     }
 
-    #[doc(hidden)]
     pub fn is_removed(&self, node_id: NodeId, disk: RaftNodeId) -> bool {
         self.removed_brokers().get(&node_id) == Some(Some(disk))
     }
 
     /// The brokers that the running operation decommissions.
-    #[doc(hidden)]
     pub fn decommissioning(&self) -> Vec<NodeId> {
         match self.running_operation().map(|it| it.goal) {
             Some(OperationGoal::Decommission { brokers }) => brokers,
@@ -167,7 +158,6 @@ impl MetadataImage {
     }
 
     /// The brokers among `nodes` that hold no replica.
-    #[doc(hidden)]
     pub fn emptied(&self, nodes: &[NodeId]) -> BTreeSet<NodeId> {
         let holds = |node| {
             let mut partitions = self.topics.values().flat_map(|topic| &topic.partitions);
@@ -178,7 +168,6 @@ impl MetadataImage {
 
     /// The brokers that may get new partitions: all but those that are being decommissioned. A stopped broker counts,
     /// because a partition keeps its replicas long after the broker is back.
-    #[doc(hidden)]
     pub fn placeable_brokers(&self) -> impl Iterator<Item = &BrokerImage> {
         let leaving = self.decommissioning();
         self.brokers.values().map(|broker| &**broker).filter(move |broker| {

@@ -29,14 +29,12 @@ fn advertised(features: &BTreeMap<String, (i16, i16)>) -> Option<usize> {
 impl MetadataImage {
     /// The lowest `max.partitions` of any broker, and that broker. Fenced brokers count, because they must be able to
     /// start again.
-    #[doc(hidden)]
     pub fn partition_limit(&self) -> Option<(usize, NodeId)> {
         let brokers = self.brokers.iter();
         brokers.filter_map(|(id, it)| Some((advertised(&it.registration.features)?, *id))).min()
     }
 
     /// The partitions that count against the limit: all but those of internal and deleted topics.
-    #[doc(hidden)]
     pub fn user_partition_count(&self) -> usize {
         let topics = self.live_topics().filter(|it| InternalTopic::of_name(&it.name).is_none());
         topics.map(|topic| topic.partitions.len()).sum()

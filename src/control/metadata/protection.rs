@@ -93,7 +93,6 @@ impl Row for Protection {
 
 impl MetadataImage {
     /// The protections that cover the name `topic`: its own, then those of its prefixes, longest first.
-    #[doc(hidden)]
     pub fn protections_of(&self, topic: &str) -> Vec<Scope> {
         let rows = self.rows::<Protection>();
         if rows.is_empty() {
@@ -103,7 +102,6 @@ impl MetadataImage {
     }
 
     /// The names of the existing topics that `scope` covers, in order.
-    #[doc(hidden)]
     pub fn topics_in<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = &'a str> {
         let names = self.topic_ids.range(std::sync::Arc::<str>::from(scope.name())..);
         names.map(|(name, _)| &**name).take_while(|name| scope.covers(name))

@@ -168,7 +168,6 @@ impl PartitionImage {
     }
 
     /// Whether a reassignment is in progress.
-    #[doc(hidden)]
     pub fn is_moving(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }

@@ -15,14 +15,12 @@ pub const COMPARISON_LEVEL: i16 = 2;
 impl MetadataImage {
     /// Whether the cluster's format version is high enough that a restarted broker's replica becomes leader only after
     /// the controller has compared the replicas' logs.
-    #[doc(hidden)]
     pub fn compares_logs(&self) -> bool {
         self.format_level() >= COMPARISON_LEVEL
     }
 
     /// Whether the replica was in the ISR or ELR until its broker restarted, and its log has not been compared with
     /// those of the other replicas since.
-    #[doc(hidden)]
     pub fn is_unverified(&self, state: &PartitionImage, node: NodeId) -> bool {
         state.last_known_elr.contains(&node) && self.compares_logs()
     }

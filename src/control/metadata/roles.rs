@@ -68,7 +68,6 @@ impl Message for ListRoles {
 
 impl MetadataImage {
     /// All roles. Decodes every member.
-    #[doc(hidden)]
     pub fn roles(&self) -> Roles {
         let names = self.rows::<Role>();
         let mut roles = Roles::from_iter(names.keys().map(|name| (name, BTreeSet::new())));

@@ -20,7 +20,6 @@ pub struct StopImpact {
 
 impl MetadataImage {
     /// Iterates over the partitions of live topics, each with its state and the number of in-sync replicas that `acks=all` needs.
-    #[doc(hidden)]
     pub fn with_min_isr(&self) -> impl Iterator<Item = (TopicIdPartition, &PartitionImage, usize)> {
         self.live_topics().flat_map(|topic| {
             let min_isr = self.min_isr(&topic.name);
@@ -31,13 +30,11 @@ impl MetadataImage {
         })
     }
 
-    #[doc(hidden)]
     pub fn stop_impact(&self, node: NodeId) -> StopImpact {
         self.stop_impact_without(node, &BTreeSet::new())
     }
 
     /// The effect of stopping broker `node`, assuming that the brokers in `gone` have already left their ISRs.
-    #[doc(hidden)]
     pub fn stop_impact_without(&self, node: NodeId, gone: &BTreeSet<NodeId>) -> StopImpact {
         let mut impact = StopImpact::default();
         for (_, state, min_isr) in self.with_min_isr() {
@@ -58,7 +55,6 @@ impl MetadataImage {
 
     /// The number of partitions with a leader in which the broker's replica is out of sync. Replicas that a
     /// reassignment is adding do not count.
-    #[doc(hidden)]
     pub fn lagging_replicas(&self, node: NodeId) -> usize {
         let partitions = self.live_topics().flat_map(|topic| &topic.partitions);
         partitions

@@ -92,7 +92,6 @@ impl Row for SyncQuorum {
 }
 
 impl MetadataImage {
-    #[doc(hidden)]
     pub fn sync_quorum(&self, id: TopicIdPartition) -> Option<SyncQuorum> {
         self.rows::<SyncQuorum>().get(&id)
     }
@@ -119,7 +118,6 @@ impl MetadataImage {
 
     /// Whether an in-sync replica of the partition `id` is in page-cache mode, and so reports appends as if they were
     /// synced.
-    #[doc(hidden)]
     pub fn has_page_cache_replica(&self, id: TopicIdPartition) -> bool {
         self.topic_and_partition(id).is_some_and(|(topic, state)| {
             state.isr.iter().any(|node| self.uses_page_cache(*node, &topic.name))

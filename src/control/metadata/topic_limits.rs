@@ -190,7 +190,6 @@ pub fn is_limitable(topic: &str) -> bool {
 
 impl MetadataImage {
     /// The limits that apply to the name `topic`: its own, then those of its prefixes, longest first.
-    #[doc(hidden)]
     pub fn limits_of(&self, topic: &str) -> Vec<(Scope, Limits)> {
         let rows = self.rows::<Limits>();
         if rows.is_empty() || !is_limitable(topic) {
@@ -208,7 +207,6 @@ impl MetadataImage {
         names.filter_map(|name| self.topic(name)).map(|topic| &**topic)
     }
 
-    #[doc(hidden)]
     pub fn extents_in<'a>(&'a self, scope: &'a Scope) -> Vec<(&'a str, Extent)> {
         self.limited_topics(scope).map(|topic| (&*topic.name, self.extent(topic))).collect()
     }

@@ -17,7 +17,6 @@ fn disjoint(a: &[NodeId], b: &[NodeId]) -> bool {
 
 impl PartitionImage {
     /// Whether the state is well formed by itself.
-    #[doc(hidden)]
     pub fn check(&self) -> Result<(), &'static str> {
         let rules = [
             (!self.replicas.is_empty(), "it has no replicas"),

@@ -168,26 +168,22 @@ impl Leader {
     }
 
     /// Whether the controller counts, or may count, on this replica having the committed records.
-    #[doc(hidden)]
     pub fn can_be_elected(&self, node: NodeId) -> bool {
         self.isr.maximal_contains(node) || self.electable.contains(&node)
     }
 
     /// The follower reports a later log start than this log has.
-    #[doc(hidden)]
     pub fn doubt_start(&mut self, node: NodeId) {
         let is_trusted = |it: &&mut Remote| it.node == node && it.start_state == StartState::Complete;
         self.remotes.iter_mut().filter(is_trusted).for_each(|it| it.start_state = StartState::Doubted);
     }
 
     /// Whether [`Leader::judge_starts`] is due at each tick.
-    #[doc(hidden)]
     pub fn has_later_starts(&self) -> bool {
         self.remotes.iter().any(|it| it.session.is_some() && it.start_state != StartState::Complete)
     }
 
     /// `later` are the followers whose log starts later. `is_final`: this log keeps the records that they lack.
-    #[doc(hidden)]
     pub fn judge_starts(&mut self, later: &[NodeId], is_final: bool) {
         for remote in self.remotes.iter_mut().filter(|it| it.start_state != StartState::Copying) {
             let node = remote.node;
@@ -204,7 +200,6 @@ impl Leader {
     }
 
     /// The lowest log end of the followers that have subscribed in this leadership.
-    #[doc(hidden)]
     pub fn copied_end(&self) -> Offset {
         self.remotes.iter().filter_map(Remote::end_offset).min().unwrap_or(Offset::MAX)
     }
@@ -291,7 +286,6 @@ impl Leader {
     }
 
     /// For a log that knows its leader epochs only from `local_start` on, because older records are in the bucket.
-    #[doc(hidden)]
     pub fn on_subscribe_from(
         &mut self,
         local_start: Offset,

@@ -16,7 +16,6 @@ pub struct Session {
 }
 
 /// Whether a follower has the leader's first records.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StartState {
     Complete,
@@ -81,7 +80,6 @@ impl Remote {
         self.ends.map(|ends| ends.start)
     }
 
-    #[doc(hidden)]
     pub fn start_state(&self) -> StartState {
         self.start_state
     }

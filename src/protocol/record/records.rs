@@ -40,7 +40,6 @@ impl Records<'_> {
     }
 
     /// Also ends at a record with more than `headers_max` headers, before allocating for them.
-    #[doc(hidden)]
     pub fn iter_bounded(
         &self,
         headers_max: usize,

@@ -96,7 +96,6 @@ impl Selection<'_> {
     }
 
     /// The same without the delete horizon that the batch has.
-    #[doc(hidden)]
     pub fn encode_without_horizon(&self) -> Vec<u8> {
         self.encode_as(self.header.attributes & !DELETE_HORIZON, Some(self.max_timestamp_ms))
     }

@@ -70,7 +70,6 @@ const fn strip_prefix<'a>(text: &'a [u8], prefix: &[u8]) -> Option<&'a [u8]> {
     }
 }
 
-#[doc(hidden)]
 #[macro_export]
 macro_rules! log_event {
     ($level:ident, target: $target:expr, $($event:tt)+) => {
@@ -82,25 +81,21 @@ macro_rules! log_event {
     }};
 }
 
-#[doc(hidden)]
 #[macro_export]
 macro_rules! log_error {
     ($($event:tt)+) => { $crate::log_event!(ERROR, $($event)+) };
 }
 
-#[doc(hidden)]
 #[macro_export]
 macro_rules! log_warn {
     ($($event:tt)+) => { $crate::log_event!(WARN, $($event)+) };
 }
 
-#[doc(hidden)]
 #[macro_export]
 macro_rules! log_info {
     ($($event:tt)+) => { $crate::log_event!(INFO, $($event)+) };
 }
 
-#[doc(hidden)]
 #[macro_export]
 macro_rules! log_debug {
     ($($event:tt)+) => { $crate::log_event!(DEBUG, $($event)+) };

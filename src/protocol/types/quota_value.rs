@@ -18,14 +18,12 @@ impl QuotaValue {
         f64::from_bits(self.0)
     }
 
-    #[doc(hidden)]
     pub fn is_positive(self) -> bool {
         self.get().is_finite() && self.get() > 0.0
     }
 
     /// Returns true if the value is a whole number from 1 to `max`, within Kafka's tolerance for
     /// rounding errors.
-    #[doc(hidden)]
     pub fn is_whole_up_to(self, max: i64) -> bool {
         (1.0..=max as f64).contains(&self.get()) && self.get().fract() <= 1e-6
     }

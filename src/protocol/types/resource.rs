@@ -39,25 +39,21 @@ const KEPT_THROTTLES: &str = "/kept-throttles";
 
 impl ConfigResource {
     /// A client metrics subscription (KIP-714).
-    #[doc(hidden)]
     pub fn subscription(name: &str) -> Self {
         Self::Topic(format!("{SUBSCRIPTION_PREFIX}{name}").into())
     }
 
-    #[doc(hidden)]
     pub fn subscription_name(&self) -> Option<&str> {
         let Self::Topic(name) = self else { return None };
         name.strip_prefix(SUBSCRIPTION_PREFIX)
     }
 
     /// Its keys are the topics whose replication throttles stay set after their moves have ended.
-    #[doc(hidden)]
     pub fn kept_throttles() -> Self {
         Self::Topic(KEPT_THROTTLES.into())
     }
 
     /// Whether it is one of the above, which belong to the cluster and not to a topic.
-    #[doc(hidden)]
     pub fn is_reserved(&self) -> bool {
         self.subscription_name().is_some()
             || matches!(self, Self::Topic(name) if **name == *KEPT_THROTTLES)

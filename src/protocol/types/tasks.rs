@@ -79,7 +79,6 @@ impl Ticks {
     }
 
     /// Fires together with all other aligned ticks of this period.
-    #[doc(hidden)]
     pub fn aligned(period: Duration) -> Self {
         Self::new(time::round_up(time::now(), period), period)
     }

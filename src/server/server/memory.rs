@@ -40,7 +40,6 @@ impl SharedMemory {
     }
 
     /// `work_bytes` is "requests.memory.bytes".
-    #[doc(hidden)]
     pub fn with_work(bytes: usize, work_bytes: usize) -> Self {
         let work = Arc::new(WorkMemory::new(work_bytes));
         Self { ordinary: Pool::new(bytes / 4), large: Pool::new(bytes / 4 * 3), work }

@@ -67,7 +67,6 @@ impl Metrics {
     }
 
     /// One histogram per protocol.
-    #[doc(hidden)]
     pub fn produce_latency(&self) -> Vec<Arc<Latency>> {
         self.latency.of_produce()
     }

@@ -7,7 +7,6 @@
 
 #[cfg(test)]
 mod authorization_test;
-#[doc(hidden)]
 pub mod faults;
 mod kafka;
 mod listener;

@@ -29,7 +29,6 @@ pub struct DescribedLog {
 
 impl DescribedDir {
     /// A log directory as clients see it: absolute and without a trailing slash. Kafka's tools compare paths as text.
-    #[doc(hidden)]
     pub fn reported_path(path: &Path) -> PathBuf {
         std::path::absolute(path).as_deref().unwrap_or(path).components().collect()
     }

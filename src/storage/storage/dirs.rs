@@ -79,7 +79,6 @@ impl LogDirs {
 
     /// As [`LogDirs::open`], for a broker. `kept_page_cache`: no unsynced write of its last run can be lost.
     /// `journal_size` bounds the journal of each directory; with 0 there is none.
-    #[doc(hidden)]
     pub fn open_for_broker(
         config: &StorageConfig,
         on_durable: &OnDurable,
@@ -196,7 +195,6 @@ impl LogDirs {
     }
 
     /// As [`LogDirs::create`], with all configs of the topic.
-    #[doc(hidden)]
     pub fn create_with(
         &self,
         name: &TopicPartition,
@@ -323,7 +321,6 @@ impl LogDirs {
     }
 
     /// False if a move of the log to the online directory at `path` would use up the space reserved there.
-    #[doc(hidden)]
     pub fn has_room_to_move(&self, log: &PartitionLog, path: &Path) -> bool {
         let Ok(to) = self.find_online(path) else { return true };
         let is_under_way = {
@@ -348,12 +345,10 @@ impl LogDirs {
     }
 
     /// The rate applies at once, the memory from the next pass.
-    #[doc(hidden)]
     pub fn set_compaction_limits(&self, memory_max: usize, bytes_per_second_max: u64) {
         self.inner.compaction.set_limits(memory_max, bytes_per_second_max);
     }
 
-    #[doc(hidden)]
     pub fn set_producer_expiration(&self, expiration_ms: i64) {
         for opened in &self.inner.dirs {
             opened.dir.producer_expiration_ms.store(expiration_ms, Ordering::Relaxed);
@@ -361,7 +356,6 @@ impl LogDirs {
     }
 
     /// From now on, data expires only as `clock` permits, and retention applies only to leaders. Call it before a log gets its configs.
-    #[doc(hidden)]
     pub fn follow_clock(&self, clock: &Arc<ClusterClock>) {
         self.inner.compaction.expiry.follow(clock);
         for OpenedDir { dir, .. } in &self.inner.dirs {
@@ -404,13 +398,11 @@ impl LogDirs {
         self.inner.previous_broker_epoch
     }
 
-    #[doc(hidden)]
     pub fn deleted(&self) -> &DeletedReplicas {
         &self.inner.deleted
     }
 
     /// Lists nothing unless the last run ended cleanly.
-    #[doc(hidden)]
     pub fn empty_at_stop(&self) -> Arc<EmptyAtStop> {
         self.inner.empty_at_stop.clone().unwrap_or_default()
     }
@@ -422,7 +414,6 @@ impl LogDirs {
     }
 
     /// Of each directory. They keep no directory open.
-    #[doc(hidden)]
     pub fn journal_figures(&self) -> Vec<Arc<JournalFigures>> {
         self.inner.dirs.iter().map(|opened| Arc::clone(&opened.dir.journal.figures)).collect()
     }
@@ -469,7 +460,6 @@ impl LogDirs {
     }
 
     /// The median time of the recent syncs or appends in the slowest directory, and its path.
-    #[doc(hidden)]
     pub fn sync_time(&self) -> Option<(Duration, &std::path::Path)> {
         let online = self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none());
         let now = crate::types::time::now();
@@ -477,7 +467,6 @@ impl LogDirs {
     }
 
     /// Records how long each directory, named by [`PartitionLog::dir_key`], has been blocking a caller.
-    #[doc(hidden)]
     pub fn set_blocked(&self, blocked_ms: impl Fn(usize) -> u64) {
         for OpenedDir { dir, .. } in &self.inner.dirs {
             let now_ms = blocked_ms(Arc::as_ptr(dir).addr());
@@ -505,7 +494,6 @@ impl LogDirs {
     }
 
     /// The online directories in which clients could not write a moment ago, and whether no other is left. Asks no disk.
-    #[doc(hidden)]
     pub fn out_of_space(&self) -> (Vec<&Path>, bool) {
         let online = self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none());
         let (full, others): (Vec<_>, Vec<_>) = online.partition(|it| it.is_out_of_space.load(Ordering::Relaxed));
@@ -514,7 +502,6 @@ impl LogDirs {
 
     /// For each online directory that was short of space a moment ago and has no deleted files left to remove: the
     /// bytes that it lacks, whether it refuses clients, and the bytes of each topic in it. Asks no disk.
-    #[doc(hidden)]
     pub fn short_of_space(&self) -> Vec<(u64, bool, BTreeMap<TopicId, u64>)> {
         let mut found = Vec::new();
         for dir in self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none()) {
@@ -531,27 +518,23 @@ impl LogDirs {
     }
 
     /// Whether an online directory had no room even for followers when the housekeeper last checked.
-    #[doc(hidden)]
     pub fn refuses_replication(&self) -> bool {
         let mut online = self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none());
         online.any(|it| it.refuses_replication.load(Ordering::Relaxed))
     }
 
     /// The value of `log.dirs.min.free`, if it is set.
-    #[doc(hidden)]
     pub fn min_free(&self) -> Option<u64> {
         self.inner.dirs.first().and_then(|it| it.dir.room.min_free)
     }
 
     /// The online directories in which clients cannot write now. Asks the disks.
-    #[doc(hidden)]
     pub fn full(&self) -> Vec<(PathBuf, Shortage)> {
         let online = self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none());
         online.filter_map(|dir| Some((dir.path.clone(), dir.room.shortage(&dir.path)?))).collect()
     }
 
     /// The directories in which the system has refused a write or a file within `age`, and for lack of what.
-    #[doc(hidden)]
     pub fn lacks(&self, age: Duration) -> Vec<(PathBuf, &'static str)> {
         let recent = |dir: &LogDir| {
             let (at, lack) = (*dir.last_lack.lock())?;

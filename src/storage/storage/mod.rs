@@ -70,7 +70,6 @@ pub use dirs::Renamed;
 pub use dirs::{LogDirs, OnDurable, RecoveredLogs};
 pub use error::{AppendError, Error, ReadError};
 #[cfg(any(test, feature = "testing", feature = "simulation"))]
-#[doc(hidden)]
 pub use fs::tape;
 pub use identity::Owner;
 pub use compaction::RemotePass;

@@ -63,20 +63,17 @@ pub struct Space {
 
 impl Space {
     /// The free bytes below which clients are refused, given `log.dirs.min.free`.
-    #[doc(hidden)]
     pub fn floor(total: u64, min_free: Option<u64>) -> u64 {
         min_free.unwrap_or(FLOOR.min(total / FLOOR_SHARE))
     }
 
     /// The bytes that a move may plan to copy here.
-    #[doc(hidden)]
     pub fn room_for_moves(self, min_free: Option<u64>) -> u64 {
         let spare = self.free.saturating_sub(Self::floor(self.total, min_free));
         self.free.saturating_sub(self.reserve(min_free, spare))
     }
 
     /// Whether a copy of `copy_size` bytes has used up its room.
-    #[doc(hidden)]
     pub fn stops_copy(self, min_free: Option<u64>, copy_size: u64) -> bool {
         self.free < self.reserve(min_free, copy_size)
     }
@@ -90,7 +87,6 @@ impl Space {
         floor.saturating_add((copy_size / HEADROOM_SHARE).min(floor).max(HEADROOM_MIN))
     }
 
-    #[doc(hidden)]
     pub fn of(dir: &Path) -> Option<Self> {
         #[cfg(feature = "simulation")]
         if let Some(machine) = crate::types::simulation::machine() {

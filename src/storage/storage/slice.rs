@@ -50,7 +50,6 @@ impl Slice {
     }
 
     /// As [`Slice::read_exact`], unless that would wait for the disk or fail. After `false`, `out` is undefined.
-    #[doc(hidden)]
     pub fn read_cached(&self, out: &mut [u8]) -> bool {
         let Some(file) = &self.file else { return true };
         read_without_waiting(file, out, self.position)
@@ -58,7 +57,6 @@ impl Slice {
     }
 
     /// Whether the bytes appear to be in the page cache. True where the system cannot tell.
-    #[doc(hidden)]
     pub fn is_cached(&self) -> bool {
         let Some(file) = &self.file else { return true };
         let count = self.size.div_ceil(PROBE_STRIDE).min(PROBES_MAX);

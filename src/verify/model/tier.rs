@@ -26,7 +26,6 @@ pub struct Tiers {
 pub struct TierChange {
     pub topic: String,
     pub configs: TierConfigs,
-    #[doc(hidden)]
     pub turns_off: bool,
 }
 

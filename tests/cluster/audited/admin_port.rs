@@ -3,12 +3,12 @@
 use std::io::Write as _;
 
 use kontiki::client::NewTopic;
-use kontiki::controller::UserChange;
-use kontiki::metadata::security::AclOperation::{
+use kontiki_control::controller::UserChange;
+use kontiki_control::metadata::security::AclOperation::{
     self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
-use kontiki::metadata::security::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
-use kontiki::metadata::security::{AclFilter, ScramCredential, ScramMechanism};
+use kontiki_control::metadata::security::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
+use kontiki_control::metadata::security::{AclFilter, ScramCredential, ScramMechanism};
 use serde_json::json;
 
 use super::site::{BROKER, CONTROLLER, Caller, PLAIN, PLANTED, Site, allow, filled};

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use kontiki::client::NewTopic;
-use kontiki::controller::{ConfigOperation, NewToken, QuotaChange};
-use kontiki::metadata::security::{AclFilter, AclOperation, QuotaEntity, QuotaValue, ResourceType};
-use kontiki::types::{ConfigResource, NodeId};
+use kontiki_control::controller::{ConfigOperation, NewToken, QuotaChange};
+use kontiki_control::metadata::security::{AclFilter, AclOperation, QuotaEntity, QuotaValue, ResourceType};
+use kontiki_protocol::types::{ConfigResource, NodeId};
 use serde_json::json;
 
 use super::site::{BROKER, CONTROLLER, Caller, Site, allow};

@@ -3,7 +3,7 @@
 use std::future::ready;
 
 use kontiki::client::NewTopic;
-use kontiki::metadata::security::{AclOperation, ResourceType};
+use kontiki_control::metadata::security::{AclOperation, ResourceType};
 
 use super::site::{BROKER, CONTROLLER, Caller, PLAIN, Site, allow};
 use crate::harness::eventually;

@@ -1,7 +1,7 @@
 //! Tests TLS, logins, ACLs and auditing on the schema registry's port.
 
-use kontiki::metadata::security::AclOperation::{Alter, Write};
-use kontiki::metadata::security::ResourceType::Topic;
+use kontiki_control::metadata::security::AclOperation::{Alter, Write};
+use kontiki_control::metadata::security::ResourceType::Topic;
 use serde_json::json;
 
 use super::site::{BROKER, Caller, Site, allow};

@@ -7,9 +7,9 @@ use std::path::Path;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
 use kontiki::client::NewTopic;
-use kontiki::controller::{ConfigOperation, NewToken, UserChange};
-use kontiki::metadata::security::{ScramCredential, ScramMechanism};
-use kontiki::types::{ConfigResource, NodeId};
+use kontiki_control::controller::{ConfigOperation, NewToken, UserChange};
+use kontiki_control::metadata::security::{ScramCredential, ScramMechanism};
+use kontiki_protocol::types::{ConfigResource, NodeId};
 use serde_json::json;
 
 use super::site::{BROKER, CONTROLLER, Caller, PLAIN, PLANTED, Site, filled};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use kontiki::client::{Client, ClientConfig, Security};
-use kontiki::metadata::security::{
+use kontiki_control::metadata::security::{
     AclBinding, AclOperation, AclPermission, PatternType, ResourceType,
 };
 use ring::rand::SystemRandom;

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use kontiki::client::{Client, NewTopic};
-use kontiki::types::ConfigResource;
+use kontiki_protocol::types::ConfigResource;
 use serde_json::{Value, json};
 
 use super::site::{AUTHORIZER, Server, Site};

@@ -4,7 +4,7 @@
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use kontiki::protocol::kafka::OffsetFetchRequest;
+use kontiki_protocol::protocol::kafka::OffsetFetchRequest;
 use serde_json::{Value, json};
 
 use super::site::{AUTHORIZER, Server, Site, records};

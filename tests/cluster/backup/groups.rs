@@ -1,11 +1,11 @@
 //! Tests restoring groups into a cluster that has groups, defaults and limits of its own.
 
 use kontiki::client::NewTopic;
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::kafka::{
     AlterShareGroupOffsetsRequest, AlterShareOffset, AlterShareOffsetsTopic, OffsetCommitPartition,
     OffsetCommitRequest, OffsetCommitTopic,
 };
-use kontiki::types::ConfigResource;
+use kontiki_protocol::types::ConfigResource;
 use serde_json::{Value, json};
 
 use super::defaults::assert_warns;

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Stdio;
 
 use kontiki::client::NewTopic;
-use kontiki::record::{BatchBuilder, BatchHeader, Compression, assign_offset};
-use kontiki::types::LeaderEpoch;
+use kontiki_protocol::record::{BatchBuilder, BatchHeader, Compression, assign_offset};
+use kontiki_protocol::types::LeaderEpoch;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
@@ -176,7 +176,7 @@ async fn a_restore_resumes_and_overwrites_nothing() {
     let bytes = fs::read(site.path("again/data/1/0.log")).unwrap();
     let is_restored = |header: BatchHeader| header.producer_id >= 1 << 62;
     let restored: Vec<_> =
-        kontiki::record::batches(&bytes).map(|it| is_restored(it.unwrap().header)).collect();
+        kontiki_protocol::record::batches(&bytes).map(|it| is_restored(it.unwrap().header)).collect();
     assert_eq!(restored, [true, true, true, false]);
 }
 

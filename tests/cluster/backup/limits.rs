@@ -2,9 +2,9 @@
 //! than the original.
 
 use kontiki::client::NewTopic;
-use kontiki::metadata::security::AclFilter;
-use kontiki::protocol::kafka::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic};
-use kontiki::types::{ConfigResource, NodeId};
+use kontiki_control::metadata::security::AclFilter;
+use kontiki_protocol::protocol::kafka::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic};
+use kontiki_protocol::types::{ConfigResource, NodeId};
 
 use super::site::{AUTHORIZER, Server, Site, records};
 use crate::harness::kafka::call;

@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kontiki::checker::{Outcome, Send};
+use kontiki_verify::checker::{Outcome, Send};
 use kontiki::client::{Client, ConsumerConfig, Error, Member, StartAt};
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::kafka::{
     AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, NamedPartitions,
     ProducePartition, ProduceRequest, ProduceTopic, Records, Request,
 };
-use kontiki::record::{BatchBuilder, Compression};
-use kontiki::types::time;
+use kontiki_protocol::record::{BatchBuilder, Compression};
+use kontiki_protocol::types::time;
 use parking_lot::Mutex;
 
 use crate::harness::kafka::call;

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::process::{Child, Stdio};
 
 use kontiki::client::{ConsumerConfig, StartAt};
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::kafka::{
     Nullable, StreamsGroupHeartbeatRequest, StreamsSubtopology, StreamsTopology,
 };
 use rustix::process::{Pid, Signal, kill_process};

@@ -1,7 +1,7 @@
 //! Tests partition reassignments that involve lost brokers, or very many partitions.
 
 use kontiki::client::NewTopic;
-use kontiki::types::NodeId;
+use kontiki_protocol::types::NodeId;
 use serde_json::{Value, json};
 
 use crate::harness::Cluster;

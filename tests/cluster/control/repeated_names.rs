@@ -1,7 +1,7 @@
 //! Tests Kafka requests that name the same resource twice.
 
-use kontiki::protocol::kafka::*;
-use kontiki::types::Uuid;
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::types::Uuid;
 use serde_json::json;
 
 use crate::harness::kafka::Connection;

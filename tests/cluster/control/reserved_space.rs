@@ -1,8 +1,8 @@
 //! Tests the health of a broker whose remaining disk space is all reserved, and reassignments to
 //! that broker.
 
-use kontiki::protocol::kafka::{AlterReplicaLogDir, AlterReplicaLogDirsRequest, NamedPartitions};
-use kontiki::types::NodeId;
+use kontiki_protocol::protocol::kafka::{AlterReplicaLogDir, AlterReplicaLogDirsRequest, NamedPartitions};
+use kontiki_protocol::types::NodeId;
 use serde_json::json;
 
 use crate::harness::{Cluster, eventually, kafka};

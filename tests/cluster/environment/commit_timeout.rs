@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::kafka::{
     FindCoordinatorRequest, OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic,
 };
-use kontiki::types::time;
+use kontiki_protocol::types::time;
 
 use crate::harness::kafka::Connection;
 use crate::harness::{Cluster, eventually};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::*;
-use kontiki::record::{BatchBuilder, Compression};
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::record::{BatchBuilder, Compression};
 
 use crate::harness::kafka::Connection;
 

@@ -4,9 +4,9 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 
-use kontiki::net::{Limits, Peers};
-use kontiki::protocol::kafka::{CreatableTopic, CreateTopicsRequest};
-use kontiki::protocol::native::{Frame, Kind, ProduceEntry, ProduceReply, ProduceRequest, Purpose};
+use kontiki_net::{Limits, Peers};
+use kontiki_protocol::protocol::kafka::{CreatableTopic, CreateTopicsRequest};
+use kontiki_protocol::protocol::native::{Frame, Kind, ProduceEntry, ProduceReply, ProduceRequest, Purpose};
 use rustix::process::Signal;
 
 use super::server::{ADMIN, CLIENTS, PEERS, Server};

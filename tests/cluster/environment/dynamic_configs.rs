@@ -2,10 +2,10 @@
 
 use std::io::{Read, Write};
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::*;
-use kontiki::record::{BatchBuilder, Compression};
-use kontiki::types::time;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::record::{BatchBuilder, Compression};
+use kontiki_protocol::types::time;
 
 use super::config_calls::{BROKER, CLUSTER, TOPIC, record};
 use super::server::Server;

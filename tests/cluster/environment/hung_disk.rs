@@ -3,9 +3,9 @@
 use std::fs;
 
 use kontiki::client::NewTopic;
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use kontiki::types::NodeId;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use kontiki_protocol::types::NodeId;
 use rustix::process::Signal;
 
 use super::server::Server;

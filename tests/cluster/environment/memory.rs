@@ -3,8 +3,8 @@
 
 use std::io::Write;
 
-use kontiki::protocol::ErrorCode::{self, CoordinatorLoadInProgress};
-use kontiki::protocol::kafka::*;
+use kontiki_protocol::protocol::ErrorCode::{self, CoordinatorLoadInProgress};
+use kontiki_protocol::protocol::kafka::*;
 
 use super::quotas::{GROUP, TRANSACTION, coordinated};
 use super::server::Server;

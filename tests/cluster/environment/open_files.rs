@@ -1,6 +1,6 @@
 //! Tests a node with more active partitions than it may open files.
 
-use kontiki::protocol::kafka::{ProducePartition, ProduceRequest, ProduceTopic, Records};
+use kontiki_protocol::protocol::kafka::{ProducePartition, ProduceRequest, ProduceTopic, Records};
 
 use super::server::Server;
 use super::wire::batch;

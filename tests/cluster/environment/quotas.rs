@@ -2,8 +2,8 @@
 //! ids.
 
 use kontiki::client::{self, NewTopic};
-use kontiki::protocol::ErrorCode::{self, PolicyViolation};
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::ErrorCode::{self, PolicyViolation};
+use kontiki_protocol::protocol::kafka::{
     ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, FindCoordinatorRequest,
     InitProducerIdRequest, JoinGroupRequest, MetadataRequest, MetadataRequestTopic,
     OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic,

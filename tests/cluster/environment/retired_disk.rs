@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use kontiki::types::NodeId;
+use kontiki_protocol::types::NodeId;
 use rustix::process::Signal;
 
 use super::server::{CLIENTS, Server};

@@ -2,9 +2,9 @@
 //! they are described.
 
 use kontiki::client::NewTopic;
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::*;
-use kontiki::types::{ConfigResource, NodeId, time};
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::types::{ConfigResource, NodeId, time};
 use rustix::process::Signal;
 
 use super::config_calls::{BROKER, CLUSTER, TOPIC, record};

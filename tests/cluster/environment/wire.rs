@@ -1,9 +1,9 @@
 //! Single produce requests over a connection in Kafka's protocol.
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::{ProducePartition, ProduceRequest, ProduceTopic, Records};
-use kontiki::record::{BatchBuilder, Compression};
-use kontiki::types::time;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::{ProducePartition, ProduceRequest, ProduceTopic, Records};
+use kontiki_protocol::record::{BatchBuilder, Compression};
+use kontiki_protocol::types::time;
 
 use crate::harness::kafka::Connection;
 

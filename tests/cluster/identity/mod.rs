@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kontiki::client::NewTopic;
-use kontiki::types::NodeId;
+use kontiki_protocol::types::NodeId;
 use serde_json::Value;
 
 use super::harness::{Cluster, eventually};

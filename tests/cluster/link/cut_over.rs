@@ -1,6 +1,6 @@
 //! Tests of `kontiki link promote`, `failover` and `verify`.
 
-use kontiki::protocol::ErrorCode;
+use kontiki_protocol::protocol::ErrorCode;
 use serde_json::json;
 
 use super::batches::plain;

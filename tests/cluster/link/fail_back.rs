@@ -3,8 +3,8 @@
 
 use serde_json::json;
 
-use kontiki::protocol::kafka::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic};
-use kontiki::record::batches;
+use kontiki_protocol::protocol::kafka::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic};
+use kontiki_protocol::record::batches;
 
 use super::batches::plain;
 use super::site::{Server, assert_names, becomes, log};

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::{
     AlterShareGroupOffsetsRequest, AlterShareOffset, AlterShareOffsetsTopic,
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
     DescribeShareGroupOffsetsRequest, ShareOffsetsQuery,
 };
-use kontiki::record::{Compression, batches};
+use kontiki_protocol::record::{Compression, batches};
 use serde_json::json;
 
 use super::batches::{compressed, plain};

@@ -13,8 +13,8 @@ use kontiki::client::{
     Client, ClientConfig, ConsumerConfig, OffsetQuery, ProducerConfig, Record, StartAt,
     TransactionalProducer,
 };
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::{
     FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic, ProducePartition,
     ProduceRequest, ProduceTopic, Records,
 };
@@ -41,7 +41,7 @@ where
     T: PartialEq<E> + Debug,
     E: Debug,
 {
-    let start = kontiki::types::time::now();
+    let start = kontiki_protocol::types::time::now();
     loop {
         let found = ask().await;
         if found == expected {
@@ -300,7 +300,7 @@ impl Broker {
 
     /// Returns the effective value of a topic config.
     pub(crate) async fn config(&self, topic: &str, key: &str) -> String {
-        let resource = kontiki::types::ConfigResource::Topic(topic.into());
+        let resource = kontiki_protocol::types::ConfigResource::Topic(topic.into());
         let all = self.client().await.admin().describe_configs(resource).await.unwrap();
         all.into_iter().find(|it| it.name == key).unwrap().value.unwrap()
     }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use kontiki::types::random::Seeded;
+use kontiki_protocol::types::random::Seeded;
 
 use super::site::{Server, becomes};
 use super::staged::FREEZE;

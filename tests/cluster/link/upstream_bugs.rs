@@ -1,11 +1,11 @@
 //! Regression tests for bugs of MirrorMaker 2, Redpanda's shadowing, Kafka and its clients that a link must not
 //! repeat.
 
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::kafka::{
     FetchPartition, InitProducerIdRequest, MetadataRequest, OffsetFetchRequest,
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use kontiki::record::{Compression, batches};
+use kontiki_protocol::record::{Compression, batches};
 use serde_json::json;
 
 use super::batches::{emptied, idempotent, marker, message, plain, transactional, wrapper};

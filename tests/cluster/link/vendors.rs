@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kontiki::protocol::kafka::Api;
+use kontiki_protocol::protocol::kafka::Api;
 use serde_json::json;
 
 use super::scripted::Source;

@@ -2,9 +2,9 @@
 
 use std::process::Stdio;
 
-use kontiki::protocol::ErrorCode;
-use kontiki::record::{BatchBuilder, Compression};
-use kontiki::types::time::wall_ms;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::record::{BatchBuilder, Compression};
+use kontiki_protocol::types::time::wall_ms;
 use serde_json::json;
 
 use super::batches::plain;

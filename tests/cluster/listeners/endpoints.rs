@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use kontiki::net::{Identity, Limits, Peers, ProbeOutcome};
-use kontiki::protocol::kafka::{DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest};
-use kontiki::types::{NodeId, random};
+use kontiki_net::{Identity, Limits, Peers, ProbeOutcome};
+use kontiki_protocol::protocol::kafka::{DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest};
+use kontiki_protocol::types::{NodeId, random};
 
 use super::deployment::{Deployment, Listener};
 use crate::harness::eventually;

@@ -1,7 +1,7 @@
 //! Tests dedicated controllers, broker-only nodes, and changes of a node's roles.
 
 use kontiki::client::{Client, ProducerConfig, Record};
-use kontiki::metadata::FORMAT_LEVEL_MAX;
+use kontiki_control::metadata::FORMAT_LEVEL_MAX;
 use serde_json::json;
 use tokio::runtime::Handle;
 

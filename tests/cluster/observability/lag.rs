@@ -1,7 +1,7 @@
 //! Tests the lag of partitions in which a group has no offset yet, everywhere that lag is reported.
 
 use kontiki::client::{ProducerConfig, Record};
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::kafka::{
     AlterShareGroupOffsetsRequest, AlterShareOffset, AlterShareOffsetsTopic,
     DescribeShareGroupOffsetsRequest, ShareGroupHeartbeatRequest, ShareOffsetsQuery,
 };

@@ -4,8 +4,8 @@
 use std::future::ready;
 use std::time::Duration;
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::{
     AlterConfigsResource, AlterableConfig, ApiVersionsRequest, DescribeConfigsRequest,
     DescribeConfigsResource, IncrementalAlterConfigsRequest,
 };

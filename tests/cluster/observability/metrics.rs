@@ -4,7 +4,7 @@
 use std::future::ready;
 
 use kontiki::client::{NewTopic, ProducerConfig, Record};
-use kontiki::types::NodeId;
+use kontiki_protocol::types::NodeId;
 use regex::Regex;
 
 use crate::harness::{Cluster, eventually, kontiki};

@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kontiki::types::random::Seeded;
+use kontiki_protocol::types::random::Seeded;
 
 use super::tamper::{self, Draw};
 

@@ -11,8 +11,8 @@ mod tamper;
 use std::time::Duration;
 
 use kontiki::client::{Client, Error};
-use kontiki::types::NodeId;
-use kontiki::types::random::Seeded;
+use kontiki_protocol::types::NodeId;
+use kontiki_protocol::types::random::Seeded;
 
 use self::content::Content;
 use self::damage::Disks;

@@ -1,7 +1,7 @@
 //! Tests wall clocks that jump, on one node and on all nodes.
 
 use kontiki::client::NewTopic;
-use kontiki::types::{NodeId, TopicIdPartition};
+use kontiki_protocol::types::{NodeId, TopicIdPartition};
 
 use super::{command, healthy, named, succeed, write};
 use crate::harness::{Cluster, eventually};

@@ -1,6 +1,6 @@
 //! Tests brokers that cannot write, for a known or an unknown cause.
 
-use kontiki::storage::Space;
+use kontiki_storage::storage::Space;
 
 use super::{command, conditions, named, succeed, write};
 use crate::harness::Cluster;

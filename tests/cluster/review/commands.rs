@@ -145,10 +145,10 @@ async fn a_client_without_a_review_is_served_and_the_node_logs_the_warnings() {
         .expect("a valid topic");
     let shorter = vec![(
         "retention.ms".to_owned(),
-        kontiki::controller::ConfigOperation::Set("1800000".to_owned()),
+        kontiki_control::controller::ConfigOperation::Set("1800000".to_owned()),
     )];
     admin
-        .alter_configs(kontiki::types::ConfigResource::Topic("t".into()), shorter, false)
+        .alter_configs(kontiki_protocol::types::ConfigResource::Topic("t".into()), shorter, false)
         .await
         .expect("a valid value");
     for text in ["topic t: retention.bytes=2MB is below", "topic t: retention.ms: 7d -> 30m"] {

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use kontiki::client::{Client, Protocol};
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::kafka::{
     AclCreation, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, InitProducerIdRequest,
     MetadataRequest, MetadataRequestTopic,
 };
-use kontiki::types::ConfigResource;
+use kontiki_protocol::types::ConfigResource;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Site;

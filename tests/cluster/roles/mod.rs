@@ -8,7 +8,7 @@ mod manual;
 mod revocation;
 
 use kontiki::client::{Client, ClientConfig, Protocol, Security};
-use kontiki::protocol::kafka::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use kontiki_protocol::protocol::kafka::{SaslAuthenticateRequest, SaslHandshakeRequest};
 
 use crate::harness::kafka::Connection;
 use crate::harness::{Cluster, Ports};

@@ -5,10 +5,10 @@ use std::io::{Read, Write};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use kontiki::client::Protocol;
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::kafka::{
     CreateDelegationTokenRequest, FetchPartition, FetchRequest, FetchTopic, Records,
 };
-use kontiki::types::ConfigResource;
+use kontiki_protocol::types::ConfigResource;
 use ring::{digest, hmac, pbkdf2};
 
 use super::{Site, begin_login, send_login};
@@ -91,7 +91,7 @@ async fn a_deleted_user_loses_its_connections_on_every_broker() {
     assert_names(&warnings, &["gone stays in these roles", "the quotas of gone stay"]);
 
     admin.write("a.t", "secret").await;
-    let records_of = |mut response: kontiki::protocol::kafka::FetchResponse| {
+    let records_of = |mut response: kontiki_protocol::protocol::kafka::FetchResponse| {
         let records = response.responses.remove(0).partitions.remove(0).records;
         matches!(records, Records::Bytes(bytes) if !bytes.is_empty())
     };

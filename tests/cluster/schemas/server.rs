@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::MetadataRequest;
-use kontiki::record::{BatchBuilder, Compression};
-use kontiki::types::time;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::MetadataRequest;
+use kontiki_protocol::record::{BatchBuilder, Compression};
+use kontiki_protocol::types::time;
 use parking_lot::Mutex;
 use serde_json::Value::Null;
 use serde_json::json;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use kontiki::protocol::kafka::{MetadataRequest, MetadataRequestTopic};
+use kontiki_protocol::protocol::kafka::{MetadataRequest, MetadataRequestTopic};
 use serde_json::Value;
 
 use super::{avro, port, register, start};

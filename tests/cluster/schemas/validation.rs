@@ -1,11 +1,11 @@
 //! Tests the broker's validation of schema ids in produced records.
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::{
     ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceTopic, Records,
 };
-use kontiki::record::{BatchBuilder, Compression};
-use kontiki::types::time;
+use kontiki_protocol::record::{BatchBuilder, Compression};
+use kontiki_protocol::types::time;
 use serde_json::Value::Null;
 use serde_json::json;
 

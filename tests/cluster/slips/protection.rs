@@ -1,7 +1,7 @@
 //! Tests that no client or link deletes records of a protected topic, and that files and backups carry protections.
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::*;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::*;
 use serde_json::json;
 
 use crate::applications::scenario;

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use kontiki::client::{ProducerConfig, Record};
-use kontiki::controller::ConfigOperation;
-use kontiki::types::{ConfigResource, time};
+use kontiki_control::controller::ConfigOperation;
+use kontiki_protocol::types::{ConfigResource, time};
 
 use crate::harness::{Cluster, eventually};
 use crate::link::site::{Broker, Server, assert_names, becomes};

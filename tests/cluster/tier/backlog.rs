@@ -1,6 +1,6 @@
 //! The age of a group's lag while its first unread record is only in the bucket.
 
-use kontiki::types::time::wall_ms;
+use kontiki_protocol::types::time::wall_ms;
 
 use super::Site;
 

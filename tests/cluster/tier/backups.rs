@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use kontiki::types::time;
+use kontiki_protocol::types::time;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

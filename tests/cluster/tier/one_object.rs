@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::{FetchPartition, FetchRequest, FetchTopic};
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::{FetchPartition, FetchRequest, FetchTopic};
 
 use super::Site;
 use super::store_faults::{is_of_data, start};

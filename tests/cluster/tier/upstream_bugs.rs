@@ -3,7 +3,7 @@
 use std::fs;
 
 use kontiki::client::{ProducerConfig, Record};
-use kontiki::types::time;
+use kontiki_protocol::types::time;
 
 use super::{Site, URL, lines};
 

@@ -7,8 +7,8 @@ use kontiki::client::{
     Acks, Client, ClientConfig, ConsumerConfig, Error, ProducerConfig, Protocol, Record, Security,
     StartAt,
 };
-use kontiki::protocol::ErrorCode;
-use kontiki::types::time;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::types::time;
 
 use super::node_logins::{jaas, with_sasl};
 use super::site::{COMBINED, Port, Site, TOPIC};

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use bytes::BytesMut;
 use kontiki::client::Protocol;
-use kontiki::protocol::kafka::{FetchPartition, FetchRequest, FetchTopic, Records};
+use kontiki_protocol::protocol::kafka::{FetchPartition, FetchRequest, FetchTopic, Records};
 
 use super::authority::Authority;
 use super::site::{COMBINED, Port, Site, TOPIC, produce, value, verify};

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use kontiki::client::Client;
-use kontiki::protocol::native::{
+use kontiki_protocol::protocol::native::{
     FRAME_HEADER_SIZE, Frame, FrameHeader, Hello, Kind, Purpose, WireError,
 };
 

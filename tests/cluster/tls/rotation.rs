@@ -3,8 +3,8 @@
 use std::fs;
 
 use kontiki::client::{Client, Protocol};
-use kontiki::controller::ConfigOperation;
-use kontiki::types::{ConfigResource, NodeId};
+use kontiki_control::controller::ConfigOperation;
+use kontiki_protocol::types::{ConfigResource, NodeId};
 
 use super::authority::Authority;
 use super::site::{COMBINED, Port, Site, produce, verify};

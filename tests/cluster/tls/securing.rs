@@ -1,8 +1,8 @@
 //! Runs the steps of `docs/securing-a-cluster.md` under load, with the settings on that page.
 
 use kontiki::client::{Client, ClientConfig, NewTopic, Security};
-use kontiki::net::{Limits, Peers};
-use kontiki::protocol::native::Purpose;
+use kontiki_net::{Limits, Peers};
+use kontiki_protocol::protocol::native::Purpose;
 
 use super::node_logins::{SEPARATE, assert_no_node};
 use super::site::{COMBINED, Port, Site};

@@ -1,7 +1,7 @@
 //! Tests that lists are complete or fail, that refused commands change nothing, and that internal
 //! topics are protected.
 
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::kafka::{
     AddOffsetsToTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest,
     MetadataRequestTopic, SaslAuthenticateRequest, SaslHandshakeRequest,
 };

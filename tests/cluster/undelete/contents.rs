@@ -1,8 +1,8 @@
 //! Records, offsets and transactions across a deletion, and what clients see meanwhile.
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::*;
-use kontiki::types::TopicId;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::types::TopicId;
 
 use super::log_directories;
 use crate::harness::Cluster;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kontiki::client::{ProducerConfig, Record};
-use kontiki::types::time::wall_ms;
+use kontiki_protocol::types::time::wall_ms;
 use serde_json::{Value, json};
 
 use super::{HOUR_MS, item, metric, prints, send, start, text};

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 
 use kontiki::client::{ProducerConfig, Record};
-use kontiki::protocol::kafka::{
+use kontiki_protocol::protocol::kafka::{
     FetchRequest, MetadataRequest, OffsetCommitRequest, encode_request,
 };
 use serde_json::json;
@@ -67,7 +67,7 @@ async fn clients_are_listed_with_their_traffic_and_a_silent_broker_is_named() {
     assert!(!shown.contains('\x1b'), "{shown}");
 
     let mut lost = Connection::to(&cluster.bootstrap()[1]);
-    let topics = Some(vec![kontiki::protocol::kafka::MetadataRequestTopic {
+    let topics = Some(vec![kontiki_protocol::protocol::kafka::MetadataRequestTopic {
         name: Some("absent".into()),
         ..Default::default()
     }]);

@@ -73,7 +73,7 @@ async fn a_use_outlives_its_broker_and_keeps_a_topic_off_the_unused_list() {
     wait_for(&cluster, "topic list --unused 2s", |it| names(it) == ["browsed", "idle"]).await;
 
     // Nobody could use a topic while it was deleted.
-    let deleted_ms = kontiki::types::time::wall_ms();
+    let deleted_ms = kontiki_protocol::types::time::wall_ms();
     command(&cluster, "topic delete idle");
     command(&cluster, "topic undelete idle");
     wait_for(&cluster, "topic describe idle", |it| {

@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::Path;
 
-use kontiki_broker::quorum::raft::Vote;
+use kontiki_quorum::raft::Vote;
 use kontiki_protocol::types::simulation::mark;
 
 use super::*;

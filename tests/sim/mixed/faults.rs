@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use kontiki_broker::quorum::database;
+use kontiki_quorum::database;
 use kontiki_protocol::types::NodeId;
 use kontiki_protocol::types::simulation::{random, with_world};
 use kontiki_protocol::types::tasks::{sleep, timeout};

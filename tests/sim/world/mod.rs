@@ -14,10 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_broker::broker::Broker;
-use kontiki_broker::quorum::database;
-use kontiki_broker::quorum::raft::Vote;
-use kontiki_broker::quorum::state_machine::Fault;
-use kontiki_broker::quorum::transport::Transport;
+use kontiki_quorum::database;
+use kontiki_quorum::raft::Vote;
+use kontiki_quorum::state_machine::Fault;
+use kontiki_quorum::transport::Transport;
 use kontiki_control::metadata::MetadataImage;
 use kontiki_net::simulated::install;
 use kontiki_node::config::Config;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use kontiki_broker::quorum::transport::Router;
+use kontiki_quorum::transport::Router;
 use kontiki_net::simulated::{Network, Opened, frames};
 use kontiki_net::{BoxFuture, Error, Identity, ProbeOutcome, Reply};
 use kontiki_protocol::protocol::native::{

@@ -1,7 +1,7 @@
 //! Checks that a node remembers each Raft vote that it has granted.
 
-use kontiki_broker::quorum::log_store::LogStore;
-use kontiki_broker::quorum::raft::TypeConfig;
+use kontiki_quorum::log_store::LogStore;
+use kontiki_quorum::raft::TypeConfig;
 use kontiki_net::Reply;
 use kontiki_protocol::codec::decode;
 use kontiki_protocol::protocol::native::Frame;

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use kontiki::types::time;
+use kontiki_protocol::types::time;
 
 /// How long anything may take on a machine that is busy with something else. No test waits for this to pass.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(240);

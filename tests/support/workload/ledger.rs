@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use kontiki::client::Client;
-use kontiki::types::Offset;
+use kontiki_protocol::types::Offset;
 
 use super::reader::{ReadRecords, read_all};
 use crate::harness::Cluster;

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use kontiki::client::{Client, Delivery, ProducerConfig, Record};
-use kontiki::types::time;
+use kontiki_protocol::types::time;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 

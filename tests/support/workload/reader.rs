@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kontiki::client::{Client, ConsumerConfig, FetchedChunk, OffsetQuery, StartAt};
-use kontiki::protocol::ErrorCode;
-use kontiki::types::Offset;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::types::Offset;
 use tokio::time::timeout;
 
 use crate::harness::{DEADLINE, eventually};

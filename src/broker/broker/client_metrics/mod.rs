@@ -71,7 +71,6 @@ struct Situation<'a> {
 
 impl Broker {
     /// Handles a GetTelemetrySubscriptions request. If `instance` is zero, assigns a new client instance id.
-    #[doc(hidden)]
     pub fn telemetry_subscription(
         &self,
         instance: Uuid,
@@ -83,7 +82,6 @@ impl Broker {
     }
 
     /// Handles a PushTelemetry request: validates it and stores the pushed values.
-    #[doc(hidden)]
     pub fn push_telemetry(
         &self,
         request: &PushTelemetryRequest,

@@ -153,7 +153,6 @@ impl Observations {
 impl Broker {
     /// Adds this broker's problems with log directories, coordinators, tiered storage, backups, links, schemas and
     /// transactions to `found`. Call it on the data runtime.
-    #[doc(hidden)]
     pub async fn observe(&self, found: &mut Observations) {
         let node = self.node_id();
         for (path, lack) in self.logs.lacks(Duration::from_mins(1)) {
@@ -216,7 +215,6 @@ impl Broker {
     }
 
     /// Returns true if a log directory was full when last measured. Does no disk I/O.
-    #[doc(hidden)]
     pub fn has_full_directory(&self) -> bool {
         self.logs.full_count() > 0
     }

@@ -82,7 +82,6 @@ pub struct InspectedTopic {
 }
 
 impl Broker {
-    #[doc(hidden)]
     pub async fn inspect_source(
         &self,
         call: &InspectSourceV2,

@@ -115,7 +115,6 @@ fn mirror<'a>(view: &'a View, link: &str, topic: &str) -> Result<&'a MirrorTopic
 }
 
 impl Broker {
-    #[doc(hidden)]
     pub async fn source_write_rules(
         &self,
         link: &str,
@@ -140,7 +139,6 @@ impl Broker {
 
     /// Sends the request `question` to the source cluster of `link`. For an offset commit, `metadata` holds the
     /// metadata string of each offset.
-    #[doc(hidden)]
     pub async fn ask_source(
         &self,
         link: &str,

@@ -180,7 +180,6 @@ impl Broker {
     }
 
     /// Fails while this broker is starting, because its metadata may still lack links that exist.
-    #[doc(hidden)]
     pub fn check_knows_links(&self) -> Result<(), Refusal> {
         match self.signals.phase() {
             Phase::Registering { .. } | Phase::CatchingUp => {
@@ -191,17 +190,14 @@ impl Broker {
         }
     }
 
-    #[doc(hidden)]
     pub fn link_names(&self) -> Vec<String> {
         self.links.view().mirrors.links.keys().cloned().collect()
     }
 
-    #[doc(hidden)]
     pub fn mirror_partition_count(&self) -> usize {
         self.links.view().mirrors.partitions.len()
     }
 
-    #[doc(hidden)]
     pub async fn link_status(&self, name: &str) -> Result<LinkStatus, Refusal> {
         let view = self.links.view();
         let link = view.mirrors.links.get(name).ok_or_else(|| unknown_link(name))?;

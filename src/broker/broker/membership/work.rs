@@ -68,14 +68,12 @@ impl Worker for Work {
 
 impl Broker {
     /// The cluster clock: the time that this broker uses, and whether it may currently delete expired data.
-    #[doc(hidden)]
     pub fn clock(&self) -> &ClusterClock {
         &self.work.clock
     }
 
     /// Lets `quorum` include this broker's health in its reports to the controller, and handle recently written
     /// partitions first in a failover.
-    #[doc(hidden)]
     pub fn report_to(&self, quorum: &Quorum) {
         quorum.prioritize(self.recent_writes.clone());
         quorum.report_for(Arc::<Work>::downgrade(&self.work));

@@ -123,7 +123,6 @@ impl Broker {
     }
 
     /// The high watermarks of these partitions, from their leaders. Those without an answer are left out.
-    #[doc(hidden)]
     pub async fn high_watermarks_of(
         &self,
         partitions: Vec<TopicIdPartition>,

@@ -53,7 +53,6 @@ impl PeerCall for ReadTraffic {
 
 impl Metrics {
     /// Creates the metrics with the produce latency histograms of the client listeners, one per protocol.
-    #[doc(hidden)]
     pub fn with_produce_latency(produce_latency: Vec<Arc<Latency>>) -> Self {
         Self { produce_latency, ..Self::default() }
     }

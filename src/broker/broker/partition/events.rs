@@ -33,28 +33,22 @@ pub trait PartitionEvents: Send + Sync {
         crate::metadata::FORMAT_LEVEL_MIN
     }
     /// Whether the broker's binary knows this format level, finalised or not.
-    #[doc(hidden)]
     fn supports_level(&self, _node: NodeId, _level: i16) -> bool {
         false
     }
     /// Writes wait, and have made no progress for longer than a slow follower can explain. Repeated at each tick.
-    #[doc(hidden)]
     fn writes_stuck(&self, _partition: TopicIdPartition) {}
     /// A follower lacks these offsets, and stays in the ISR because that needs it. Repeated at each tick.
-    #[doc(hidden)]
     fn follower_incomplete(&self, _partition: TopicIdPartition, _follower: NodeId, _missing: std::ops::Range<crate::types::Offset>) {}
     /// The partition's sync quorum, by the published image.
-    #[doc(hidden)]
     fn sync_quorum(&self, _partition: TopicIdPartition) -> Option<SyncQuorum> {
         None
     }
     /// Whether an in-sync replica of the partition is in page-cache mode, by the published image.
-    #[doc(hidden)]
     fn has_page_cache_replica(&self, _partition: TopicIdPartition) -> bool {
         false
     }
     /// The leader needs this change of its sync quorum. Repeated at each tick until the image has it.
-    #[doc(hidden)]
     fn quorum_change_wanted(&self, _partition: TopicIdPartition, _change: QuorumChange) {}
     /// Put the partition into the set that is ticked, every 100 ms or so.
     fn tick_wanted(&self, partition: TopicIdPartition);

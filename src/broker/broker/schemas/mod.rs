@@ -151,7 +151,6 @@ async fn with_retries<T, F: Future<Output = Result<T, Failure>>>(
 
 impl Broker {
     /// Serves an authorized schema registry request, and returns the response body. Call it on any runtime.
-    #[doc(hidden)]
     pub fn call_registry(
         self: &Arc<Self>,
         request: Request,
@@ -252,7 +251,6 @@ impl Broker {
     }
 
     /// Returns true if `topic` is `_schemas` and the built-in registry owns it, so that clients may only read it.
-    #[doc(hidden)]
     pub fn is_registry_topic(&self, topic: &str) -> bool {
         topic == SCHEMAS_TOPIC
             && self.publication.with_image(|image| {

@@ -25,7 +25,6 @@ const SPREAD_WAIT: Duration = Duration::from_millis(250);
 
 impl Broker {
     /// The partition count, replication factor and configs with which `_schemas` is created.
-    #[doc(hidden)]
     pub fn schemas_topic(&self, image: &MetadataImage) -> CreatableTopic {
         let config =
             InternalTopicConfig { partition_count: 1, ..self.internal_topics.offsets.clone() };

@@ -29,18 +29,15 @@ const CLEANER_MEMORY_RANGE: (usize, usize) = (16 << 20, u32::MAX as usize);
 
 impl Broker {
     /// Subscribes to this broker's dynamic settings. The receiver is notified only when a value changes.
-    #[doc(hidden)]
     pub fn live_settings(&self) -> watch::Receiver<LiveSettings> {
         self.live_settings.clone()
     }
 
-    #[doc(hidden)]
     pub fn settings(&self) -> &BrokerSettings {
         &self.settings
     }
 
     /// Returns the static configuration as text, for describing configs.
-    #[doc(hidden)]
     pub fn static_config(&self) -> &StaticConfig {
         &self.publication.statics
     }

@@ -11,7 +11,6 @@ pub struct ShareConfig {
 }
 
 impl Broker {
-    #[doc(hidden)]
     pub fn share_config(&self, group: &str) -> ShareConfig {
         let resolved = self.group_settings(group);
         let share = &resolved.share;

@@ -95,7 +95,6 @@ struct Candidate {
 impl Broker {
     /// Waits until records are acquired, a partition fails or the query's wait ends. Returns only the partitions
     /// with records or an error.
-    #[doc(hidden)]
     pub async fn acquire_shared(
         self: &Arc<Self>,
         member: &ShareMember,
@@ -130,7 +129,6 @@ impl Broker {
 
     /// Waits until the coordinator has stored the acquisition, which proves that this broker still serves the
     /// share-partition. `None` on failure.
-    #[doc(hidden)]
     pub async fn confirm_delivery(&self, mut delivery: Delivery) -> Option<Delivered> {
         delivery.receipt.take()?.stored().await.ok()?;
         let (acquired, slice) = (std::mem::take(&mut delivery.acquired), delivery.slice.clone());

@@ -134,7 +134,6 @@ impl Broker {
     }
 
     /// Applies a share consumer's acknowledgements in memory at once. The receipt tells when they are durable.
-    #[doc(hidden)]
     pub fn acknowledge_shared(
         &self,
         member: &ShareMember,

@@ -86,7 +86,6 @@ impl Drop for ShareConnection {
 impl Broker {
     /// Opens or continues the share session of a ShareFetch. Returns the session's partitions, rotated so that a
     /// different one is first each time.
-    #[doc(hidden)]
     pub fn update_share_session(
         self: &Arc<Self>,
         (member, epoch): (&ShareMember, i32),
@@ -142,7 +141,6 @@ impl Broker {
     }
 
     /// Continues the session of a ShareAcknowledge.
-    #[doc(hidden)]
     pub fn continue_share_session(&self, member: &ShareMember, epoch: i32) -> Result<(), Refusal> {
         if epoch == SHARE_SESSION_OPEN {
             let message = "ShareAcknowledge cannot open a share session";
@@ -153,7 +151,6 @@ impl Broker {
 
     /// Closes the member's share session and releases its records. If `number` is given, does so only if that
     /// session is still the open one.
-    #[doc(hidden)]
     pub fn close_share_session(&self, member: &ShareMember, number: Option<u64>) {
         let shares = &self.metrics.workload.shares;
         let mut sessions = shares.sessions.lock();

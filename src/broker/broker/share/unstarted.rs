@@ -25,7 +25,6 @@ impl Broker {
 
     /// Gives each partition that a share group has never fetched the offset at which a first fetch would start. A
     /// partition stays unstarted if its leader does not answer or is in `silent`, or if the call is cancelled first.
-    #[doc(hidden)]
     pub async fn locate_starts(&self, all: &mut [Positions], silent: &mut BTreeSet<NodeId>) {
         let mut questions = Vec::new();
         for it in all.iter_mut().filter(|it| !it.unstarted.is_empty()) {

@@ -140,18 +140,15 @@ impl Tiering {
 }
 
 impl Broker {
-    #[doc(hidden)]
     pub fn backup_schedule(&self) -> Option<Schedule> {
         self.tiering.schedule()
     }
 
-    #[doc(hidden)]
     pub fn set_backup_status(&self, status: Option<BackupStatus>) {
         *self.tiering.backups.status.lock() = status;
     }
 
     /// Records `generation` as the latest backup in the cluster metadata.
-    #[doc(hidden)]
     pub async fn note_backup(&self, generation: u32) -> std::result::Result<(), Refusal> {
         let (tiering, note) = (self.tiering.clone(), NoteBackup(LastBackup { generation }));
         self.on_tier(boxed(async move { tiering.ask(note).await })).await
@@ -159,7 +156,6 @@ impl Broker {
 
     /// Returns the tiered storage metadata whose objects a backup must protect from deletion, and the id in the
     /// bucket's identity marker. Fails unless this broker's bucket is the cluster's.
-    #[doc(hidden)]
     pub async fn rows_to_pin(&self) -> std::result::Result<(Pins, Uuid), Refusal> {
         let tiering = self.tiering.clone();
         self.on_tier(boxed(async move {

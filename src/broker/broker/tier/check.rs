@@ -199,7 +199,6 @@ async fn read_suspects(
 }
 
 impl Broker {
-    #[doc(hidden)]
     pub async fn check_tier(
         &self,
         id: TopicIdPartition,
@@ -217,7 +216,6 @@ impl Broker {
 
     /// Runs `kontiki tier repair` on a partition. Returns true if its tier metadata or an object changed. A metadata change can
     /// end the leader epoch, so the objects are then left to a second call.
-    #[doc(hidden)]
     pub async fn repair_tier(
         &self,
         id: TopicIdPartition,

@@ -69,7 +69,6 @@ impl Lead {
 
 impl Broker {
     /// Returns true if this broker's bucket has `root`, the top-level object list of `partition`.
-    #[doc(hidden)]
     pub async fn has_root(&self, root: Part, partition: i32) -> std::result::Result<bool, Refusal> {
         let tiering = self.tiering.clone();
         self.on_tier(boxed(async move {
@@ -83,7 +82,6 @@ impl Broker {
 
     /// Makes an empty partition serve a backup's tiered records from offset `start` on. `root` is the top-level list of
     /// the backup's objects, which the partition copies in the background.
-    #[doc(hidden)]
     pub async fn restore_tier(
         &self,
         id: TopicIdPartition,

@@ -138,7 +138,6 @@ impl LedTier {
 }
 
 impl Broker {
-    #[doc(hidden)]
     pub fn report_tiers(&self, is_wanted: &dyn Fn(TopicId) -> bool) -> TierReport {
         let partitions = self.registry.all();
         let wanted = partitions.values().filter(|it| {

@@ -137,7 +137,6 @@ impl Broker {
     /// Finds the hanging transactions (open, but no coordinator will end them) in the partitions that this broker
     /// leads. Waits up to a second for the coordinators; below cluster format version 7, only those on this broker
     /// answer. Call it on the Tokio runtime that serves records.
-    #[doc(hidden)]
     pub async fn hanging_transactions(&self) -> HangingSearch {
         let mut open: Vec<(Arc<Partition>, ProducerEntry)> = Vec::new();
         for partition in self.registry.all().values().filter(|it| !is_hidden(&it.name().topic)) {
@@ -162,7 +161,6 @@ impl Broker {
     }
 
     /// Writes an abort marker, after checking again that exactly this transaction hangs.
-    #[doc(hidden)]
     pub async fn abort_hanging(&self, hanging: &HangingTransaction) -> Result<(), Refusal> {
         let refusal = |code, why: &str| {
             let HangingTransaction { topic, partition, .. } = hanging;

@@ -179,7 +179,6 @@ impl Backlogs {
 
 impl Broker {
     /// Asks the leaders about the offsets in `all`. The answers replace those in `backlogs`.
-    #[doc(hidden)]
     pub async fn measure_backlogs(&self, all: &[Positions], backlogs: &mut Backlogs) {
         let (image, mut by_leader) = (self.image(), BTreeMap::<NodeId, Vec<Question>>::new());
         for it in all {

@@ -108,7 +108,6 @@ fn stored(log: &PartitionLog) -> Stored {
 }
 
 impl Broker {
-    #[doc(hidden)]
     pub fn disk_forecasts(&self) -> Vec<DiskForecast> {
         self.disk_forecasts.0.lock().clone()
     }

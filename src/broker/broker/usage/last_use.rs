@@ -109,7 +109,6 @@ pub(in crate::broker) async fn keep_reported(broker: Weak<Broker>) {
 }
 
 impl Broker {
-    #[doc(hidden)]
     pub fn use_of(&self, image: &MetadataImage, topic: TopicId) -> UseReport {
         UseReport::new(
             image.rows::<TopicUse>().get(&topic),

@@ -24,7 +24,6 @@ use super::Broker;
 
 impl Broker {
     /// The clients of this broker.
-    #[doc(hidden)]
     pub fn clients(&self) -> &Arc<ClientTable> {
         &self.clients
     }

@@ -96,7 +96,6 @@ fn answers(round: &Round) -> impl Iterator<Item = (&HostPort, &Introduced)> {
 impl Quorum {
     /// Forms or joins a cluster. Finds it through the Kafka-style quorum settings if [`Quorum::set_plan`] supplied
     /// them, and otherwise through `voters`, like [`Quorum::form_or_join`].
-    #[doc(hidden)]
     pub async fn enter(&self, voters: &[(NodeId, HostPort)]) -> Result<(), Error> {
         let inner = &self.inner;
         let Some(plan) = inner.plan.get() else { return inner.form_or_join(voters).await };

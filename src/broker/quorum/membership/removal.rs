@@ -22,7 +22,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Quorum {
     /// Completes once this node is decommissioned. Cancel safe.
-    #[doc(hidden)]
     pub async fn decommissioned(&self) {
         let check = CheckRemoval { node_id: self.inner.identity.node_id, disk: self.inner.me };
         let mut images = self.images();

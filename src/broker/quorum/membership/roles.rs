@@ -24,7 +24,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 impl Quorum {
     /// Sets the node's configured roles and quorum settings, after checking them against the stored metadata. Call it
     /// once, before requests from other nodes are served.
-    #[doc(hidden)]
     pub fn set_plan(&self, plan: Plan) -> Result<(), Error> {
         let inner = &self.inner;
         let node_id = inner.identity.node_id;
@@ -51,7 +50,6 @@ impl Quorum {
     }
 
     /// Whether this node is in contact with an active controller, or is one. `Err` says why not.
-    #[doc(hidden)]
     pub fn readiness(&self) -> Result<(), String> {
         let inner = &self.inner;
         self.obstacle().map_or(Ok(()), Err)?;

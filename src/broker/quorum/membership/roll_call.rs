@@ -125,7 +125,6 @@ fn absence(
 impl Quorum {
     /// Finds the voters that cannot vote and the brokers that do not answer. Takes about one heartbeat if all nodes work,
     /// and a second or two if one has just failed.
-    #[doc(hidden)]
     pub async fn roll_call(&self) -> Result<RollCall, Error> {
         let (node, image, began) = (&self.inner, self.image(), time::now());
         let timing = node.config.timing;

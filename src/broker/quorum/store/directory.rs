@@ -147,7 +147,6 @@ impl MetaDirectory {
         Ok(Self { path, stored: Mutex::new(stored), _lock: FileLock(lock) })
     }
 
-    #[doc(hidden)]
     pub fn mark_controller_only(&self, is_controller_only: bool) -> io::Result<()> {
         let marker = Marker::ControllerOnly;
         if is_controller_only { marker.set(&self.path) } else { marker.clear(&self.path) }

@@ -4,17 +4,13 @@
 pub(super) mod database;
 #[cfg(feature = "simulation")]
 #[path = "../simulated/database.rs"]
-#[doc(hidden)]
 pub mod database;
 pub mod directory;
 pub(super) mod entry_cache;
 pub(super) mod log_size;
-#[doc(hidden)]
 pub mod log_store;
 #[cfg_attr(feature = "simulation", path = "../simulated/log_sync.rs")]
 pub(super) mod log_sync;
 pub(super) mod marker;
-#[doc(hidden)]
 pub mod snapshot_store;
-#[doc(hidden)]
 pub mod state_machine;

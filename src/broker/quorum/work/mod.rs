@@ -123,39 +123,33 @@ async fn ask<R: DeserializeOwned>(
 impl Quorum {
     /// Includes the health of the broker `worker` in this node's periodic reports to the active controller. Later calls
     /// have no effect.
-    #[doc(hidden)]
     pub fn report_for(&self, worker: Weak<dyn Worker>) {
         let _ = self.inner.contacts.work.worker.set(worker);
     }
 
     /// The cluster clock: the time that the nodes agree on, and whether this node may expire data.
-    #[doc(hidden)]
     pub fn clock(&self) -> Arc<ClusterClock> {
         self.inner.contacts.work.clock().clone()
     }
 
     /// How long the current sync of this node's metadata log has been running.
-    #[doc(hidden)]
     pub fn disk_stall(&self) -> Duration {
         self.inner.store.stall()
     }
 
     /// Returns true if this node's metadata disk is full, so that the metadata log is written to its preallocated space.
-    #[doc(hidden)]
     pub fn is_disk_full(&self) -> bool {
         self.inner.store.is_overflowing()
     }
 
     /// The partial failures that this node has detected in the cluster. Empty unless this node is the active
     /// controller.
-    #[doc(hidden)]
     pub fn own_findings(&self) -> Vec<Finding> {
         self.inner.contacts.work.findings().unwrap_or_default()
     }
 
     /// Asks the active controller which nodes run but cannot do all their work. Empty while the cluster's format level
     /// (the version of its stored and wire formats) is below 7.
-    #[doc(hidden)]
     pub async fn findings(&self, within: Duration) -> Result<Vec<Finding>, Error> {
         let (node, question) = (&self.inner, Sealed::new(&ListFindings));
         let asking = async {

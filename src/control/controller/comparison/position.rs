@@ -26,24 +26,16 @@ pub struct ReportLogsRequest {
 /// The extent and history of one replica's log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPosition {
-    #[doc(hidden)]
     pub partition: TopicIdPartition,
     /// The partition's current leader epoch. A log does not grow during an epoch without a leader.
-    #[doc(hidden)]
     pub leader_epoch: LeaderEpoch,
-    #[doc(hidden)]
     pub start_offset: Offset,
-    #[doc(hidden)]
     pub high_watermark: Offset,
-    #[doc(hidden)]
     pub end_offset: Offset,
     /// The most recent leader epochs that have records, each with its first offset, ascending.
-    #[doc(hidden)]
     pub epochs: Vec<(LeaderEpoch, Offset)>,
-    #[doc(hidden)]
     pub provenance: Provenance,
     /// True if the log is damaged. The position is then the one that the log had at the last clean shutdown.
-    #[doc(hidden)]
     pub is_lost: bool,
 }
 
@@ -64,7 +56,6 @@ pub struct Provenance {
 
 impl LogPosition {
     /// The leader epoch of the last record.
-    #[doc(hidden)]
     pub fn last_epoch(&self) -> LeaderEpoch {
         self.epochs.last().map_or(LeaderEpoch::NONE, |(epoch, _)| *epoch)
     }

@@ -191,7 +191,6 @@ impl Opened {
 
 impl ControllerRequest {
     /// Decodes the request that is serialised inside this one. `None` if this request carries no envelope.
-    #[doc(hidden)]
     pub fn enveloped(&self) -> Option<Result<Opened, Refusal>> {
         let Self::ReportOffline(ReportOfflineRequest { node_id: NodeId::NONE, offline, .. }) = self
         else {

@@ -117,7 +117,6 @@ fn check_room(
 
 impl DiskUsage {
     /// Refuses to move `bytes` to `broker` if the broker is known to have less free space than that.
-    #[doc(hidden)]
     pub fn check_gain(&self, broker: NodeId, bytes: u64) -> Result<(), Refusal> {
         let Some(free) = self.free.get(&broker).filter(|free| bytes > **free) else {
             return Ok(());

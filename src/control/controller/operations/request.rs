@@ -127,12 +127,10 @@ pub struct StopCheck {
 }
 
 impl OperationRequest {
-    #[doc(hidden)]
     pub fn is_describe(&self) -> bool {
         matches!(self, Self::List | Self::CheckStop { .. } | Self::ListUnderMinIsr)
     }
 
-    #[doc(hidden)]
     pub fn is_validate_only(&self) -> bool {
         match self {
             Self::Start(NewOperation { validate_only, .. })
@@ -148,7 +146,6 @@ impl OperationRequest {
     }
 
     /// A short description of the request for the metadata log.
-    #[doc(hidden)]
     pub fn summary(&self) -> String {
         match self {
             Self::Start(new) => match &new.goal {

@@ -83,7 +83,6 @@ pub(super) fn decide(
 
 impl SecurityRequest {
     /// Refuses a request that is too large to forward to the controller, or to decide in one step.
-    #[doc(hidden)]
     pub fn check_size(&self) -> Result<(), Refusal> {
         let items = match self {
             Self::CreateAcls(items) => items.len(),

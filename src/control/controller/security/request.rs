@@ -46,7 +46,6 @@ pub enum SecurityRequest {
 
 impl SecurityRequest {
     /// A one-line description of the request for logs. It contains no secrets.
-    #[doc(hidden)]
     pub fn summary(&self) -> String {
         match self {
             Self::CreateAcls(acls) => format!("create {} ACLs", acls.len()),
@@ -67,7 +66,6 @@ impl SecurityRequest {
         }
     }
 
-    #[doc(hidden)]
     pub fn is_validate_only(&self) -> bool {
         matches!(self, Self::AlterQuotas { validate_only: true, .. })
     }

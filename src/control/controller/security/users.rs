@@ -81,12 +81,10 @@ pub(super) fn origin(
 }
 
 impl UserSeed {
-    #[doc(hidden)]
     pub fn is_applied(&self, image: &MetadataImage) -> bool {
         image.seeded_users().get(&self.name).is_some_and(|applied| applied >= self.generation)
     }
 
-    #[doc(hidden)]
     pub fn check(&self) -> Result<(), Refusal> {
         check_length(UnacceptableCredential, "user name", &self.name)?;
         self.credentials.iter().try_for_each(|(mechanism, it)| check_credential(*mechanism, it))

@@ -42,7 +42,6 @@ impl GroupShard {
     }
 
     /// `version` is that of an OffsetCommit request, which decides some error codes.
-    #[doc(hidden)]
     pub fn commit_in_version(
         &mut self,
         request: &OffsetCommitRequest,

@@ -35,7 +35,6 @@ pub enum Linked {
 impl GroupShard {
     /// Commits offsets that a cluster link has copied from its source. The commits have no leader epoch, because the
     /// source's epochs do not apply in this cluster.
-    #[doc(hidden)]
     pub fn copy_offsets(
         &mut self,
         group: &str,
@@ -91,7 +90,6 @@ impl GroupShard {
     }
 
     /// Lists each committed offset in `topics` as its group, its partition and whether a cluster link copied it.
-    #[doc(hidden)]
     pub fn offsets_in(&self, topics: &BTreeSet<TopicId>) -> Vec<(String, TopicIdPartition, bool)> {
         let mut found = Vec::new();
         for (group, of_group) in self.offsets.committed() {
@@ -109,7 +107,6 @@ impl GroupShard {
     }
 
     /// Deletes the group's copied offsets for the partitions `ids`, because the source cluster no longer has them.
-    #[doc(hidden)]
     pub fn remove_copies(
         &mut self,
         group: &str,
@@ -125,7 +122,6 @@ impl GroupShard {
 
     /// Marks the group's own offsets for the partitions `ids` as copies, so that the cluster link may replace them. A
     /// share group's offsets for these topics are deleted instead.
-    #[doc(hidden)]
     pub fn release_offsets(
         &mut self,
         group: &str,
@@ -160,7 +156,6 @@ impl GroupShard {
 
     /// Copies the start offsets of a share group from a link's source. They cannot be marked as copies, so they only
     /// ever move forward.
-    #[doc(hidden)]
     pub fn copy_share_offsets(
         &mut self,
         group: &str,

@@ -93,7 +93,6 @@ impl GroupShard {
         Self::with_settings(config, Arc::default())
     }
 
-    #[doc(hidden)]
     pub fn with_settings(config: Arc<GroupConfig>, settings: Arc<GroupSettings>) -> Self {
         Self {
             config,

@@ -37,7 +37,6 @@ impl GroupShard {
     }
 
     /// As [`GroupShard::consumer_heartbeat`], resolving only the regular expressions in `scope`.
-    #[doc(hidden)]
     pub fn scoped_consumer_heartbeat(
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,

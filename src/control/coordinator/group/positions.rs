@@ -41,13 +41,11 @@ impl Positions {
 impl GroupShard {
     /// The committed offsets of all groups of this shard. Omits deleted topics, and negative offsets, which mean "no
     /// offset".
-    #[doc(hidden)]
     pub fn positions(&self, image: &MetadataImage) -> Vec<Positions> {
         self.positions_in(image, |_| true)
     }
 
     /// Like [`GroupShard::positions`], but only for the topics that `is_wanted` accepts.
-    #[doc(hidden)]
     pub fn positions_in(
         &self,
         image: &MetadataImage,

@@ -79,7 +79,6 @@ pub trait RebalanceObserver: fmt::Debug + Send + Sync {
 }
 
 impl GroupShard {
-    #[doc(hidden)]
     pub fn observe_rebalances(&mut self, observer: Arc<dyn RebalanceObserver>) {
         self.observer = Some(observer);
     }

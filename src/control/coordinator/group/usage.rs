@@ -43,7 +43,6 @@ impl Usage {
 
 impl GroupShard {
     /// Sets the broker-wide quotas that this shard charges. Until this is called, the shard has no limits.
-    #[doc(hidden)]
     pub fn limit(&mut self, groups: &Arc<Quota>, offsets: &Arc<Quota>, members: &Arc<Quota>) {
         let (groups, offsets) = (Claim::new(groups), Claim::new(offsets));
         let members = Claim::loading(members);

@@ -68,14 +68,12 @@ impl TransactionShard {
     }
 
     /// Without this, a shard has no limit. Call it before the log is replayed.
-    #[doc(hidden)]
     pub fn limit(&mut self, ids: &Arc<Quota>, partitions: &Arc<Quota>) {
         self.partitions = Some(Claim::loading(partitions));
         self.ids = Some(Claim::new(ids));
     }
 
     /// Sets the longest time between two searches for expired ids.
-    #[doc(hidden)]
     pub fn set_cleanup_interval(&mut self, interval_ms: TimestampMs) {
         self.cleanup_interval_ms = interval_ms;
     }
@@ -193,7 +191,6 @@ impl TransactionShard {
     }
 
     /// Whether it follows from the state of a transaction, and producers do not retry it.
-    #[doc(hidden)]
     pub fn is_final_refusal(code: ErrorCode) -> bool {
         matches!(
             code,
@@ -205,7 +202,6 @@ impl TransactionShard {
     }
 
     /// See [`crate::coordinator`]. No transactional id is empty.
-    #[doc(hidden)]
     pub fn barrier() -> Changes<Self> {
         Changes::of(vec![CoordinatorRecord { key: encode_key(&"".into()), value: None }])
     }

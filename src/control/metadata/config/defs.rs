@@ -93,7 +93,6 @@ pub fn topic_def(name: &str) -> Option<&'static ConfigDef> {
 }
 
 /// Those that can be set on brokers: defaults of topics, and their own.
-#[doc(hidden)]
 pub fn cluster_defs() -> impl Iterator<Item = &'static ConfigDef> {
     let of_topics = TOPIC_DEFS.iter().filter(|def| def.cluster_name.is_some());
     of_topics.chain(BROKER_DEFS)

@@ -103,7 +103,6 @@ pub(crate) fn check_scope(resource: &ConfigResource, key: &str) -> Result<(), In
 
 impl MetadataImage {
     /// Validates a dynamic broker config for one broker or for the cluster, and returns the value in canonical form.
-    #[doc(hidden)]
     pub fn validate_broker(
         &self,
         resource: &ConfigResource,

@@ -53,7 +53,6 @@ pub struct Synonym {
 
 impl MetadataImage {
     /// All configs of a resource as node `node_id` sees them, sorted by name. The resource need not exist.
-    #[doc(hidden)]
     pub fn config_entries(
         &self,
         resource: &ConfigResource,
@@ -80,7 +79,6 @@ impl MetadataImage {
     }
 
     /// The dynamic settings in effect on a broker. Its per-broker values override the cluster-wide ones.
-    #[doc(hidden)]
     pub fn dynamic_settings(&self, node_id: NodeId) -> BTreeMap<String, String> {
         let levels = [ConfigResource::Cluster, ConfigResource::Broker(node_id)];
         let mut settings = BTreeMap::new();

@@ -60,7 +60,6 @@ impl RegisterBrokerRecord {
     }
 
     /// The part of the broker's static configuration that it publishes in its registration.
-    #[doc(hidden)]
     pub fn static_config(&self) -> StaticConfig {
         let pairs = self.static_defaults().map(|(key, value)| (key.to_owned(), value.to_owned()));
         StaticConfig::new(&pairs.gather())
@@ -93,7 +92,6 @@ impl MetadataImage {
     /// the built-in default applies only if every broker sets the key.
     ///
     /// Fenced brokers count, so that a failure never changes the rules.
-    #[doc(hidden)]
     pub fn agreed_default(&self, name: &str) -> Option<&str> {
         if name == CLEANUP_POLICY {
             return self.agreed_cleanup_policy();
@@ -105,7 +103,6 @@ impl MetadataImage {
     }
 
     /// Whether the cluster has a default for `min.insync.replicas`, dynamic or static.
-    #[doc(hidden)]
     pub fn has_min_isr_default(&self) -> bool {
         let dynamic = self.configs.get(&ConfigResource::Cluster);
         dynamic.is_some_and(|it| it.contains_key(MIN_ISR)) || self.agreed_default(MIN_ISR).is_some()
@@ -137,7 +134,6 @@ impl MetadataImage {
 
     /// The election and retention settings for which the static configs of other brokers override the value of broker
     /// `node_id`.
-    #[doc(hidden)]
     pub fn overruled_defaults(&self, node_id: NodeId) -> Vec<&'static str> {
         let Some(broker) = self.broker(node_id) else { return Vec::new() };
         let is_overruled = |key: &&str| match broker.registration.static_default(key) {

@@ -106,7 +106,6 @@ impl Subscription {
 impl MetadataImage {
     /// The names and configs of all client metrics subscriptions. A subscription exists as long as it has at least one
     /// config.
-    #[doc(hidden)]
     pub fn subscriptions(&self) -> impl Iterator<Item = (&str, &OrdMap<String, String>)> {
         let from_first = self.configs.range(ConfigResource::subscription("")..);
         from_first.map_while(|(resource, configs)| Some((resource.subscription_name()?, configs)))

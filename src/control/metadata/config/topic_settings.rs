@@ -87,7 +87,6 @@ impl Deref for TopicSettings {
 
 impl MetadataImage {
     /// Whether a topic that does not set `key` has `value` on every broker.
-    #[doc(hidden)]
     pub fn inherits(&self, key: &str, value: &str) -> bool {
         let Some(def) = super::topic_def(key) else { return false };
         let of_broker = |node_id| {
@@ -102,7 +101,6 @@ impl MetadataImage {
 
     /// Parses the configs of a topic, with the precedence of [`MetadataImage::topic_config`]. The caller can cache the
     /// result until a metadata delta names the topic.
-    #[doc(hidden)]
     pub fn topic_settings(&self, topic: &str, node_id: NodeId) -> Arc<TopicSettings> {
         self.settings_of(topic, node_id, self.mirror_topic(topic))
     }

@@ -136,26 +136,22 @@ pub struct RowChange<'a> {
 }
 
 impl MetadataRecord {
-    #[doc(hidden)]
     pub fn put_row<R: Row>(key: &R::Key, row: &R) -> Self {
         let (resource, key) = (resource_of(R::SCHEMA.number), tables::encode(key));
         Self::Config { resource, key, value: Some(Sealed::new(row).to_text()) }
     }
 
-    #[doc(hidden)]
     pub fn remove_row<R: Row>(key: &R::Key) -> Self {
         let (resource, key) = (resource_of(R::SCHEMA.number), tables::encode(key));
         Self::Config { resource, key, value: None }
     }
 
     /// The row that this record writes, if it belongs to the table of `R`.
-    #[doc(hidden)]
     pub fn written_row<R: Row>(&self) -> Option<R> {
         let change = self.row_change().filter(|it| it.number == R::SCHEMA.number)?;
         Sealed::from_text(change.value?).and_then(|row| row.open()).ok()
     }
 
-    #[doc(hidden)]
     pub fn row_change(&self) -> Option<RowChange<'_>> {
         let Self::Config { resource, key, value } = self else { return None };
         Some(RowChange { number: number_of(resource)?, key, value: value.as_deref() })
@@ -212,7 +208,6 @@ impl RowChange<'_> {
 impl MetadataImage {
     /// The metadata table with rows of type `R`. `R` must be the newest version of the row type, because rows of
     /// earlier versions are converted to it.
-    #[doc(hidden)]
     pub fn rows<R: Row>(&self) -> Table<R::Key, R> {
         Table::new(self.configs.get(&resource_of(R::SCHEMA.number)), |text| {
             let row = Sealed::from_text(text).and_then(|row| row.open());

@@ -114,7 +114,6 @@ impl Row for Truncation {
 
 impl MetadataImage {
     /// Looks up a cluster link by name, including the options that are stored in its `LinkAdditions` row.
-    #[doc(hidden)]
     pub fn link(&self, name: &str) -> Option<Link> {
         let (name, additions) = (name.to_owned(), self.rows::<LinkAdditions>());
         let mut link = self.rows::<Link>().get(&name)?;
@@ -126,7 +125,6 @@ impl MetadataImage {
     /// Returns the additional options and state of cluster link `name`, or a default if none are stored. Clusters at
     /// format level (on-disk and protocol version) 6 did not record which source topics a link had fenced with ACLs, so
     /// the default counts every topic that was cut over as fenced by this link.
-    #[doc(hidden)]
     pub fn link_additions(&self, name: &str) -> LinkAdditions {
         self.rows().get(&name.to_owned()).unwrap_or_else(|| {
             let fenced = self.link(name).map(|it| it.released).unwrap_or_default();
@@ -135,7 +133,6 @@ impl MetadataImage {
     }
 
     /// The reason why records cannot be truncated from the end of this topic. `None` if truncation is possible.
-    #[doc(hidden)]
     pub fn truncation_obstacle(&self, topic_id: TopicId) -> Option<&'static str> {
         let (topic, tiers) =
             (self.topic_by_id(topic_id)?, self.rows::<crate::metadata::tier::Tier>());

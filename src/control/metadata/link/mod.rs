@@ -151,20 +151,17 @@ impl Row for LinkedAcl {
 }
 
 impl MetadataImage {
-    #[doc(hidden)]
     pub fn mirror_topic(&self, topic: &str) -> Option<MirrorTopic> {
         self.rows::<MirrorTopic>().get(self.topic_ids.get(topic)?)
     }
 
     /// The mirror metadata of `topic`, if it still follows its source or is paused. `None` after a cut-over, and for an
     /// ordinary topic.
-    #[doc(hidden)]
     pub fn following_mirror(&self, topic: &str) -> Option<MirrorTopic> {
         self.mirror_topic(topic).filter(|row| row.intent.follows())
     }
 
     /// The broker that synchronises the topics, configs, ACLs and group offsets of all links.
-    #[doc(hidden)]
     pub fn link_coordinator(&self) -> Option<NodeId> {
         let live = self.brokers.iter().filter(|(_, broker)| !broker.fenced);
         live.min_by_key(|(id, broker)| (broker.in_controlled_shutdown, **id)).map(|(id, _)| *id)

@@ -176,7 +176,6 @@ impl AclFilter {
     }
 
     /// The only binding that this filter can match. `None` unless the filter specifies every field exactly.
-    #[doc(hidden)]
     pub fn exact(&self) -> Option<AclBinding> {
         Some(AclBinding {
             resource_type: self.resource_type?,

@@ -40,7 +40,6 @@ impl ScramMechanism {
         Self::VARIANTS.iter().copied().find(|it| it.name() == name)
     }
 
-    #[doc(hidden)]
     pub fn hmac(self) -> hmac::Algorithm {
         match self {
             Self::Sha256 => hmac::HMAC_SHA256,
@@ -49,13 +48,11 @@ impl ScramMechanism {
     }
 
     /// The size in bytes of the salted password, the stored key and the server key.
-    #[doc(hidden)]
     pub fn key_size(self) -> usize {
         self.hmac().digest_algorithm().output_len()
     }
 
     /// Computes `SaltedPassword` of RFC 5802. It takes milliseconds, so it must not run on the control or data threads.
-    #[doc(hidden)]
     pub fn salt_password(self, password: &[u8], salt: &[u8], iterations: u32) -> SecretBytes {
         let algorithm = match self {
             Self::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,

@@ -10,24 +10,20 @@ use crate::metadata::MetadataImage;
 use crate::metadata::tables::{Name, Table, without_tables};
 
 impl MetadataImage {
-    #[doc(hidden)]
     pub fn acls(&self) -> Table<AclBinding, ()> {
         self.table(Name::Acls)
     }
 
-    #[doc(hidden)]
     pub fn quotas(&self) -> Table<QuotaEntity, QuotaValues> {
         self.table(Name::Quotas)
     }
 
     /// The SCRAM credentials, by user name. Each user has at least one credential.
-    #[doc(hidden)]
     pub fn scram_users(&self) -> Table<String, BTreeMap<ScramMechanism, ScramCredential>> {
         self.table(Name::Users)
     }
 
     /// The delegation tokens by token id, including expired tokens that have not been removed yet.
-    #[doc(hidden)]
     pub fn delegation_tokens(&self) -> Table<String, DelegationToken> {
         self.table(Name::Tokens)
     }
@@ -43,7 +39,6 @@ impl MetadataImage {
         self.table(Name::Seeds)
     }
 
-    #[doc(hidden)]
     pub fn scram_credential(
         &self,
         user: &str,
@@ -52,13 +47,11 @@ impl MetadataImage {
         self.scram_users().get(&user.to_owned())?.remove(&mechanism)
     }
 
-    #[doc(hidden)]
     pub fn delegation_token(&self, token_id: &str) -> Option<DelegationToken> {
         self.delegation_tokens().get(&token_id.to_owned())
     }
 
     /// A copy of the image without ACLs, credentials, quotas, tokens and the other internal tables.
-    #[doc(hidden)]
     pub fn without_security(&self) -> Self {
         Self { configs: without_tables(&self.configs), ..self.clone() }
     }

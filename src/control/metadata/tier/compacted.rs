@@ -47,7 +47,6 @@ impl MetadataImage {
         self.topic_configs(topic)?.get(POLICY).map(|it| compacts(it))
     }
 
-    #[doc(hidden)]
     pub fn was_ever_compacted(&self, id: TopicId) -> bool {
         let own = self.topic_by_id(id).and_then(|it| self.sets_compaction(&it.name));
         own.unwrap_or_else(|| self.compacts_by_default())

@@ -53,13 +53,11 @@ impl Row for LastBackup {
 
 impl MetadataImage {
     /// The broker that removes the objects of deleted topics.
-    #[doc(hidden)]
     pub fn purger(&self) -> Option<NodeId> {
         self.fittest_with(HAS_BUCKET)
     }
 
     /// The broker that takes the scheduled backups.
-    #[doc(hidden)]
     pub fn backup_broker(&self) -> Option<NodeId> {
         self.fittest_with(TAKES_BACKUPS)
     }

@@ -213,14 +213,12 @@ pub fn advertise_backups(features: &mut BTreeMap<String, (i16, i16)>) {
 }
 
 impl RegisterBrokerRecord {
-    #[doc(hidden)]
     pub fn has_bucket(&self) -> bool {
         self.features.contains_key(HAS_BUCKET)
     }
 }
 
 impl MetadataImage {
-    #[doc(hidden)]
     pub fn is_tiered(&self, topic: &str) -> bool {
         self.topic_configs(topic).and_then(|it| it.get(ENABLE)).is_some_and(|it| it == "true")
     }

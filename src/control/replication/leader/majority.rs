@@ -43,7 +43,6 @@ impl Majority {
 
 impl Leader {
     /// Takes over the partition's sync quorum from the metadata. `is_wanted`: the configs ask for one.
-    #[doc(hidden)]
     pub fn set_sync_quorum(
         &mut self,
         stored: Option<SyncQuorum>,
@@ -56,7 +55,6 @@ impl Leader {
 
     /// Returns the change that the controller must make to the sync quorum, once it is safe. The same change is
     /// returned until the metadata has it.
-    #[doc(hidden)]
     pub fn take_quorum_change(&mut self) -> Option<QuorumChange> {
         // An earlier leader may have committed anything below the start of this epoch.
         let committed = self.high_watermark.max(self.epoch_start);

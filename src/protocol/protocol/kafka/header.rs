@@ -69,7 +69,6 @@ pub fn encode_response<Q: Request>(
 }
 
 /// As [`encode_response`]. Also returns the first error code at any depth of the response, or 0.
-#[doc(hidden)]
 pub fn encode_response_with_code<Q: Request>(
     version: i16,
     correlation_id: i32,

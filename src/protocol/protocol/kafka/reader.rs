@@ -67,7 +67,6 @@ impl Reader {
     }
 
     /// Array elements that were read from a message.
-    #[doc(hidden)]
     pub fn elements(&self) -> usize {
         ELEMENTS_MAX.saturating_sub(self.elements_left)
     }

@@ -39,13 +39,11 @@ impl MetadataReply {
     const DENIED: &str = "(denied)";
 
     /// The entries of `unknown` for a topic that is not returned.
-    #[doc(hidden)]
     pub fn missing(name: String, why: ErrorCode) -> impl Iterator<Item = String> {
         let marker = (why == ErrorCode::TopicAuthorizationFailed).then(|| Self::DENIED.to_owned());
         [name].into_iter().chain(marker)
     }
 
-    #[doc(hidden)]
     pub fn has_denial(&self) -> bool {
         self.unknown.iter().skip(1).any(|name| name == Self::DENIED)
     }
@@ -131,7 +129,6 @@ pub struct PartitionError {
 
 impl PartitionError {
     /// A refusal that names no leader and no record.
-    #[doc(hidden)]
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), leader: None, record_errors: Vec::new() }
     }
@@ -286,7 +283,6 @@ pub struct ConfigView {
 }
 
 impl TopicView {
-    #[doc(hidden)]
     pub fn partition(&self, partition: i32) -> Option<&PartitionView> {
         self.partitions.get(usize::try_from(partition).ok()?)
     }

@@ -61,7 +61,6 @@ pub(in super::super) fn compact(log: &Arc<PartitionLog>, now_ms: TimestampMs) {
 
 impl PartitionLog {
     /// Rolls the active segment and compacts all committed records once. For tests of other layers.
-    #[doc(hidden)]
     pub fn compact_at(self: &Arc<Self>, now_ms: TimestampMs) {
         self.roll_active().unwrap();
         flush_sealed(self);

@@ -24,7 +24,6 @@ type Rename = (Arc<PartitionLog>, TopicPartition);
 impl LogDirs {
     /// Gives each log another topic name, durably. One of its two names must be the topic's hidden name. A log that
     /// cannot be renamed stays usable under its old name. Waits for the disk, and must not overlap a shutdown.
-    #[doc(hidden)]
     pub fn rename(&self, renames: Vec<(Arc<PartitionLog>, Arc<str>)>) -> Vec<Renamed> {
         let mut results = Vec::with_capacity(renames.len());
         let mut by_dir = BTreeMap::<usize, (Vec<Rename>, Unsynced)>::new();

@@ -20,7 +20,6 @@ impl LogDirs {
     }
 
     /// Runs one round of the flusher and syncer threads of all log directories.
-    #[doc(hidden)]
     pub fn flush(&self, on_durable: &OnDurable) {
         self.commit_journals(on_durable);
         let mut step = self.syncer();
@@ -29,7 +28,6 @@ impl LogDirs {
 
     /// Returns a function that stands in for the syncer threads. Each call makes one step, and returns true if another
     /// must follow.
-    #[doc(hidden)]
     pub fn syncer(&self) -> impl FnMut(&OnDurable) -> bool + Send + use<> {
         let mut all = Vec::from_iter(
             self.inner.dirs.iter().map(|it| (it.dir.clone(), Steps::default(), false)),
@@ -44,7 +42,6 @@ impl LogDirs {
     }
 
     /// The open logs of all log directories.
-    #[doc(hidden)]
     pub fn all(&self) -> RecoveredLogs {
         self.inner
             .dirs
@@ -54,7 +51,6 @@ impl LogDirs {
     }
 
     /// Commits one frame to the journal of each log directory.
-    #[doc(hidden)]
     pub fn commit_journals(&self, on_durable: &OnDurable) {
         for OpenedDir { dir, .. } in &self.inner.dirs {
             flusher::round(dir, on_durable);
@@ -62,7 +58,6 @@ impl LogDirs {
     }
 
     /// Runs all pending work of the housekeeper threads.
-    #[doc(hidden)]
     pub fn keep_house(&self, on_durable: &OnDurable) {
         for OpenedDir { dir, .. } in &self.inner.dirs {
             housekeeper::round(dir, on_durable);
@@ -70,13 +65,11 @@ impl LogDirs {
     }
 
     /// Returns a function that stands in for the log cleaner thread. Each call makes at most one compaction pass.
-    #[doc(hidden)]
     pub fn cleaner(&self) -> impl FnMut() + Send + use<> {
         compaction::turns(Arc::clone(&self.inner.compaction))
     }
 
     /// Sets the simulated delay that is counted in the duration of the next syncs.
-    #[doc(hidden)]
     pub fn set_sync_wait(&self, wait: Duration) {
         self.inner.dirs.iter().for_each(|it| *it.dir.sync_times.waited.lock() = wait);
     }

@@ -174,7 +174,6 @@ impl Tape {
     }
 
     /// Restores a kill after `len` operations into `target`, and records there. What was not synced by then still is not.
-    #[doc(hidden)]
     pub fn resume(&self, len: usize, target: &Path) -> Self {
         self.restore(len, Crash::Killed, target);
         let (steps, disk) = {

@@ -72,7 +72,6 @@ pub fn check_batch(
 
 impl PartitionLog {
     /// Of the schema ids of keys and values. Takes no share of the settings, which all threads would contend for.
-    #[doc(hidden)]
     pub fn validation(&self) -> [Validation; 2] {
         self.config.load().validation
     }
@@ -89,7 +88,6 @@ impl PartitionLog {
     }
 
     /// As [`PartitionLog::validate`], with a check of schema ids.
-    #[doc(hidden)]
     pub fn validate_with<'a>(
         &self,
         batch: &'a mut [u8],
@@ -112,7 +110,6 @@ impl PartitionLog {
     }
 
     /// As [`PartitionLog::append_as_leader`]. Also returns the bytes that were written, unless it is a duplicate.
-    #[doc(hidden)]
     pub fn append_valid<'a>(
         &self,
         batch: ValidBatch<'a>,
@@ -216,7 +213,6 @@ impl PartitionLog {
     }
 
     /// As [`PartitionLog::append_as_follower`]. Without `ages`, the producers count as having written just now.
-    #[doc(hidden)]
     pub fn append_copied(
         &self,
         bytes: &[u8],

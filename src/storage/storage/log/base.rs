@@ -86,14 +86,12 @@ impl PartitionLog {
 
     /// What this log remembers about its records in tiered storage. `None` if it has never seen tiered state for the
     /// partition.
-    #[doc(hidden)]
     pub fn known_tier(&self) -> Option<KnownTier> {
         self.base.load().as_ref().map(|it| it.known).filter(|it| *it != KnownTier::default())
     }
 
     /// Merges in what the leader or an earlier run of this broker knew about the log's offsets in tiered storage. A
     /// change is persisted in the background.
-    #[doc(hidden)]
     pub fn learn_tier(&self, other: KnownTier) {
         let before = self.known_tier();
         self.change_base(|Base { known, .. }| {
@@ -113,7 +111,6 @@ impl PartitionLog {
 
     /// The offsets that were evicted to tiered storage but that the cluster metadata does not list there, because the
     /// metadata was rolled back.
-    #[doc(hidden)]
     pub fn unlisted(&self) -> Option<Range<Offset>> {
         let local = self.start_offset();
         self.base.load().as_ref()?.unlisted(local)
@@ -121,14 +118,12 @@ impl PartitionLog {
 
     /// The log start offset that clients and followers see. It includes records that are only in tiered storage.
     #[inline]
-    #[doc(hidden)]
     pub fn first_offset(&self) -> Offset {
         let local = self.start_offset();
         self.base.load().as_ref().map_or(local, |it| it.first(local))
     }
 
     /// The first offset that is read from the local log. Lower offsets are read from tiered storage.
-    #[doc(hidden)]
     pub fn local_offset(&self) -> Offset {
         let local = self.start_offset();
         match self.tier().map(|it| it.row) {

@@ -62,14 +62,12 @@ impl PartitionLog {
     }
 
     /// Returns true if the log holds no batch, not even below its start offset, and has no open transaction.
-    #[doc(hidden)]
     pub fn is_blank(&self) -> bool {
         self.size() == 0 && self.writer.lock().producers.first_open().is_none()
     }
 
     /// The log end offset, and for each producer the milliseconds since it last wrote. A leader sends them to a
     /// follower, so that both expire producers at the same time.
-    #[doc(hidden)]
     pub fn idle_producers(&self) -> (Offset, Vec<(ProducerId, i64)>) {
         let writer = self.writer.lock();
         (self.end_offset(), writer.producers.idle_ms(steady_ms()))
@@ -77,7 +75,6 @@ impl PartitionLog {
 
     /// An encoded snapshot of the producer state that a follower starting at offset `start` cannot rebuild from the
     /// batches. `None` if there is no such state.
-    #[doc(hidden)]
     pub fn producers_below(&self, start: Offset) -> Option<Vec<u8>> {
         let below = self.writer.lock().producers.below(start);
         (below.count() > 0).then(|| below.encode())
@@ -85,7 +82,6 @@ impl PartitionLog {
 
     /// On a follower, loads the leader's `snapshot` of the producer state below offset `start` (see
     /// [`PartitionLog::producers_below`]). Does nothing unless this log is empty at `start` and knows no producer.
-    #[doc(hidden)]
     pub fn inherit_producers(&self, start: Offset, snapshot: &[u8]) -> Result<(), AppendError> {
         let mut writer = self.writer.lock();
         self.check_writable(&writer)?;
@@ -122,7 +118,6 @@ impl PartitionLog {
     }
 
     /// Forgets the producers that the leader does not have. A replay after a crash may have brought them back.
-    #[doc(hidden)]
     pub fn expire_producers_by(&self, ages: &ProducerAges) {
         if regressed!(RefreshCopiedProducers) {
             return;

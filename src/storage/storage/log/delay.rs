@@ -23,14 +23,12 @@ pub(super) struct Delay {
 
 impl PartitionLog {
     /// How long replaced retention rules stay in force.
-    #[doc(hidden)]
     pub fn expiry_delay(&self) -> Duration {
         self.dir().retention_check_interval.min(DELAY_MAX)
     }
 
     /// Keeps the present retention rules in force for a while if `next` deletes more. Call it before the log gets the
     /// config `next`.
-    #[doc(hidden)]
     pub fn delay_expiry_by(&self, next: &TopicConfig) {
         let (present, next) = (RetentionRules::of(&self.settings()), RetentionRules::of(next));
         if present.union(next) != next {
@@ -39,7 +37,6 @@ impl PartitionLog {
     }
 
     /// Keeps what `rules` keep for [`PartitionLog::expiry_delay`].
-    #[doc(hidden)]
     pub fn delay_expiry(&self, rules: RetentionRules) {
         let (now, mut delays) = (now(), self.delays.lock());
         delays.retain(|it| it.end > now && it.rules.union(rules) != rules);
@@ -47,7 +44,6 @@ impl PartitionLog {
     }
 
     /// Lets the present configs take effect at once, because disk space is needed.
-    #[doc(hidden)]
     pub fn end_delays(&self) {
         if !std::mem::take(&mut *self.delays.lock()).is_empty() {
             self.dir().chores.add(|chores| chores.retention.set(&self.name, now()));
@@ -56,7 +52,6 @@ impl PartitionLog {
     }
 
     /// The settings by which retention and compaction may delete now, and when the next delay ends.
-    #[doc(hidden)]
     pub fn expiry_settings(&self) -> (Arc<TopicSettings>, Option<Instant>) {
         // A delay is added before its config is stored, so the config must be read first.
         let (settings, now) = (self.settings(), now());

@@ -15,7 +15,6 @@ use crate::types::{Offset, TimestampMs};
 impl PartitionLog {
     /// Records whether this replica is the leader. In a broker, only the leader applies retention; followers adopt its
     /// log start offset.
-    #[doc(hidden)]
     pub fn set_leader(&self, is_leader: bool) {
         self.is_leader.store(is_leader, Ordering::Release);
         self.check_follower_start(0);
@@ -23,7 +22,6 @@ impl PartitionLog {
 
     /// Asks retention to delete the expired records below a follower's log start offset `start`. Returns true once
     /// retention has checked that offset. A `start` of 0 withdraws the request.
-    #[doc(hidden)]
     pub fn check_follower_start(&self, start: Offset) -> bool {
         if self.follower_start.swap(start, Ordering::AcqRel) != start {
             self.checked_follower_start.store(0, Ordering::Release);

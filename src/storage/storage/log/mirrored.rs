@@ -16,7 +16,6 @@ use crate::types::{LeaderEpoch, Offset, ProducerId};
 impl PartitionLog {
     /// Appends validated batches from a link's source at their original offsets. Fails unless the log ends at
     /// `expected_end`. Only their leader epoch is changed; unlike an import, this does not decode their records.
-    #[doc(hidden)]
     pub fn append_mirrored(
         &self,
         bytes: &mut [u8],
@@ -55,21 +54,18 @@ impl PartitionLog {
     }
 
     /// Returns true if the log extends beyond `offset` and its last batch has a leader epoch below `leader_epoch`.
-    #[doc(hidden)]
     pub fn has_tail_before(&self, offset: Offset, leader_epoch: LeaderEpoch) -> bool {
         let end = self.end_offset();
         let last = self.epoch_of(end - 1).unwrap_or_else(|| self.latest_epoch());
         end > offset && (LeaderEpoch(0)..leader_epoch).contains(&last)
     }
 
-    #[doc(hidden)]
     pub fn can_set_tail_aside(&self) -> bool {
         self.dir().check_online().is_ok() && !self.is_damaged()
     }
 
     /// Saves the batches from `offset` on in a `-stray` directory, and then truncates them although they are committed.
     /// The copy also has the earlier batches of transactions that span `offset`. Returns the directory's path.
-    #[doc(hidden)]
     pub fn set_tail_aside(&self, offset: Offset) -> Result<PathBuf, AppendError> {
         let open = self.transactions_open_at(offset)?;
         let keeps = |it: &BatchHeader| {
@@ -98,7 +94,6 @@ impl PartitionLog {
     /// Sets the cut-over offset of a mirror. The producers of batches below it belong to the source cluster, which may
     /// have handed out the same producer ids. Pass `Some(0)` before the cut-over, and `None` for a log that was never a
     /// mirror.
-    #[doc(hidden)]
     pub fn set_mirrored_end(&self, offset: Option<Offset>) {
         self.mirrored_end.store(offset.unwrap_or(0), Ordering::Relaxed);
         self.is_mirror.store(offset.is_some(), Ordering::Relaxed);

@@ -226,7 +226,6 @@ impl PartitionLog {
     }
 
     /// An incoming replica stops copying before its disk refuses clients.
-    #[doc(hidden)]
     pub fn set_incoming(&self, is_incoming: bool) {
         self.is_incoming.store(is_incoming, Ordering::Relaxed);
     }
@@ -241,7 +240,6 @@ impl PartitionLog {
     }
 
     /// The clock that its broker goes by.
-    #[doc(hidden)]
     #[inline]
     pub fn with_clock<R>(&self, read: impl FnOnce(&ClusterClock) -> R) -> R {
         read(self.dir.load().expiry.clock())
@@ -274,7 +272,6 @@ impl PartitionLog {
             self.durable_end_offset.load(Ordering::Acquire)
         }
     }
-    #[doc(hidden)]
     #[inline]
     pub fn is_page_cache(&self) -> bool {
         self.page_cache.load(Ordering::Relaxed)
@@ -304,11 +301,9 @@ impl PartitionLog {
         self.update_settings(self.settings().with_config(config));
     }
 
-    #[doc(hidden)]
     pub fn settings(&self) -> Arc<TopicSettings> {
         self.config.load_full()
     }
-    #[doc(hidden)]
     pub fn update_settings(&self, config: Arc<TopicSettings>) {
         let page_cache = self.dir().durability_of(&config) == Durability::PageCache;
         let retention = config.retention();
@@ -345,7 +340,6 @@ impl PartitionLog {
     }
 
     /// What was flushed, in either mode.
-    #[doc(hidden)]
     pub fn flushed_offset(&self) -> Offset {
         self.durable_end_offset.load(Ordering::Acquire)
     }
@@ -363,7 +357,6 @@ impl PartitionLog {
     pub(super) fn dir(&self) -> Arc<LogDir> {
         self.dir.load_full()
     }
-    #[doc(hidden)]
     pub fn is_dir_offline(&self) -> bool {
         self.dir.load().offline().is_some()
     }

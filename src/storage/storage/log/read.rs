@@ -37,7 +37,6 @@ impl PartitionLog {
     }
 
     /// Whether a read from `from` finds its batches without reading a file. Never blocks.
-    #[doc(hidden)]
     pub fn is_recent(&self, from: Offset) -> bool {
         from >= self.end_offset()
             || self.segments.load().last().is_none_or(|active| active.is_recent(from))
@@ -59,7 +58,6 @@ impl PartitionLog {
     }
 
     /// As [`Self::read_committed`], but the slice ends early if more than `aborted_max` aborted transactions begin in it.
-    #[doc(hidden)]
     pub fn read_committed_bounded(
         &self,
         offsets: Range<Offset>,

@@ -88,14 +88,12 @@ impl PartitionLog {
     }
 
     /// From its return on, compaction removes no tombstone or marker from `offset` on.
-    #[doc(hidden)]
     pub fn set_copied_end(&self, offset: Offset) {
         let _no_swap = (offset < self.copied_end()).then(|| self.writer.lock());
         self.copied_end.store(offset, Ordering::Release);
     }
 
     /// Changes whenever a read may lose records to compaction: on this disk, in the bucket, or by a change between the two.
-    #[doc(hidden)]
     pub fn revision(&self) -> u64 {
         let _no_swap = self.writer.lock();
         let in_bucket = self.tier().map_or(0, |it| it.row.generation);

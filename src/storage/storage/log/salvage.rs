@@ -30,7 +30,6 @@ const COPY_SIZE: usize = 1 << 20;
 impl PartitionLog {
     /// Makes a damaged log whole by giving up the records that cannot be read. Its start offset, end offset and high
     /// watermark may change in either direction. Reads the whole log; does nothing if it is not damaged.
-    #[doc(hidden)]
     pub fn accept_loss(&self) -> Result<(), AppendError> {
         let mut writer = self.writer.lock();
         if writer.closed {

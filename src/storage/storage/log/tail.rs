@@ -15,7 +15,6 @@ const COPY_FILE_SIZE: usize = 16 << 20;
 
 impl PartitionLog {
     /// The last `count_max` leader epochs that have records, each with its first offset, ascending.
-    #[doc(hidden)]
     pub fn recent_epochs(&self, count_max: usize) -> Vec<(LeaderEpoch, Offset)> {
         let (epochs, end) = (self.epochs.lock(), self.end_offset());
         let count = epochs.entries().partition_point(|(_, first)| *first < end);
@@ -24,7 +23,6 @@ impl PartitionLog {
 
     /// For a log that has lost records: the last leader epoch and the end offset that it had before. Known only if it
     /// had been closed cleanly, or deleted.
-    #[doc(hidden)]
     pub fn end_before_damage(&self) -> Option<(LeaderEpoch, Offset)> {
         let state = self.entry_state.lock();
         if state.deleted_at.is_some() {
@@ -36,7 +34,6 @@ impl PartitionLog {
     }
 
     /// Copies the records from `offset` on into a new `-stray` directory, durably.
-    #[doc(hidden)]
     pub fn save_tail(&self, offset: Offset) -> Result<PathBuf> {
         self.save_batches(offset, &|_| true)
     }

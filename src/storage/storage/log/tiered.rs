@@ -73,7 +73,6 @@ impl Span {
 impl PartitionLog {
     /// Sets the partition's tiered storage state from the metadata, without taking a lock of the log. Call it on a
     /// recovered log before setting its configs, which start retention and compaction.
-    #[doc(hidden)]
     pub fn set_tier(&self, state: Option<TierState>) {
         let (was_tiered, known) = (self.is_tiered(), self.known_tier());
         self.change_base(|base| base.state = state);
@@ -90,19 +89,16 @@ impl PartitionLog {
         }
     }
 
-    #[doc(hidden)]
     pub fn tier(&self) -> Option<TierState> {
         self.base.load().as_ref()?.state
     }
 
-    #[doc(hidden)]
     pub fn is_tiered(&self) -> bool {
         self.tier().is_some_and(|it| it.is_enabled)
     }
 
     /// Records on a follower whether its leader treats the topic as tiered. The follower's own metadata may not say so
     /// yet.
-    #[doc(hidden)]
     pub fn set_leader_tiered(&self, is_tiered: bool) {
         let _no_swap = is_tiered.then(|| self.writer.lock());
         self.is_leader_tiered.store(is_tiered, Ordering::Release);
@@ -128,18 +124,15 @@ impl PartitionLog {
             && !regressed!(CleanTieredTombstones)
     }
 
-    #[doc(hidden)]
     pub fn has_been_compacted(&self) -> bool {
         self.clean_end.load(Ordering::Acquire) > 0
     }
 
-    #[doc(hidden)]
     pub fn is_online(&self) -> bool {
         self.dir.load().offline().is_none()
     }
 
     /// Returns true if the free space of the log's disk is close to `log.dirs.min.free`.
-    #[doc(hidden)]
     pub fn is_short_of_space(&self) -> bool {
         let dir = self.dir();
         dir.room.is_short(&dir.path)
@@ -147,7 +140,6 @@ impl PartitionLog {
 
     /// Summaries of the non-empty segments that end after `offset`. A segment's index is read only on the first call
     /// after startup.
-    #[doc(hidden)]
     pub fn spans(&self, offset: Offset) -> Result<Vec<Span>, ReadError> {
         self.with_segments(|segments| {
             let mut spans = Vec::new();
@@ -181,7 +173,6 @@ impl PartitionLog {
     }
 
     /// Rolls the active segment, if it has records.
-    #[doc(hidden)]
     pub fn close_segment(&self) -> Result<(), AppendError> {
         self.check_writable(&self.writer.lock())?;
         Ok(self.roll_active()?)
@@ -189,7 +180,6 @@ impl PartitionLog {
 
     /// Builds the next object to upload from the first batches of `offsets`. All transactions in `offsets` must have
     /// ended.
-    #[doc(hidden)]
     pub fn read_object(&self, offsets: Range<Offset>) -> Result<ObjectBuilder, ReadError> {
         let size = usize::try_from(self.size_from(offsets.start)?).unwrap_or(usize::MAX);
         let mut object = ObjectBuilder::new(offsets.start, size.min(OBJECT_SIZE));

@@ -25,7 +25,6 @@ impl PartitionLog {
     }
 
     /// As [`PartitionLog::append_marker`]. Also returns the bytes that were written.
-    #[doc(hidden)]
     pub fn write_marker(
         &self,
         marker: &TransactionMarker,
@@ -77,7 +76,6 @@ impl PartitionLog {
     }
 
     /// Of the producer's last marker, or -1.
-    #[doc(hidden)]
     pub fn coordinator_epoch(&self, producer_id: ProducerId) -> i32 {
         self.writer.lock().producers.coordinator_epoch(producer_id)
     }
@@ -97,7 +95,6 @@ impl PartitionLog {
     }
 
     /// Whether a producer that has not expired has used transactions here.
-    #[doc(hidden)]
     pub fn knows_transactions(&self) -> bool {
         self.writer.lock().producers.know_transactions()
     }

@@ -10,13 +10,11 @@ use crate::types::time::steady_ms;
 
 impl PartitionLog {
     /// Returns true if the log has state for this producer. Blocks while a write is in progress.
-    #[doc(hidden)]
     pub fn knows_producer(&self, producer_id: ProducerId) -> bool {
         self.writer.lock().producers.contains(producer_id)
     }
 
     /// Expires idle producers and counts the others. `None` while a write is in progress.
-    #[doc(hidden)]
     pub fn try_count_producers(&self) -> Option<usize> {
         let mut writer = self.writer.try_lock()?;
         let expiration_ms = self.dir.load().producer_expiration_in_force_ms();
@@ -26,7 +24,6 @@ impl PartitionLog {
     }
 
     /// A key that identifies the log's directory within this process. Never 0.
-    #[doc(hidden)]
     pub fn dir_key(&self) -> usize {
         Arc::as_ptr(&self.dir.load()).addr()
     }
@@ -34,7 +31,6 @@ impl PartitionLog {
     /// How long I/O in the log's directory has been blocked, as last given to
     /// [`LogDirs::set_blocked`](crate::storage::LogDirs::set_blocked).
     #[inline]
-    #[doc(hidden)]
     pub fn blocked_for(&self) -> Duration {
         Duration::from_millis(self.dir.load().blocked_ms.load(Ordering::Relaxed))
     }

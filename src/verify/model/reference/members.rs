@@ -18,7 +18,6 @@ pub(super) struct Reading {
 
 impl Model {
     /// Checks and remembers the records that a `read_committed` member has processed.
-    #[doc(hidden)]
     pub fn process(&mut self, partition: &Partition, records: &[Seen]) -> Vec<Finding> {
         let mut findings = self.judge_delivery(partition, "a group member", records);
         let keeps_offsets = self.keeps_offsets(partition);
@@ -34,7 +33,6 @@ impl Model {
     }
 
     /// Records that a member's commit of `offset` was confirmed.
-    #[doc(hidden)]
     pub fn confirm_progress(&mut self, partition: &Partition, offset: Offset) {
         let reading = &mut self.logs.entry(partition.clone()).or_default().reading;
         reading.committed = reading.committed.max(offset);
@@ -45,7 +43,6 @@ impl Model {
     ///
     /// Replicas compact independently, so the member's leader may have lacked a tombstone or a superseded record that
     /// is in `kept`.
-    #[doc(hidden)]
     pub fn judge_progress(
         &self,
         partition: &Partition,

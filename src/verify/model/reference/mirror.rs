@@ -6,7 +6,6 @@ use crate::types::Offset;
 
 impl Model {
     /// Whether the topic may have lost records that a reader had already got.
-    #[doc(hidden)]
     pub fn may_have_lost_records(&self, topic: &str) -> bool {
         use FaultKind::{FailSync, FullDisk, PowerLoss, PowerLossAll};
         let drops_cache = |(step, _): (&Step, _)| matches!(step, Step::Break(it) if matches!(it.kind, PowerLoss | PowerLossAll | FailSync | FullDisk));
@@ -15,7 +14,6 @@ impl Model {
     }
 
     /// Whether a tombstone or a transaction's marker may have been removed before a reader got to it.
-    #[doc(hidden)]
     pub fn may_outrun_a_reader(&self, partition: &Partition) -> bool {
         let (topic, now_ms) = (&partition.topic, self.history.now_ms.cast_signed());
         let expires_markers = self.spec(topic).is_some_and(|it| it.delete_retention_ms < now_ms);
@@ -27,7 +25,6 @@ impl Model {
     }
 
     /// Forgets the records from offset `end` on, which a failover did not carry over.
-    #[doc(hidden)]
     pub fn cut_off(&mut self, partition: &Partition, end: Offset) {
         let Some(log) = self.logs.get_mut(partition) else { return };
         log.owners.retain(|offset, _| *offset < end);

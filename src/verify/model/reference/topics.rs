@@ -129,13 +129,11 @@ impl Model {
     }
 
     /// Returns true if the topic may have been compacted at one time, and not at another.
-    #[doc(hidden)]
     pub fn has_mixed_policies(&self, topic: &str) -> bool {
         self.may_be_compacted(topic)
             && self.topics[topic].cleanups.values().any(|it| it.0 == Policy::Delete)
     }
 
-    #[doc(hidden)]
     pub fn may_be_compacted(&self, topic: &str) -> bool {
         self.topics
             .get(topic)

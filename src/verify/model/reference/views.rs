@@ -13,7 +13,6 @@ impl Model {
     /// Checks the `contents` from a partition's description. `before` is the leader's log start offset and high
     /// watermark before the description, and `after` is what it served afterwards. Retention and late writes may have
     /// moved both offsets in between.
-    #[doc(hidden)]
     pub fn judge_contents(
         &self,
         partition: &Partition,
@@ -57,7 +56,6 @@ impl Model {
     }
 
     /// Checks the stored transaction state of each producer. All transactions must have ended.
-    #[doc(hidden)]
     pub fn judge_stored_transactions(
         &self,
         stored: &BTreeMap<u32, StoredTransaction>,

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::*;
-use kontiki::types::Uuid;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::*;
+use kontiki_protocol::types::Uuid;
 use parking_lot::MutexGuard;
 
 use super::{Release, Script, Shared, Step, Topic};

@@ -13,7 +13,7 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kontiki::protocol::kafka::{Api, Reader, RequestHeader};
+use kontiki_protocol::protocol::kafka::{Api, Reader, RequestHeader};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub(super) use self::topic::Topic;

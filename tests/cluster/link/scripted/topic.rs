@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kontiki::record::{BatchHeader, assign_offset};
-use kontiki::types::{LeaderEpoch, Uuid, random};
+use kontiki_protocol::record::{BatchHeader, assign_offset};
+use kontiki_protocol::types::{LeaderEpoch, Uuid, random};
 
 use crate::link::batches::plain;
 

@@ -119,7 +119,6 @@ impl PeerCall for AwaitSync {
 }
 
 impl Broker {
-    #[doc(hidden)]
     pub async fn await_link_sync(&self, call: AwaitSync) -> Result<Option<SyncStatus>, Refusal> {
         let Some(coordinator) = self.image().link_coordinator() else { return Ok(None) };
         match self.ask_broker(coordinator, call, 2 * AWAIT_MAX).await {

@@ -15,7 +15,6 @@ use crate::types::time;
 impl Broker {
     /// Returns the reason why a record with these schema ids would be refused, or `None` if it would be
     /// accepted. Call it on any runtime.
-    #[doc(hidden)]
     pub async fn check_schema_ids(
         self: &Arc<Self>,
         topic: &str,

@@ -40,7 +40,6 @@ fn check_heartbeat(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> 
 
 impl GroupShard {
     /// Handles a ShareGroupHeartbeat request. The first heartbeat creates the group.
-    #[doc(hidden)]
     pub fn share_heartbeat(
         &mut self,
         request: &ShareGroupHeartbeatRequest,
@@ -267,7 +266,6 @@ impl GroupShard {
         Changes::of(records)
     }
 
-    #[doc(hidden)]
     pub fn describe_share_group(
         &self,
         name: &str,

@@ -83,14 +83,12 @@ impl ShareGroups {
 }
 
 impl GroupShard {
-    #[doc(hidden)]
     pub fn share_positions(&self, name: &str, image: &MetadataImage) -> Vec<Positions> {
         let group = self.share.groups.get_key_value(name);
         group.map(|(name, it)| it.positions(name, image, |_| true)).unwrap_or_default()
     }
 
     /// The progress of a share group in each partition. As in Kafka, the result is empty for an unknown group.
-    #[doc(hidden)]
     pub fn share_progress(&self, name: &str) -> BTreeMap<TopicIdPartition, Progress> {
         let partitions = self.share.groups.get(name).into_iter().flat_map(|it| &it.partitions);
         partitions.map(|(id, stored)| (*id, Progress::of(stored))).gather()
@@ -98,7 +96,6 @@ impl GroupShard {
 
     /// Sets the start offsets of a share group without members. Creates the group if needed, so that they can be set
     /// before any consumer runs.
-    #[doc(hidden)]
     pub fn alter_share_offsets(
         &mut self,
         name: &str,
@@ -118,7 +115,6 @@ impl GroupShard {
         (Changes::of(records), Ok(results))
     }
 
-    #[doc(hidden)]
     pub fn delete_share_offsets(
         &mut self,
         name: &str,

@@ -89,7 +89,6 @@ impl ShareGroup {
 
 impl GroupShard {
     /// Handles a partition leader's request to load or write the state of a share-partition.
-    #[doc(hidden)]
     pub fn on_share_state(
         &mut self,
         request: &ShareStateRequest,
@@ -163,7 +162,6 @@ impl GroupShard {
 
     /// Sets the start offset of a share-partition and discards the state of its in-flight records. Creates the group if
     /// needed. If `state_epoch` is `None`, the stored state epoch is incremented.
-    #[doc(hidden)]
     pub fn initialize_share_state(
         &mut self,
         (group, id): (&str, TopicIdPartition),
@@ -190,7 +188,6 @@ impl GroupShard {
     }
 
     /// The stored state of a share-partition, or `None` if it has none.
-    #[doc(hidden)]
     pub fn read_share_state(
         &self,
         (group, id): (&str, TopicIdPartition),
@@ -204,7 +201,6 @@ impl GroupShard {
 
     /// Merges the state batches of `write` into the stored state, overriding it where they overlap. The start offset
     /// never decreases.
-    #[doc(hidden)]
     pub fn write_share_state(
         &mut self,
         (group, id): (&str, TopicIdPartition),
@@ -252,7 +248,6 @@ impl GroupShard {
         Ok(vec![self.share.decide(&name, record)])
     }
 
-    #[doc(hidden)]
     pub fn delete_share_state(
         &mut self,
         (group, id): (&str, TopicIdPartition),

@@ -26,7 +26,6 @@ type Answer = (Response, Vec<StreamsTopicInfo>);
 impl GroupShard {
     /// Handles a StreamsGroupHeartbeat request. The first heartbeat creates the group, which replaces any empty classic
     /// group of that name.
-    #[doc(hidden)]
     pub fn streams_heartbeat(
         &mut self,
         request: &Request,
@@ -45,7 +44,6 @@ impl GroupShard {
         (turn.changes, answer)
     }
 
-    #[doc(hidden)]
     pub fn describe_streams_group(
         &self,
         name: &str,
@@ -57,7 +55,6 @@ impl GroupShard {
 
     /// The status that says why a streams group's topology does not fit the existing topics. `None` if it fits, or if
     /// the group or its topology is unknown.
-    #[doc(hidden)]
     pub fn streams_problem(&self, name: &str, context: &Context<'_>) -> Option<StreamsStatus> {
         Layout::new(self.streams.find(name)?.topology.as_deref()?, context.image).problem
     }

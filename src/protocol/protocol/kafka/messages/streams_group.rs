@@ -239,7 +239,6 @@ impl StreamsStatus {
     pub const MISSING_CLIENT_TAGS: i8 = 6;
 
     /// Creates a status, truncating `detail` to the protocol's maximum string length.
-    #[doc(hidden)]
     pub fn new(status_code: i8, mut detail: String) -> Self {
         detail.truncate(detail.floor_char_boundary(super::super::STRING_SIZE_MAX));
         Self { status_code, status_detail: detail.into() }

@@ -81,13 +81,11 @@ message! {
 
 impl TokenPrincipal {
     /// Parses a principal of the form `User:name`.
-    #[doc(hidden)]
     pub fn split(principal: &str) -> Self {
         let (kind, name) = principal.split_once(':').unwrap_or(("", principal));
         Self { principal_type: kind.to_owned().into(), principal_name: name.to_owned().into() }
     }
 
-    #[doc(hidden)]
     pub fn joined(&self) -> String {
         format!("{}:{}", self.principal_type.as_str(), self.principal_name.as_str())
     }

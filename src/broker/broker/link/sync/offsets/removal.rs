@@ -87,7 +87,6 @@ impl PeerCall for EditOffsets {
 
 impl Broker {
     /// Lets `link` replace the offsets that `group` has committed locally in `topics`.
-    #[doc(hidden)]
     pub async fn release_group(
         &self,
         link: &str,

@@ -1,17 +1,17 @@
 //! How long the metadata path takes for a broker that leads or follows in many partitions: deciding its fencing,
 //! encoding the batch, replaying it, and the delta that every broker applies (bar: 100 ms in all for 20,000).
 //!
-//! `cargo run --release --example metadata_timing -- 20000`
+//! `cargo bench --bench metadata -- 20000`
 
 use std::time::Instant;
 
-use kontiki::codec;
-use kontiki::controller::{
+use kontiki_protocol::codec;
+use kontiki_control::controller::{
     ClusterDefaults, ControllerCall, ControllerRequest, CreatableTopic, DecisionContext,
     DecisionRequest, Liveness, LivenessConfig, RegisterBrokerRequest, Turn,
 };
-use kontiki::metadata::{MetadataDelta, MetadataImage, RegisterBrokerRecord};
-use kontiki::types::{BrokerEpoch, Endpoints, HostPort, NodeId, Uuid, random, time};
+use kontiki_control::metadata::{MetadataDelta, MetadataImage, RegisterBrokerRecord};
+use kontiki_protocol::types::{BrokerEpoch, Endpoints, HostPort, NodeId, Uuid, random, time};
 
 const TOPIC_PARTITIONS: i32 = 1000;
 
