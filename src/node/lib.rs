@@ -75,12 +75,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_broker::{broker, link, quorum};
+use kontiki_broker::{broker, link};
 use kontiki_client::client;
 use kontiki_cluster::{self as cluster, backup};
 use kontiki_control::{controller, coordinator, metadata};
 use kontiki_net::{self as net, properties};
 use kontiki_protocol::{protocol, types};
+use kontiki_quorum as quorum;
 use kontiki_security as security;
 use kontiki_server::{logging, schema, server, service};
 use kontiki_storage::storage;

@@ -9,12 +9,13 @@ pub mod service;
 
 pub mod server;
 
-use kontiki_broker::{broker, link, quorum};
+use kontiki_broker::{broker, link};
 use kontiki_client::client;
 use kontiki_control::{controller, coordinator, metadata, replication};
 use kontiki_net as net;
 #[cfg(test)]
 use kontiki_protocol::codec;
 use kontiki_protocol::{protocol, record, types};
+use kontiki_quorum as quorum;
 use kontiki_security as security;
 use kontiki_storage::storage;

@@ -7,8 +7,9 @@ use super::layers_import_downward;
 
 /// The crates whose main module is the crate's root. Each has its modules, lowest first. The main module has the crate's
 /// name, and owns every file outside the others.
-const ROOTED: [(&str, &[&str]); 4] = [
+const ROOTED: [(&str, &[&str]); 5] = [
     ("net", &["properties", "net"]),
+    ("quorum", &["quorum"]),
     ("security", &["security"]),
     ("cluster", &["cluster", "backup"]),
     ("node", &["admin", "config", "telemetry", "fuzzing", "node"]),
@@ -57,7 +58,7 @@ impl Layers {
     }
 }
 
-/// Rules name modules, whichever crate holds them: `src/quorum/raft.rs` for `src/broker/quorum/raft.rs`.
+/// Rules name modules, whichever crate holds them: `src/metadata/image.rs` for `src/control/metadata/image.rs`.
 pub(super) fn without_crate(path: &str) -> String {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let split = path.strip_prefix("src/").and_then(|it| it.split_once('/'));
@@ -76,7 +77,6 @@ pub(super) fn without_crate(path: &str) -> String {
 fn the_modules_that_rules_name_are_found() {
     for (path, expected) in [
         ("src/broker/broker/mod.rs", "src/broker/mod.rs"),
-        ("src/broker/quorum/mod.rs", "src/quorum/mod.rs"),
         ("src/cli/mod.rs", "src/cli/mod.rs"),
         ("src/control/controller/mod.rs", "src/controller/mod.rs"),
         ("src/control/coordinator/mod.rs", "src/coordinator/mod.rs"),
@@ -86,6 +86,7 @@ fn the_modules_that_rules_name_are_found() {
         ("src/node/config.rs", "src/config.rs"),
         ("src/node/lib.rs", "src/node/lib.rs"),
         ("src/node/start.rs", "src/node/start.rs"),
+        ("src/quorum/lib.rs", "src/quorum/lib.rs"),
         ("src/server/server/mod.rs", "src/server/mod.rs"),
         ("src/verify/model/mod.rs", "src/model/mod.rs"),
     ] {

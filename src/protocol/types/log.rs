@@ -1,6 +1,6 @@
 //! `tracing`'s event macros, with targets that do not depend on the crate a module is in.
 //!
-//! An event of `kontiki_broker::quorum` has the target `kontiki::quorum`. `RUST_LOG`, logger configs and the subscribers
+//! An event of `kontiki_server::service` has the target `kontiki::service`. `RUST_LOG`, logger configs and the subscribers
 //! of programs that embed Kontiki select events by these names.
 
 pub use tracing::field;
@@ -15,6 +15,7 @@ const RENAMED: &[(&str, &str)] = &[
     ("kontiki_node::config", "kontiki::config"),
     ("kontiki_node::telemetry", "kontiki::telemetry"),
     ("kontiki_node", "kontiki::node"),
+    ("kontiki_quorum", "kontiki::quorum"),
     ("kontiki_security", "kontiki::security"),
     ("kontiki_testbed", "kontiki::cli"),
 ];
@@ -110,7 +111,7 @@ mod tests {
     #[test]
     fn a_target_does_not_name_its_crate() {
         for (path, target) in [
-            ("kontiki_broker::quorum::store", "kontiki::quorum::store"),
+            ("kontiki_quorum::store", "kontiki::quorum::store"),
             ("kontiki::cli", "kontiki::cli"),
             ("kontiki_server", "kontiki"),
             ("kontiki_net", "kontiki::net"),
