@@ -64,7 +64,8 @@ async fn users_are_managed_and_survive_reset_recover_and_clone() {
     let credentials = json!([{ "mechanism": "SCRAM-SHA-512", "iterations": 5000 }]);
     let users = json!([{ "name": "alice", "principal": "User:alice", "credentials": credentials }]);
     assert_eq!(ok(&cluster, 2, "user list"), users);
-    let resource = kontiki_protocol::types::ConfigResource::Broker(kontiki_protocol::types::NodeId(1));
+    let resource =
+        kontiki_protocol::types::ConfigResource::Broker(kontiki_protocol::types::NodeId(1));
     let configs = cluster.client().await.admin().describe_configs(resource).await.expect("configs");
     assert!(!format!("{configs:?}{}", cluster.node(1).log()).contains(PASSWORD));
 

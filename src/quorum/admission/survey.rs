@@ -16,13 +16,13 @@ use openraft::storage::{RaftLogReader, RaftLogStorage};
 use openraft::{EntryPayload, ReadPolicy};
 use serde::{Deserialize, Serialize};
 
+use crate::Inner;
 use crate::codec::{self, Envelope};
 use crate::metadata::MetadataImage;
 use crate::net::{self, Reply};
-use crate::protocol::native::{FormReply, FormRequest, Frame, Kind, NodeHello, Refused, WireError};
-use crate::Inner;
 use crate::network::read_peer_vote;
 use crate::propose::confirms_lease;
+use crate::protocol::native::{FormReply, FormRequest, Frame, Kind, NodeHello, Refused, WireError};
 use crate::raft::LogId;
 use crate::transport::Transport;
 use crate::types::log::warn;

@@ -16,15 +16,15 @@ use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver;
 
 use super::introduction::Introduced;
+use crate::engine::spawn_until;
 use crate::net;
 use crate::protocol::native::{FormedCluster, Refused};
-use crate::engine::spawn_until;
 use crate::recover::RECOVERY_ADVICE;
-use crate::{Error, Inner, Quorum};
 use crate::types::gather::Gather;
 use crate::types::log::{info, warn};
 use crate::types::roles::Roles;
 use crate::types::{ClusterId, HostPort, NodeId, tasks, time};
+use crate::{Error, Inner, Quorum};
 
 const INTRODUCTION_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a node listens for an existing cluster before it forms a new one. Running members call several
@@ -71,11 +71,7 @@ impl Plan {
         self.seeds().into_iter().map(identify).gather()
     }
 
-    pub(crate) fn check_cluster_id(
-        &self,
-        holder: &str,
-        found: ClusterId,
-    ) -> Result<(), Error> {
+    pub(crate) fn check_cluster_id(&self, holder: &str, found: ClusterId) -> Result<(), Error> {
         match self.cluster_id {
             Some(configured) if configured != found => Err(Error::Formation(format!(
                 "cluster.id is {configured}, but {holder} belongs to cluster {found}; correct or remove cluster.id"

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::Inner;
 use crate::codec::{self, Envelope};
+use crate::contacts::Contacts;
 use crate::metadata::FORMAT_LEVEL_MAX;
 use crate::net::{self, Identity, Reply};
 use crate::protocol::native::{FormReply, FormRequest, Frame, Kind, NodeHello, WireError};
-use crate::Inner;
-use crate::contacts::Contacts;
 use crate::transport::Transport;
 use crate::types::roles::Roles;
 use crate::types::{HostPort, NodeId};
@@ -79,10 +79,7 @@ pub(crate) async fn introduce(
 }
 
 impl Inner {
-    pub(crate) async fn introduce(
-        &self,
-        address: &HostPort,
-    ) -> Result<Introduced, net::Error> {
+    pub(crate) async fn introduce(&self, address: &HostPort) -> Result<Introduced, net::Error> {
         introduce(&self.transport, &self.identity, &self.contacts, address).await
     }
 

@@ -9,11 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
+use crate::Quorum;
 use crate::controller::envelope::Request;
 use crate::controller::{CheckRemoval, ControllerCall, ControllerReply, Refusal};
 use crate::protocol::envelope::Message;
 use crate::protocol::native::Kind;
-use crate::Quorum;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::tasks;

@@ -13,10 +13,10 @@ use super::introduction::introduce;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest};
 use crate::controller_loop::ControllerLoop;
 use crate::engine::spawn_until;
-use crate::{Error, Inner, Quorum};
 use crate::types::log::{info, warn};
 use crate::types::roles::Roles;
 use crate::types::{NodeId, RaftNodeId, tasks};
+use crate::{Error, Inner, Quorum};
 
 const RETRY: Duration = Duration::from_millis(200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);

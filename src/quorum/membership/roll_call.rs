@@ -15,13 +15,13 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use openraft::async_runtime::WatchReceiver;
 
+use crate::admission::survey::{Found, Presence, Query};
 use crate::metadata::MetadataImage;
 use crate::protocol::native::{QuorumMember, QuorumStatus};
-use crate::admission::survey::{Found, Presence, Query};
 use crate::raft::Member;
-use crate::{Error, Inner, Quorum, QuorumReport};
 use crate::types::gather::Gather;
 use crate::types::{NodeId, RaftNodeId, tasks, time};
+use crate::{Error, Inner, Quorum, QuorumReport};
 
 /// The timeout for each report from the active controller during a roll call.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);

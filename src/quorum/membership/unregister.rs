@@ -9,12 +9,12 @@ use openraft::ChangeMembers;
 use tokio::sync::oneshot;
 
 use super::members::Present;
-use crate::controller::{ControllerReply, Refusal, invalid};
-use crate::net::ProbeOutcome;
-use crate::protocol::ErrorCode;
 use crate::Inner;
+use crate::controller::{ControllerReply, Refusal, invalid};
 use crate::controller_loop::{Answer, Answering, ControllerLoop, Event, Unanswered};
+use crate::net::ProbeOutcome;
 use crate::propose::change_members;
+use crate::protocol::ErrorCode;
 use crate::types::log::info;
 use crate::types::tasks::boxed;
 use crate::types::{HostPort, NodeId, RaftNodeId, tasks};

@@ -15,9 +15,9 @@ use crate::controller::judge::{
     Contact, Judge, Permit, Ruling, Standing, WorkReport, WorkReportV2,
 };
 use crate::controller::{ControllerCall, DecisionRequest};
-use crate::metadata::MetadataImage;
 use crate::controller_loop::{Answer, ControllerLoop};
 use crate::membership::members::Planned;
+use crate::metadata::MetadataImage;
 use crate::types::log::{debug, info, warn};
 use crate::types::probes::mark;
 use crate::types::{NodeId, random, time};

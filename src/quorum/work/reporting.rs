@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use openraft::async_runtime::WatchReceiver;
 
 use super::{Answer, Work, ask, report_period};
+use crate::Inner;
 use crate::controller::judge::{ClockVerdict, Permit, Stall, Standing, WorkReport, WorkReportV2};
 use crate::metadata::MetadataImage;
 use crate::metadata::demotion::OUTCOMES_LEVEL;
 use crate::protocol::envelope::Sealed;
-use crate::Inner;
 use crate::raft::Member;
 use crate::types::tasks::{self, Ticks, boxed};
 use crate::types::{MetadataIndex, RaftNodeId, TimestampMs, time};

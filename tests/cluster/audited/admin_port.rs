@@ -7,7 +7,9 @@ use kontiki_control::controller::UserChange;
 use kontiki_control::metadata::security::AclOperation::{
     self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
-use kontiki_control::metadata::security::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
+use kontiki_control::metadata::security::ResourceType::{
+    self, Cluster, Group, Topic, TransactionalId,
+};
 use kontiki_control::metadata::security::{AclFilter, ScramCredential, ScramMechanism};
 use serde_json::json;
 

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use kontiki::client::NewTopic;
 use kontiki_control::controller::{ConfigOperation, NewToken, QuotaChange};
-use kontiki_control::metadata::security::{AclFilter, AclOperation, QuotaEntity, QuotaValue, ResourceType};
+use kontiki_control::metadata::security::{
+    AclFilter, AclOperation, QuotaEntity, QuotaValue, ResourceType,
+};
 use kontiki_protocol::types::{ConfigResource, NodeId};
 use serde_json::json;
 

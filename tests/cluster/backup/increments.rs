@@ -175,8 +175,9 @@ async fn a_restore_resumes_and_overwrites_nothing() {
     site.ok(&target, "backup create again --topic wider");
     let bytes = fs::read(site.path("again/data/1/0.log")).unwrap();
     let is_restored = |header: BatchHeader| header.producer_id >= 1 << 62;
-    let restored: Vec<_> =
-        kontiki_protocol::record::batches(&bytes).map(|it| is_restored(it.unwrap().header)).collect();
+    let restored: Vec<_> = kontiki_protocol::record::batches(&bytes)
+        .map(|it| is_restored(it.unwrap().header))
+        .collect();
     assert_eq!(restored, [true, true, true, false]);
 }
 

@@ -3,7 +3,9 @@
 
 use kontiki::client::NewTopic;
 use kontiki_control::metadata::security::AclFilter;
-use kontiki_protocol::protocol::kafka::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic};
+use kontiki_protocol::protocol::kafka::{
+    OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic,
+};
 use kontiki_protocol::types::{ConfigResource, NodeId};
 
 use super::site::{AUTHORIZER, Server, Site, records};

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use kontiki_protocol::types::time;
 use kontiki_verify::checker::{
     Balance, Begin, Checker, Event, KeyEnd, Outcome, Poll, Send, VERSION, Verdict,
 };
-use kontiki_protocol::types::time;
 use serde_json::Value;
 
 use super::site::{Server, Site};

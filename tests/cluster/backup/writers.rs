@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kontiki_verify::checker::{Outcome, Send};
 use kontiki::client::{Client, ConsumerConfig, Error, Member, StartAt};
 use kontiki_protocol::protocol::kafka::{
     AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, NamedPartitions,
@@ -15,6 +14,7 @@ use kontiki_protocol::protocol::kafka::{
 };
 use kontiki_protocol::record::{BatchBuilder, Compression};
 use kontiki_protocol::types::time;
+use kontiki_verify::checker::{Outcome, Send};
 use parking_lot::Mutex;
 
 use crate::harness::kafka::call;

@@ -1,6 +1,8 @@
 //! Tests topics that are created while a broker is stopped or being decommissioned.
 
-use kontiki_protocol::protocol::kafka::{FindCoordinatorRequest, MetadataRequest, MetadataRequestTopic};
+use kontiki_protocol::protocol::kafka::{
+    FindCoordinatorRequest, MetadataRequest, MetadataRequestTopic,
+};
 use serde_json::{Value, json};
 
 use crate::harness::{Cluster, eventually, kafka};

@@ -1,7 +1,9 @@
 //! Tests the health of a broker whose remaining disk space is all reserved, and reassignments to
 //! that broker.
 
-use kontiki_protocol::protocol::kafka::{AlterReplicaLogDir, AlterReplicaLogDirsRequest, NamedPartitions};
+use kontiki_protocol::protocol::kafka::{
+    AlterReplicaLogDir, AlterReplicaLogDirsRequest, NamedPartitions,
+};
 use kontiki_protocol::types::NodeId;
 use serde_json::json;
 

@@ -6,7 +6,9 @@ use std::net::{Shutdown, TcpStream};
 
 use kontiki_net::{Limits, Peers};
 use kontiki_protocol::protocol::kafka::{CreatableTopic, CreateTopicsRequest};
-use kontiki_protocol::protocol::native::{Frame, Kind, ProduceEntry, ProduceReply, ProduceRequest, Purpose};
+use kontiki_protocol::protocol::native::{
+    Frame, Kind, ProduceEntry, ProduceReply, ProduceRequest, Purpose,
+};
 use rustix::process::Signal;
 
 use super::server::{ADMIN, CLIENTS, PEERS, Server};

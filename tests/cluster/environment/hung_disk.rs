@@ -4,7 +4,9 @@ use std::fs;
 
 use kontiki::client::NewTopic;
 use kontiki_protocol::protocol::ErrorCode;
-use kontiki_protocol::protocol::kafka::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use kontiki_protocol::protocol::kafka::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
 use kontiki_protocol::types::NodeId;
 use rustix::process::Signal;
 

@@ -1,7 +1,9 @@
 //! Builds record batches and legacy messages as Kafka stores them. In batches, each word of `words` is one record's
 //! key and value.
 
-use kontiki_protocol::record::{BatchBuilder, BatchHeader, Compression, EndMarker, without_records};
+use kontiki_protocol::record::{
+    BatchBuilder, BatchHeader, Compression, EndMarker, without_records,
+};
 use kontiki_protocol::types::time::wall_ms;
 
 use crate::harness::kafka::sized;

@@ -3,7 +3,9 @@
 
 use serde_json::json;
 
-use kontiki_protocol::protocol::kafka::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic};
+use kontiki_protocol::protocol::kafka::{
+    OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic,
+};
 use kontiki_protocol::record::batches;
 
 use super::batches::plain;

@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use kontiki_net::{Identity, Limits, Peers, ProbeOutcome};
-use kontiki_protocol::protocol::kafka::{DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest};
+use kontiki_protocol::protocol::kafka::{
+    DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest,
+};
 use kontiki_protocol::types::{NodeId, random};
 
 use super::deployment::{Deployment, Listener};

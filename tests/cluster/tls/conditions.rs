@@ -12,7 +12,8 @@ async fn a_certificate_that_ends_today_is_named_until_it_is_replaced() {
     const ENDS: &str = "the TLS certificate of listener EXTERNAL expires within 5 hours";
     let mut site = Site::prepare(&["controller", "broker"], "SSL", "PLAINTEXT");
     let mut params = request("external", &["localhost", "127.0.0.1"]);
-    let now = OffsetDateTime::from_unix_timestamp(kontiki_protocol::types::time::wall_ms() / 1000).unwrap();
+    let now = OffsetDateTime::from_unix_timestamp(kontiki_protocol::types::time::wall_ms() / 1000)
+        .unwrap();
     params.not_after = now + Duration::minutes(290);
     let store = site.write("external.pem", &site.ca.sign(&params).pem());
     site.start().await;
@@ -50,7 +51,8 @@ async fn a_certificate_that_ends_today_is_named_until_it_is_replaced() {
 async fn a_ca_that_ends_before_its_certificates_is_named() {
     let mut site = Site::prepare(&["controller", "broker"], "SSL", "PLAINTEXT");
     let mut params = request("ending", &[]);
-    let now = OffsetDateTime::from_unix_timestamp(kontiki_protocol::types::time::wall_ms() / 1000).unwrap();
+    let now = OffsetDateTime::from_unix_timestamp(kontiki_protocol::types::time::wall_ms() / 1000)
+        .unwrap();
     params.not_after = now + Duration::minutes(290);
     site.stores("controller", &Authority::of(params));
     site.start().await;

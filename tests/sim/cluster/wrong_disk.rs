@@ -6,8 +6,8 @@
 use std::fs;
 use std::path::Path;
 
-use kontiki_quorum::raft::Vote;
 use kontiki_protocol::types::simulation::mark;
+use kontiki_quorum::raft::Vote;
 
 use super::*;
 use crate::nemesis::pick;

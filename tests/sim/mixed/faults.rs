@@ -3,10 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
-use kontiki_quorum::database;
 use kontiki_protocol::types::NodeId;
 use kontiki_protocol::types::simulation::{random, with_world};
 use kontiki_protocol::types::tasks::{sleep, timeout};
+use kontiki_quorum::database;
 use kontiki_storage::storage::tape;
 use kontiki_verify::model::{Fault, FaultKind, Outcome};
 use rustix::io::Errno;

@@ -35,10 +35,10 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use kontiki_broker::broker::simulated_tier::check_evictions;
-use kontiki_quorum::database;
 use kontiki_net::bucket;
 use kontiki_protocol::types::mutants::Regression;
 use kontiki_protocol::types::simulation::{World, take_marks};
+use kontiki_quorum::database;
 use kontiki_verify::model::{
     Anomaly, Capabilities, Coverage, FaultKind, Finding, Limiter, Model, OpKind, Registrar, Setup,
     Shape, Tiers,

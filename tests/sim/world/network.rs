@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use kontiki_quorum::transport::Router;
 use kontiki_net::simulated::{Network, Opened, frames};
 use kontiki_net::{BoxFuture, Error, Identity, ProbeOutcome, Reply};
 use kontiki_protocol::protocol::native::{
@@ -15,6 +14,7 @@ use kontiki_protocol::protocol::native::{
 use kontiki_protocol::types::simulation::{Group, random, with_world};
 use kontiki_protocol::types::tasks::{sleep, timeout};
 use kontiki_protocol::types::{HostPort, NodeId};
+use kontiki_quorum::transport::Router;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::sync::oneshot;
 

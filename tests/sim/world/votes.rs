@@ -1,11 +1,11 @@
 //! Checks that a node remembers each Raft vote that it has granted.
 
-use kontiki_quorum::log_store::LogStore;
-use kontiki_quorum::raft::TypeConfig;
 use kontiki_net::Reply;
 use kontiki_protocol::codec::decode;
 use kontiki_protocol::protocol::native::Frame;
 use kontiki_protocol::types::{NodeId, RaftNodeId};
+use kontiki_quorum::log_store::LogStore;
+use kontiki_quorum::raft::TypeConfig;
 use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::storage::RaftLogReader;
 

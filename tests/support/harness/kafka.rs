@@ -6,7 +6,9 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use bytes::BytesMut;
-use kontiki_protocol::protocol::kafka::{ApiVersionsRequest, Request, decode_response, encode_request};
+use kontiki_protocol::protocol::kafka::{
+    ApiVersionsRequest, Request, decode_response, encode_request,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::DEADLINE;
