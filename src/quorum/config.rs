@@ -86,7 +86,7 @@ impl QuorumConfig {
             // Time for the last chunk to be saved; each chunk has its own, shorter one.
             install_snapshot_timeout: 60_000,
             // A node that comes back is noticed soon.
-            backoff: "20ms 40ms 80ms ...200ms".to_owned(),
+            backoff: Some("20ms 40ms 80ms ...200ms".to_owned()),
             ..openraft::Config::default()
         };
         Arc::new(config.validate().expect("timings are checked before"))

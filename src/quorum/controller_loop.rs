@@ -23,7 +23,7 @@ use super::Timing;
 use super::contacts::Contacts;
 use super::evidence::{Patience, log_elections};
 use super::network::Members;
-use super::pacer::Pacer;
+use super::lease::Lease;
 use super::planning;
 use super::propose::{TurnEnd, confirm, propose};
 use super::raft::Raft;
@@ -79,7 +79,7 @@ pub(super) enum Event {
 #[derive(Debug)]
 pub(super) struct Tools {
     pub(super) raft: Raft,
-    pub(super) pacer: Arc<Pacer>,
+    pub(super) lease: Arc<Lease>,
     pub(super) images: watch::Receiver<Arc<MetadataImage>>,
     pub(super) transport: Transport,
     pub(super) identity: Arc<Identity>,
@@ -322,7 +322,7 @@ impl ControllerLoop {
             self.set_judging_term(None);
         }
         if self.last_sign.take().is_some() {
-            self.tools.pacer.set_heartbeats(true);
+            self.tools.raft.runtime_config().heartbeat(true);
         }
         self.role = Role::Standby;
         if let Some(InFlight { answers, .. }) = self.in_flight.take() {

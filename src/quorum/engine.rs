@@ -13,9 +13,9 @@ use super::admission::gate::Gate;
 use super::check::check_parts_match;
 use super::contacts::Contacts;
 use super::controller_loop::{ControllerLoop, Event, QUEUE_MAX, Tools};
+use super::lease::Lease;
 use super::membership::member_names;
 use super::network::{Moved, NetworkFactory, RaftService};
-use super::pacer::Pacer;
 use super::raft::{Raft, Vote};
 use super::recent_writes::RecentWrites;
 use super::store::directory::{self, LOG_DIRECTORY, SNAPSHOT_DIRECTORY};
@@ -121,13 +121,13 @@ impl Engine {
     pub(super) async fn start(wiring: Wiring<'_>, stores: Stores) -> Result<Self, Error> {
         let Wiring { config, identity, transport, gate, .. } = wiring;
         let (store, snapshots) = (stores.log.clone(), stores.snapshots.clone());
-        let raft = start_raft(&wiring, stores).await?;
+        let lease = Arc::new(Lease::new(config.timing.election_max));
+        let raft = start_raft(&wiring, stores, lease.clone()).await?;
         let images = wiring.images.subscribe();
         let (events, received) = mpsc::channel(QUEUE_MAX);
-        let pacer = Pacer::new(raft.clone(), config.timing, wiring.contacts.clone());
         let controller = ControllerLoop::new(Tools {
             raft: raft.clone(),
-            pacer: pacer.clone(),
+            lease: lease.clone(),
             images: images.clone(),
             transport: transport.clone(),
             identity: identity.clone(),
@@ -151,10 +151,9 @@ impl Engine {
         let running = Mutex::new(vec![
             tasks::spawn(boxed(guard(raft.clone(), controller, received, stop.subscribe(), fault))),
             spawn_until(&stop, snapshot_by_size(raft.clone(), store.clone(), images)),
-            spawn_until(&stop, pacer.clone().run()),
         ]);
         let me = identity.directory_id.raft_node_id();
-        let service = RaftService::new(me, raft.clone(), store.clone(), gate.clone(), pacer);
+        let service = RaftService::new(me, raft.clone(), store.clone(), gate.clone(), lease);
         Ok(Self { raft, service, events, store, snapshots, stop, running })
     }
 
@@ -176,7 +175,11 @@ impl Engine {
     }
 }
 
-async fn start_raft(wiring: &Wiring<'_>, stores: Stores) -> Result<Raft, directory::Error> {
+async fn start_raft(
+    wiring: &Wiring<'_>,
+    stores: Stores,
+    lease: Arc<Lease>,
+) -> Result<Raft, directory::Error> {
     let Wiring { config, identity, transport, moved, gate, images, .. } = *wiring;
     let members = Arc::new(OnceLock::new());
     // Stored entries that cannot be replayed are damage, which can be repaired. A fault would recur at every start.
@@ -193,6 +196,8 @@ async fn start_raft(wiring: &Wiring<'_>, stores: Stores) -> Result<Raft, directo
         moved: moved.clone(),
         members: members.clone(),
         gate: gate.clone(),
+        contacts: wiring.contacts.clone(),
+        lease,
     };
     let settings = Arc::new(openraft::Config {
         enable_elect: gate.is_confirmed(),

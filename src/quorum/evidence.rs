@@ -133,7 +133,7 @@ impl ControllerLoop {
         let raft = self.tools.raft.clone();
         if !is_cut_off {
             if self.last_sign.take().is_some() {
-                self.tools.pacer.set_heartbeats(true);
+                raft.runtime_config().heartbeat(true);
             }
             return;
         }
@@ -148,7 +148,7 @@ impl ControllerLoop {
             }
             mark!("a leader without a majority makes way");
             warn!("lost contact with the quorum; stepping down");
-            self.tools.pacer.set_heartbeats(false);
+            raft.runtime_config().heartbeat(false);
             self.last_sign = Some(now);
             self.patience.on_made_way(now);
             return;
@@ -228,7 +228,7 @@ impl ControllerLoop {
         let Timing { heartbeat, election_max, .. } = self.tools.timing;
         let (raft, turn) = (self.tools.raft.clone(), time::now() + heartbeat * rank);
         let ends_lease = self.image().format_level() >= LEASE_END_LEVEL;
-        self.tools.pacer.lease.end();
+        self.tools.lease.end();
         // Errors mean that Raft has stopped.
         tasks::spawn(boxed(async move {
             if ends_lease {

@@ -65,8 +65,6 @@ fn conversions_keep_every_field_in_place() {
     }
     check::<Entry>();
     check::<rpc::AppendEntriesRequest<TypeConfig>>();
-    check::<rpc::AppendEntriesResponse<TypeConfig>>();
-    check::<rpc::VoteRequest<TypeConfig>>();
     check::<rpc::VoteResponse<TypeConfig>>();
     check::<rpc::SnapshotResponse<TypeConfig>>();
     check::<rpc::TransferLeaderRequest<TypeConfig>>();
@@ -79,4 +77,28 @@ fn conversions_keep_every_field_in_place() {
         assert_eq!(bytes, encode(&meta));
         assert_eq!(decode::<Frozen<SnapshotMeta>>("meta", &bytes, 1000).unwrap().0, meta);
     }
+}
+
+#[test]
+fn an_append_result_is_rebuilt_from_its_request() {
+    let (previous, last) = (LogId::new_term_index(1, 4), LogId::new_term_index(2, 6));
+    let conflict = rpc::AppendError::Conflict { log_id: previous, hint: None };
+    for result in
+        [Ok(Some(last)), Err(conflict), Err(rpc::AppendError::HigherVote(Vote::new(3, 9)))]
+    {
+        let sent = wire::AppendResponse::from(&result);
+        assert_eq!(sent.thaw(Some(previous), Some(last)), Ok(result));
+    }
+    assert!(wire::AppendResponse::Conflict.thaw(None, Some(last)).is_err());
+}
+
+#[test]
+fn a_delayed_transfer_does_not_override_the_lease_of_a_later_leader() {
+    let (first, later) = (Vote::new_committed(4, 1), Vote::new_committed(5, 3));
+    let plain = rpc::VoteRequest::new(Vote::new(5, 2), Some(LogId::new_term_index(4, 7)));
+    let transfer = rpc::VoteRequest { leadership_transfer_from: Some(first), ..plain.clone() };
+    let received = |request, own_vote| wire::VoteRequest::from(request).thaw(own_vote).unwrap();
+    assert_eq!(received(&transfer, first), transfer);
+    assert_eq!(received(&transfer, later), plain);
+    assert_eq!(received(&plain, first), plain);
 }

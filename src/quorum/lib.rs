@@ -30,7 +30,6 @@ mod membership;
 mod network;
 mod offload;
 mod operations;
-mod pacer;
 pub mod peek;
 mod peer_directory;
 mod permissions;

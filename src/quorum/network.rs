@@ -15,7 +15,7 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::metrics::RaftServerMetrics;
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::storage::Snapshot;
@@ -24,10 +24,11 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::admission::gate::{AppendProof, Gate};
+use super::contacts::Contacts;
+use super::lease::Lease;
 use super::offload::{INLINE_SIZE_MAX, offload_if};
-use super::pacer::Pacer;
 use super::raft::{LogId, Member, Raft, SnapshotMeta, TypeConfig, Vote};
-use super::slow_disk::{Appends, VOTE_TIMEOUT};
+use super::slow_disk::VOTE_TIMEOUT;
 use super::store::log_store::LogStore;
 use super::transport::Transport;
 use super::wire::{self, Freeze, Frozen};
@@ -40,9 +41,8 @@ use crate::types::{HostPort, RaftNodeId, tasks, time};
 /// A message with entries waits for the disk of the other side, so it gets more time than a heartbeat.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A reply to a heartbeat counts while so many more would be sent; no lease is shorter. openraft waits for the time of one,
-/// and where replies take a little longer, everybody would follow a leader that knows of nobody.
-pub(super) const REPLY_PATIENCE: u32 = 4;
+/// A reply to a heartbeat counts while so many more would be sent; no lease is shorter.
+const REPLY_PATIENCE: u32 = 4;
 
 /// Bounds of the wait for the reply to a chunk of a snapshot. The last reply comes when the snapshot is saved and
 /// installed. The receiver gets no log entries meanwhile, so a lost message holds it up for the whole wait.
@@ -70,8 +70,7 @@ pub(super) struct Addressed<T> {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Ballot {
     pre_vote: bool,
-    #[serde(with = "wire")]
-    request: VoteRequest<TypeConfig>,
+    request: wire::VoteRequest,
 }
 
 /// The bytes are the payload. Answered by `Option<SnapshotResponse>`, which is there for the last chunk.
@@ -99,6 +98,8 @@ pub(super) struct NetworkFactory {
     pub(super) transport: Transport,
     pub(super) moved: Moved,
     pub(super) gate: Arc<Gate>,
+    pub(super) contacts: Arc<Contacts>,
+    pub(super) lease: Arc<Lease>,
     /// There once Raft is.
     pub(super) members: Arc<OnceLock<Members>>,
 }
@@ -133,7 +134,7 @@ pub(super) async fn read_peer_vote(
     to: RaftNodeId,
     within: Duration,
 ) -> Result<(Vote, Option<LogId>), net::Error> {
-    let message = Ballot { pre_vote: true, request: VoteRequest::new(Vote::new(0, 0), None) };
+    let message = Ballot { pre_vote: true, request: (&VoteRequest::new(Vote::new(0, 0), None)).into() };
     let body = Addressed { to, message };
     let Frozen(reply): Frozen<VoteResponse<TypeConfig>> =
         transport.call(address, Kind::RaftVote, &body, Bytes::new(), within).await?;
@@ -160,7 +161,7 @@ impl Network {
         member.map_or(&self.first_address, |member| &member.peer).clone()
     }
 
-    async fn call<Q: Serialize, R: Freeze>(
+    async fn call<Q: Serialize, R: DeserializeOwned>(
         &self,
         kind: Kind,
         message: Q,
@@ -170,7 +171,7 @@ impl Network {
         let body = Addressed { to: self.to, message };
         let address = self.address();
         let called = self.factory.transport.call(&address, kind, &body, payload, within);
-        called.await.map(|Frozen(reply)| reply).map_err(|error| match error {
+        called.await.map_err(|error| match error {
             // openraft backs off from nodes that are not there, and tries others again at once.
             net::Error::Lost(_) | net::Error::Timeout(_) => {
                 RPCError::Network(NetworkError::new(&error))
@@ -193,20 +194,23 @@ impl RaftNetworkV2<TypeConfig> for Network {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let within = match request.entries.is_empty() {
             true => REPLY_PATIENCE * option.hard_ttl(),
             false => APPEND_TIMEOUT,
         };
         let proof = AppendProof::of(&request);
-        let answer = self.call(Kind::RaftAppend, Frozen(request), Bytes::new(), within).await;
-        if matches!(answer, Ok(AppendEntriesResponse::Success)) {
+        let previous = request.prev_log_id;
+        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
+        let answer: Result<wire::AppendResponse, _> =
+            self.call(Kind::RaftAppend, Frozen(request), Bytes::new(), within).await;
+        if matches!(answer, Ok(wire::AppendResponse::Success)) {
             self.factory.gate.on_stored(self.to, proof);
         }
         if mutated!(CommitOnMinority) && answer.is_err() {
-            return Ok(AppendEntriesResponse::Success);
+            return Ok(Ok(last));
         }
-        answer
+        answer?.thaw(previous, last).map_err(|reason| NetworkError::from_string(reason).into())
     }
 
     async fn vote(
@@ -215,8 +219,10 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.check_candidacy(&request)?;
-        let ballot = Ballot { pre_vote: false, request };
-        self.call(Kind::RaftVote, ballot, Bytes::new(), option.hard_ttl().max(VOTE_TIMEOUT)).await
+        let ballot = Ballot { pre_vote: false, request: (&request).into() };
+        let within = option.hard_ttl().max(VOTE_TIMEOUT);
+        let Frozen(reply) = self.call(Kind::RaftVote, ballot, Bytes::new(), within).await?;
+        Ok(reply)
     }
 
     async fn pre_vote(
@@ -225,8 +231,14 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.check_candidacy(&request)?;
-        let ballot = Ballot { pre_vote: true, request };
-        let reply = self.call(Kind::RaftVote, ballot, Bytes::new(), option.hard_ttl()).await?;
+        // Longer than the election time-out if nodes of this cluster have recently stalled and recovered.
+        let patience = self.factory.contacts.work.patience();
+        if self.factory.lease.was_renewed_within(patience, time::now()) {
+            return Err(Unreachable::from_string("the leader may only have stalled").into());
+        }
+        let ballot = Ballot { pre_vote: true, request: (&request).into() };
+        let Frozen(reply) =
+            self.call(Kind::RaftVote, ballot, Bytes::new(), option.hard_ttl()).await?;
         Ok(self.factory.store.election_backoff().filter(reply))
     }
 
@@ -256,10 +268,10 @@ impl RaftNetworkV2<TypeConfig> for Network {
                 let meta = snapshot.meta.clone();
                 let message = SnapshotChunk { vote, meta, offset, size };
                 let sent = time::now();
-                let reply: Result<Option<SnapshotResponse<TypeConfig>>, _> =
+                let reply: Result<Frozen<Option<SnapshotResponse<TypeConfig>>>, _> =
                     self.call(Kind::RaftSnapshot, message, chunk, within).await;
                 self.last_chunk_took = time::now() - sent;
-                match reply? {
+                match reply?.0 {
                     Some(response) => return Ok(response),
                     None if rest.is_empty() => {
                         return Err(NetworkError::from_string(
@@ -283,7 +295,9 @@ impl RaftNetworkV2<TypeConfig> for Network {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.call(Kind::RaftTransferLeader, Frozen(request), Bytes::new(), option.hard_ttl()).await
+        let (kind, within) = (Kind::RaftTransferLeader, option.hard_ttl());
+        let Frozen(reply) = self.call(kind, Frozen(request), Bytes::new(), within).await?;
+        Ok(reply)
     }
 }
 
@@ -294,8 +308,7 @@ pub(super) struct RaftService {
     raft: Raft,
     /// One snapshot at a time; another one, or a gap, starts over.
     incoming: Mutex<Option<Incoming>>,
-    appends: Appends,
-    pacer: Arc<Pacer>,
+    lease: Arc<Lease>,
     gate: Arc<Gate>,
     store: LogStore,
 }
@@ -313,10 +326,9 @@ impl RaftService {
         raft: Raft,
         store: LogStore,
         gate: Arc<Gate>,
-        pacer: Arc<Pacer>,
+        lease: Arc<Lease>,
     ) -> Self {
-        let appends = Appends::new(raft.clone(), store.clone());
-        Self { me, raft, incoming: Mutex::new(None), appends, pacer, gate, store }
+        Self { me, raft, incoming: Mutex::new(None), lease, gate, store }
     }
 
     /// Serves the `Raft*` kinds.
@@ -334,22 +346,25 @@ impl RaftService {
                 self.gate.admit_log_ids(&self.raft, request.vote, log_ids)?;
                 let proof = AppendProof::of(&request);
                 let received = time::now();
-                let response = self.appends.serve(request).await;
-                if matches!(response, Ok(AppendEntriesResponse::Success)) {
+                let result = self.raft.append_entries(request).await;
+                let result = result.map_err(|error| failed(&error))?;
+                if result.is_ok() {
                     self.gate.on_appended(proof);
-                    self.pacer.on_appended(received);
+                    self.lease.renew(received);
                 }
-                Ok(Reply::new(&response.map_err(|error| failed(&error))?.freeze()))
+                Ok(Reply::new(&wire::AppendResponse::from(&result)))
             }
             Kind::RaftVote => {
                 let ballot = self.message::<Ballot>(&frame)?;
-                self.gate.admit_ballot(ballot.request.last_log_id)?;
+                let own_vote = self.raft.server_metrics().borrow_watched().vote;
+                let request = ballot.request.thaw(own_vote).map_err(WireError::Malformed)?;
+                self.gate.admit_ballot(request.last_log_id)?;
                 let response = match ballot.pre_vote {
-                    true => (self.raft.pre_vote(ballot.request).await).map(|mut reply| {
-                        reply.vote_granted &= !self.pacer.lease.holds(time::now());
+                    true => (self.raft.pre_vote(request).await).map(|mut reply| {
+                        reply.vote_granted &= !self.lease.holds(time::now());
                         self.store.election_backoff().filter(reply)
                     }),
-                    false => self.raft.vote(ballot.request).await,
+                    false => self.raft.vote(request).await,
                 };
                 Ok(Reply::new(&response.map_err(|error| failed(&error))?.freeze()))
             }

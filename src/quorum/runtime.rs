@@ -1,8 +1,7 @@
 //! The async runtime that openraft is given: tokio, with coarser timers.
 //!
-//! openraft looks at its clocks every heartbeat × 13/64, which is a hundred wake-ups a second on every idle node. Here
-//! what sleeps until a point in time wakes at the next multiple of `types::time::GRAIN`, and so everything that is due wakes at once.
-//! Heartbeats and elections come up to one grain later; what waits for a message does not.
+//! openraft's deadlines are rounded up to the next multiple of `types::time::GRAIN`, so that an idle node wakes once for
+//! everything that is due. Heartbeats and elections come up to one grain later; what waits for a message does not.
 
 use std::future::Future;
 use std::time::Duration;
@@ -11,8 +10,6 @@ use openraft::OptionalSend;
 use openraft::async_runtime::{AsyncRuntime, Instant};
 use openraft_rt_tokio::TokioRuntime as Tokio;
 
-use super::network::REPLY_PATIENCE;
-use super::slow_disk::VOTE_TIMEOUT;
 use crate::types::tasks::boxed;
 use crate::types::time;
 
@@ -45,24 +42,22 @@ impl AsyncRuntime for CoarseRuntime {
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        let wait: Duration = deadline - Self::Instant::now();
-        let rounded = time::round_up_to_grain(time::now() + wait);
-        tokio::time::sleep_until(rounded.into())
+        Tokio::sleep_until(deadline)
     }
 
-    /// Around messages that have a deadline of their own, see `network`.
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        Tokio::timeout(VOTE_TIMEOUT.max(REPLY_PATIENCE * duration), future)
+        Tokio::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
         deadline: Self::Instant,
         future: F,
     ) -> Self::Timeout<R, F> {
-        Tokio::timeout_at(deadline, future)
+        let wait: Duration = deadline - Self::Instant::now();
+        tokio::time::timeout_at(time::round_up_to_grain(time::now() + wait).into(), future)
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {

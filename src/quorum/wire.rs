@@ -214,24 +214,31 @@ pub(super) enum AppendResponse {
     HigherVote(Vote),
 }
 
-impl Freeze for rpc::AppendEntriesResponse<TypeConfig> {
-    type Wire = AppendResponse;
-
-    fn freeze(&self) -> AppendResponse {
-        match self {
-            Self::Success => AppendResponse::Success,
-            Self::PartialSuccess(matched) => AppendResponse::PartialSuccess(matched.freeze()),
-            Self::Conflict => AppendResponse::Conflict,
-            Self::HigherVote(vote) => AppendResponse::HigherVote(vote.freeze()),
+impl From<&rpc::AppendResult<TypeConfig>> for AppendResponse {
+    fn from(result: &rpc::AppendResult<TypeConfig>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(rpc::AppendError::Conflict { .. }) => Self::Conflict,
+            Err(rpc::AppendError::HigherVote(vote)) => Self::HigherVote(vote.freeze()),
         }
     }
+}
 
-    fn thaw(wire: AppendResponse) -> Result<Self, String> {
-        Ok(match wire {
-            AppendResponse::Success => Self::Success,
-            AppendResponse::PartialSuccess(matched) => Self::PartialSuccess(Freeze::thaw(matched)?),
-            AppendResponse::Conflict => Self::Conflict,
-            AppendResponse::HigherVote(vote) => Self::HigherVote(Freeze::thaw(vote)?),
+impl AppendResponse {
+    /// The result of a request whose entries follow `previous` and end with `last`.
+    pub(super) fn thaw(
+        self,
+        previous: Option<raft::LogId>,
+        last: Option<raft::LogId>,
+    ) -> Result<rpc::AppendResult<TypeConfig>, String> {
+        Ok(match self {
+            Self::Success => Ok(last),
+            Self::PartialSuccess(matched) => Ok(Freeze::thaw(matched)?),
+            Self::Conflict => {
+                let log_id = previous.ok_or("a conflict before the first entry")?;
+                Err(rpc::AppendError::Conflict { log_id, hint: None })
+            }
+            Self::HigherVote(vote) => Err(rpc::AppendError::HigherVote(Freeze::thaw(vote)?)),
         })
     }
 }
@@ -243,22 +250,29 @@ pub(super) struct VoteRequest {
     leadership_transfer: bool,
 }
 
-impl Freeze for rpc::VoteRequest<TypeConfig> {
-    type Wire = VoteRequest;
-
-    fn freeze(&self) -> VoteRequest {
-        VoteRequest {
-            vote: self.vote.freeze(),
-            last_log_id: self.last_log_id.freeze(),
-            leadership_transfer: self.leadership_transfer,
+impl From<&rpc::VoteRequest<TypeConfig>> for VoteRequest {
+    fn from(request: &rpc::VoteRequest<TypeConfig>) -> Self {
+        Self {
+            vote: request.vote.freeze(),
+            last_log_id: request.last_log_id.freeze(),
+            leadership_transfer: request.leadership_transfer_from.is_some(),
         }
     }
+}
 
-    fn thaw(wire: VoteRequest) -> Result<Self, String> {
-        Ok(Self {
-            vote: Freeze::thaw(wire.vote)?,
-            last_log_id: Freeze::thaw(wire.last_log_id)?,
-            leadership_transfer: wire.leadership_transfer,
+impl VoteRequest {
+    /// The request as a voter with `own_vote` handles it.
+    ///
+    /// The target of a transfer stands in the term after that of the leader which authorized it, and a term has one
+    /// leader. So a transfer overrides this voter's lease only if it follows the leader of the term before.
+    pub(super) fn thaw(self, own_vote: raft::Vote) -> Result<rpc::VoteRequest<TypeConfig>, String> {
+        let is_authorized = self.leadership_transfer
+            && own_vote.committed
+            && self.vote.term.checked_sub(1) == Some(own_vote.leader_id.term);
+        Ok(rpc::VoteRequest {
+            vote: Freeze::thaw(self.vote)?,
+            last_log_id: Freeze::thaw(self.last_log_id)?,
+            leadership_transfer_from: is_authorized.then_some(own_vote),
         })
     }
 }

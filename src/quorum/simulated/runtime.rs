@@ -10,8 +10,6 @@ use openraft::async_runtime::AsyncRuntime;
 use openraft_rt_tokio::TokioRuntime as Tokio;
 use rand::TryRng;
 
-use super::network::REPLY_PATIENCE;
-use super::slow_disk::VOTE_TIMEOUT;
 use crate::types::simulation::{self, Elapsed, JoinError, JoinHandle, Sleep, Timeout};
 use crate::types::{random, time};
 
@@ -113,21 +111,22 @@ impl AsyncRuntime for CoarseRuntime {
     }
 
     fn sleep_until(deadline: Moment) -> Sleep {
-        simulation::sleep_until(time::round_up_to_grain(deadline.0))
+        simulation::sleep_until(deadline.0)
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        simulation::timeout(VOTE_TIMEOUT.max(REPLY_PATIENCE * duration), future)
+        simulation::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
         deadline: Moment,
         future: F,
     ) -> Self::Timeout<R, F> {
-        simulation::timeout(deadline.0.saturating_duration_since(time::now()), future)
+        let rounded = time::round_up_to_grain(deadline.0);
+        simulation::timeout(rounded.saturating_duration_since(time::now()), future)
     }
 
     fn is_panic(_: &JoinError) -> bool {

@@ -53,10 +53,11 @@ pub trait Worker: Debug + Send + Sync {
     fn serve_only(&self, still_led: Option<BTreeSet<TopicIdPartition>>);
 }
 
-/// The interval between two health reports of a node to the active controller. It is rounded like the heartbeat period,
-/// so that reports share their wake-ups with other timers.
+/// The interval between two health reports of a node to the active controller. It is a multiple of the timer
+/// granularity, so that reports share their wake-ups with other timers.
 pub fn report_period(session: Duration) -> Duration {
-    super::pacer::heartbeat_period(session / 3)
+    let grains = (session / 3).as_nanos().div_ceil(time::GRAIN.as_nanos()).max(1);
+    time::GRAIN * u32::try_from(grains).unwrap_or(u32::MAX)
 }
 
 #[derive(Debug, Default)]
