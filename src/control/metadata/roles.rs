@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::MetadataImage;
 use super::envelope::Row;
+use super::security::AclBinding;
 use crate::protocol::envelope::{Message, Schema};
 
 /// The format level from which the ACLs of roles and groups apply.
@@ -67,6 +68,12 @@ impl Message for ListRoles {
 }
 
 impl MetadataImage {
+    /// The ACLs of `Group:` and `Role:` principals. A cluster below format level 8 stores them without any effect, so
+    /// raising its level can change who has access.
+    pub fn acls_of_groups_and_roles(&self) -> Vec<AclBinding> {
+        self.acls().keys().filter(|it| is_shared(&it.principal)).collect()
+    }
+
     /// All roles. Decodes every member.
     pub fn roles(&self) -> Roles {
         let names = self.rows::<Role>();
