@@ -3,6 +3,8 @@
 //! Each rule is a function of one file's path and text that returns what it found, and each has a test that shows it a
 //! violation: a rule that cannot fail checks nothing.
 
+#[path = "tidy/format_levels.rs"]
+mod format_levels;
 #[path = "tidy/modules.rs"]
 mod modules;
 #[path = "tidy/settings.rs"]

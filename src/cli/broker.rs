@@ -41,7 +41,7 @@ enum BrokerCommand {
         #[command(flatten)]
         changes: ConfigChanges,
         /// On a terminal, do not ask before a change that deletes records
-        #[arg(long, alias = "accept-loss")]
+        #[arg(long)]
         yes: bool,
     },
     /// Move all leaders off a broker and take it out of the ISRs, until it is undrained or restarts
@@ -95,10 +95,8 @@ pub(super) async fn run(args: BrokerArgs) -> Result<(), Failure> {
     match args.command {
         BrokerCommand::List => {
             let is_stale = session.warn_if_stale().await;
-            let (mut brokers, warning) = service.list_brokers(context).await?;
-            warn(warning);
+            let mut brokers = service.list_brokers(context).await?;
             brokers.iter_mut().filter(|_| is_stale).for_each(|it| it.mark_stale());
-            // Brokers of the first release have no operations.
             let latest = service.describe_operation(context, None).await.ok();
             let running = latest.filter(|it| it.ended_ms.is_none());
             warn(running.map(|it| format!("operation {} is running: {}", it.id, it.description)));

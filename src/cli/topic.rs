@@ -170,7 +170,7 @@ struct ConfigArgs {
     #[command(flatten)]
     changes: ConfigChanges,
     /// On a terminal, do not ask before a change that deletes records
-    #[arg(long, alias = "accept-loss")]
+    #[arg(long)]
     yes: bool,
 }
 

@@ -5,7 +5,6 @@ use clap::{Subcommand, value_parser};
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{columns, warn};
-use super::review::reviewed;
 use super::session::Session;
 
 #[derive(Debug, Subcommand)]
@@ -24,7 +23,7 @@ pub(super) enum UpgradeCommand {
         /// Validate without finalizing
         #[arg(long)]
         dry_run: bool,
-        /// On a terminal, do not ask before stored ACLs of roles and groups take effect
+        /// Accepted for scripts; the command asks no question
         #[arg(long)]
         yes: bool,
     },
@@ -34,15 +33,15 @@ pub(super) async fn run(connect: &Connect, command: UpgradeCommand) -> Result<()
     let session = Session::open(connect).await?;
     match command {
         UpgradeCommand::Status => status(&session).await,
-        UpgradeCommand::Finalize { level, dry_run, yes } => {
-            finalize(&session, level, dry_run, yes).await
+        UpgradeCommand::Finalize { level, dry_run, yes: _ } => {
+            finalize(&session, level, dry_run).await
         }
     }
 }
 
 async fn status(session: &Session) -> Result<(), Failure> {
     let status = session.service.upgrade_status(&session.context).await?;
-    warn(status.warning.iter().chain(&status.warnings));
+    warn(&status.warning);
     session.output.print(&status, || {
         let (level, newest) = (status.level, status.newest_level);
         let next_step = match &status.blocked_by {
@@ -63,18 +62,8 @@ async fn status(session: &Session) -> Result<(), Failure> {
     })
 }
 
-async fn finalize(
-    session: &Session,
-    level: Option<i16>,
-    dry_run: bool,
-    yes: bool,
-) -> Result<(), Failure> {
-    let finalize = async |dry_run| {
-        let mut done = session.service.finalize_upgrade(&session.context, level, dry_run).await?;
-        let review = std::mem::take(&mut done.review);
-        Ok((done, review))
-    };
-    let finalized = reviewed(dry_run, yes, finalize).await?;
+async fn finalize(session: &Session, level: Option<i16>, dry_run: bool) -> Result<(), Failure> {
+    let finalized = session.service.finalize_upgrade(&session.context, level, dry_run).await?;
     session.output.print(&finalized, || {
         let (level, previous) = (finalized.level, finalized.previous_level);
         if level == previous {

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::review::NO_GROUPS;
 use super::{ClusterService, Error, Result, refused};
-use crate::metadata::roles::{GROUP, ROLE, ROLES_LEVEL, is_shared};
+use crate::metadata::roles::{GROUP, ROLE, is_shared};
 use crate::metadata::security::{AclBinding, AclPermission, PatternType};
 use crate::protocol::ErrorCode;
 use crate::security::acl::{
@@ -55,7 +55,7 @@ impl ClusterService {
         &self,
         context: &RequestContext,
         access: Access<'_>,
-        mut groups: &[String],
+        groups: &[String],
         name: &str,
     ) -> Result<AccessExplanation> {
         self.policy.authorize(context, AclOperation::Describe, Resource::Cluster)?;
@@ -85,15 +85,8 @@ impl ClusterService {
         if brokers.is_empty() {
             brokers = open;
         }
-        if !groups.is_empty() {
-            if self.source.admin().await?.format_levels().await?.finalized < ROLES_LEVEL {
-                notes.push(
-                    "groups have no effect until `kontiki cluster upgrade finalize`".to_owned(),
-                );
-                groups = &[];
-            } else if !self.facts(context, None).await.reads_groups {
-                notes.push(format!("the groups are assumed, but {NO_GROUPS}"));
-            }
+        if !groups.is_empty() && !self.facts(context, None).await.reads_groups {
+            notes.push(format!("the groups are assumed, but {NO_GROUPS}"));
         }
         let members = Members::of(&self.roles(context).await?);
         let inherited = members.inherited(access.principal, groups);

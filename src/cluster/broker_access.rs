@@ -9,8 +9,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::{Error, Result, refused};
 use crate::broker::usage::{PROGRAM_BACKUP, PROGRAM_CONSOLE};
 use crate::client::{Admin, Client, ClientConfig, Protocol};
-use crate::metadata::roles::ROLES_LEVEL;
-use crate::metadata::security::SECURITY_LEVEL;
 use crate::net::Connector;
 use crate::net::on_behalf::OnBehalf;
 use crate::protocol::ErrorCode;
@@ -105,13 +103,7 @@ impl BrokerAccess {
             return Err(unavailable("no broker is available; see /v1/health"));
         }
         let config = ClientConfig { bootstrap, deadline, protocol: Protocol::Native };
-        // Below that level there are no ACLs, and brokers may not know the preamble.
-        let level = service.node.image().format_level();
-        let mut caller = self.caller.clone().filter(|_| level >= SECURITY_LEVEL);
-        if let Some(caller) = caller.as_mut().filter(|_| level < ROLES_LEVEL) {
-            caller.groups = Arc::default();
-        }
-        let connector = self.connector.clone().on_behalf_of(caller.as_ref());
+        let connector = self.connector.clone().on_behalf_of(self.caller.as_ref());
         let admin = Client::over(config, connector).admin();
         if admin.refresh().await?.cluster_id != Some(service.node.quorum_status().cluster_id) {
             return Err(unavailable(

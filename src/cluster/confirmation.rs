@@ -30,8 +30,7 @@ impl ClusterService {
         let live = Vec::from_iter(view.brokers.values().filter(|it| !it.fenced));
         let ask = |address| timeout(TIMEOUT, Box::pin(admin.call_enveloped_at(address, &call)));
         let answers = join_all(live.iter().map(|it| ask(&it.endpoints.client))).await;
-        // Below format level 8, brokers refuse the call.
-        let is_behind = |answer| !matches!(answer, Ok(Ok(Ok(true) | Err(_))));
+        let is_behind = |answer| !matches!(answer, Ok(Ok(Ok(true))));
         let behind = live
             .iter()
             .zip(answers)

@@ -14,7 +14,6 @@ use super::source::Source;
 use super::{ClusterService, Error, Result, refused};
 use crate::controller::deleted::{PurgeTopic, UndeleteTopic};
 use crate::controller::envelope::Request;
-pub use crate::metadata::deleted::UNDELETE_LEVEL;
 use crate::metadata::deleted::UNDELETE_WINDOW;
 use crate::protocol::ErrorCode;
 use crate::service::RequestContext;
@@ -126,7 +125,7 @@ impl DeletedList {
             name.map_or_else(|| "matches".to_owned(), |name| format!("matches {name:.249?}"));
         let known = match (all.is_empty(), self.window_ms) {
             (true, 0) => format!(
-                "this cluster keeps none, because {UNDELETE_WINDOW} is 0 or its upgrade is not finalised"
+                "this cluster keeps none, because {UNDELETE_WINDOW} is 0"
             ),
             (true, _) => "there are none that this user may describe; `kontiki metadata log` shows purges, also early ones for space".to_owned(),
             (false, _) => format!(
@@ -161,12 +160,7 @@ impl ClusterService {
     pub async fn list_deleted_topics(&self, context: &RequestContext) -> Result<DeletedList> {
         let DeletedTopics { window_ms, may_undelete_any, topics } = match &self.source {
             Source::Local { service, .. } => service.deleted_topics(context),
-            Source::Remote(admin) => match Box::pin(admin.call_enveloped(&ListDeletedTopics)).await
-            {
-                // The call needs no permission, so only a cluster below format level 8 refuses it.
-                Err::<_, Error>(error) if !error.may_be_outage() => DeletedTopics::default(),
-                listed => listed?,
-            },
+            Source::Remote(admin) => Box::pin(admin.call_enveloped(&ListDeletedTopics)).await?,
         };
         let topics = topics.into_iter().map(|(id, partition_count, row)| DeletedTopic {
             name: row.name,

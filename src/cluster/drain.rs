@@ -34,7 +34,6 @@ impl ClusterService {
         force: bool,
         dry_run: bool,
     ) -> Result<Drain> {
-        // The plain request needs no format level.
         let request = match force || dry_run {
             true => ControllerRequest::Operation(OperationRequest::Drain {
                 node_id,
@@ -65,7 +64,7 @@ impl ClusterService {
     ) -> Result<Drain> {
         self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
         let before = self.visible_metadata(context).await?;
-        let hidden = self.source.hidden_topics(context).await.unwrap_or_default();
+        let hidden = self.source.hidden_topics(context).await?;
         self.source.submit(context, request).await?;
         let counts = replica_counts(&before, &hidden, id);
         Ok(Drain {

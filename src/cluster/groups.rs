@@ -125,19 +125,19 @@ impl ClusterService {
         Ok(summaries.collect())
     }
 
-    /// Removes the offsets of topics that the caller may not describe. Returns how many offsets are hidden. That
-    /// includes those which the coordinator left out, if the cluster's format level (its version of stored and sent
-    /// formats) is 6 or higher.
+    /// Removes the offsets of topics that the caller may not describe. Returns how many offsets are hidden, including
+    /// those which the coordinator left out.
     async fn omit_hidden<T>(
         &self,
         context: &RequestContext,
         admin: &Admin,
         group: &str,
         offsets: &mut BTreeMap<TopicPartition, T>,
-    ) -> usize {
+    ) -> Result<usize> {
         let (fetched, call) = (offsets.len(), CountHiddenOffsets { group: group.to_owned() });
         offsets.retain(|id, _| self.may_describe(context, Resource::Topic(&id.topic)));
-        fetched - offsets.len() + Box::pin(admin.call_enveloped(&call)).await.unwrap_or(0_usize)
+        let left_out: usize = Box::pin(admin.call_enveloped(&call)).await?;
+        Ok(fetched - offsets.len() + left_out)
     }
 
     /// Fills in the total lag and the backlog, where the caller may describe all topics of the group.
@@ -159,7 +159,7 @@ impl ClusterService {
         if rest.is_empty() { Ok(()) } else { self.ask_for_lag(context, &mut rest).await }
     }
 
-    /// Fills in the total lag with two requests for each group. This works at any format level, and for share groups.
+    /// Fills in the total lag with two requests for each group. This also works for share groups.
     async fn ask_for_lag(
         &self,
         context: &RequestContext,
@@ -174,7 +174,7 @@ impl ClusterService {
                 Err(error) if error.is_access_denied() => return Ok(BTreeMap::new()),
                 committed => committed?,
             };
-            if self.omit_hidden(context, admin, &name, &mut committed).await > 0 {
+            if self.omit_hidden(context, admin, &name, &mut committed).await? > 0 {
                 committed.clear();
             }
             Result::<_>::Ok(committed)
@@ -194,9 +194,9 @@ impl ClusterService {
                     Err(error) if error.is_access_denied() => continue,
                     progress => progress?,
                 };
-                if self.omit_hidden(context, admin, &group.name, &mut progress).await == 0 {
+                if self.omit_hidden(context, admin, &group.name, &mut progress).await? == 0 {
                     let partitions = with_siblings(&cluster, progress.keys());
-                    let lags = share_lags(admin, &group.name, &progress, &partitions).await;
+                    let lags = share_lags(admin, &group.name, &progress, &partitions).await?;
                     group.lag = Some(sum(lags.into_values()));
                 }
             }
@@ -221,7 +221,7 @@ impl ClusterService {
         };
         let is_visible =
             |id: &TopicPartition| self.may_describe(context, Resource::Topic(&id.topic));
-        let omitted_offsets = self.omit_hidden(context, admin, name, &mut committed).await;
+        let omitted_offsets = self.omit_hidden(context, admin, name, &mut committed).await?;
         let cluster = admin.describe_cluster().await?;
         let mut consumed = with_siblings(&cluster, committed.keys());
         for member in &mut group.members {
@@ -244,7 +244,7 @@ impl ClusterService {
         let shared = match shared {
             Some(progress) => {
                 committed.retain(|_, start_offset| *start_offset >= 0);
-                Some(share_lags(admin, name, &progress, &consumed).await)
+                Some(share_lags(admin, name, &progress, &consumed).await?)
             }
             None => None,
         };

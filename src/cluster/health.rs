@@ -27,8 +27,6 @@ use crate::types::{NodeId, TopicIdPartition};
 /// of `CATCH_UP_INTERVAL` each time.
 const CATCH_UP_CHECKS: usize = 10;
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
-const UNJUDGED: &str = "the state of topics that this user may not describe is unknown; grant it Describe on all \
-    topics, or finalize the upgrade to format level 6";
 /// The timeout for the optional queries of a health check. It bounds the delay that a hung broker adds.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -96,9 +94,7 @@ impl ClusterService {
             },
             peer: voter.peer.to_string(),
         });
-        let counted = self.source.hidden_topics(context).await;
-        found.extend(counted.is_none().then(|| Observation::new(&kinds::TOPICS_UNKNOWN, UNJUDGED)));
-        let hidden = counted.unwrap_or_default();
+        let hidden = self.source.hidden_topics(context).await?;
         let mut brokers = brokers::summaries(&view, &hidden);
         let controller = view.controller.filter(|_| stale.is_none());
         let short = Vec::from_iter(found.extract_if(.., |it| it.kind.is(&kinds::BELOW_MIN_ISR)));

@@ -125,13 +125,14 @@ impl ClusterService {
 
     /// Returns a warning about topics that the caller may not describe, or `None` if there are known to be none. A caller
     /// without Describe on the cluster always gets the warning, without the number of hidden topics.
-    pub async fn omitted_topics(&self, context: &RequestContext) -> Option<String> {
+    pub async fn omitted_topics(&self, context: &RequestContext) -> Result<Option<String>> {
         let is_told = self.may_describe(context, Resource::Cluster);
-        omission(self.source.hidden_topics(context).await.filter(|_| is_told).as_ref())
+        let hidden = self.source.hidden_topics(context).await?;
+        Ok(omission(is_told.then_some(&hidden)))
     }
 
-    /// The number of user topics that the caller may not describe. `None` if no broker reports it.
-    pub(crate) async fn hidden_user_topics(&self, context: &RequestContext) -> Option<usize> {
+    /// The number of user topics that the caller may not describe.
+    pub(crate) async fn hidden_user_topics(&self, context: &RequestContext) -> Result<usize> {
         self.source.hidden_topics(context).await.map(|it| it.user_topics)
     }
 

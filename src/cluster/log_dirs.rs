@@ -189,7 +189,7 @@ impl ClusterService {
         context: &RequestContext,
         mut moves: Vec<LogMove>,
     ) -> Result<Vec<LogMove>> {
-        if !moves.is_empty() && self.omitted_topics(context).await.is_some() {
+        if !moves.is_empty() && self.omitted_topics(context).await?.is_some() {
             let visible = self.visible_metadata(context).await?.topics;
             for hidden in moves
                 .iter_mut()

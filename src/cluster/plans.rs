@@ -14,10 +14,7 @@ use super::operations::unnamed;
 use super::space::{size_of, usage};
 use super::{ClusterService, Error, Result, find_partition, refused};
 use crate::client::{ClusterView, unexpected};
-use crate::controller::{
-    BrokerOutlook, DiskUsage, NewOperation, OperationReply, OperationRequest, VOTER_LEAVES,
-    vote_warnings,
-};
+use crate::controller::{BrokerOutlook, DiskUsage, NewOperation, OperationReply, OperationRequest};
 use crate::metadata::InternalTopic;
 use crate::metadata::operations::{OperationGoal, total_bytes};
 use crate::protocol::ErrorCode;
@@ -145,14 +142,13 @@ impl ClusterService {
             warnings.push(format!("the partition sizes of broker {node} are unknown: {error}"));
         }
         let (mut assignments, mut placements) = (Vec::new(), Placements::new());
-        let mut estimated_votes = Vec::new();
         let goal = match goal {
             Goal::Balance => {
                 warnings.extend(misplaced_leaders(&cluster));
                 OperationGoal::Balance
             }
             Goal::Decommission(brokers) => {
-                estimated_votes = self.check_decommission(context, &cluster, &brokers).await?;
+                self.check_decommission(context, &cluster, &brokers).await?;
                 OperationGoal::Decommission { brokers }
             }
             Goal::ReplicationFactor { topic, factor } => {
@@ -203,10 +199,6 @@ impl ClusterService {
             (InternalTopic::of_name(&it.topic).is_some(), it.topic.clone(), it.partition)
         };
         moves.sort_by_cached_key(place);
-        // Only the controller knows which learners may vote, but one of an earlier release does not warn.
-        if !plan.warnings.iter().any(|it| it.contains(VOTER_LEAVES)) {
-            warnings.extend(estimated_votes);
-        }
         warnings.extend(plan.warnings);
         Ok(Plan {
             operation_id: plan.id,
@@ -219,14 +211,13 @@ impl ClusterService {
         })
     }
 
-    /// Checks that the `leaving` nodes are brokers that can be decommissioned. Returns warnings about the
-    /// effect on the quorum, assuming that every running learner may become a voter.
+    /// Checks that the `leaving` nodes are brokers that can be decommissioned.
     async fn check_decommission(
         &self,
         context: &RequestContext,
         cluster: &ClusterView,
         leaving: &[NodeId],
-    ) -> Result<Vec<String>> {
+    ) -> Result<()> {
         let quorum = self.source.quorum(context).await?;
         let voters = quorum.voter_ids();
         let learners: Vec<_> = quorum.learners.iter().map(|it| it.node_id).collect();
@@ -243,10 +234,7 @@ impl ClusterService {
             };
             return Err(refused(ErrorCode::BrokerIdNotRegistered, message));
         }
-        let is_spare = |node: &&NodeId| {
-            !leaving.contains(node) && cluster.brokers.get(node).is_some_and(|it| !it.fenced)
-        };
-        Ok(vote_warnings(&voters, leaving, learners.iter().filter(is_spare).count()))
+        Ok(())
     }
 
     fn resolve(

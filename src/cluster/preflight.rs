@@ -1,7 +1,6 @@
 //! Permission checks before a change or in its dry run, and errors that say which part of a change was already applied.
 //!
-//! The CLI has no authorizer, so it asks a broker. If no broker can answer, for example because the cluster's format
-//! level is below 6, the check passes and the change itself is authorized when it is made.
+//! The CLI has no authorizer, so it asks a broker.
 
 use super::source::Source;
 use super::{ClusterService, Error, Result, refused};
@@ -49,15 +48,7 @@ impl ClusterService {
                 }
                 Err(denial.into())
             }
-            Err(error)
-                if matches!(
-                    error.code(),
-                    Some(ErrorCode::TopicDeletionDisabled | ErrorCode::PolicyViolation)
-                ) =>
-            {
-                Err(error)
-            }
-            _ => Ok(()),
+            answer => answer,
         }
     }
 }

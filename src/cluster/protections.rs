@@ -2,7 +2,6 @@
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use super::source::Source;
 use super::{ClusterService, Result};
@@ -10,8 +9,6 @@ use crate::client::Admin;
 use crate::controller::envelope::Request;
 use crate::controller::protection::{ChangeProtection, ProtectionChanged};
 use crate::metadata::protection::Scope;
-use crate::protocol::ErrorCode;
-use crate::protocol::envelope::{Message, Sealed};
 use crate::service::protections::{ListProtections, ListedProtection};
 use crate::service::{AclOperation, RequestContext, Resource};
 
@@ -27,35 +24,8 @@ pub struct ProtectionUpdate {
     pub warnings: Vec<String>,
 }
 
-/// The answer to `call`, which lists rows of format level 8. Empty if the cluster is older.
-pub(crate) async fn list_rows<T: DeserializeOwned + Send + 'static>(
-    admin: &Admin,
-    call: &(impl Message + Sync),
-) -> Result<Vec<T>> {
-    // Unless a permission is missing, only a cluster below format level 8 refuses the call.
-    let failure = match Box::pin(admin.call_enveloped(call)).await {
-        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-            return Err(error);
-        }
-        Err(error) if error.may_be_outage() => error,
-        answer => return Ok(answer.unwrap_or_default()),
-    };
-    // Only a call at one broker tells a release without envelopes from an outage.
-    let call = Sealed::new(call);
-    for broker in Box::pin(admin.refresh()).await?.brokers.values().filter(|it| !it.fenced) {
-        if let Ok(answer) = Box::pin(admin.call_enveloped_at(&broker.endpoints.client, &call)).await
-        {
-            return match answer {
-                Err(it) if it.code == ErrorCode::ClusterAuthorizationFailed => Err(it.into()),
-                answer => Ok(answer.unwrap_or_default()),
-            };
-        }
-    }
-    Err(failure)
-}
-
 async fn listed(admin: &Admin) -> Result<Vec<ListedProtection>> {
-    list_rows(admin, &ListProtections).await
+    Box::pin(admin.call_enveloped(&ListProtections)).await
 }
 
 /// The protections that the user of `admin` may see, sorted.
@@ -82,9 +52,8 @@ impl ClusterService {
     }
 
     /// The protections to show beside other results. Empty if no broker tells them.
-    pub(crate) async fn protection_scopes(&self, context: &RequestContext) -> Vec<Scope> {
-        let listed = self.list_protections(context).await.unwrap_or_default();
-        listed.into_iter().map(|it| it.protection).collect()
+    pub(crate) async fn protection_scopes(&self, context: &RequestContext) -> Result<Vec<Scope>> {
+        Ok(self.list_protections(context).await?.into_iter().map(|it| it.protection).collect())
     }
 
     pub async fn change_protection(

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::protections::list_rows;
 use super::source::Source;
 use super::{ClusterService, Result};
 use crate::client::Admin;
@@ -138,9 +137,9 @@ impl RoleUpdate {
     }
 }
 
-/// The roles of the cluster of `admin`. There are none below format level 8.
+/// The roles of the cluster of `admin`.
 pub async fn roles(admin: &Admin) -> Result<Roles> {
-    list_rows(admin, &ListRoles).await.map(Roles::from_iter)
+    Box::pin(admin.call_enveloped::<Vec<_>>(&ListRoles)).await.map(Roles::from_iter)
 }
 
 impl ClusterService {

@@ -99,30 +99,22 @@ impl Source {
         }
     }
 
-    /// Counts the topics that the caller may not describe. `None` if some may be hidden but the brokers cannot count
-    /// them, which they cannot until the cluster is upgraded to format level 6.
-    pub(super) async fn hidden_topics(&self, context: &RequestContext) -> Option<HiddenTopics> {
-        let admin = match self {
-            Self::Remote(admin) => admin,
-            Self::Local { service, .. } => return Some(service.hidden_topics(context)),
-        };
-        if let Ok(hidden) = Box::pin(admin.call_enveloped(&CountHiddenTopics)).await {
-            return Some(hidden);
+    /// Counts the topics that the caller may not describe.
+    pub(super) async fn hidden_topics(&self, context: &RequestContext) -> Result<HiddenTopics> {
+        match self {
+            Self::Remote(admin) => Box::pin(admin.call_enveloped(&CountHiddenTopics)).await,
+            Self::Local { service, .. } => Ok(service.hidden_topics(context)),
         }
-        matches!(Box::pin(admin.may_hide_topics()).await, Ok(false)).then(HiddenTopics::default)
     }
 
-    /// The link name of each mirror topic, by topic id. Empty while the cluster's format level (the version of its
-    /// stored and wire formats) is below 7.
+    /// The link name of each mirror topic, by topic id.
     pub(super) async fn mirror_topics(
         &self,
         context: &RequestContext,
-    ) -> BTreeMap<TopicId, String> {
+    ) -> Result<BTreeMap<TopicId, String>> {
         match self {
-            Self::Remote(admin) => {
-                Box::pin(admin.call_enveloped(&ListMirrorTopics)).await.unwrap_or_default()
-            }
-            Self::Local { service, .. } => service.mirror_topics(context),
+            Self::Remote(admin) => Box::pin(admin.call_enveloped(&ListMirrorTopics)).await,
+            Self::Local { service, .. } => Ok(service.mirror_topics(context)),
         }
     }
 
@@ -138,8 +130,9 @@ impl Source {
             let probes_others = asked.len() < PROBING_BROKERS;
             asked.push(ask_broker(admin, broker, probes_others));
         }
-        // The caller may reach only its bootstrap address. Below format level 6, brokers refuse the call.
-        let nearest = Box::pin(admin.call_enveloped::<BrokerProbes>(&ProbeBrokers));
+        // The caller may reach only its bootstrap address. The pings report brokers that do not answer.
+        let call = Sealed::new(&ProbeBrokers);
+        let nearest = Box::pin(admin.try_enveloped::<BrokerProbes>(&call));
         let (found, nearest) = join(join_all(asked), nearest).await;
         BrokerProbes::merged(found.into_iter().chain([nearest.unwrap_or_default()]))
     }
@@ -204,7 +197,7 @@ async fn observe_through_brokers(
         asked.push(timeout(PROBES_TIMEOUT, answer));
     }
     // The caller may reach only its bootstrap address.
-    let nearest = timeout(PROBES_TIMEOUT, Box::pin(admin.call_enveloped(&call)));
+    let nearest = timeout(PROBES_TIMEOUT, Box::pin(admin.try_enveloped(&sealed)));
     let (answers, nearest) = join(join_all(asked), nearest).await;
     let mut answers = Vec::from_iter(answers.into_iter().filter_map(|it| it.ok()?.ok()?.ok()));
     match nearest.map_or_else(

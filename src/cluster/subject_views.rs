@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::source::Source;
 use super::{ClusterService, Result, refused};
 use crate::protocol::ErrorCode;
+use crate::protocol::envelope::Sealed;
 use crate::service::schemas::{CallRegistry, topic_of};
 use crate::service::{AclOperation, RequestContext};
 
@@ -113,7 +114,8 @@ impl ClusterService {
                 answer => return Ok(answer),
             }
         }
-        Box::pin(self.source.admin().await?.call_enveloped(&CallRegistry(Call::get(target)))).await
+        let call = Sealed::new(&CallRegistry(Call::get(target)));
+        Box::pin(self.source.admin().await?.try_enveloped(&call)).await
     }
 }
 

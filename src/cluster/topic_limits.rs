@@ -3,7 +3,6 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::protections::list_rows;
 use super::source::Source;
 use super::{ClusterService, Result};
 use crate::client::{Admin, ClusterView};
@@ -31,7 +30,7 @@ pub struct LimitsUpdate {
 
 /// The limits that the user of `admin` may see, sorted.
 pub async fn listed(admin: &Admin) -> Result<Vec<ListedLimits>> {
-    list_rows(admin, &ListLimits).await
+    Box::pin(admin.call_enveloped(&ListLimits)).await
 }
 
 impl ClusterService {

@@ -161,8 +161,8 @@ impl ClusterService {
 
     pub async fn list_topics(&self, context: &RequestContext) -> Result<Vec<ListedTopic>> {
         let view = self.visible_metadata(context).await?;
-        let mut mirrors = self.source.mirror_topics(context).await;
-        let protections = self.protection_scopes(context).await;
+        let mut mirrors = self.source.mirror_topics(context).await?;
+        let protections = self.protection_scopes(context).await?;
         let summaries = view.topics.values().map(|topic| {
             let mut summary = TopicSummary::from(&**topic);
             summary.mirrored_by = mirrors.remove(&topic.topic_id);
@@ -190,8 +190,8 @@ impl ClusterService {
             topic.configs.clear();
         }
         let mut summary = TopicSummary::from(&topic);
-        summary.mirrored_by = self.source.mirror_topics(context).await.remove(&topic.topic_id);
-        summary.protected_by = covering(&self.protection_scopes(context).await, name);
+        summary.mirrored_by = self.source.mirror_topics(context).await?.remove(&topic.topic_id);
+        summary.protected_by = covering(&self.protection_scopes(context).await?, name);
         Ok(TopicDescription {
             detail: TopicDetail {
                 summary,
@@ -346,8 +346,7 @@ async fn voting_brokers(admin: &Admin, voters: Vec<NodeId>) -> Vec<NodeId> {
     brokers
 }
 
-/// Warns if a new topic got fewer replicas than the default because brokers are stopped or not yet registered, which
-/// can happen with a controller of an older release.
+/// Warns if a new topic got fewer replicas than the default because brokers are stopped or not yet registered.
 fn fewer_replicas(view: &ClusterView, voters: &[NodeId], created: &CreatedTopic) -> Option<String> {
     let is_there = |id: &NodeId| {
         view.brokers.get(id).is_some_and(|it| !(it.in_controlled_shutdown && it.fenced))

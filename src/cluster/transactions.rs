@@ -142,8 +142,7 @@ impl ClusterService {
         Ok(all)
     }
 
-    /// Asks all live brokers for the hanging transactions of transactional id `id`, or of all ids. Finds none
-    /// below format level 7.
+    /// Asks all live brokers for the hanging transactions of transactional id `id`, or of all ids.
     async fn hanging(&self, context: &RequestContext, id: Option<&str>) -> Result<Hanging> {
         let admin = self.source.admin().await?;
         let (view, call, mut asked) = (admin.refresh().await?, Sealed::new(&ListHanging), vec![]);
@@ -160,7 +159,9 @@ impl ClusterService {
                     all.found.extend(found.into_iter().map(|it| (address.clone(), it)));
                     all.gaps.extend(gaps);
                 }
-                Ok(Ok(Err(Refusal { code: ErrorCode::UnsupportedVersion, .. }))) => {}
+                Ok(Ok(Err(refusal))) if refusal.code == ErrorCode::UnsupportedVersion => {
+                    return Err(refusal.into());
+                }
                 _ => _ = all.gaps.insert(format!("the broker at {address} did not answer")),
             }
         }
@@ -198,9 +199,7 @@ impl ClusterService {
         let state = found.transaction_state.as_str();
         let is_open = found.transaction_start_time_ms >= 0 && is_open(state);
         let call = CountHiddenPartitions { id: id.to_owned() };
-        // Below format level 6 the coordinator does not count, but an ongoing transaction has a partition.
-        let at_least = usize::from(state == "Ongoing" && found.topics.is_empty());
-        let hidden = Box::pin(admin.call_enveloped(&call)).await.unwrap_or(at_least);
+        let hidden: usize = Box::pin(admin.call_enveloped(&call)).await?;
         let fetched: usize = found.topics.iter().map(|it| it.partitions.len()).sum();
         let partitions = (found.topics.iter())
             .filter(|it| self.may_describe(context, Resource::Topic(it.topic.as_str())))

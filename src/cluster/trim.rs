@@ -68,7 +68,7 @@ impl ClusterService {
         let admin = self.admin_for(context, AclOperation::Delete, Resource::Topic(&topic)).await?;
         if dry_run {
             self.check_access(context, AclOperation::Delete, Resource::Topic(&topic)).await?;
-            let protections = covering(&self.protection_scopes(context).await, &topic);
+            let protections = covering(&self.protection_scopes(context).await?, &topic);
             check_unprotected(&protections, "delete records of", &topic)?;
         }
         if dry_run && self.is_registry_topic(context, &topic).await {

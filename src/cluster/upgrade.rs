@@ -5,10 +5,6 @@ use serde::Serialize;
 
 use super::{ClusterService, Error, Result};
 use crate::metadata::FORMAT_LEVEL_MAX;
-use crate::metadata::deleted::{UNDELETE_LEVEL, UNDELETE_WINDOW};
-use crate::metadata::roles::ROLES_LEVEL;
-use crate::metadata::security::SECURITY_LEVEL;
-use crate::service::review::{Concern, Review};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::NodeId;
 
@@ -19,9 +15,6 @@ pub struct UpgradeStatus {
     pub can_finalize: bool,
     pub blocked_by: Option<String>,
     pub nodes: Vec<NodeLevels>,
-    /// The stored ACLs of roles and groups that finalizing can give an effect.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<String>,
     #[serde(skip)]
     pub warning: Option<String>,
 }
@@ -39,11 +32,6 @@ pub struct Finalization {
     pub previous_level: i16,
     pub level: i16,
     dry_run: bool,
-    /// What works differently from this level on.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<String>,
-    #[serde(skip)]
-    pub review: Review,
 }
 
 impl ClusterService {
@@ -78,7 +66,6 @@ impl ClusterService {
             can_finalize,
             blocked_by,
             nodes: nodes.collect(),
-            warnings: self.review_finalization(context, level, newest_level).await.texts(),
             warning,
         })
     }
@@ -93,23 +80,7 @@ impl ClusterService {
         let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
         let levels = admin.format_levels().await?;
         let level = level.unwrap_or(levels.newest().max(FORMAT_LEVEL_MAX));
-        let mut review = self.review_finalization(context, levels.finalized, level).await;
         admin.finalize_format(&levels, level, dry_run).await?;
-        let keeps_deleted = (levels.finalized < UNDELETE_LEVEL && level >= UNDELETE_LEVEL).then(|| {
-            format!(
-                "from this level, the records of a deleted topic stay for {UNDELETE_WINDOW} (one day by default); \
-                 `kontiki topic delete --permanent` removes them at once"
-            )
-        });
-        review.add(Concern::Warning, keeps_deleted);
-        let (previous_level, warnings) = (levels.finalized, review.texts());
-        Ok(Finalization { previous_level, level, dry_run, warnings, review })
-    }
-
-    async fn review_finalization(&self, context: &RequestContext, from: i16, to: i16) -> Review {
-        match (SECURITY_LEVEL..ROLES_LEVEL).contains(&from) && to >= ROLES_LEVEL {
-            true => Box::pin(self.review_dormant_acls(context)).await,
-            false => Review::default(),
-        }
+        Ok(Finalization { previous_level: levels.finalized, level, dry_run })
     }
 }

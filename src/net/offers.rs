@@ -27,8 +27,7 @@ use crate::types::{HostPort, IncarnationId};
 const HOLDER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The message with which a broker lets a controller send calls over this connection. It is the first frame after the
-/// hello (the native protocol's handshake). It is sent before any metadata is known, so the sender cannot check that
-/// the cluster's format level supports it; an older node refuses it.
+/// hello (the native protocol's handshake), and is sent before any metadata is known.
 #[derive(Debug, Serialize, Deserialize)]
 struct Offer {
     /// The broker's peer address. Calls to this address are sent over the offered connection.

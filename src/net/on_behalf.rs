@@ -1,9 +1,9 @@
 //! The preamble with which a node identifies the HTTP caller on whose behalf it opens a client connection.
 //!
 //! The preamble follows the TLS handshake and precedes the Kafka or native protocol: [`OnBehalf::MAGIC`], a 32-bit
-//! length, and the text `ADDRESS User:NAME`. It is not trusted until the connection has authenticated as a node. It is
-//! sent from format level 3. From level 6, `ADDRESS Backup` identifies the node's own scheduled backup.
-//! From level 8, a caller with groups is sent with another magic, and the text is a JSON array: `ADDRESS User:NAME`, then the groups.
+//! length, and the text `ADDRESS User:NAME`. It is not trusted until the connection has authenticated as a node.
+//! `ADDRESS Backup` identifies the node's own scheduled backup. A caller with groups is sent with another magic, and
+//! the text is a JSON array: `ADDRESS User:NAME`, then the groups.
 
 use std::io;
 use std::net::IpAddr;

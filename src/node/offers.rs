@@ -23,7 +23,7 @@ const MEMBERS_INTERVAL: Duration = Duration::from_millis(500);
 /// started cannot reach this broker until the next attempt.
 const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(500);
-/// The pause after a controller declines an offered connection. A combined node or an older release declines until it
+/// The pause after a controller declines an offered connection. A combined node declines until it
 /// restarts, and any controller declines while a duplicate of this node runs.
 const DECLINED_PAUSE: Duration = Duration::from_secs(5);
 

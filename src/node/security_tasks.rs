@@ -5,14 +5,12 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use serde_json::json;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::controller::envelope::Request;
-use crate::controller::formats::is_forming;
 use crate::controller::logins::ChangeLogin;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, SecurityRequest};
 use crate::metadata::logins::ConsoleLogin;
-use crate::metadata::security::SECURITY_LEVEL;
 use crate::quorum::Quorum;
 use crate::security::audit::{Actor, Audit, Change, Outcome};
 use crate::security::initial_users::InitialUsers;
@@ -36,9 +34,6 @@ pub(super) fn spawn(quorum: &Quorum, users: &InitialUsers, tokens: &TokenSetting
 }
 
 async fn seed(quorum: Quorum, users: InitialUsers, audit: Audit) {
-    if !wait_for_level(&quorum).await {
-        return;
-    }
     let image = quorum.image();
     let pending = users.pending(&image);
     if pending.is_empty() {
@@ -59,25 +54,6 @@ async fn seed(quorum: Quorum, users: InitialUsers, audit: Audit) {
             let change = Change::new("ApplyInitialUser", "User", &format!("User:{}", user.name));
             let details = json!({ "generation": user.generation });
             audit.change(actor, change.with(details), Outcome::Success, None);
-        }
-    }
-}
-
-/// Waits until the cluster's format level supports SCRAM users. Returns false if the node stops first.
-async fn wait_for_level(quorum: &Quorum) -> bool {
-    let (mut images, mut has_warned) = (quorum.images(), false);
-    loop {
-        let reached = images.wait_for(|it| it.format_level() >= SECURITY_LEVEL);
-        if let Ok(is_reached) = timeout(TIMEOUT, reached).await.map(|it| it.is_ok()) {
-            return is_reached;
-        }
-        let image = quorum.image();
-        if !has_warned && !image.brokers.is_empty() && !is_forming(&image) {
-            has_warned = true;
-            warn!(
-                level = image.format_level(),
-                "initial users need format level {SECURITY_LEVEL}; run `kontiki cluster upgrade finalize`"
-            );
         }
     }
 }

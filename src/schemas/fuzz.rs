@@ -52,7 +52,6 @@ pub fn api(input: &[u8]) {
         may_lack_ids: false,
         read_only: &|| None,
         cluster_id: "",
-        format_level: 8,
         wall_ms: 0,
         size_max: 1 << 20,
         is_visible: &|_| true,

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use crate::controller::UserSeed;
-use crate::controller::formats::is_forming;
 use crate::metadata::MetadataImage;
-use crate::metadata::security::SECURITY_LEVEL;
 
 #[derive(Debug, Clone, Default)]
 pub struct InitialUsers(pub Arc<[UserSeed]>);
@@ -15,17 +13,12 @@ impl InitialUsers {
         self.0.iter().filter(|user| !user.is_applied(image)).cloned().collect()
     }
 
-    /// Fails while the initial users are not yet stored. A cluster whose format level cannot store users is
-    /// ready without them; otherwise its rolling upgrade could not finish.
+    /// Fails while the initial users are not yet stored.
     pub fn readiness(&self, image: &MetadataImage) -> Result<(), String> {
         if self.pending(image).is_empty() {
             Ok(())
-        } else if is_forming(image) {
-            Err("the initial users are created once every initial voter has registered".to_owned())
-        } else if image.format_level() >= SECURITY_LEVEL {
-            Err("waiting for the controller to store the initial users".to_owned())
         } else {
-            Ok(())
+            Err("waiting for the controller to store the initial users".to_owned())
         }
     }
 }

@@ -30,9 +30,9 @@ const JSON_MODULES: [&str; 18] = [
     "src/tools",
     "src/verify/checker",
 ];
-/// The types that need no golden bytes: `Outcome` never leaves its process, and the two wrappers add no
-/// bytes.
-const WITHOUT_LAYOUT: [&str; 3] = ["Outcome", "Proposal", "Frozen"];
+/// The types that need no golden bytes: `Outcome` never leaves its process, the two wrappers add no bytes, and only
+/// tests send `Unfinalized`.
+const WITHOUT_LAYOUT: [&str; 4] = ["Outcome", "Proposal", "Frozen", "Unfinalized"];
 
 #[test]
 fn every_stored_or_sent_type_has_golden_bytes() {

@@ -78,7 +78,7 @@ async fn a_new_cluster_has_nothing_to_finalize() {
     cluster.stop(3).await;
     let address = &cluster.bootstrap()[0];
     let running =
-        |id: i32| json!({ "node_id": id, "min_level": 1, "max_level": 8, "state": "up to date" });
+        |id: i32| json!({ "node_id": id, "min_level": 8, "max_level": 8, "state": "up to date" });
     let stopped =
         json!({ "node_id": 3, "min_level": null, "max_level": null, "state": "unreachable" });
     let expected = json!({

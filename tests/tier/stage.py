@@ -136,10 +136,6 @@ class Stage:
             tiering["remote.storage.retries"] = 0
         cluster.launch({**tiering, **QUICK, **self.store.settings, **(settings or {})})
         cluster.wait_until_healthy()
-        until(
-            "the new cluster has its format level",
-            lambda: "format level" not in cluster.attempt("cluster", "status").stdout,
-        )
         return TierClient(self.driver, cluster.bootstrap())
 
     def create(

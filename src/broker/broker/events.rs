@@ -69,16 +69,6 @@ impl PartitionEvents for Events {
         self.publication.with_image(|image| image.unclean.get(&partition).copied())
     }
 
-    fn format_level(&self) -> i16 {
-        self.publication.with_image(|image| image.format_level())
-    }
-
-    fn supports_level(&self, node: NodeId, level: i16) -> bool {
-        self.publication.with_image(|image| {
-            image.broker(node).is_some_and(|it| it.registration.format_levels().contains(&level))
-        })
-    }
-
     fn writes_stuck(&self, partition: TopicIdPartition) {
         let message = "appended records are not acknowledged, although enough replicas are in sync";
         let error = PartitionError::new(ErrorCode::UnknownServerError, message);

@@ -111,7 +111,7 @@ impl LogReporter {
                 logs.extend(partition.as_ref().and_then(|partition| partition.log_position()));
                 partition.is_some()
             });
-            if logs.is_empty() || !image.compares_logs() {
+            if logs.is_empty() {
                 continue;
             }
             if !std::mem::replace(&mut was_active, true) {

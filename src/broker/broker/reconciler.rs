@@ -38,7 +38,7 @@ use super::ticks::Ticks;
 use super::tier::{self, Tiering};
 use crate::metadata::config::{Durability, TopicSettings};
 use crate::metadata::link::Mirrors;
-use crate::metadata::sync_quorum::{SYNC_QUORUM_LEVEL, SyncQuorum};
+use crate::metadata::sync_quorum::SyncQuorum;
 use crate::metadata::{
     BrokerDelta, BrokerImage, MetadataDelta, MetadataImage, PartitionDelta, PartitionImage,
 };
@@ -587,10 +587,7 @@ impl Reconciler {
 
     fn follow_sync_quorums(&mut self, image: &MetadataImage) {
         let changes = image.rows::<SyncQuorum>().changes_since(&self.followed.rows());
-        let mut changed = Vec::from_iter(changes.filter_map(|(id, _)| self.registry.get(id)));
-        if self.followed.format_level() < SYNC_QUORUM_LEVEL && image.format_level() >= SYNC_QUORUM_LEVEL {
-            changed.extend(self.registry.all().values().cloned());
-        }
+        let changed = Vec::from_iter(changes.filter_map(|(id, _)| self.registry.get(id)));
         for partition in changed {
             if partition.is_responsive() {
                 partition.on_sync_quorum();

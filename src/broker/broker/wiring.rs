@@ -109,7 +109,6 @@ impl<'a> Wiring<'a> {
             peers.clone(),
             config.data.clone(),
             config.metrics.clone(),
-            publication.clone(),
             tick,
             setup.settings.replica_streams,
         );

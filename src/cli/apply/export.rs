@@ -202,7 +202,7 @@ pub(in crate::cli) async fn run(ExportArgs { connect, prefix }: ExportArgs) -> R
     let (admin, session) = (client.admin(), Session::over(&client, connect.output));
     session.service.require_current(&session.context).await?;
     warn(prefix.ambiguity());
-    let facts = prefix.facts(&admin).await;
+    let facts = prefix.facts(&admin).await?;
     let may_hide = match &facts {
         Some(facts) => !facts.describes_all,
         None => admin.may_hide_among(&[prefix.as_str()], &|it| prefix.has_name(it)).await?,

@@ -122,7 +122,7 @@ pub(super) async fn plan(
     manifest: &Manifest,
     options: &Options,
 ) -> Result<Plan, Failure> {
-    let facts = options.prefix().facts(&target.admin).await;
+    let facts = options.prefix().facts(&target.admin).await?;
     let mut planner = Planner { target, options, facts, plan: Plan::default() };
     planner.check_rights(manifest)?;
     if let Some(topics) = &manifest.topics {

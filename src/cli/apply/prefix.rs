@@ -6,7 +6,7 @@ use super::file::Line;
 use super::manifest::{Manifest, at};
 use crate::cli::error::Failure;
 use crate::cli::output::escape;
-use crate::client::Admin;
+use crate::client::{Admin, Error};
 use crate::controller::check_topic_name;
 use crate::metadata::protection::Scope;
 use crate::metadata::security::{AclBinding, QuotaEntity, ResourceType};
@@ -94,13 +94,12 @@ impl Prefix {
         self.has_name(name)
     }
 
-    /// `None` for the whole cluster, and if no broker tells them, as below format level 8. The caller must then make the
-    /// requests that the facts would have spared.
-    pub(super) async fn facts(&self, admin: &Admin) -> Option<PrefixFacts> {
+    /// `None` for the whole cluster.
+    pub(super) async fn facts(&self, admin: &Admin) -> Result<Option<PrefixFacts>, Error> {
         if !self.is_set() {
-            return None;
+            return Ok(None);
         }
-        Box::pin(admin.call_enveloped(&ReadPrefix { prefix: self.0.clone() })).await.ok()
+        Box::pin(admin.call_enveloped(&ReadPrefix { prefix: self.0.clone() })).await.map(Some)
     }
 
     /// Fails with every entry of `manifest` that is not under the prefix.

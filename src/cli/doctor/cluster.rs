@@ -79,7 +79,7 @@ async fn examine(
     let default = defaults.iter().find(|it| it.name == MIN_ISR && it.source != "default");
     let default_min_isr: Option<u32> = default.and_then(|it| it.value.as_ref()?.parse().ok());
     let unreadable = unreadable_topics(&admin, &view).await?;
-    let omitted = Box::pin(service.omitted_topics(&context)).await;
+    let omitted = Box::pin(service.omitted_topics(&context)).await?;
     findings.extend(layout(&view, default_min_isr, &unreadable, omitted.as_deref()));
     findings.extend(tiered_storage(&Box::pin(service.describe_tiers(&context, None)).await?));
     if found.healthy && all_answer {

@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 use super::remote::{Remote, parse};
 use super::version::{Versions, path};
 use crate::client::Error;
-use crate::metadata::FORMAT_LEVEL_MAX;
 
 #[derive(Default)]
 pub(in crate::cli) struct Rehearsal {
@@ -125,10 +124,6 @@ impl Rehearsal {
                 may_lack_ids: false,
                 read_only: &|| None,
                 cluster_id: "",
-                format_level: self
-                    .constraints
-                    .as_ref()
-                    .map_or(FORMAT_LEVEL_MAX, |it| it.format_level),
                 wall_ms: 0,
                 size_max: self.constraints.as_ref().map_or(usize::MAX, |it| it.size_max),
                 is_visible: &|_| true,

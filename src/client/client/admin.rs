@@ -455,9 +455,36 @@ impl Admin {
         }
     }
 
-    /// Asks each broker at most once, because an older one never learns the call. A coordinator is found that way too.
+    /// Sends a repeatable call to any broker that can answer it, such as a coordinator. Retries until the deadline.
     #[doc(hidden)]
     pub async fn call_enveloped<R>(&self, call: &impl Message) -> Result<R, Error>
+    where
+        R: serde::de::DeserializeOwned + Send + 'static,
+    {
+        let (call, deadline) = (Sealed::new(call), Instant::now() + self.cluster.deadline);
+        match self.try_enveloped(&call).await {
+            Err(error) if error.is_unreachable() => {}
+            answer => return answer,
+        }
+        // Only a call at one broker tells a release without envelopes from an outage.
+        if let Some(address) = self.cluster.candidates().first()
+            && let Ok(Err(refusal)) = self.call_enveloped_at::<R>(address, &call).await
+            && refusal.code == ErrorCode::UnsupportedVersion
+        {
+            return Err(refusal.into());
+        }
+        self.ask_enveloped_until(deadline, &call).await
+    }
+
+    /// As [`Admin::call_enveloped`], but asks each broker at most once: for checks that must not wait out an outage.
+    pub async fn try_enveloped<R>(&self, call: &Sealed) -> Result<R, Error>
+    where
+        R: serde::de::DeserializeOwned + Send + 'static,
+    {
+        self.ask_enveloped_until(Instant::now(), call).await
+    }
+
+    async fn ask_enveloped_until<R>(&self, deadline: Instant, call: &Sealed) -> Result<R, Error>
     where
         R: serde::de::DeserializeOwned + Send + 'static,
     {
@@ -465,7 +492,7 @@ impl Admin {
             Err(refusal) if refusal.code == ErrorCode::NotCoordinator => Err(refusal.message),
             answer => Ok(answer),
         };
-        Ok(self.cluster.ask_until(Instant::now(), FRAME_KIND, Sealed::new(call), accept).await??)
+        Ok(self.cluster.ask_until(deadline, FRAME_KIND, call.clone(), accept).await??)
     }
 
     /// As [`Admin::call_enveloped`], at one broker. A release without envelopes counts as refusing the call.
@@ -489,7 +516,7 @@ impl Admin {
         match self.cluster.peers.call(address, FRAME_KIND, call, Bytes::new(), within).await {
             Ok((answer, _)) => Ok(answer),
             Err(net::Error::Remote(WireError::Unexpected)) => {
-                let message = "this needs a newer release on the broker";
+                let message = "the cluster runs an older release than this program; upgrade it";
                 Ok(Err(Refusal::new(ErrorCode::UnsupportedVersion, message)))
             }
             Err(error) => Err(failed_at(address, &error)),

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::exchange::Exchange;
 use super::retry::Retry;
-use super::{Admin, ClusterView, Error};
+use super::{Admin, ClusterView, Error, Protocol};
 use crate::metadata::InternalTopic;
 use crate::protocol::envelope::{Message, Schema};
 use crate::protocol::kafka::Request;
@@ -65,12 +65,11 @@ impl Admin {
         }
     }
 
-    /// Returns the leader of each partition of `topic`. The list is empty if the topic does not exist or, below
-    /// format level 6, if this user may not describe it.
+    /// Returns the leader of each partition of `topic`. The list is empty if the topic does not exist or, over Kafka's
+    /// protocol, if this user may not describe it.
     async fn coordinators(&self, topic: InternalTopic) -> Result<Vec<NodeId>, Error> {
-        let call = ListCoordinators { topic: topic.name().to_owned() };
-        if let Ok(leaders) = self.call_enveloped(&call).await {
-            return Ok(leaders);
+        if self.cluster.protocol == Protocol::Native {
+            return self.call_enveloped(&ListCoordinators { topic: topic.name().to_owned() }).await;
         }
         // Asking for a hidden topic by name would count as a denial.
         let view = ClusterView::from(self.cluster.fetch(None).await?);

@@ -100,10 +100,10 @@ impl Error {
         )
     }
 
-    /// A cluster without an authorizer, or at an old format level, has no ACLs or quotas.
+    /// A cluster without an authorizer has no ACLs.
     #[doc(hidden)]
     pub fn lacks_security(&self) -> bool {
-        matches!(self.code(), Some(ErrorCode::SecurityDisabled | ErrorCode::UnsupportedVersion))
+        self.code() == Some(ErrorCode::SecurityDisabled)
     }
 
     /// Nobody answered, rather than somebody saying no.

@@ -14,7 +14,7 @@ const STREAMS: &str = "Streams";
 
 impl Admin {
     /// Describes a share group or streams group. Returns `None` for any other group. The type is looked up with
-    /// ListGroups first, because older brokers lack the describe APIs for these types.
+    /// ListGroups first.
     pub(super) async fn describe_typed_group(
         &self,
         group: &str,

@@ -1,4 +1,4 @@
-//! Reads the cluster's format level (the version of its stored and wire formats), and raises it to finalise an upgrade.
+//! Reads the cluster's format level, and raises it to finalise an upgrade.
 //!
 //! Levels are read with ApiVersions, which every release serves, so this works on old and mixed clusters too.
 
@@ -13,7 +13,7 @@ use super::admin::unexpected;
 use super::exchange::{Exchange, Whom};
 use super::{Admin, Error};
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
-use crate::metadata::KAFKA_FORMAT_FEATURE;
+use crate::metadata::{FORMAT_LEVEL_MIN, KAFKA_FORMAT_FEATURE};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::types::gather::Gather;
@@ -34,7 +34,12 @@ pub struct FormatLevels {
 }
 
 impl FormatLevels {
-    /// The newest format level (version of the stored and wire formats) that any running node supports.
+    /// False for an Apache Kafka cluster, and for one that is too old for this release.
+    pub fn is_supported(&self) -> bool {
+        self.finalized >= FORMAT_LEVEL_MIN
+    }
+
+    /// The newest format level that any running node supports.
     pub fn newest(&self) -> i16 {
         self.supported.values().flatten().map(|levels| *levels.end()).fold(self.finalized, i16::max)
     }
@@ -61,7 +66,7 @@ impl Admin {
         Ok(FormatLevels { finalized, supported: supported.gather() })
     }
 
-    /// Raises the cluster's format level (the version of its stored and wire formats) to `level`, or with
+    /// Raises the cluster's format level to `level`, or with
     /// `validate_only` checks that it could be raised.
     #[doc(hidden)]
     pub async fn finalize_format(

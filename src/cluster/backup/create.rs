@@ -98,7 +98,7 @@ impl ClusterService {
             previous: previous.as_ref().filter(|_| !request.full),
             pins,
             readers: buffers.readers,
-            allows_gaps: request.scheduler.as_ref().is_some_and(Scheduler::has_format),
+            allows_gaps: request.scheduler.is_some(),
         });
         let taken = Box::pin(job.run(cluster_id, &mut warnings)).await;
         let recopied_partitions = job.recopied_partitions();
@@ -163,16 +163,13 @@ impl ClusterService {
         request: &BackupRequest,
     ) -> Result<()> {
         let selection = &request.selection;
-        let hidden = self.hidden_user_topics(context).await;
+        let hidden = self.hidden_user_topics(context).await?;
         let is_wanted =
             |name: &str| InternalTopic::of_name(name).is_none() && selection.has_topic(name);
-        if hidden == Some(0) || !admin.may_hide_among(&selection.prefixes(), &is_wanted).await? {
+        if hidden == 0 || !admin.may_hide_among(&selection.prefixes(), &is_wanted).await? {
             return Ok(());
         }
-        let found = hidden.map_or_else(
-            || "may have topics".to_owned(),
-            |hidden| format!("has {}", count(hidden, "topic")),
-        );
+        let found = count(hidden, "topic");
         let advice = match request.scheduler {
             Some(_) => scheduled::UNAUTHENTICATED,
             None => {
@@ -180,7 +177,7 @@ impl ClusterService {
             }
         };
         Err(Error::Refused(format!(
-            "the cluster {found} that this user may not describe, and the backup could lack them; {advice}"
+            "the cluster has {found} that this user may not describe, and the backup could lack them; {advice}"
         )))
     }
 }

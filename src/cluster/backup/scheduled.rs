@@ -19,7 +19,6 @@ use crate::broker::Broker;
 use crate::broker::tier::backups::{Schedule, Shortfall};
 use crate::metadata::tier::{DamagedObjects, LastBackup};
 use crate::net::bucket::{self, Interrupt};
-use crate::protocol::envelope::Message;
 use crate::service::Service;
 use crate::storage::remote::{BACKUPS, NOTING_MAX, PINS, PinName, Pins};
 use crate::types::{ClusterId, TimestampMs, TopicIdPartition, Uuid, random, time};
@@ -183,12 +182,6 @@ pub struct Scheduler {
 }
 
 impl Scheduler {
-    /// Whether the cluster's format level is high enough for every broker to read a backup generation that lacks
-    /// partitions, and for the cluster metadata to record a generation.
-    pub(super) fn has_format(&self) -> bool {
-        self.broker.image().format_level() >= LastBackup::SCHEMA.level
-    }
-
     pub(super) async fn begin(&self, store: &Store) -> Result<Pins> {
         check_mark(store, self.mark)?;
         pin(store, &self.broker).await.inspect_err(|_| _ = store.release_pins())
@@ -205,7 +198,7 @@ impl Scheduler {
         manifest.left_out.extend(self.find_damage(store, &manifest)?);
         manifest.problem = manifest.incomplete(&manifest.left_out);
         manifest.bucket_mark = Some(self.mark.to_string());
-        manifest.is_noted = self.has_format();
+        manifest.is_noted = true;
 
         let noted = self.broker.image().rows::<LastBackup>().get(&self.cluster_id);
         let ahead = previous
@@ -224,9 +217,6 @@ impl Scheduler {
     }
 
     async fn note(&self, manifest: &Manifest) -> Result<()> {
-        if !manifest.is_noted {
-            return Ok(());
-        }
         self.broker.note_backup(manifest.generation).await.map_err(|it| Error::Refused(it.message))
     }
 

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::client::{Admin, GroupView};
+use crate::protocol::envelope::Sealed;
 use crate::protocol::kafka::StreamsStatus;
 use crate::service::streams_readiness::ExplainStreamsGroup;
 
@@ -22,8 +23,8 @@ impl NotReady {
         if group.state != "NotReady" {
             return None;
         }
-        let call = ExplainStreamsGroup { group: name.to_owned() };
-        let ((status, remedy), detail) = match Box::pin(admin.call_enveloped(&call)).await {
+        let call = Sealed::new(&ExplainStreamsGroup { group: name.to_owned() });
+        let ((status, remedy), detail) = match Box::pin(admin.try_enveloped(&call)).await {
             Ok(Some((code, detail))) => (status_and_remedy(code), detail),
             Ok(None) => (
                 (

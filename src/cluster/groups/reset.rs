@@ -101,7 +101,7 @@ impl ClusterService {
         };
         committed.retain(|_, offset| *offset >= 0);
         if takes_all
-            && let omitted @ 1.. = self.omit_hidden(context, admin, &group, &mut committed).await
+            && let omitted @ 1.. = self.omit_hidden(context, admin, &group, &mut committed).await?
         {
             let message = format!(
                 "group {group:?} has {} in topics that this user may not describe; name the topics to reset",

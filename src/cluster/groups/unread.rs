@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::Result;
 use crate::client::share_groups::ShareProgress;
 use crate::client::{Admin, ClusterView};
 use crate::service::share_lag::{MeasureShareLag, ShareLags};
@@ -24,23 +25,22 @@ pub(super) fn with_siblings<'a>(
     all
 }
 
-/// The lag of a share group in each of `partitions`. Where the group has no start offset, the lag is unknown unless the
-/// cluster's format level (the version of its stored and wire formats) is at least 6.
+/// The lag of a share group in each of `partitions`.
 pub(super) async fn share_lags(
     admin: &Admin,
     group: &str,
     progress: &BTreeMap<TopicPartition, ShareProgress>,
     partitions: &BTreeSet<TopicPartition>,
-) -> BTreeMap<TopicPartition, Option<i64>> {
+) -> Result<BTreeMap<TopicPartition, Option<i64>>> {
     let started = |id: &TopicPartition| progress.get(id).filter(|it| it.start_offset >= 0);
     let mut measured = ShareLags::new();
     if partitions.iter().any(|id| started(id).is_none()) {
         let call = MeasureShareLag { group: group.to_owned() };
-        measured = Box::pin(admin.call_enveloped(&call)).await.unwrap_or_default();
+        measured = Box::pin(admin.call_enveloped(&call)).await?;
     }
     let lag = |id: &TopicPartition| match started(id) {
         Some(progress) => progress.lag,
         None => measured.get(&*id.topic)?.get(&id.partition).copied(),
     };
-    partitions.iter().map(|id| (id.clone(), lag(id))).collect()
+    Ok(partitions.iter().map(|id| (id.clone(), lag(id))).collect())
 }

@@ -4,7 +4,7 @@
 use super::create::{LinkSettings, invalid};
 use super::logs::is_passing;
 use super::views::{LinkView, summarised};
-use super::{Calls, cut_over, lacks_format_level, refusal, relay};
+use super::{Calls, cut_over, refusal, relay};
 use crate::broker::link::inspect::{InspectSource, InspectSourceV2, Inspection};
 use crate::broker::link::status::LinkStatus;
 use crate::broker::link::sync::Subject;
@@ -88,7 +88,7 @@ impl ClusterService {
             };
             let call = InspectSourceV2 { link: Some(name.to_owned()), selects, ..asked.into() };
             let Inspection { topics, notes, adopted, .. } = match relay(calls.admin, &call).await {
-                Err(error) if lacks_format_level(&error) || (!selects && is_passing(&error)) => {
+                Err(error) if !selects && is_passing(&error) => {
                     warnings.push(format!("the change was not compared with the source: {error}"));
                     Inspection::default()
                 }

@@ -7,18 +7,14 @@ use serde::{Deserialize, Serialize};
 
 pub use super::divergence::OnDivergence;
 use super::divergence::Rejoining;
-use super::{Calls, ask, lacks_format_level, refusal, relay};
-use crate::broker::link::inspect::{Factors, InspectSource, InspectSourceV2, Inspection};
+use super::{Calls, refusal, relay};
+use crate::broker::link::inspect::{InspectSource, InspectSourceV2, Inspection};
 use crate::broker::link::sync::Note;
-use crate::client::Admin;
-use crate::controller::DEFAULT_REPLICATION_FACTOR;
 use crate::controller::link::{AddedChange, LinkChange, check_link_name};
 use crate::link::connect::{is_security_key, shown_key};
 use crate::metadata::link::{AddedOptions, LinkOptions, SourceAccess, Start};
 use crate::metadata::security::SecretBytes;
 use crate::protocol::ErrorCode;
-use crate::service::link_calls::DescribeLinks;
-use crate::service::link_calls::since_level_7::DescribeLinksV2;
 use crate::service::{AclOperation, RequestContext};
 use crate::types::units::Size;
 use crate::types::{Offset, TimestampMs};
@@ -160,17 +156,6 @@ impl LinkSettings {
     }
 }
 
-/// Has a broker inspect the source cluster. If this cluster's format level (on-disk and protocol version) is too old
-/// for the current call, falls back to the older one, which returns no replication factors.
-async fn inspect(admin: &Admin, asked: InspectSource) -> Result<(Inspection, Factors)> {
-    match relay(admin, &InspectSourceV2::from(asked.clone())).await {
-        Err(error) if lacks_format_level(&error) => {
-            Ok((relay(admin, &asked).await?, Factors::new()))
-        }
-        found => found,
-    }
-}
-
 impl ClusterService {
     pub async fn create_link(
         &self,
@@ -190,13 +175,7 @@ impl ClusterService {
             .apply(&mut options, &mut plan.warnings)?
             .filter(|it| !it.bootstrap.is_empty());
         let access = access.ok_or_else(|| invalid("give the address of the source cluster"))?;
-        if !new.reverses.is_empty() {
-            match Box::pin(ask(calls.admin, &DescribeLinksV2(DescribeLinks(None)))).await {
-                Ok(_) => options.added.reversed = new.reverses.keys().cloned().collect(),
-                Err(error) if lacks_format_level(&error) => {}
-                Err(error) => return Err(error),
-            }
-        }
+        options.added.reversed = new.reverses.keys().cloned().collect();
         let create = |source_cluster_id, pending, truncates| {
             let added = Some(options.added.clone()).filter(|it| *it != AddedOptions::default());
             (
@@ -223,7 +202,7 @@ impl ClusterService {
         let (
             Inspection { cluster_id, topics, group_count, acl_count, notes, adopted: mut pending },
             factors,
-        ) = Box::pin(inspect(calls.admin, asked)).await?;
+        ) = relay(calls.admin, &InspectSourceV2::from(asked)).await?;
         let (problems, remarks): (Vec<Note>, Vec<Note>) =
             notes.into_iter().partition(|it| it.is_problem);
         plan.problems.extend(problems.iter().map(ToString::to_string));
@@ -286,12 +265,8 @@ impl ClusterService {
         let mut disks: Vec<_> =
             calls.admin.refresh().await?.brokers.keys().map(|id| (*id, None)).collect();
         self.add_disk_use(None, disks.iter_mut().map(|(id, disk)| (*id, disk)).collect()).await;
-        let factors = factors
-            .iter()
-            .copied()
-            .chain(std::iter::repeat(disks.len().clamp(1, DEFAULT_REPLICATION_FACTOR)));
         plan.bytes_needed = plan.topics.iter().zip(factors).try_fold(0_u64, |sum, (it, factor)| {
-            Some(sum.saturating_add(it.bytes?.saturating_mul(factor as u64)))
+            Some(sum.saturating_add(it.bytes?.saturating_mul(*factor as u64)))
         });
         plan.bytes_free = disks.iter().map(|(_, disk)| disk.as_ref()?.free_bytes).sum();
         if let Some((needed, free)) =

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
-use super::{Calls, POLL, lacks_format_level, relay};
+use super::{Calls, POLL, relay};
 use crate::broker::link::questions::{Answer, Question};
 use crate::client::{LogRead, LogReader, OffsetQuery, unexpected};
 use crate::protocol::ErrorCode;
@@ -63,13 +63,11 @@ impl Calls<'_> {
         self.insist_with(question, &[]).await
     }
 
-    /// Sends `question` to the source cluster and retries transient errors, as `insist` does, but also sends the
-    /// `metadata` strings of an offset commit. They are dropped while this cluster's format level (its version of
-    /// stored and sent formats) is 6, which cannot forward them.
+    /// As `insist`, but also sends the `metadata` strings of an offset commit.
     pub(super) async fn insist_with(
         self,
         question: Question,
-        mut metadata: &[String],
+        metadata: &[String],
     ) -> Result<Answer> {
         let deadline = Instant::now() + SOURCE_PATIENCE;
         loop {
@@ -80,7 +78,6 @@ impl Calls<'_> {
                 relay(self.admin, &AskSourceV2(call, metadata.to_vec())).await
             };
             match answer {
-                Err(error) if lacks_format_level(&error) && !metadata.is_empty() => metadata = &[],
                 Err(error) if is_passing(&error) && Instant::now() < deadline => {
                     sleep(2 * POLL).await
                 }

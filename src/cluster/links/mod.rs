@@ -70,11 +70,6 @@ async fn relay<C: ClientCall<Reply: Send> + Sync>(admin: &Admin, call: &C) -> Re
     Box::pin(ask_within(admin, call, ANSWER_MAX + CALL_WITHIN)).await
 }
 
-/// Returns true if `error` says that the cluster's format level is too low for the call.
-fn lacks_format_level(error: &Error) -> bool {
-    error.code() == Some(ErrorCode::UnsupportedVersion)
-}
-
 async fn ask_within<C: ClientCall<Reply: Send> + Sync>(
     admin: &Admin,
     call: &C,
@@ -120,15 +115,7 @@ async fn until_fenced(admin: &Admin, id: NodeId) {
 
 async fn statuses(admin: &Admin, name: Option<&str>) -> Result<Vec<LinkStatus>> {
     let call = DescribeLinksV3(DescribeLinksV2(DescribeLinks(name.map(str::to_owned))));
-    let links = match Box::pin(ask(admin, &call)).await {
-        Err(error) if lacks_format_level(&error) => match Box::pin(ask(admin, &call.0)).await {
-            Err(error) if lacks_format_level(&error) => {
-                return Box::pin(ask(admin, &call.0.0)).await;
-            }
-            links => links?.into_iter().map(|it| (false, Vec::new(), it)).collect(),
-        },
-        links => links?,
-    };
+    let links = Box::pin(ask(admin, &call)).await?;
     Ok(links
         .into_iter()
         .map(|(syncs_roles, changed_roles, (options, added, it))| LinkStatus {
@@ -139,17 +126,9 @@ async fn statuses(admin: &Admin, name: Option<&str>) -> Result<Vec<LinkStatus>> 
         .collect())
 }
 
-async fn all_links(admin: &Admin) -> Result<Vec<LinkStatus>> {
-    match statuses(admin, None).await {
-        // A cluster below the format level of links has none.
-        Err(error) if lacks_format_level(&error) => Ok(Vec::new()),
-        links => links,
-    }
-}
-
 /// The partitions to which a link may still write.
 pub(crate) async fn mirror_partitions(admin: &Admin) -> Result<BTreeSet<TopicIdPartition>> {
-    let mirrors = all_links(admin).await?.into_iter().flat_map(|it| it.mirrors);
+    let mirrors = statuses(admin, None).await?.into_iter().flat_map(|it| it.mirrors);
     let open = mirrors.filter(|it| it.state.follows() || it.state == MirrorState::PendingStopped);
     Ok(open.map(|it| it.id()).collect())
 }
@@ -260,8 +239,7 @@ impl ClusterService {
         self.change_link_with(context, name, (change, AddedChange::default()), dry_run).await
     }
 
-    /// Submits a link change to the controller. `added` holds the parts of the change that need the cluster's format
-    /// level to be 7 or higher; if it is empty, the older request is sent, which level 6 accepts.
+    /// Submits a link change to the controller, in the lowest version of the request that has room for `added`.
     async fn change_link_with(
         &self,
         context: &RequestContext,
@@ -279,11 +257,8 @@ impl ClusterService {
         let syncs_roles = added.options.as_ref().map(|it| it.syncs_roles);
         let (copies, change) = (added.role_copies.clone(), ChangeLinkV2(request, added));
         if let Some(syncs_roles) = syncs_roles {
-            let request = ChangeLinkV3 { change: change.clone(), syncs_roles, copies };
-            match submit(request.to_request()).await {
-                Err(error) if !syncs_roles && lacks_format_level(&error) => {}
-                reply => return Ok(ChangeLinkV3::read_reply(&reply?)?),
-            }
+            let request = ChangeLinkV3 { change, syncs_roles, copies };
+            return Ok(ChangeLinkV3::read_reply(&submit(request.to_request()).await?)?);
         }
         Ok(ChangeLinkV2::read_reply(&submit(change.to_request()).await?)?)
     }
@@ -309,7 +284,7 @@ impl ClusterService {
 
     pub async fn list_links(&self, context: &RequestContext) -> Result<Vec<LinkView>> {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
-        let links = all_links(admin).await?;
+        let links = statuses(admin, None).await?;
         Ok(links.into_iter().map(|it| LinkView::of(&self.visible_link(context, it))).collect())
     }
 
@@ -351,8 +326,6 @@ impl ClusterService {
         dry_run: bool,
     ) -> Result<Vec<String>> {
         let calls = self.link_calls(context, AclOperation::Alter, name).await?;
-        // Format level 6 cannot tell which fences are the link's.
-        Box::pin(ask(calls.admin, &DescribeLinksV2(DescribeLinks(Some(name.to_owned()))))).await?;
         let status = calls.status().await?;
         let mut fenced = status.added.fenced.clone();
         let others = Vec::from_iter(topics.iter().filter(|it| !fenced.contains(it)).cloned());

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::create::{LinkPlan, NewLink, Reversed, invalid};
 use super::divergence::{Rejoining, cut_overs};
-use super::{Calls, lacks_format_level, refusal};
+use super::{Calls, refusal};
 use crate::acls::AclChange;
 use crate::broker::link::status::LinkStatus;
 use crate::client::ClusterView;
@@ -103,13 +103,7 @@ impl ClusterService {
             }
             rest.rewind_groups(calls.admin).await?;
             let change = LinkChange::Alter { access: None, options: known.options };
-            match self.change_link_with(context, &name, (change, rest.change), false).await {
-                // Format level 6 keeps the plan of the first attempt.
-                Err(error)
-                    if lacks_format_level(&error)
-                        && reverses.keys().all(|it| known.pending.contains(it)) => {}
-                changed => changed?,
-            }
+            self.change_link_with(context, &name, (change, rest.change), false).await?;
             let problems = calls.await_topics(&[]).await?;
             if !problems.is_empty() {
                 return Err(refusal(

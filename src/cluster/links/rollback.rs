@@ -17,7 +17,7 @@ use super::logs::{SOURCE_PATIENCE, Side, is_passing};
 use super::transfer::{Mode, Transfer, aborted_batches};
 use crate::service::link_calls::since_level_7::ReadWriteRules;
 
-use super::{Calls, Ends, POLL, lacks_format_level, refusal, relay};
+use super::{Calls, Ends, POLL, refusal, relay};
 use crate::broker::link::questions::{Answer, Question, WriteRules};
 use crate::broker::link::status::{LinkStatus, MirrorStatus};
 use crate::client::share_groups::is_share;
@@ -117,15 +117,8 @@ impl ClusterService {
             return Err(unexpected());
         };
         let asked = Instant::now();
-        let rules = match relay(
-            calls.admin,
-            &ReadWriteRules { link: request.link.clone(), topics: topics.clone() },
-        )
-        .await
-        {
-            Err(error) if lacks_format_level(&error) => BTreeMap::new(),
-            rules => rules?,
-        };
+        let call = ReadWriteRules { link: request.link.clone(), topics: topics.clone() };
+        let rules = relay(calls.admin, &call).await?;
         // That took three requests to the source.
         let round_trip = asked.elapsed() / 3;
         let fenced = rules.iter().filter(|(_, it)| it.stays_fenced);

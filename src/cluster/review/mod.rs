@@ -24,6 +24,7 @@ pub use self::users::Remains;
 pub(crate) use self::victims::unread_by;
 use super::ClusterService;
 use super::source::Source;
+use crate::protocol::envelope::Sealed;
 use crate::service::RequestContext;
 use crate::service::review::facts::{Facts, ReadFacts};
 
@@ -35,13 +36,13 @@ const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(10);
 const NAMED_MAX: usize = 10;
 
 impl ClusterService {
-    /// The facts for a review. They are empty if the cluster's format level is below 8.
+    /// The facts for a review. They are empty if no broker answers in time.
     pub async fn facts(&self, context: &RequestContext, topic: Option<&str>) -> Facts {
         match &self.source {
             Source::Local { service, .. } => service.review_facts(context, topic),
             Source::Remote(admin) => {
-                let call = ReadFacts { topic: topic.map(str::to_owned) };
-                within(DRY_RUN_TIMEOUT, admin.call_enveloped(&call)).await.unwrap_or_default()
+                let call = Sealed::new(&ReadFacts { topic: topic.map(str::to_owned) });
+                within(DRY_RUN_TIMEOUT, admin.try_enveloped(&call)).await.unwrap_or_default()
             }
         }
     }

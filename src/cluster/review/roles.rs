@@ -1,11 +1,11 @@
-//! Reviews a change of roles, and finds the ACLs of roles and groups that apply to nobody yet.
+//! Reviews a change of roles.
 
 use std::collections::BTreeSet;
 
+use super::listed;
 use super::victims::Activity;
-use super::{TIMEOUT, listed, within};
 use crate::controller::roles::{ChangeRole, RoleChange, RoleChanged};
-use crate::metadata::roles::{GROUP, ROLE, Roles, is_shared};
+use crate::metadata::roles::{GROUP, ROLE, Roles};
 use crate::metadata::security::{AclBinding, AclFilter, AclOperation, AclPermission, ResourceType};
 use crate::security::acl::{Access, AclIndex, Members};
 use crate::service::RequestContext;
@@ -149,41 +149,6 @@ impl ClusterService {
                 Concern::Warning,
                 kept.map(|it| {
                     format!("{member} keeps access through another ACL: {}", sentence(it))
-                }),
-            );
-        }
-        review
-    }
-
-    /// Warns about the stored ACLs of roles and groups, which have no effect below format level 8.
-    pub(crate) async fn review_dormant_acls(&self, context: &RequestContext) -> Review {
-        let mut review = Review::default();
-        let acls = within(TIMEOUT, async {
-            match self.list_acls(context, &[AclFilter::ANY]).await {
-                Err(error) if error.lacks_security() => Ok(Vec::new()),
-                listed => listed,
-            }
-        });
-        let Some(mut acls) = acls.await else {
-            let gap = "the ACLs could not be read; those of Role: and Group: principals can take effect from this level";
-            review.add(Concern::Warning, [gap.to_owned()]);
-            return review;
-        };
-        acls.retain(|it| is_shared(&it.principal));
-        for (kind, when) in [
-            (GROUP, "on brokers with sasl.oauthbearer.groups.claim.name"),
-            (ROLE, "once their role has members"),
-        ] {
-            let dormant = Vec::from_iter(
-                acls.iter().filter(|it| it.principal.starts_with(kind)).map(sentence),
-            );
-            review.add(
-                Concern::Exposure,
-                (!dormant.is_empty()).then(|| {
-                    format!(
-                        "from format level 8, these stored ACLs take effect {when}: {}",
-                        listed(dormant, "; ")
-                    )
                 }),
             );
         }

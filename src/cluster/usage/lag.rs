@@ -45,7 +45,7 @@ impl Lags {
 }
 
 impl ClusterService {
-    /// Asks all coordinators. The result is empty and incomplete below format level 8.
+    /// Asks all coordinators.
     pub(crate) async fn lags(&self, context: &RequestContext, call: ReportLag) -> Lags {
         let mut survey = Survey::start(self).await;
         survey.set_patience(PATIENCE);

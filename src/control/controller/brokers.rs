@@ -4,7 +4,7 @@
 //! old one led or had in sync is taken from it in the batch that registers the new one, even if its session never
 //! expired. It may have lost what it had in memory, and must not go on under the same leader epoch.
 
-use super::sweep::{Sweep, Unclean};
+use super::sweep::Sweep;
 use super::{ControllerReply, Decision, DecisionContext, Liveness, Refusal, RegisterBrokerRequest};
 use crate::metadata::{
     BrokerChangeRecord, BrokerImage, MetadataImage, MetadataRecord, RegisterBrokerRecord,
@@ -68,21 +68,20 @@ pub(super) fn register(
     let is_unclean = request.previous_broker_epoch != known.broker_epoch;
     let unclean_shutdown = lost_disk.or(is_unclean.then_some(node_id));
     let others = others(image, node_id);
-    let restarted = image.compares_logs().then_some(node_id);
+    let restarted = Some(node_id);
     let sweep = Sweep { unclean_shutdown, lost_disk, restarted, ..Sweep::new(image, &others) };
     let mut records = sweep.without(node_id);
     records.push(register);
     Ok(registered(records, provisional_epoch(image)))
 }
 
-/// From format level 2 on, a log directory that cannot be read stays registered, so that its later removal or
-/// replacement is noticed.
+/// A log directory that cannot be read stays registered, so that its later removal or replacement is noticed.
 fn with_unread_directories(
     image: &MetadataImage,
     request: &RegisterBrokerRequest,
 ) -> RegisterBrokerRecord {
     let mut registration = request.registration.clone();
-    if let Some(known) = image.broker(registration.node_id).filter(|_| image.compares_logs()) {
+    if let Some(known) = image.broker(registration.node_id) {
         let missing = || missing_directories(&known.registration, &request.registration);
         if missing().count() <= request.unread_dirs {
             registration.directory_ids.extend(missing());
@@ -101,10 +100,7 @@ fn is_rolled_back(
     let absence = image.absences.get(&known.registration.node_id);
     let never_served = absence.is_some_and(|absence| absence.because.starts_with(REGISTER_CAUSE));
     let named = request.previous_broker_epoch;
-    image.compares_logs()
-        && named != BrokerEpoch::NONE
-        && named < known.broker_epoch
-        && !never_served
+    named != BrokerEpoch::NONE && named < known.broker_epoch && !never_served
 }
 
 fn registered(records: Vec<MetadataRecord>, broker_epoch: BrokerEpoch) -> Decision {
@@ -262,7 +258,7 @@ pub(super) fn leave(
     broker_epoch: BrokerEpoch,
 ) -> Vec<MetadataRecord> {
     let others = others(image, node_id);
-    let sweep = Sweep { unclean: Unclean::Never, ..Sweep::new(image, &others) };
+    let sweep = Sweep::new(image, &others);
     let mut records = vec![change(node_id, broker_epoch, None, Some(true))];
     records.extend(sweep.without(node_id));
     records
@@ -277,7 +273,7 @@ pub(super) fn relieve(
 ) -> Decided {
     registered_broker(image, node_id, broker_epoch)?;
     let acceptable = |node| node != node_id && image.is_active(node) && !liveness.is_stalled(node);
-    let sweep = Sweep { unclean: Unclean::Never, ..Sweep::new(image, &acceptable) };
+    let sweep = Sweep::new(image, &acceptable);
     let mut records = sweep.without_where(node_id, |partition| partition.leader == node_id);
     records.retain(|record| !is_leaderless(record));
     Ok(Decision::done(records))

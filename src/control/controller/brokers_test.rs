@@ -179,8 +179,7 @@ fn registrations_are_checked() {
     ] {
         assert_eq!(code(&mut world, edit), ErrorCode::InvalidRegistration);
     }
-    world.image.features.insert("metadata.version".to_owned(), 3);
-    assert_eq!(code(&mut world, |_| ()), ErrorCode::UnsupportedVersion);
+    assert_eq!(code(&mut world, |r| r.registration.features.clear()), ErrorCode::UnsupportedVersion);
     let too_old = code(&mut world, |r| {
         r.registration.features.insert("metadata.version".to_owned(), (1, 2));
     });

@@ -5,15 +5,13 @@ use std::collections::BTreeMap;
 use imbl::OrdMap;
 
 use super::brokers::{provisional_index, unregistered};
-use super::formats::require_level;
 use super::sweep::Sweep;
 use super::{ConfigChange, ConfigOperation, ControllerReply, Decision, RECORDS_MAX, Refusal};
 use crate::metadata::config::{
-    ConfigDef, ConfigKind, ELECTION_KEYS, InvalidConfig, KEEP_THROTTLE, subscription_def, validate_subscription, check_scope, cluster_def, group_config_level, group_def,
+    ConfigDef, ConfigKind, ELECTION_KEYS, InvalidConfig, KEEP_THROTTLE, subscription_def, validate_subscription, check_scope, cluster_def, group_def,
     list_items, topic_def, validate_topic,
 };
-use crate::metadata::sync_quorum::{SYNC_QUORUM_LEVEL, SYNC_REPLICAS};
-use crate::metadata::{GROUP_TYPES_LEVEL, MetadataImage, MetadataRecord, TopicImage};
+use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::types::ConfigResource;
 use crate::types::settings::{self, Kind};
@@ -111,10 +109,6 @@ fn alter_resource(
 
 /// Refuses a config whose feature this cluster does not have.
 pub(super) fn check_available(image: &MetadataImage, key: &str, value: &str) -> Result<(), Refusal> {
-    if key == SYNC_REPLICAS {
-        return require_level(image, SYNC_QUORUM_LEVEL)
-            .map_err(|it| Refusal::new(ErrorCode::InvalidConfig, format!("{key}: {}", it.message)));
-    }
     let obstacle = crate::metadata::config::schemas::obstacle(image, key, value);
     obstacle.map_or(Ok(()), |it| Err(Refusal::new(ErrorCode::InvalidConfig, it)))
 }
@@ -130,7 +124,6 @@ fn invalid_code(resource: &ConfigResource, key: &str, operation: &ConfigOperatio
 }
 
 fn check_subscription(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
-    require_level(image, GROUP_TYPES_LEVEL)?;
     if !(1..=SUBSCRIPTION_NAME_SIZE_MAX).contains(&name.len()) {
         let message = format!(
             "the name of a subscription has 1 to {SUBSCRIPTION_NAME_SIZE_MAX} bytes, not {}",
@@ -154,8 +147,6 @@ fn check_group(
 ) -> Result<(), Refusal> {
     for (key, value) in wanted {
         let Some(value) = value else { continue };
-        require_level(image, group_config_level(key))
-            .map_err(|it| Refusal::new(it.code, format!("{key}: {}", it.message)))?;
         if *key == "errors.deadletterqueue.topic.name" && !value.is_empty() {
             super::check_topic_name(value).map_err(|it| {
                 Refusal::new(ErrorCode::InvalidConfig, format!("{key}: {}", it.message))

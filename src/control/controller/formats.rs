@@ -8,7 +8,8 @@ use super::{ControllerReply, ControllerRequest, Decision, DecisionRequest, Refus
 use crate::metadata::operations::OPERATIONS_LEVEL;
 use crate::metadata::security::SECURITY_LEVEL;
 use crate::metadata::{
-    FORMAT_FEATURE, FORMAT_LEVEL_MAX, MetadataImage, MetadataRecord, RegisterBrokerRecord,
+    FORMAT_FEATURE, FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, MetadataImage, MetadataRecord,
+    RegisterBrokerRecord,
 };
 use crate::protocol::ErrorCode;
 use crate::types::NodeId;
@@ -60,7 +61,7 @@ impl ControllerRequest {
 
 /// Refuses an operation that needs a format level which the cluster has not finalised.
 pub fn require_level(image: &MetadataImage, needed: i16) -> Result<(), Refusal> {
-    let level = image.format_level();
+    let level = image.format_level().max(FORMAT_LEVEL_MIN);
     if needed <= level {
         return Ok(());
     }
@@ -72,6 +73,11 @@ pub fn require_level(image: &MetadataImage, needed: i16) -> Result<(), Refusal> 
         "this operation needs format level {needed} and the cluster is at level {level}; {remedy}"
     );
     refuse(ErrorCode::UnsupportedVersion, message)
+}
+
+/// Whether every running cluster has finalised `level`, so that [`require_level`] cannot refuse it.
+pub const fn is_always_finalized(level: i16) -> bool {
+    level <= FORMAT_LEVEL_MIN
 }
 
 /// Runs `decide`, and refuses the request if it or its records need a format level (the cluster-wide version of stored

@@ -11,7 +11,7 @@ use super::{
     AlterPartition, AlterPartitionRequest, ConfigChange, ConfigOperation, ControllerReply,
     ControllerRequest, DecisionRequest, Reassignment, ReportOfflineRequest, TopicSelector,
 };
-use crate::metadata::test_support::nodes;
+use crate::metadata::test_support::{empty_image, nodes};
 use crate::metadata::{MetadataDelta, MetadataImage, OfflineImage, PartitionImage, Replayed};
 use crate::types::{BrokerEpoch, ConfigResource, NodeId, TopicId, TopicIdPartition};
 
@@ -371,8 +371,8 @@ proptest! {
 
         // Whoever replays the log has the same image, also from a snapshot in its middle.
         let log = &history.world.log;
-        let mut again = MetadataImage::default();
-        let mut from_snapshot = MetadataImage::default();
+        let mut again = empty_image();
+        let mut from_snapshot = empty_image();
         for (position, batch) in log.iter().enumerate() {
             let index = again.index + 1;
             prop_assert_eq!(again.replay(index, batch), Ok(Replayed::Applied));

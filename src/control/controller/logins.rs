@@ -170,15 +170,12 @@ mod tests {
     use super::*;
     use crate::codec::testing::Golden;
     use crate::controller::test_support::World;
-    use crate::metadata::FORMAT_FEATURE;
 
     /// The time at which [`World`] decides.
     const NOW_MS: i64 = 1000;
 
     fn world() -> World {
-        let mut world = World::new(1);
-        world.image.features.insert(FORMAT_FEATURE.to_owned(), ConsoleLogin::SCHEMA.level);
-        world
+        World::new(1)
     }
 
     fn key(user: &str, left_ms: i64) -> LoginKey {
@@ -237,14 +234,6 @@ mod tests {
         assert!(end("b", false).unwrap_err().message.contains("did you mean \"oidc:b\"?"));
         assert_eq!([end("a", true), end("a", false), end("a", false)], [Ok(2), Ok(2), Ok(0)]);
         assert_eq!(Vec::from_iter(world.image.rows::<ConsoleLogin>().keys()), [key("oidc:b", 1)]);
-    }
-
-    #[test]
-    fn logins_need_format_level_8() {
-        let mut world = world();
-        world.image.features.insert(FORMAT_FEATURE.to_owned(), 7);
-        let refusal = begin(&mut world, key("a", 1), 1).unwrap_err();
-        assert!(refusal.message.contains("kontiki cluster upgrade finalize"), "{refusal}");
     }
 
     #[test]

@@ -62,7 +62,7 @@ pub use operations::{
     OperationRequest, StopCheck,
 };
 pub use operations::{
-    ReplicaChange, VOTER_LEAVES, move_warnings, vote_warnings, voters_wanted,
+    ReplicaChange, move_warnings, vote_warnings, voters_wanted,
 };
 pub use preferred::misplaced;
 pub use producer_ids::{era as quorum_recovery_count, next_era as next_producer_id_era};

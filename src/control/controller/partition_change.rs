@@ -17,49 +17,25 @@ pub(super) struct Rules<'a> {
     pub unclean_shutdown: Option<NodeId>,
     /// A broker without a log directory that it had: leading last does not mean any more that it has everything.
     pub lost_disk: Option<NodeId>,
+    /// A broker that registers as a new incarnation: its log must be compared before it leads.
+    pub restarted: Option<NodeId>,
     /// The first replica leads if it may; otherwise a leader that may stay does.
     pub prefers_first: bool,
     /// A reassignment does not complete yet, although its target replicas may be in sync.
     pub holds_move: bool,
     pub min_isr: MinIsr,
-    /// Whether a replica leads that lacks acknowledged records, rather than nobody. Asked only then; with `true` for one that
-    /// is being added, which may lack nearly all of them.
-    pub unclean: &'a dyn Fn(bool) -> bool,
+    /// An operator wants a replica to lead that lacks acknowledged records, rather than nobody. Where only a config
+    /// allows that, `comparison` elects the replica that loses least.
+    pub is_unclean: bool,
 }
 
-/// The state after `old`, given that ISR, replicas, reassignment and recovery shall become those of `wanted`.
-/// `None` when nothing changes.
+/// The state after `old`, given that ISR, replicas, reassignment and recovery shall become those of `wanted`. `None`
+/// when nothing changes. `last_known_elr` lists the complete replicas whose broker has restarted. They are not elected
+/// here, but by `comparison`.
 pub(super) fn partition_change(
     old: &PartitionImage,
     wanted: PartitionImage,
     rules: &Rules<'_>,
-) -> Option<PartitionImage> {
-    let mut next = wanted;
-    complete_reassignment(&mut next);
-    let min_isr = rules.min_isr.of(next.settled_count());
-    // With an empty log it would have the others delete what is left. A single replica has nobody to wait for.
-    let lost = rules.lost_disk.filter(|_| next.replicas.len() > 1);
-    // Who is no replica any more has deleted its log.
-    next.last_known_elr.retain(|node| next.replicas.contains(node) && lost != Some(*node));
-    update_elr(old, &mut next, rules, min_isr);
-    elect(old, &mut next, rules, min_isr);
-    if next.leader != NodeId::NONE {
-        next.last_known_elr.clear();
-    } else if next.isr.is_empty() && !old.isr.is_empty() {
-        // Whoever led last had everything. If no eligible leader ever comes back, it is the one to ask.
-        let last = old.leader.known().filter(|last| lost != Some(*last));
-        next.last_known_elr = last.into_iter().collect();
-    }
-    with_epochs(old, next)
-}
-
-/// As [`partition_change`], from format level 2 on. `last_known_elr` then lists the complete replicas whose broker has
-/// restarted. They are not elected here, but by `comparison`; `restarted` names a broker that joins them now.
-pub(super) fn verified_change(
-    old: &PartitionImage,
-    wanted: PartitionImage,
-    rules: &Rules<'_>,
-    restarted: Option<NodeId>,
 ) -> Option<PartitionImage> {
     let mut next = wanted;
     if !rules.holds_move {
@@ -69,7 +45,7 @@ pub(super) fn verified_change(
     update_elr(old, &mut next, rules, min_isr);
     let mut unverified = std::mem::take(&mut next.last_known_elr);
     // A single replica has no other to be compared with.
-    let restarted = restarted.filter(|_| next.replicas.len() > 1 && !mutated!(TrustRestartedDisk));
+    let restarted = rules.restarted.filter(|_| next.replicas.len() > 1 && !mutated!(TrustRestartedDisk));
     let doubted = rules.unclean_shutdown.or(restarted).filter(|node| !unverified.contains(node));
     unverified.extend(doubted.filter(|node| old.isr.contains(node) || old.elr.contains(node)));
     unverified.retain(|node| next.replicas.contains(node) && rules.lost_disk != Some(*node));
@@ -77,16 +53,11 @@ pub(super) fn verified_change(
     let is_verified = |node| next.isr.contains(&node) || !unverified.contains(&node);
     let verified: Vec<NodeId> = next.replicas.iter().copied().filter(|n| is_verified(*n)).collect();
     let acceptable = |node| (rules.acceptable)(node) && verified.contains(&node);
-    elect(
-        old,
-        &mut next,
-        &Rules { acceptable: &acceptable, unclean: &|_| false, ..*rules },
-        min_isr,
-    );
-    if next.leader == NodeId::NONE {
+    elect(old, &mut next, &Rules { acceptable: &acceptable, ..*rules }, min_isr);
+    if next.leader == NodeId::NONE && rules.is_unclean {
         let is_added = |node: &NodeId| next.adding.contains(node);
         let present = next.replicas.iter().copied().filter(|node| (rules.acceptable)(*node));
-        let forced = present.filter(|node| (rules.unclean)(is_added(node))).min_by_key(|node| {
+        let forced = present.min_by_key(|node| {
             (!next.elr.contains(node), !unverified.contains(node), is_added(node))
         });
         if let Some(leader) = forced {
@@ -185,25 +156,8 @@ fn elect(old: &PartitionImage, next: &mut PartitionImage, rules: &Rules<'_>, min
         }
         return;
     }
-    let last = match next.last_known_elr[..] {
-        [last] if next.isr.is_empty() && next.elr.is_empty() => Some(last),
-        _ => None,
-    };
-    let any = || {
-        let is_added = |node: &NodeId| next.adding.contains(node);
-        let mut replicas = next.replicas.clone();
-        // Whoever is being added has the least.
-        replicas.sort_by_key(is_added);
-        let mut there = replicas.into_iter().filter(|node| (rules.acceptable)(*node));
-        there.find(|node| (rules.unclean)(is_added(node)))
-    };
-    match last.filter(|last| (rules.acceptable)(*last)).or_else(any) {
-        Some(leader) => elect_uncleanly(next, leader),
-        None => {
-            mark!("a partition has no leader");
-            next.leader = NodeId::NONE;
-        }
-    }
+    mark!("a partition has no leader");
+    next.leader = NodeId::NONE;
 }
 
 fn elect_uncleanly(next: &mut PartitionImage, leader: NodeId) {

@@ -35,9 +35,10 @@ fn check(name: &str, case: Case<'_>) {
         acceptable: &|node| acceptable.contains(&node),
         unclean_shutdown: case.unclean.map(NodeId),
         lost_disk: None,
+        restarted: None,
         prefers_first: false,
         min_isr: MinIsr(Some(case.min_isr)),
-        unclean: &|_| false,
+        is_unclean: false,
     };
     let wanted = PartitionImage { isr: nodes(case.wanted_isr), ..case.old.clone() };
     let found = partition_change(&case.old, wanted, &rules);
@@ -107,14 +108,14 @@ fn the_leader_leaves() {
         },
     );
     check(
-        "nobody is left: all who were complete are eligible, and the last leader is remembered",
+        "nobody is left: all who were complete are eligible",
         Case {
             old: state(1, &[1], &[2], &[]),
             wanted_isr: &[],
             acceptable: &[3],
             unclean: None,
             min_isr: 2,
-            expected: Some(state(-1, &[], &[2, 1], &[1])),
+            expected: Some(state(-1, &[], &[2, 1], &[])),
             leader_epoch_grows: true,
         },
     );
@@ -149,7 +150,7 @@ fn a_broker_comes_back_to_a_leaderless_partition() {
     check(
         "eligible: it leads, the others stay eligible while the high watermark is frozen",
         Case {
-            old: state(-1, &[], &[2, 1], &[1]),
+            old: state(-1, &[], &[2, 1], &[]),
             wanted_isr: &[],
             acceptable: &[2],
             unclean: None,
@@ -161,7 +162,7 @@ fn a_broker_comes_back_to_a_leaderless_partition() {
     check(
         "it commits alone, so nobody else is eligible any more",
         Case {
-            old: state(-1, &[], &[2, 1], &[1]),
+            old: state(-1, &[], &[2, 1], &[]),
             wanted_isr: &[],
             acceptable: &[2],
             unclean: None,
@@ -173,7 +174,7 @@ fn a_broker_comes_back_to_a_leaderless_partition() {
     check(
         "not eligible: nothing happens",
         Case {
-            old: state(-1, &[], &[2, 1], &[1]),
+            old: state(-1, &[], &[2, 1], &[]),
             wanted_isr: &[],
             acceptable: &[3],
             unclean: None,
@@ -182,22 +183,20 @@ fn a_broker_comes_back_to_a_leaderless_partition() {
             leader_epoch_grows: false,
         },
     );
-    let recovering =
-        PartitionImage { recovery: LeaderRecovery::Recovering, ..state(3, &[3], &[], &[]) };
     check(
-        "nobody is eligible, and it led last: it leads, uncleanly",
+        "nobody is eligible, and it has restarted: it waits for the comparison of logs",
         Case {
             old: state(-1, &[], &[], &[3]),
             wanted_isr: &[],
             acceptable: &[2, 3],
             unclean: None,
             min_isr: 2,
-            expected: Some(recovering),
-            leader_epoch_grows: true,
+            expected: None,
+            leader_epoch_grows: false,
         },
     );
     check(
-        "somebody who is away is eligible: the last leader waits for it",
+        "somebody who is away is eligible: who has restarted waits for it",
         Case {
             old: state(-1, &[], &[1], &[3]),
             wanted_isr: &[],
@@ -209,7 +208,7 @@ fn a_broker_comes_back_to_a_leaderless_partition() {
         },
     );
     check(
-        "who led last is no replica any more: nobody waits for it",
+        "who has restarted is no replica any more: nobody waits for it",
         Case {
             old: state(-1, &[], &[], &[4]),
             wanted_isr: &[],
@@ -246,9 +245,10 @@ fn a_reassignment_completes_when_enough_of_the_wanted_are_in_sync() {
         acceptable: &|_| true,
         unclean_shutdown: None,
         lost_disk: None,
+        restarted: None,
         prefers_first: false,
         min_isr: MinIsr(Some(2)),
-        unclean: &|_| false,
+        is_unclean: false,
     };
     let old = PartitionImage {
         replicas: nodes(&[3, 4, 1]),
@@ -266,12 +266,11 @@ fn a_reassignment_completes_when_enough_of_the_wanted_are_in_sync() {
     assert!(done.adding.is_empty() && done.removing.is_empty());
 }
 
-/// Where records may be lost, as far as `unclean` allows.
+/// Where an operator accepts that records are lost.
 fn change_uncleanly(
     old: &PartitionImage,
     wanted: PartitionImage,
     acceptable: &[i32],
-    unclean: &dyn Fn(bool) -> bool,
 ) -> Option<PartitionImage> {
     let acceptable = nodes(acceptable);
     let rules = Rules {
@@ -279,9 +278,10 @@ fn change_uncleanly(
         acceptable: &|node| acceptable.contains(&node),
         unclean_shutdown: None,
         lost_disk: None,
+        restarted: None,
         prefers_first: false,
         min_isr: MinIsr(Some(2)),
-        unclean,
+        is_unclean: true,
     };
     partition_change(old, wanted, &rules)
 }
@@ -289,7 +289,7 @@ fn change_uncleanly(
 #[test]
 fn where_records_may_be_lost_the_first_that_is_there_leads_rather_than_nobody() {
     let leads = |old: PartitionImage, acceptable: &[i32]| {
-        let next = change_uncleanly(&old, old.clone(), acceptable, &|_| true)?;
+        let next = change_uncleanly(&old, old.clone(), acceptable)?;
         assert_eq!(next.check_follows(&old), Ok(()));
         Some((next.leader.0, next.isr, next.elr, next.recovery))
     };
@@ -303,19 +303,16 @@ fn where_records_may_be_lost_the_first_that_is_there_leads_rather_than_nobody() 
 }
 
 #[test]
-fn a_replica_that_is_being_added_leads_with_what_it_has_only_on_request() {
+fn a_replica_that_is_being_added_is_the_last_choice_of_an_unclean_election() {
     let old = PartitionImage {
         replicas: nodes(&[4, 1, 2]),
         adding: nodes(&[4]),
         ..state(1, &[1], &[], &[])
     };
-    let leader = |acceptable: &[i32], takes_added: bool| {
+    let leader = |acceptable: &[i32]| {
         let wanted = PartitionImage { isr: vec![], ..old.clone() };
-        let unclean = |is_added: bool| takes_added || !is_added;
-        change_uncleanly(&old, wanted, acceptable, &unclean).unwrap().leader
+        change_uncleanly(&old, wanted, acceptable).unwrap().leader
     };
-    assert_eq!(leader(&[4, 2], false), NodeId(2));
-    assert_eq!(leader(&[4, 2], true), NodeId(2), "it has more");
-    assert_eq!(leader(&[4], false), NodeId::NONE);
-    assert_eq!(leader(&[4], true), NodeId(4));
+    assert_eq!(leader(&[4, 2]), NodeId(2), "it has more");
+    assert_eq!(leader(&[4]), NodeId(4));
 }

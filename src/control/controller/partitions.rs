@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::brokers::registered_broker;
-use super::partition_change::{Rules, partition_change, verified_change};
+use super::partition_change::{Rules, partition_change};
 use super::{
     AlterPartition, AlterPartitionRefusal, AlterPartitionRequest, ControllerReply, Decision,
     Refusal, stored_reply,
@@ -98,16 +98,13 @@ fn alter_partition(
         acceptable: &|node| image.can_serve(node, proposal.partition),
         unclean_shutdown: None,
         lost_disk: None,
+        restarted: None,
         prefers_first: false,
         holds_move: image.move_awaits_syncs(proposal.partition, current),
         min_isr: image.min_isr(&topic.name),
-        unclean: &|_| false,
+        is_unclean: false,
     };
-    let state = match image.compares_logs() {
-        true => verified_change(current, wanted, &rules, None),
-        false => partition_change(current, wanted, &rules),
-    };
-    let Some(state) = state else {
+    let Some(state) = partition_change(current, wanted, &rules) else {
         return Ok(PartitionImage::clone(current));
     };
     records.push(MetadataRecord::PartitionChange(PartitionChangeRecord {

@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use super::request::refuse;
-use super::sweep::{Sweep, Unclean};
+use super::sweep::Sweep;
 use super::{ControllerReply, Decision, Refusal};
-use crate::metadata::{FORMAT_FEATURE, MetadataImage, MetadataRecord, PartitionImage, TopicImage};
+use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::types::gather::Gather;
 use crate::types::{NodeId, TopicIdPartition};
@@ -81,7 +81,7 @@ pub(super) fn elect_unclean(
     if let Some(leader) = leader.filter(|leader| asked.is_some() && can_salvage(image, *leader)) {
         eligible.offline.remove(&leader);
     }
-    let sweep = Sweep { unclean: Unclean::Always, ..Sweep::new(&eligible, &acceptable) };
+    let sweep = Sweep { is_unclean: true, ..Sweep::new(&eligible, &acceptable) };
     elect_each(image, asked, |id, topic, old| {
         if let Some(leader) = old.leader.known() {
             return refuse(
@@ -97,11 +97,9 @@ pub(super) fn elect_unclean(
     })
 }
 
-/// Not a broker of the first release, and not one whose replica may be offline because its directory is.
+/// Not a broker whose replica may be offline because its directory is.
 fn can_salvage(image: &MetadataImage, node: NodeId) -> bool {
-    let levels = image.broker(node).and_then(|it| it.registration.features.get(FORMAT_FEATURE));
-    levels.is_some_and(|(_, max)| *max >= 2)
-        && image.offline.get(&node).is_some_and(|offline| offline.directories.is_empty())
+    image.offline.get(&node).is_some_and(|offline| offline.directories.is_empty())
 }
 
 fn elect_each(
@@ -169,17 +167,6 @@ mod tests {
     fn leaders(world: &World) -> Vec<i32> {
         let topic = world.image.topic_by_id(uuid(7)).unwrap();
         topic.partitions.iter().map(|partition| partition.leader.0).collect()
-    }
-
-    #[test]
-    fn a_broker_of_the_first_release_cannot_salvage() {
-        for (max, expected) in [(1, false), (2, true)] {
-            let (mut image, node) = (World::new(1).image, NodeId(1));
-            let broker = std::sync::Arc::make_mut(image.brokers.get_mut(&node).unwrap());
-            broker.registration.features.insert(FORMAT_FEATURE.to_owned(), (1, max));
-            image.offline.insert(node, std::sync::Arc::default());
-            assert_eq!(can_salvage(&image, node), expected);
-        }
     }
 
     /// Broker 1 was away, and is back in the ISR of partition 0 only.

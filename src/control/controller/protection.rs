@@ -225,11 +225,9 @@ mod tests {
     use crate::codec::testing::Golden;
     use crate::controller::test_support::World;
     use crate::controller::{ConfigChange, ConfigOperation, ControllerReply, ControllerRequest};
-    use crate::metadata::FORMAT_FEATURE;
 
     fn world() -> World {
         let mut world = World::new(2);
-        world.image.features.insert(FORMAT_FEATURE.to_owned(), Protection::SCHEMA.level);
         for (id, name) in (1..).zip(["prod.a", "prod.b", "other"]) {
             world.create(name, id, &[&[1]]);
         }

@@ -247,13 +247,10 @@ fn a_throttle_of_kafkas_tools_stays_until_they_remove_it() {
         let changes = vec![ConfigChange { resource: ConfigResource::Topic("a".into()), operations }];
         world.call(ControllerRequest::AlterConfigs { changes, validate_only: false }).unwrap();
     };
-    for (level, is_kept) in [(4, false), (5, true)] {
-        world.image.features.insert(crate::metadata::FORMAT_FEATURE.to_owned(), level);
-        alter(&mut world, ConfigOperation::Set("0:1".to_owned()));
-        assert_eq!(ask(&mut world, Some(&[1, 4])), ErrorCode::None);
-        assert_eq!(ask(&mut world, None), ErrorCode::None);
-        assert_eq!(world.image.topic_configs("a").is_some(), is_kept, "level {level}");
-    }
+    alter(&mut world, ConfigOperation::Set("0:1".to_owned()));
+    assert_eq!(ask(&mut world, Some(&[1, 4])), ErrorCode::None);
+    assert_eq!(ask(&mut world, None), ErrorCode::None);
+    assert!(world.image.topic_configs("a").is_some());
     alter(&mut world, ConfigOperation::Delete);
     assert_eq!(configs(&world), Vec::<String>::new());
 

@@ -108,9 +108,7 @@ pub enum ControllerRequest {
     },
     /// Answered with [`ControllerReply::Done`].
     ReportLogs(super::ReportLogsRequest),
-    /// Changes need format level 3.
     Security(super::SecurityRequest),
-    /// Changes need format level 4.
     Operation(super::OperationRequest),
 }
 

@@ -8,7 +8,7 @@ use super::envelope::{Access, Request};
 use super::link::accepted;
 use super::request::refuse;
 use super::{DecisionContext, Refusal, SecurityRequest, check_topic_name, security};
-use crate::metadata::roles::{GROUP, ROLE, ROLES_LEVEL, Role, RoleMember, Roles};
+use crate::metadata::roles::{GROUP, ROLE, Role, RoleMember, Roles};
 use crate::metadata::security::{AclBinding, AclOperation, SecurityRecord};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::ErrorCode::{
@@ -56,8 +56,7 @@ pub struct RoleChanged {
 }
 
 impl Message for ChangeRole {
-    const SCHEMA: Schema =
-        Schema { name: "ChangeRole", number: 150, version: 1, level: ROLES_LEVEL };
+    const SCHEMA: Schema = Schema { name: "ChangeRole", number: 150, version: 1, level: 8 };
 }
 
 impl Request for ChangeRole {
@@ -226,15 +225,12 @@ mod tests {
     use crate::codec::testing::Golden;
     use crate::controller::test_support::World;
     use crate::controller::{ControllerRequest, UserChange};
-    use crate::metadata::FORMAT_FEATURE;
     use crate::metadata::security::{
         AclPermission, CredentialOrigin, PatternType, ResourceType, ScramCredential, ScramMechanism,
     };
 
     fn world() -> World {
-        let mut world = World::new(1);
-        world.image.features.insert(FORMAT_FEATURE.to_owned(), ROLES_LEVEL);
-        world
+        World::new(1)
     }
 
     fn change(world: &mut World, name: &str, change: RoleChange) -> Result<RoleChanged, Refusal> {

@@ -76,7 +76,6 @@ fn eligible_leaders_are_dropped_in_the_batch_that_lowers_the_minimum_isr() {
 #[test]
 fn log_defaults_belong_to_one_incarnation_of_one_broker() {
     let mut world = cluster(&["log.roll.ms=5", ""]);
-    assert_eq!(world.image.format_level(), 1);
     assert_eq!(world.image.topic_config("a", NodeId(1)).segment_ms, 5);
     assert_eq!(*world.image.topic_config("a", NodeId(2)), TopicConfig::default());
     restart(&mut world, 1, 1, "");
@@ -154,14 +153,10 @@ fn a_session_timeout_must_exceed_the_heartbeat_interval_of_every_broker() {
 }
 
 #[test]
-fn new_group_configs_wait_for_their_format_level() {
+fn group_configs_are_checked() {
     let mut world = cluster(&[""]);
-    let mut set_at = |level, key, value| {
-        world.image.features.insert(crate::metadata::FORMAT_FEATURE.to_owned(), level);
-        set_for_group(&mut world, key, value).map_err(|refusal| refusal.code.name())
-    };
-    assert_eq!(set_at(4, "consumer.session.timeout.ms", "50000"), Ok(()));
-    assert_eq!(set_at(4, "share.auto.offset.reset", "earliest"), Err("UNSUPPORTED_VERSION"));
-    assert_eq!(set_at(5, "share.auto.offset.reset", "earliest"), Ok(()));
-    assert_eq!(set_at(5, "errors.deadletterqueue.topic.name", "a b"), Err("INVALID_CONFIG"));
+    let mut set = |key, value| set_for_group(&mut world, key, value).map_err(|it| it.code.name());
+    assert_eq!(set("consumer.session.timeout.ms", "50000"), Ok(()));
+    assert_eq!(set("share.auto.offset.reset", "earliest"), Ok(()));
+    assert_eq!(set("errors.deadletterqueue.topic.name", "a b"), Err("INVALID_CONFIG"));
 }

@@ -24,17 +24,16 @@ fn world_of(partitions: usize) -> World {
     world
 }
 
-/// A cluster at `metadata.version` `level`, in which broker 1 is the only member left in every ISR.
-fn last_member(level: i16) -> World {
+/// A cluster in which broker 1 is the only member left in every ISR.
+fn last_member() -> World {
     let mut world = world_of(COUNT);
-    world.image.features.insert("metadata.version".to_owned(), level);
     world.fence(3);
     world.fence(2);
     world
 }
 
-fn all_fenced(level: i16) -> World {
-    let mut world = last_member(level);
+fn all_fenced() -> World {
+    let mut world = last_member();
     world.fence(1);
     world
 }
@@ -60,11 +59,8 @@ fn shutdown(world: &World) -> DecisionRequest {
     DecisionRequest::BeginControlledShutdown { node_id: NodeId(1), broker_epoch: world.epoch(1) }
 }
 
-fn restart(world: &World) -> DecisionRequest {
-    let mut request = register_request(1, 1);
-    request.registration.features =
-        world.image.features.iter().map(|(name, level)| (name.clone(), (1, *level))).collect();
-    call(ControllerRequest::RegisterBroker(request))
+fn restart(_: &World) -> DecisionRequest {
+    call(ControllerRequest::RegisterBroker(register_request(1, 1)))
 }
 
 fn unregister(_: &World) -> DecisionRequest {
@@ -163,7 +159,7 @@ fn assert_ends_as_one_batch(world: &World, request: &DecisionRequest) {
 
 #[test]
 fn a_broker_leaves_in_bounded_steps_even_as_the_last_member_of_its_isrs() {
-    for world in [world_of(COUNT), last_member(1), last_member(2)] {
+    for world in [world_of(COUNT), last_member()] {
         for request in [fence, shutdown, restart, unregister] {
             assert_ends_as_one_batch(&world, &request(&world));
         }
@@ -172,16 +168,15 @@ fn a_broker_leaves_in_bounded_steps_even_as_the_last_member_of_its_isrs() {
 
 #[test]
 fn a_fenced_broker_returns_in_bounded_steps() {
-    for world in [all_fenced(1), all_fenced(2)] {
-        for request in [unfence, restart] {
-            assert_ends_as_one_batch(&world, &request(&world));
-        }
+    let world = all_fenced();
+    for request in [unfence, restart] {
+        assert_ends_as_one_batch(&world, &request(&world));
     }
 }
 
 #[test]
 fn a_log_directory_fails_and_returns_in_bounded_steps() {
-    let mut world = last_member(1);
+    let mut world = last_member();
     assert_ends_as_one_batch(&world, &report_offline(&world, COUNT));
     world.run(report_offline(&world, COUNT)).unwrap();
     assert_ends_as_one_batch(&world, &report_offline(&world, 0));
@@ -191,7 +186,7 @@ fn a_log_directory_fails_and_returns_in_bounded_steps() {
 /// elected without them.
 #[test]
 fn the_elrs_are_cleared_before_a_lower_minimum_isr_takes_effect() {
-    let mut world = last_member(1);
+    let mut world = last_member();
     let request = lower_min_isr(&world);
     assert_ends_as_one_batch(&world, &request);
     commit(&mut world, &request, &[], 2);
@@ -201,7 +196,7 @@ fn the_elrs_are_cleared_before_a_lower_minimum_isr_takes_effect() {
 
 #[test]
 fn a_broker_that_stays_after_all_leads_again_unless_it_was_fenced() {
-    let mut world = last_member(1);
+    let mut world = last_member();
     assert!(stranded(&world.image).is_empty());
     let request = fence(&world);
     commit(&mut world, &request, &[], 1);
@@ -229,7 +224,7 @@ fn written_and_internal_partitions_come_first_and_those_without_a_successor_last
 
 #[test]
 fn two_changes_of_one_partition_keep_their_order_and_the_answer_comes_last() {
-    let (world, mut fenced) = (last_member(1), last_member(1));
+    let (world, mut fenced) = (last_member(), last_member());
     fenced.fence(1);
     let mut records = fenced.last_records().to_vec();
     records.retain(|it| matches!(it, MetadataRecord::PartitionChange(_)));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::partition_change::{Rules, partition_change, verified_change};
+use super::partition_change::{Rules, partition_change};
 use crate::metadata::config::MinIsr;
 use crate::metadata::incomplete::IncompleteReplicas;
 use crate::metadata::{
@@ -21,26 +21,16 @@ pub(super) struct Sweep<'a> {
     pub unclean_shutdown: Option<NodeId>,
     /// See [`Rules::lost_disk`].
     pub lost_disk: Option<NodeId>,
-    /// A broker that registers as a new incarnation.
+    /// See [`Rules::restarted`].
     pub restarted: Option<NodeId>,
     /// See [`Rules::prefers_first`].
     pub prefers_first: bool,
-    pub unclean: Unclean,
+    /// See [`Rules::is_unclean`].
+    pub is_unclean: bool,
     /// These become leaders only if no other member of the ISR can.
     pub demoted: Vec<NodeId>,
     /// The same decision removes the sync quorums of the partitions that it changes.
     pub ends_sync_quorum: bool,
-}
-
-/// When a replica leads that lacks acknowledged records, rather than nobody.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Unclean {
-    /// Whoever leads is still there, and about to go in good order.
-    Never,
-    /// Never one that is being added: before the move, it could not have been elected.
-    WhereConfigured,
-    /// An operator wants it.
-    Always,
 }
 
 impl<'a> Sweep<'a> {
@@ -53,7 +43,7 @@ impl<'a> Sweep<'a> {
             lost_disk: None,
             restarted: None,
             prefers_first: false,
-            unclean: Unclean::WhereConfigured,
+            is_unclean: false,
             demoted: image.demotions().into_keys().collect(),
             ends_sync_quorum: false,
         }
@@ -81,15 +71,10 @@ impl Sweep<'_> {
         let mut outcomes = BTreeMap::new();
         let incomplete = self.image.rows::<IncompleteReplicas>();
         for topic in topics {
-            let mut rules = None;
+            let mut min_isr = None;
             for (partition, old) in (0..).zip(&topic.partitions).filter(|(_, it)| is_concerned(it))
             {
-                let (min_isr, allows_unclean) = *rules.get_or_insert_with(|| {
-                    (
-                        self.image.min_isr(&topic.name),
-                        self.image.allows_unclean_election(&topic.name),
-                    )
-                });
+                let min_isr = *min_isr.get_or_insert_with(|| self.image.min_isr(&topic.name));
                 let id = TopicIdPartition { topic_id: topic.topic_id, partition };
                 let decide = || {
                     let mut wanted = PartitionImage::clone(old);
@@ -103,7 +88,7 @@ impl Sweep<'_> {
                     && incomplete.get(&id).is_none()
                     && !self.image.move_awaits_syncs(id, old)
                 {
-                    let key = (Arc::as_ptr(old), min_isr.0, allows_unclean);
+                    let key = (Arc::as_ptr(old), min_isr.0);
                     outcomes.entry(key).or_insert_with(decide).clone()
                 } else {
                     decide()
@@ -145,26 +130,13 @@ impl Sweep<'_> {
             acceptable: &|node| can_lead(node) && !is_avoided(node),
             unclean_shutdown: self.unclean_shutdown,
             lost_disk: self.lost_disk,
+            restarted: self.restarted,
             prefers_first: self.prefers_first,
             holds_move: !self.ends_sync_quorum && self.image.move_awaits_syncs(id, &wanted),
             min_isr,
-            unclean: &|is_added| match self.unclean {
-                Unclean::Never => false,
-                // The comparison of logs picks the replica that loses least.
-                Unclean::WhereConfigured if self.image.compares_logs() => false,
-                Unclean::WhereConfigured => {
-                    let topic = self.image.topic_by_id(id.topic_id);
-                    !is_added
-                        && topic.is_some_and(|it| self.image.allows_unclean_election(&it.name))
-                }
-                Unclean::Always => true,
-            },
+            is_unclean: self.is_unclean,
         };
-        let state = match self.image.compares_logs() {
-            true => verified_change(old, wanted, &rules, self.restarted),
-            false => partition_change(old, wanted, &rules),
-        }?;
-        Some(Arc::new(state))
+        partition_change(old, wanted, &rules).map(Arc::new)
     }
 
     /// Takes a broker out of every ISR, and with it out of every leadership.

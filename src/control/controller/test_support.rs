@@ -7,7 +7,7 @@ use super::{
     DecisionContext, DecisionRequest, Liveness, LivenessConfig, Refusal, RegisterBrokerRequest,
     Turn,
 };
-use crate::metadata::test_support::{batch, partition, registration, topic_records, uuid};
+use crate::metadata::test_support::{batch, empty_image, partition, registration, topic_records, uuid};
 use crate::metadata::{
     MetadataBatch, MetadataImage, MetadataRecord, PartitionChangeRecord, PartitionImage, Replayed,
 };
@@ -34,7 +34,7 @@ impl World {
             cluster_id: uuid(CLUSTER),
         };
         let mut world = Self {
-            image: MetadataImage::default(),
+            image: empty_image(),
             liveness: Liveness::new(LivenessConfig::default()),
             defaults,
             seed: 0,

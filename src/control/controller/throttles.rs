@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::brokers::provisional_index;
 use super::{ConfigChange, Reassignment};
 use crate::metadata::config::{KEEP_THROTTLE, THROTTLED_RATES, THROTTLED_REPLICAS, list_items};
-use crate::metadata::{GROUP_TYPES_LEVEL, MetadataImage, MetadataRecord};
+use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::types::gather::Gather;
 use crate::types::{ConfigResource, TopicId, TopicIdPartition};
 
@@ -20,7 +20,7 @@ pub(super) fn mark(
 ) -> Option<MetadataRecord> {
     let ConfigResource::Topic(topic) = &change.resource else { return None };
     let names = |wanted: &str| change.operations.iter().any(|(key, _)| key == wanted);
-    if !THROTTLED_REPLICAS.into_iter().any(names) || image.format_level() < GROUP_TYPES_LEVEL {
+    if !THROTTLED_REPLICAS.into_iter().any(names) {
         return None;
     }
     let keeps = names(KEEP_THROTTLE) && THROTTLED_REPLICAS.into_iter().any(is_set_after);

@@ -18,7 +18,6 @@ use crate::metadata::{
     TopicRecord,
 };
 use crate::protocol::ErrorCode;
-use crate::protocol::envelope::Message;
 use crate::types::probes::regressed;
 use crate::types::random::Seeded;
 use crate::types::repeats::repeated;
@@ -173,9 +172,8 @@ impl<'a> Creation<'a> {
             && topic.assignments.is_empty()
             && self.context.defaults.replication_factor.is_none();
         let usual = DEFAULT_REPLICATION_FACTOR.min(self.image.brokers.len());
-        let has_level = self.image.format_level() >= WantedFactor::SCHEMA.level;
         let wanted = u16::try_from(usual).ok().map(WantedFactor);
-        wanted.filter(|_| is_automatic && factor < usual && has_level)
+        wanted.filter(|_| is_automatic && factor < usual)
     }
 
     fn check_name(&self, name: &str) -> Result<(), Refusal> {

@@ -226,7 +226,7 @@ impl<'a> Turn<'a> {
         index: MetadataIndex,
         records: &mut Vec<MetadataRecord>,
     ) -> Result<(), ReplayError> {
-        let before = may_have_notes(&self.image, records).then(|| self.image.clone());
+        let before = may_have_notes(records).then(|| self.image.clone());
         self.image.replay_records(index, records)?;
         let Some(before) = before else { return Ok(()) };
         let mut notes = notes([&before, &self.image], records, self.context.now_ms);

@@ -12,7 +12,6 @@ use super::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::{ConfigResource, TimestampMs, settings};
 
-const LEVEL: i16 = 8;
 /// How much of a config value the metadata history shows.
 pub const VALUE_CHARS_MAX: usize = 200;
 
@@ -30,7 +29,7 @@ pub enum OldValue {
 pub struct OldValues(pub BTreeMap<usize, OldValue>);
 
 impl Message for OldValues {
-    const SCHEMA: Schema = Schema { name: "OldValues", number: 131, version: 1, level: LEVEL };
+    const SCHEMA: Schema = Schema { name: "OldValues", number: 131, version: 1, level: 8 };
 }
 
 impl Row for OldValues {
@@ -47,8 +46,7 @@ impl Row for OldValues {
 pub struct RetentionChanged(pub TimestampMs);
 
 impl Message for RetentionChanged {
-    const SCHEMA: Schema =
-        Schema { name: "RetentionChanged", number: 132, version: 1, level: LEVEL };
+    const SCHEMA: Schema = Schema { name: "RetentionChanged", number: 132, version: 1, level: 8 };
 }
 
 impl Row for RetentionChanged {
@@ -60,15 +58,14 @@ impl Row for RetentionChanged {
 }
 
 /// Whether [`notes`] can be other than empty for these records.
-pub(crate) fn may_have_notes(image: &MetadataImage, records: &[MetadataRecord]) -> bool {
-    image.format_level() >= LEVEL
-        && records.iter().any(|record| match record {
-            MetadataRecord::Config { .. } => record.row_change().is_none(),
-            MetadataRecord::Security(SecurityRecord::Quota { .. })
-            | MetadataRecord::RegisterBroker(_)
-            | MetadataRecord::UnregisterBroker { .. } => true,
-            _ => false,
-        })
+pub(crate) fn may_have_notes(records: &[MetadataRecord]) -> bool {
+    records.iter().any(|record| match record {
+        MetadataRecord::Config { .. } => record.row_change().is_none(),
+        MetadataRecord::Security(SecurityRecord::Quota { .. })
+        | MetadataRecord::RegisterBroker(_)
+        | MetadataRecord::UnregisterBroker { .. } => true,
+        _ => false,
+    })
 }
 
 /// The records to append to the `records` of a request, which lead from the image `before` to `after`.

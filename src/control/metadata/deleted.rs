@@ -19,8 +19,6 @@ use crate::types::{ConfigResource, LeaderEpoch, TimestampMs, TopicId};
 /// The broker setting for how long a deleted topic is kept.
 pub const UNDELETE_WINDOW: &str = "topic.undelete.window.ms";
 pub(super) const UNDELETE_WINDOW_DEFAULT: &str = "86400000";
-/// The format level from which deleted topics are kept.
-pub const UNDELETE_LEVEL: i16 = 8;
 
 /// The topic name that stands for all deleted topics in DescribeLogDirs, which otherwise leaves them out. Kontiki's own
 /// tools need their replicas to plan moves and to empty a log directory.
@@ -31,7 +29,7 @@ pub type TopicNames = imbl::OrdMap<Arc<str>, TopicId>;
 
 /// The envelope schema of a row or request about deleted topics.
 pub const fn schema(name: &'static str, number: u16) -> Schema {
-    Schema { name, number, version: 1, level: UNDELETE_LEVEL }
+    Schema { name, number, version: 1, level: 8 }
 }
 
 /// The name that a topic has while it is deleted. No client can create a topic of such a name.
@@ -148,8 +146,7 @@ impl MetadataImage {
         let dynamic =
             self.configs.get(&ConfigResource::Cluster).and_then(|it| it.get(UNDELETE_WINDOW));
         let value = dynamic.map(String::as_str).or_else(|| self.agreed_default(UNDELETE_WINDOW));
-        let window = value.unwrap_or(UNDELETE_WINDOW_DEFAULT).parse().unwrap_or(0);
-        if self.format_level() >= UNDELETE_LEVEL { window } else { 0 }
+        value.unwrap_or(UNDELETE_WINDOW_DEFAULT).parse().unwrap_or(0)
     }
 
     /// The topics that clients see: all but the deleted ones.

@@ -12,14 +12,11 @@ use crate::types::gather::Gather;
 use crate::types::{BrokerEpoch, ConfigResource, NodeId};
 
 pub const AUTO_DEMOTION: &str = "auto.demotion.enable";
-const LEVEL: i16 = 7;
-/// The format level from which the nodes' work reports include their wall clock, full disks and failing partitions.
-pub const OUTCOMES_LEVEL: i16 = 8;
 
 /// The envelope schema (name, number and version 1) of a message or metadata row about node health reports and
 /// demotions.
 pub const fn schema(name: &'static str, number: u16) -> Schema {
-    Schema { name, number, version: 1, level: LEVEL }
+    Schema { name, number, version: 1, level: 7 }
 }
 
 /// A kind of partial failure of a node. An earlier variant can be the cause of a later one.
@@ -32,8 +29,7 @@ pub enum Symptom {
     CannotConnect,
     NoMetadata,
     BrokenLink,
-    /// A log directory is so full that it refuses client writes. This and the later variants are reported only from
-    /// cluster format level (on-disk and protocol version) [`OUTCOMES_LEVEL`] on.
+    /// A log directory is so full that it refuses client writes.
     FullDisk,
     ClockSkew,
     /// A log directory is so full that it also refuses replication.
@@ -128,17 +124,12 @@ impl Row for Demotion {
 }
 
 impl MetadataImage {
-    /// Returns true if nodes send health reports to the active controller, which uses them to detect partial failures.
-    pub fn reports_work(&self) -> bool {
-        self.format_level() >= LEVEL
-    }
-
     /// Returns true if the active controller demotes brokers based on their work reports.
     pub fn demotes(&self) -> bool {
         let dynamic =
             self.configs.get(&ConfigResource::Cluster).and_then(|it| it.get(AUTO_DEMOTION));
         let value = dynamic.map(String::as_str).or_else(|| self.agreed_default(AUTO_DEMOTION));
-        self.reports_work() && value != Some("false")
+        value != Some("false")
     }
 
     /// The demotions that are in force.

@@ -188,9 +188,6 @@ impl Subject<'_> {
         } else {
             reasons.push("out of sync: may lack acknowledged records".to_owned());
         }
-        if state.last_known_elr.contains(&node_id) && !is_unverified {
-            reasons.push("was the last leader before the ISR became empty".to_owned());
-        }
         if state.removing.contains(&node_id) {
             reasons.push("will be removed when the target replicas are in sync".to_owned());
         }
@@ -289,12 +286,8 @@ impl Subject<'_> {
             let complete = self.complete();
             if complete.is_empty() {
                 return vec![match state.last_known_elr[..] {
-                    [_, ..] if self.image.compares_logs() => {
-                        format!("{} to come back with a readable log", list(&state.last_known_elr))
-                    }
-                    [last] => format!("node {last}, the last leader, to come back"),
-                    _ => "an operator: no replica is known to have all acknowledged records"
-                        .to_owned(),
+                    [] => "an operator: no replica is known to have all acknowledged records".to_owned(),
+                    _ => format!("{} to come back with a readable log", list(&state.last_known_elr)),
                 }];
             }
             return vec![format!("one of {} to come back", list(complete))];
@@ -332,8 +325,7 @@ impl Subject<'_> {
                 .filter(|node| !self.image.can_serve(**node, self.id))
                 // Starting a node is easier than repairing one.
                 .min_by_key(|node| (quorum.is_none() && !complete.contains(node), !self.image.is_online(**node, self.id)));
-            if complete.is_empty() && state.last_known_elr.is_empty() && self.image.compares_logs()
-            {
+            if complete.is_empty() && state.last_known_elr.is_empty() {
                 advice.push(
                     "if a volume is not mounted or an old copy was restored, restart the node on its current disk"
                         .to_owned(),

@@ -15,12 +15,12 @@ pub const FORMAT_FEATURE: &str = "metadata.version";
 /// formats). It cannot be `metadata.version`, whose levels in Kafka's protocol stand for Kafka's own releases.
 pub const KAFKA_FORMAT_FEATURE: &str = "kontiki.format.version";
 /// The oldest version of the cluster's on-disk and protocol formats that this build reads and writes.
-pub const FORMAT_LEVEL_MIN: i16 = 1;
+pub const FORMAT_LEVEL_MIN: i16 = 8;
 /// The newest version of the cluster's on-disk and protocol formats that this build reads and writes.
 pub const FORMAT_LEVEL_MAX: i16 = 8;
 /// The format level (version of the cluster's on-disk and protocol formats) that introduced share groups, streams
 /// groups, their group configs, and client metrics subscriptions.
-pub const GROUP_TYPES_LEVEL: i16 = 5;
+const GROUP_TYPES_LEVEL: i16 = 5;
 
 /// The features that this build advertises in [`RegisterBrokerRecord::features`], each with its lowest and highest
 /// supported level.
@@ -37,11 +37,6 @@ impl MetadataImage {
     /// must not be sent or replicated.
     pub fn format_level(&self) -> i16 {
         self.features.get(FORMAT_FEATURE).map_or(1, |level| (*level).max(1))
-    }
-
-    /// Whether every node can coordinate share groups and streams groups.
-    pub fn has_all_group_types(&self) -> bool {
-        self.format_level() >= GROUP_TYPES_LEVEL
     }
 }
 

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::MetadataImage;
-use super::demotion::OUTCOMES_LEVEL;
 use super::envelope::Row;
 use super::tier::Tier;
 use crate::protocol::envelope::{Message, Schema};
@@ -19,8 +18,7 @@ use crate::types::{NodeId, TopicIdPartition};
 pub struct IncompleteReplicas(pub BTreeSet<NodeId>);
 
 impl Message for IncompleteReplicas {
-    const SCHEMA: Schema =
-        Schema { name: "IncompleteReplicas", number: 11, version: 1, level: OUTCOMES_LEVEL };
+    const SCHEMA: Schema = Schema { name: "IncompleteReplicas", number: 11, version: 1, level: 8 };
 }
 
 impl Row for IncompleteReplicas {

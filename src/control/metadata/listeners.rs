@@ -1,7 +1,6 @@
 //! The advertised address of each named listener of a broker.
 //!
-//! A broker lists them in the feature map of its registration, as keys of the form `listener:NAME://host:port`. Releases
-//! without named listeners store and replicate those entries unread, so they work at every format level.
+//! A broker lists them in the feature map of its registration, as keys of the form `listener:NAME://host:port`.
 //! `protocol:NAME=PROTOCOL` and `inter-broker:NAME` tell other nodes how to dial the broker.
 
 use super::RegisterBrokerRecord;

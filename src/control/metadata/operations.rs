@@ -1,4 +1,4 @@
-//! Long-running operations that move replicas: the metadata of format level 4. See `docs/decisions/0024-operations.md`.
+//! Long-running operations that move replicas. See `docs/decisions/0024-operations.md`.
 //!
 //! Invariant: at most one operation runs, and all that a new controller needs to continue it is in the image.
 

@@ -1,7 +1,7 @@
 //! `max.partitions`: how many partitions the cluster may have.
 //!
 //! Every node holds the metadata of all partitions and may be assigned a replica of each, so the smallest node sets the
-//! limit. A broker states its value in the feature map of its registration, where releases without the limit ignore it.
+//! limit. A broker states its value in the feature map of its registration.
 
 use std::collections::BTreeMap;
 

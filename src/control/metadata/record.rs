@@ -90,9 +90,7 @@ pub enum MetadataRecord {
         id: Uuid,
         reply: Arc<[u8]>,
     },
-    /// Needs format level 3.
     Security(super::security::SecurityRecord),
-    /// Needs format level 4.
     Operation(super::operations::OperationRecord),
 }
 

@@ -9,20 +9,12 @@ use crate::types::{ConfigResource, NodeId};
 /// The setting for how long an election that relies on a single replica's disk waits for the other replicas.
 pub(crate) const RECOVERY_TIMEOUT: &str = "unclean.recovery.timeout.ms";
 pub(super) const RECOVERY_TIMEOUT_DEFAULT: &str = "20000";
-/// The lowest cluster format version at which the controller compares the replicas' logs before it elects a leader.
-pub const COMPARISON_LEVEL: i16 = 2;
 
 impl MetadataImage {
-    /// Whether the cluster's format version is high enough that a restarted broker's replica becomes leader only after
-    /// the controller has compared the replicas' logs.
-    pub fn compares_logs(&self) -> bool {
-        self.format_level() >= COMPARISON_LEVEL
-    }
-
     /// Whether the replica was in the ISR or ELR until its broker restarted, and its log has not been compared with
     /// those of the other replicas since.
     pub fn is_unverified(&self, state: &PartitionImage, node: NodeId) -> bool {
-        state.last_known_elr.contains(&node) && self.compares_logs()
+        state.last_known_elr.contains(&node)
     }
 
     /// The value of `unclean.recovery.timeout.ms`, or [`Duration::MAX`] if it is -1.

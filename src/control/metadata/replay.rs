@@ -330,7 +330,7 @@ impl MetadataImage {
         }
         let (old, new) = (std::mem::replace(slot, states.share(&record.state)), &record.state);
         let was_complete = |node| {
-            old.isr.contains(&node) || (old.elr.contains(&node) && !self.is_unverified(&old, node))
+            old.isr.contains(&node) || (old.elr.contains(&node) && !self.was_unverified(&old, node))
         };
         // The end of a reassignment has others lead than before, who joined the ISR in the same change.
         let is_unclean = new.recovery == LeaderRecovery::Recovering

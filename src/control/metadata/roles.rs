@@ -9,8 +9,6 @@ use super::envelope::Row;
 use super::security::AclBinding;
 use crate::protocol::envelope::{Message, Schema};
 
-/// The format level from which the ACLs of roles and groups apply.
-pub const ROLES_LEVEL: i16 = 8;
 /// What the principal of a role begins with.
 pub const ROLE: &str = "Role:";
 /// What the principal of a group of the identity provider begins with.
@@ -29,7 +27,7 @@ pub fn is_shared(principal: &str) -> bool {
 pub struct Role;
 
 impl Message for Role {
-    const SCHEMA: Schema = Schema { name: "Role", number: 150, version: 1, level: ROLES_LEVEL };
+    const SCHEMA: Schema = Schema { name: "Role", number: 150, version: 1, level: 8 };
 }
 
 impl Row for Role {
@@ -45,8 +43,7 @@ impl Row for Role {
 pub struct RoleMember;
 
 impl Message for RoleMember {
-    const SCHEMA: Schema =
-        Schema { name: "RoleMember", number: 151, version: 1, level: ROLES_LEVEL };
+    const SCHEMA: Schema = Schema { name: "RoleMember", number: 151, version: 1, level: 8 };
 }
 
 impl Row for RoleMember {
@@ -63,8 +60,7 @@ impl Row for RoleMember {
 pub struct ListRoles;
 
 impl Message for ListRoles {
-    const SCHEMA: Schema =
-        Schema { name: "ListRoles", number: 150, version: 1, level: ROLES_LEVEL };
+    const SCHEMA: Schema = Schema { name: "ListRoles", number: 150, version: 1, level: 8 };
 }
 
 impl MetadataImage {

@@ -6,28 +6,15 @@ use super::MetadataImage;
 use super::frozen::ImageV1;
 use crate::codec::{self, Envelope};
 
-/// 1 GiB is far above the image of a million partitions. Version 1 ends before `offline`, version 2 before `unclean` and
-/// `absences`, version 3 before `answers`. Format level 1 writes version 4. Level 2 writes the same layout as
-/// version 5, which level-1 binaries refuse. Level 3 writes it as version 6, with the security tables among the configs.
-/// Level 4 writes it as version 7, with the tables of operations, and level 5 as version 8, with client metrics
-/// subscriptions. Level 6 writes it as version 9, with the rows of private tables, level 7 as version 10, and level 8
-/// as version 11.
+/// 1 GiB is far above the image of a million partitions. Version 1 ends before `offline`, version 2 before `unclean`
+/// and `absences`, version 3 before `answers`. The later versions share one layout.
 const SNAPSHOT: Envelope =
     Envelope { what: "metadata snapshot", magic: *b"KTsn", version: 11, size_max: 1 << 30 };
 
 impl MetadataImage {
     /// The bytes of a snapshot.
     pub fn to_snapshot(&self) -> Vec<u8> {
-        let version = match self.format_level() {
-            1 => 4,
-            2 => 5,
-            3 => 6,
-            4 => 7,
-            5 => 8,
-            6 => 9,
-            7 => 10,
-            _ => SNAPSHOT.version,
-        };
+        let version = self.snapshot_version();
         Envelope { version, ..SNAPSHOT }.seal(&ImageV1::freeze(self))
     }
 

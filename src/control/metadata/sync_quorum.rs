@@ -11,8 +11,6 @@ use crate::types::{ConfigResource, MetadataIndex, NodeId, TopicIdPartition};
 
 /// The config that says how many in-sync replicas must sync a record before it is committed.
 pub const SYNC_REPLICAS: &str = "log.sync.replicas";
-/// The lowest cluster format level with `log.sync.replicas=majority`.
-pub const SYNC_QUORUM_LEVEL: i16 = 8;
 
 /// The values of `log.sync.replicas`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -79,8 +77,7 @@ impl SyncQuorum {
 }
 
 impl Message for SyncQuorum {
-    const SCHEMA: Schema =
-        Schema { name: "SyncQuorum", number: 170, version: 1, level: SYNC_QUORUM_LEVEL };
+    const SCHEMA: Schema = Schema { name: "SyncQuorum", number: 170, version: 1, level: 8 };
 }
 
 impl Row for SyncQuorum {
@@ -108,7 +105,7 @@ impl MetadataImage {
             self.config_on(*node, &topic.name, SYNC_REPLICAS) == Some("majority")
                 && !self.uses_page_cache(*node, &topic.name)
         };
-        if self.format_level() < SYNC_QUORUM_LEVEL || !isr.iter().any(is_wanted) {
+        if !isr.iter().any(is_wanted) {
             return None;
         }
         let min_isr = self.min_isr(&topic.name).of(state.settled_count());

@@ -2,12 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "it serves tests only")]
 
-use std::collections::BTreeMap;
-
 use super::{
-    BATCH_VERSION, BrokerChangeRecord, LeaderRecovery, MetadataBatch, MetadataImage,
+    BATCH_VERSION, BrokerChangeRecord, FORMAT_FEATURE, FORMAT_LEVEL_MAX, LeaderRecovery, MetadataBatch, MetadataImage,
     MetadataRecord, PartitionChangeRecord, PartitionImage, PartitionRecord, RegisterBrokerRecord,
-    Replayed, TopicImage, TopicRecord,
+    Replayed, TopicImage, TopicRecord, supported_features,
 };
 use crate::types::{
     BrokerEpoch, Endpoints, HostPort, LeaderEpoch, MetadataIndex, NodeId, PartitionEpoch, Uuid,
@@ -49,7 +47,7 @@ pub(crate) fn registration(node_id: i32, life: u8) -> RegisterBrokerRecord {
         directory_ids: vec![directory],
         endpoints: Endpoints { client: address(1), peer: address(2), admin: address(3) },
         rack: None,
-        features: BTreeMap::new(),
+        features: supported_features(),
     }
 }
 
@@ -62,6 +60,13 @@ pub fn batch(image: &MetadataImage, records: Vec<MetadataRecord>) -> MetadataBat
         causes: Vec::new(),
         records,
     }
+}
+
+/// The image of a cluster at the newest format level, before anything has happened in it.
+pub fn empty_image() -> MetadataImage {
+    let mut image = MetadataImage::default();
+    image.features.insert(FORMAT_FEATURE.to_owned(), FORMAT_LEVEL_MAX);
+    image
 }
 
 /// Replays records as the next entry.

@@ -94,7 +94,7 @@ fn offered(call: &Call) -> Result<&ConsoleLogins, Problem> {
     if !call.takes_passwords {
         return Err(Problem::new(StatusCode::FORBIDDEN, PLAINTEXT));
     }
-    call.node.check_login_level()?;
+    call.node.check_can_store_login()?;
     Ok(logins)
 }
 

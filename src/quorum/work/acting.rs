@@ -36,14 +36,12 @@ pub(super) struct Term {
     pub(super) has_majority: bool,
     number: u64,
     began: Instant,
-    /// The time from which nodes are expected to send reports. Silence before it proves nothing.
-    listening_since: Instant,
     patience: Duration,
     ruling: Option<oneshot::Receiver<Answer>>,
 }
 
 impl Term {
-    pub(super) fn on_report(
+    fn on_report(
         &mut self,
         image: &MetadataImage,
         from: NodeId,
@@ -82,7 +80,6 @@ impl ControllerLoop {
             has_majority: true,
             number,
             began: now,
-            listening_since: now,
             patience: work.patience(),
             ruling: None,
         });
@@ -106,14 +103,10 @@ impl ControllerLoop {
         let mut term = shared.work.term.lock();
         let Some(term) = term.as_mut() else { return };
         term.has_majority = !self.is_cut_off();
-        if !image.reports_work() {
-            term.listening_since = now;
-            return;
-        }
         if self.is_stalled {
             return;
         }
-        let contacts = self.contacts(now, now - term.listening_since);
+        let contacts = self.contacts(now, now - term.began);
         let verdict = term.judge.judge(&image, &contacts, now - term.began);
         if verdict.patience > term.patience || now > term.began + PATIENCE_KEPT * self.session {
             term.patience = verdict.patience;

@@ -28,7 +28,7 @@ use crate::codec;
 #[cfg(doc)]
 use crate::controller::judge::Judge;
 use crate::controller::judge::{
-    BrokerOutcomes, BrokerWork, Finding, ListFindings, Permit, Standing, WorkReport, WorkReportV2,
+    BrokerOutcomes, BrokerWork, Finding, ListFindings, Permit, Standing, WorkReportV2,
 };
 use crate::net::Reply;
 use crate::protocol::envelope::{self, Message, Sealed};
@@ -149,12 +149,11 @@ impl Quorum {
         self.inner.contacts.work.findings().unwrap_or_default()
     }
 
-    /// Asks the active controller which nodes run but cannot do all their work. Empty while the cluster's format level
-    /// (the version of its stored and wire formats) is below 7.
+    /// Asks the active controller which nodes run but cannot do all their work.
     pub async fn findings(&self, within: Duration) -> Result<Vec<Finding>, Error> {
         let (node, question) = (&self.inner, Sealed::new(&ListFindings));
         let asking = async {
-            while self.image().reports_work() {
+            loop {
                 let found = match node.answering_controller() {
                     Some((id, member)) if id != node.me => {
                         ask(&node.transport, &member.peer, &question, node.config.broker_session)
@@ -167,7 +166,6 @@ impl Quorum {
                     None => tasks::sleep(RETRY).await,
                 }
             }
-            Vec::new()
         };
         tasks::timeout(within, asking).await.map_err(|_| Error::NoController(within))
     }
@@ -180,10 +178,7 @@ impl Inner {
             let ListFindings = sealed.open().map_err(malformed)?;
             return Ok(Reply::new(&self.contacts.work.findings()));
         }
-        if let Ok(report) = sealed.open() {
-            return Ok(Reply::new(&self.on_report_v2(from, report)));
-        }
-        Ok(Reply::new(&self.on_report(from, sealed.open().map_err(malformed)?)))
+        Ok(Reply::new(&self.on_report_v2(from, sealed.open().map_err(malformed)?)))
     }
 
     fn on_report_v2(
@@ -210,10 +205,5 @@ impl Inner {
                 .membership_config
                 .voter_ids()
                 .eq([self.me])
-    }
-
-    fn on_report(&self, from: NodeId, report: WorkReport) -> Option<Standing> {
-        let image = self.images.borrow().clone();
-        self.contacts.work.term.lock().as_mut()?.on_report(&image, from, report)
     }
 }

@@ -9,9 +9,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use super::{Answer, Work, ask, report_period};
 use crate::Inner;
-use crate::controller::judge::{ClockVerdict, Permit, Stall, Standing, WorkReport, WorkReportV2};
-use crate::metadata::MetadataImage;
-use crate::metadata::demotion::OUTCOMES_LEVEL;
+use crate::controller::judge::{Permit, Stall, Standing, WorkReport, WorkReportV2};
 use crate::protocol::envelope::Sealed;
 use crate::raft::Member;
 use crate::types::tasks::{self, Ticks, boxed};
@@ -34,8 +32,8 @@ pub(crate) async fn run(node: Weak<Inner>, session: Duration) {
         let now = time::now();
         let gap = now - std::mem::replace(&mut last_tick, now);
         let image = node.images.borrow().clone();
-        node.renew_permit(&image);
-        if !image.reports_work() || !node.gate.is_confirmed() {
+        node.contacts.work.grant_applied_permits(image.index);
+        if !node.gate.is_confirmed() {
             continue;
         }
         if gap > session + period / 2 {
@@ -57,7 +55,7 @@ pub(crate) async fn run(node: Weak<Inner>, session: Duration) {
             wall_ms: time::wall_ms(),
             outcomes: worker.map(|it| it.outcomes()).unwrap_or_default(),
         };
-        node.send_report(&report, image.format_level() >= OUTCOMES_LEVEL, period);
+        node.send_report(&report, period);
     }
 }
 
@@ -98,27 +96,6 @@ impl Inner {
         time::steady_ms().saturating_add(TimestampMs::try_from(length.as_millis()).unwrap_or(0))
     }
 
-    /// Activates the pending permits (short leases to delete expired data) whose metadata this node has applied. Below format
-    /// level 8 the controller gives none, so the node first issues its own: it trusts its own clock, and its metadata unless
-    /// its broker has lost contact.
-    fn renew_permit(&self, image: &MetadataImage) {
-        let work = &self.contacts.work;
-        if image.format_level() < OUTCOMES_LEVEL
-            && !image.brokers.is_empty()
-            && self.gate.is_confirmed()
-        {
-            let now_ms = time::wall_ms();
-            let permit = Permit {
-                metadata_index: image.index,
-                agreed_time_ms: Some(now_ms),
-                latest_time_ms: now_ms,
-                clock: ClockVerdict::Agrees,
-            };
-            work.permits.add(permit, self.end_of_permit_ms());
-        }
-        work.grant_applied_permits(image.index);
-    }
-
     fn answer_within(&self, age: Duration) -> Option<Answer> {
         self.contacts.work.last_answer.lock().filter(|it| time::now() < it.at + age)
     }
@@ -138,7 +115,7 @@ impl Inner {
 
     /// Sends this node's periodic health report to the active controller, or to all voters if the last report got no
     /// answer.
-    fn send_report(&self, report: &WorkReportV2, is_v2: bool, period: Duration) {
+    fn send_report(&self, report: &WorkReportV2, period: Duration) {
         let sent =
             Sent { applied_index: report.work.applied_index, until_ms: self.end_of_permit_ms() };
         let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
@@ -147,24 +124,17 @@ impl Inner {
             Some((id, _)) => vec![id],
             None => members.voter_ids().collect(),
         };
-        let without_permit = |standing: Option<Standing>| standing.map(|it| (it, None));
         for id in targets {
             if id == self.me {
                 let own = self.identity.node_id;
-                let answer = match is_v2 {
-                    true => self.on_report_v2(own, report.clone()),
-                    false => without_permit(self.on_report(own, report.work.clone())),
-                };
+                let answer = self.on_report_v2(own, report.clone());
                 self.contacts.work.on_answer(id, sent, answer);
             } else if let Some(Member { peer, .. }) = members.get_node(&id).cloned() {
                 let (transport, contacts) = (self.transport.clone(), self.contacts.clone());
-                let sealed = if is_v2 { Sealed::new(report) } else { Sealed::new(&report.work) };
+                let sealed = Sealed::new(report);
                 let within = self.config.broker_session;
                 tasks::spawn(boxed(async move {
-                    let answer = match is_v2 {
-                        true => ask(&transport, &peer, &sealed, within).await,
-                        false => without_permit(ask(&transport, &peer, &sealed, within).await),
-                    };
+                    let answer = ask(&transport, &peer, &sealed, within).await;
                     contacts.work.on_answer(id, sent, answer);
                 }));
             }

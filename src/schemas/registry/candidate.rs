@@ -124,7 +124,7 @@ impl State {
     }
 }
 
-/// Returns true if `version` has the kind of GUID that is given before format level 8, when every Protobuf map was printed
+/// Returns true if `version` has the kind of GUID that was given before format level 8, when every Protobuf map was printed
 /// as `map<>`. Its producers may have sent the entries as messages, and must still find it.
 fn may_have_lost_map_entries(version: &Version) -> bool {
     version.guid == Some(format_guid(version.fingerprint(&version.schema)))

@@ -17,9 +17,9 @@ pub struct Constraints {
     pub read_only: Option<String>,
     pub size_max: usize,
     size: usize,
-    /// The cluster's format level. It is 0 in the answer of a broker that knows no level above 7.
+    /// Always 8. The commands of release 0.4.0 rehearse by older rules if they find less.
     #[serde(default)]
-    pub format_level: i16,
+    format_level: i16,
     /// The ids of permanently deleted schemas, each with the schema's digest. Empty unless the
     /// request has `?import=true`.
     retired_ids: BTreeMap<i32, String>,
@@ -33,7 +33,7 @@ impl Evaluation<'_> {
             read_only: (self.context.read_only)(),
             size_max: self.context.size_max,
             size: self.state.size,
-            format_level: self.context.format_level,
+            format_level: 8,
             retired_ids: retired.map(|(id, it)| (*id, format_guid(*it))).collect(),
         };
         Ok(json!(constraints).into())

@@ -19,8 +19,13 @@ pub(super) fn format_guid(guid: u128) -> String {
 }
 
 impl Version {
+    /// The GUID that is served for this version.
+    pub(super) fn served_guid(&self) -> u128 {
+        self.guid.as_deref().and_then(parse_guid).unwrap_or_else(|| self.md5())
+    }
+
     /// The GUID of this version, and the other one by which it is found: Confluent's if the record stores a GUID, and
-    /// otherwise the one that is served before format level 8.
+    /// otherwise the one that was served before format level 8.
     pub(super) fn guids(&self) -> [u128; 2] {
         match self.guid.as_deref().and_then(parse_guid) {
             Some(stored) => [stored, self.md5()],
@@ -91,14 +96,6 @@ fn hash(md5: &mut Md5, value: &Value) {
 }
 
 impl Evaluation<'_> {
-    /// The GUID that is served for `version`. Brokers of format level 7 cannot find a schema by Confluent's.
-    pub(super) fn guid_of(&self, version: &Version) -> u128 {
-        version.guid.as_deref().and_then(parse_guid).unwrap_or_else(|| match self.has_level_8() {
-            true => version.md5(),
-            false => version.fingerprint(&version.schema),
-        })
-    }
-
     /// The GUID to store for a schema that has none yet, if the derived one names another schema. Confluent's digest
     /// is easy to repeat: it omits the schema's type, and has no separators.
     pub(super) fn substitute_guid(&self, version: &Version) -> Option<u128> {

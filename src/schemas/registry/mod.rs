@@ -63,8 +63,6 @@ pub struct Context<'a> {
     /// Consulted only if no record identifies the registry that last wrote the topic.
     pub may_lack_ids: bool,
     pub cluster_id: &'a str,
-    /// The cluster's finalized format level.
-    pub format_level: i16,
     pub wall_ms: i64,
     /// The limit on the estimated memory of the registry's state, in bytes.
     pub size_max: usize,
@@ -156,11 +154,6 @@ impl Evaluation<'_> {
             Operation::SetMode => self.set_mode(subject),
             Operation::DeleteMode => self.delete_mode(subject),
         }
-    }
-
-    /// Whether every broker knows Confluent's GUIDs, and the configs other than the level and `normalize`.
-    fn has_level_8(&self) -> bool {
-        self.context.format_level >= 8
     }
 
     /// Returns true if the last records of `_schemas` are from another writer, which may have assigned schema ids that

@@ -46,7 +46,7 @@ impl Evaluation<'_> {
             .filter(|it| it.subject.starts_with(prefix) || aliases.contains_key(&*it.subject))
             .filter(|it| !only_latest || is_latest(it));
         array(self.request.page(versions)?.map(|it| {
-            let mut view = it.view(&it.schema, self.guid_of(it));
+            let mut view = it.view(&it.schema, it.served_guid());
             if let Some(names) = aliases.get(&*it.subject) {
                 view["aliases"] = json!(names);
             }
@@ -77,7 +77,7 @@ impl Evaluation<'_> {
         if !matches!(view, View::Whole) {
             return self.show(version, view);
         }
-        let mut view = version.schema_view(&self.text(version)?, self.guid_of(version));
+        let mut view = version.schema_view(&self.text(version)?, version.served_guid());
         let usage = matches!(id, Id::Number(_)).then(|| self.usage(version, subject)).flatten();
         if let Some(it) = usage {
             view["subject"] = json!(it.subject);
@@ -147,7 +147,7 @@ impl Evaluation<'_> {
     }
 
     pub(super) fn view(&self, version: &Version) -> Result<Value> {
-        Ok(version.view(&self.text(version)?, self.guid_of(version)))
+        Ok(version.view(&self.text(version)?, version.served_guid()))
     }
 
     fn show_found(&self, version: Option<&Version>) -> Result<Decision> {

@@ -65,7 +65,7 @@ impl Evaluation<'_> {
                 let id = self.highest_id().checked_add(1);
                 let id = id.ok_or_else(|| Code::NotPermitted.because("All schema ids are used"))?;
                 let new = Version { id, guid: None, ..candidate.version };
-                let guid = self.substitute_guid(&new).unwrap_or_else(|| self.guid_of(&new));
+                let guid = self.substitute_guid(&new).unwrap_or_else(|| new.served_guid());
                 Version { guid: Some(format_guid(guid)), ..new }
             }
         };
@@ -140,7 +140,7 @@ impl Evaluation<'_> {
     fn add(&self, mut version: Version, parsed: Option<&Parsed>) -> Result<Decision> {
         version.subject_record_names = parsed.map(Parsed::record_names).unwrap_or_default();
         version.subject_record_names.retain(|it| version.subject.ends_with(it));
-        version.guid = version.guid.as_ref().map(|_| format_guid(self.guid_of(&version)));
+        version.guid = version.guid.as_ref().map(|_| format_guid(version.served_guid()));
         let record = version.record();
         self.check_room(&record)?;
         Ok(Decision { records: vec![record], ..self.view(&version)?.into() })

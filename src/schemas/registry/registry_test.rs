@@ -17,7 +17,6 @@ struct Log {
     state: State,
     writer: &'static str,
     wall_ms: i64,
-    is_level_7: bool,
 }
 
 impl Log {
@@ -46,6 +45,20 @@ impl Log {
         );
     }
 
+    /// The log that a cluster at format level 7 wrote.
+    fn of_level_7() -> Self {
+        let mut log = Self { writer: "w", ..Self::default() };
+        for (key, value) in
+            include_str!("records-7.txt").lines().map(|it| it.split_once('|').unwrap())
+        {
+            log.append(Record {
+                key: key.into(),
+                value: (!value.is_empty()).then(|| value.into()),
+            });
+        }
+        log
+    }
+
     fn compacted(&self) -> Self {
         let mut log = Self { writer: self.writer, ..Self::default() };
         for (index, record) in self.records.iter().enumerate() {
@@ -68,7 +81,6 @@ impl Log {
             may_lack_ids: false,
             read_only: &|| None,
             cluster_id: "c",
-            format_level: if self.is_level_7 { 7 } else { 8 },
             wall_ms: self.wall_ms,
             size_max: 400_000,
             is_visible: &|it| it != "secret",
@@ -531,11 +543,10 @@ fn a_list_continues_after_a_version_that_is_deleted_meanwhile() {
     assert_eq!(log.send("GET /schemas?after=1:a", ""), rest);
 }
 
-/// Freezes the schema registry's log records as written at cluster format level 7. Later releases must read them, and
-/// compaction needs their keys to keep the same bytes.
+/// Compaction needs the keys of the records to keep their bytes in every release.
 #[test]
-fn the_records_of_level_7_are_written_and_read() {
-    let mut log = Log { writer: "w", is_level_7: true, ..Log::default() };
+fn the_records_of_level_7_are_read_and_their_keys_stay() {
+    let mut log = Log { writer: "w", ..Log::default() };
     let referrer = json!({
         "schemaType": "JSON",
         "schema": r#"{"$ref":"n"}"#,
@@ -554,12 +565,10 @@ fn the_records_of_level_7_are_written_and_read() {
     ] {
         assert_eq!(log.send(line, body).get("error_code"), None, "{line}");
     }
-    let written = String::from_iter(log.records.iter().map(|it| {
-        let parts = [&it.key[..], b"|", it.value.as_deref().unwrap_or_default(), b"\n"];
-        String::from_utf8(parts.concat()).unwrap()
-    }));
-    assert!(written == include_str!("records-7.txt"), "\n{written}");
-    log.compacted().expect(&[
+    let old = Log::of_level_7();
+    let keys = |log: &Log| Vec::from_iter(log.records.iter().map(|it| it.key.clone()));
+    assert_eq!(keys(&log), keys(&old));
+    old.compacted().expect(&[
         ("GET /subjects", "", r#"["n"]"#),
         ("GET /subjects/n/versions/1/referencedby?deleted=true", "", "[3]"),
         ("GET /config", "", r#"{"compatibilityLevel":"FULL","normalize":true}"#),

@@ -8,7 +8,7 @@ use super::alias::ALIAS;
 use super::call::LATEST;
 use super::config::{
     GROUP, INHERITED, LEVEL, METADATA, NORMALIZE, POLICIES, POLICY, VALIDATE_FIELDS, VALIDATE_NEW,
-    choice, invalid_level, is_neutral, read_field,
+    choice, invalid_level, read_field,
 };
 use super::failure::{no_subject, unsupported};
 use super::metadata::Metadata;
@@ -178,25 +178,12 @@ impl Evaluation<'_> {
             if name == ALIAS && subject.is_none() && !value.is_null() {
                 return Err(Code::NotPermitted.because("Only a subject can have an alias"));
             }
-            let is_stored = self.has_level_8() || [LEVEL, NORMALIZE].contains(&name.as_str());
-            // Another registry may have stored the field, and a neutral value would then have an effect.
-            if !is_stored
-                && !(is_neutral(&name, &value)
-                    && (value.is_null()
-                        || self.config(subject, &name).is_none_or(|it| *it == value)))
-            {
-                return Err(Code::NotPermitted.because(format!(
-                    "The config {name} needs format level 8; run `kontiki cluster upgrade finalize`"
-                )));
-            }
             let shown = if value.is_null() { sent } else { value.clone() };
             if !shown.is_null() {
                 answer
                     .insert(if name == LEVEL { "compatibility" } else { &name }.to_owned(), shown);
             }
-            if is_stored || value.is_null() {
-                changes.insert(name, value);
-            }
+            changes.insert(name, value);
         }
         self.check_writable(subject)?;
         self.update(&config_key(subject), changes, answer.into())
@@ -290,7 +277,7 @@ impl Evaluation<'_> {
             let level =
                 if subject.is_some() { self.level(None) } else { self.context.default_level };
             value.insert(LEVEL.to_owned(), level.into());
-            value.extend(self.has_level_8().then(|| (LEVEL_IS_INHERITED.to_owned(), true.into())));
+            value.insert(LEVEL_IS_INHERITED.to_owned(), true.into());
         }
         if stored == Some(&value) {
             return Ok(answer.into());

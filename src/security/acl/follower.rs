@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::{AclIndex, Groups, Members};
 use crate::metadata::MetadataImage;
-use crate::metadata::roles::{ROLES_LEVEL, RoleMember};
+use crate::metadata::roles::RoleMember;
 use crate::metadata::security::{AclBinding, Table};
 
 #[derive(Debug)]
@@ -29,8 +29,6 @@ struct Snapshot {
     index: AclIndex,
     member_rows: Table<(String, String), RoleMember>,
     members: Arc<Members>,
-    /// False below [`ROLES_LEVEL`], where a caller's groups are ignored.
-    has_groups: bool,
 }
 
 impl Snapshot {
@@ -44,8 +42,8 @@ impl Snapshot {
 impl AclFollower {
     pub fn new(mut images: watch::Receiver<Arc<MetadataImage>>) -> Self {
         images.mark_changed();
-        let (table, index, member_rows, members, has_groups) = Default::default();
-        let empty = Snapshot { images, table, index, member_rows, members, has_groups };
+        let (table, index, member_rows, members) = Default::default();
+        let empty = Snapshot { images, table, index, member_rows, members };
         Self { current: ArcSwap::from_pointee(empty), updating: Mutex::new(()) }
     }
 
@@ -61,7 +59,7 @@ impl AclFollower {
         groups: Option<&Groups>,
         read: impl FnOnce(&AclIndex, &[Arc<str>]) -> R,
     ) -> R {
-        self.with_snapshot(|it| match groups.filter(|_| it.has_groups) {
+        self.with_snapshot(|it| match groups {
             None => read(&it.index, it.members.roles_of(principal)),
             Some(groups) => {
                 groups.with_inherited(&it.members, principal, |all| read(&it.index, all))
@@ -88,7 +86,6 @@ impl AclFollower {
         let mut new = Snapshot::clone(&old);
         let image = new.images.borrow_and_update().clone();
         (new.table, new.member_rows) = (image.acls(), image.rows());
-        new.has_groups = image.format_level() >= ROLES_LEVEL;
         if !new.member_rows.is_same(&old.member_rows) {
             let mut members = Members::clone(&old.members);
             for ((role, member), row) in new.member_rows.changes_since(&old.member_rows) {

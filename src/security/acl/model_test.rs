@@ -8,14 +8,14 @@ use proptest::sample::{Index, select};
 use tokio::sync::watch;
 
 use super::*;
-use crate::metadata::roles::{ROLES_LEVEL, RoleMember};
+use crate::metadata::roles::RoleMember;
 use crate::metadata::security::AclOperation::{self, *};
 use crate::metadata::security::AclPermission::{Allow, Deny};
 use crate::metadata::security::PatternType::{Literal, Prefixed};
 use crate::metadata::security::ResourceType::{Group, Topic};
 use crate::metadata::security::{AclBinding, SecurityRecord};
-use crate::metadata::test_support::apply;
-use crate::metadata::{FORMAT_FEATURE, MetadataImage, MetadataRecord};
+use crate::metadata::test_support::{apply, empty_image};
+use crate::metadata::{MetadataImage, MetadataRecord};
 
 const NAMES: &[&str] = &["*", "a", "ab", "abc", "b", "é"];
 const OPERATIONS: &[AclOperation] =
@@ -159,8 +159,7 @@ proptest! {
         open: bool,
     ) {
         let settings = AclSettings { allow_if_no_acl: open, ..AclSettings::default() };
-        let mut image = MetadataImage::default();
-        image.features.insert(FORMAT_FEATURE.to_owned(), ROLES_LEVEL);
+        let mut image = empty_image();
         let (images, receiver) = watch::channel(Arc::new(image.clone()));
         let (follower, mut members) = (AclFollower::new(receiver), BTreeSet::new());
         let login = Groups::new(groups.iter().map(|it| it.to_string()).collect());
@@ -202,19 +201,6 @@ proptest! {
             }
         }
     }
-}
-
-#[test]
-fn groups_have_no_effect_below_their_format_level() {
-    let (images, receiver) = watch::channel(Arc::default());
-    let (follower, login) = (AclFollower::new(receiver), Groups::new(["g".to_owned()].into()));
-    commit(&images, Vec::new());
-    let inherited = || follower.read_for("User:a", Some(&login), |_, all| all.len());
-    assert_eq!(inherited(), 0);
-    images.send_modify(|it| {
-        _ = Arc::make_mut(it).features.insert(FORMAT_FEATURE.to_owned(), ROLES_LEVEL)
-    });
-    assert_eq!(inherited(), 1);
 }
 
 const WRITE: Access<'static> = Access {

@@ -46,7 +46,7 @@ use crate::types::log::{debug, info};
 use crate::types::tasks::boxed;
 use crate::types::{LeaderEpoch, TopicIdPartition, random};
 
-/// How clients of format level 1 introduce themselves.
+/// How programs that were built with the client of the first release introduce themselves.
 const FIRST_RELEASE: &str = "kontiki/0.1.0";
 /// How long an admin request waits for the active controller and for every live broker to serve its result.
 const ADMIN_WAIT_MAX: Duration = Duration::from_secs(8);

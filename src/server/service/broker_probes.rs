@@ -103,7 +103,7 @@ impl Service {
         let (image, mut ids, mut asked) = (self.node.image(), Vec::new(), Vec::new());
         for broker in image.brokers.values().filter(|it| !it.fenced) {
             ids.push(broker.registration.node_id);
-            asked.push(reader.full_directories(&image, broker));
+            asked.push(reader.full_directories(broker));
         }
         let answers = ids.into_iter().zip(join_all(asked).await);
         let demotions = image.demotions();

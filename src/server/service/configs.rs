@@ -1,9 +1,7 @@
 //! Operations on the configs of topics, brokers and groups.
 
 use super::{AclOperation, BrokerService, RequestContext, Resource, Service};
-use crate::controller::formats::require_level;
 use crate::controller::{ConfigChange, ConfigOperation, CreatedTopic, Refusal, is_config_key};
-use crate::metadata::GROUP_TYPES_LEVEL;
 use crate::metadata::config::{
     ConfigEntry, ConfigSource, IO_THREADS, InvalidConfig, MIN_ISR, MinIsr, cluster_def,
     needs_restart, read_only, validate_topic,
@@ -70,10 +68,6 @@ impl Service {
     ) -> Result<(), Refusal> {
         self.authorize_config(context, AclOperation::AlterConfigs, &change.resource)?;
         self.spare_schemas_from_loss(change)?;
-        if change.resource.subscription_name().is_some() {
-            // A controller of an older release would answer that there is no such topic.
-            require_level(&self.node.image(), GROUP_TYPES_LEVEL)?;
-        }
         if matches!(change.resource, ConfigResource::Topic(_) | ConfigResource::Group(_))
             || change.operations.iter().all(|(key, _)| cluster_def(key).is_some())
         {
@@ -91,8 +85,7 @@ impl Service {
             .map_err(|invalid| Refusal::new(ErrorCode::InvalidConfig, invalid.0))
     }
 
-    /// Validates a change of broker configs on this node. The controller validates the values too, but a controller of an
-    /// older release would report every newer key as unknown.
+    /// Validates a change of broker configs against the configs that are in force on this node.
     fn check_broker_change(
         &self,
         change: &ConfigChange,

@@ -208,8 +208,8 @@ impl RequestContext {
         self.connection.claim.clone()
     }
 
-    /// Marks the caller as a native-protocol client that speaks only the first wire format (format level 1), and so
-    /// cannot decode Kafka's authorization errors. Its denials are reported as POLICY_VIOLATION.
+    /// Marks the caller as a program that was built with the client of the first release, which cannot decode Kafka's
+    /// authorization errors. Its denials are reported as POLICY_VIOLATION.
     pub(crate) fn without_denial_codes(mut self) -> Self {
         Arc::make_mut(&mut self.connection).knows_denial_codes = false;
         self

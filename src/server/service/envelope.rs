@@ -95,6 +95,8 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<ListLimits>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),
+    #[cfg(test)]
+    call::<crate::protocol::envelope::testing::Unfinalized>(),
 ]);
 
 pub trait ClientCall: Message {
@@ -168,12 +170,12 @@ impl BrokerService {
 
 #[cfg(test)]
 pub(crate) mod testing {
-    //! A call that exists only in unit tests.
+    //! Calls that exist only in unit tests.
 
     use serde::Deserialize;
 
     use super::*;
-    use crate::protocol::envelope::testing::schema;
+    use crate::protocol::envelope::testing::{Unfinalized, schema};
 
     /// A test call that returns the partition count of the named topic.
     #[derive(Serialize, Deserialize)]
@@ -196,6 +198,18 @@ pub(crate) mod testing {
             _: &RequestContext,
         ) -> Result<Option<usize>, Refusal> {
             Ok(service.node.image().topic(&self.0).map(|topic| topic.partitions.len()))
+        }
+    }
+
+    impl ClientCall for Unfinalized {
+        type Reply = ();
+
+        fn access(&self) -> Access {
+            Access::AnyClient
+        }
+
+        async fn serve(self, _: &BrokerService, _: &RequestContext) -> Result<(), Refusal> {
+            Ok(())
         }
     }
 }

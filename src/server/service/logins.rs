@@ -14,12 +14,10 @@ use tokio::time::{sleep, timeout};
 
 use super::{Principal, RequestContext, Service};
 use crate::controller::envelope::Request;
-use crate::controller::formats::require_level;
 use crate::controller::logins::ChangeLogin;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::logins::{ConsoleLogin, LoginKey};
 use crate::protocol::ErrorCode;
-use crate::protocol::envelope::Message;
 use crate::quorum::Quorum;
 use crate::security::audit::Change;
 use crate::security::sasl::oauth::oidc::random_secret;
@@ -115,15 +113,12 @@ impl Service {
     }
 
     /// Fails if the cluster cannot store a login, so that nobody is sent to the provider in vain.
-    pub fn check_login_level(&self) -> Result<(), Refusal> {
+    pub fn check_can_store_login(&self) -> Result<(), Refusal> {
         let quorum = self.login_quorum()?;
         quorum.readiness().map_err(|_| {
             let message =
                 "a new login needs the metadata quorum; try again, or log in with a password";
             Refusal::new(ErrorCode::LeaderNotAvailable, message)
-        })?;
-        require_level(&quorum.image(), ConsoleLogin::SCHEMA.level).map_err(|refusal| {
-            Refusal::new(refusal.code, format!("no login at the provider: {}", refusal.message))
         })
     }
 

@@ -198,10 +198,6 @@ impl<'a> MetadataView<'a> {
         self.image.format_level()
     }
 
-    pub(crate) fn has_all_group_types(&self) -> bool {
-        self.image.has_all_group_types()
-    }
-
     /// The epoch of the finalized features, for ApiVersions. It increases whenever a feature level may have changed.
     pub(crate) fn features_epoch(&self) -> i64 {
         i64::try_from(self.image.batch_index).unwrap_or(i64::MAX)

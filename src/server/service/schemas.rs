@@ -12,7 +12,7 @@ use super::{AclOperation, BrokerService, RequestContext, Resource, Service};
 use crate::broker::Broker;
 use crate::controller::envelope::Access;
 use crate::controller::{ConfigChange, ConfigOperation, CreatableTopic, Refusal, TopicSelector};
-use crate::metadata::config::schemas::{self, SCHEMAS_LEVEL, SCHEMAS_TOPIC};
+use crate::metadata::config::schemas::{self, SCHEMAS_TOPIC};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::schema::Registry;
@@ -230,8 +230,7 @@ fn change(event: &'static str, request: &Request) -> Change {
 pub struct CallRegistry(pub Call);
 
 impl Message for CallRegistry {
-    const SCHEMA: Schema =
-        Schema { name: "CallRegistry", number: 94, version: 1, level: SCHEMAS_LEVEL };
+    const SCHEMA: Schema = Schema { name: "CallRegistry", number: 94, version: 1, level: 7 };
 }
 
 impl ClientCall for CallRegistry {

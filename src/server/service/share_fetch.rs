@@ -11,7 +11,7 @@ use crate::broker::share::{
     Delivered, Receipt, ShareConfig, ShareConnection, ShareMember, ShareQuery,
 };
 use crate::controller::{Refusal, invalid};
-use crate::coordinator::group::share::{check_enabled, parse_acknowledgements};
+use crate::coordinator::group::share::parse_acknowledgements;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     ACKNOWLEDGE_RENEW, AcknowledgementBatch, SHARE_SESSION_CLOSE, SHARE_SESSION_OPEN, ShareTopic,
@@ -146,7 +146,6 @@ impl BrokerService {
         context: &RequestContext,
         request: &ShareRequest,
     ) -> Result<ShareMember, Refusal> {
-        check_enabled(&self.broker.image())?;
         let Some(group) = request.group_id.as_deref().filter(|it| !it.is_empty()) else {
             return invalid("the request has no group id");
         };

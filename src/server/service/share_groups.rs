@@ -170,8 +170,8 @@ impl BrokerService {
             Change::new("DeleteOffsets", "Group", &group).with(json!({ "topic": topic.as_str() }))
         };
         let (name, changes) = (group.clone(), || topics.iter().map(change).collect());
-        let delete = move |shard: &mut GroupShard, ids: &[(usize, TopicId)], turn: &Context<'_>| {
-            shard.delete_share_offsets(&name, &Vec::from_iter(ids.iter().map(|(_, id)| *id)), turn)
+        let delete = move |shard: &mut GroupShard, ids: &[(usize, TopicId)], _: &Context<'_>| {
+            shard.delete_share_offsets(&name, &Vec::from_iter(ids.iter().map(|(_, id)| *id)))
         };
         self.change_share_offsets(context, (Delete, &group), topics, changes, delete).await
     }

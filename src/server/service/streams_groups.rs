@@ -26,7 +26,6 @@ impl BrokerService {
         request: StreamsGroupHeartbeatRequest,
     ) -> Result<StreamsGroupHeartbeatResponse, Refusal> {
         let group = request.group_id.clone();
-        self.require_streams_groups()?;
         self.authorize(context, Read, Resource::Group(&group))?;
         if let Some(topology) = &request.topology.0 {
             check_topic_names(topology)?;
@@ -92,7 +91,6 @@ impl BrokerService {
         context: &RequestContext,
         id: Text,
     ) -> Result<DescribedStreamsGroup, Refusal> {
-        self.require_streams_groups()?;
         let answer = self.on_named_group(context, Describe, id.clone(), |shards, group| {
             shards.read(group, move |shard, turn| shard.describe_streams_group(&id, turn))
         });
@@ -120,19 +118,9 @@ impl BrokerService {
         context: &RequestContext,
         group: &str,
     ) -> Result<(), Refusal> {
-        self.require_streams_groups()?;
         self.authorize(context, Read, Resource::Group(group))?;
         let message =
             "topology descriptions are not stored: there is no topology description plugin";
-        Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
-    }
-
-    fn require_streams_groups(&self) -> Result<(), Refusal> {
-        if self.node.image().has_all_group_types() {
-            return Ok(());
-        }
-        let message = "streams groups need format level 5: upgrade every node, then run \
-            `kontiki cluster upgrade finalize`; until then, use group.protocol=classic";
         Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
     }
 }

@@ -58,7 +58,7 @@ impl Service {
         let image = self.node.image();
         let mut reads = Vec::new();
         for broker in image.brokers.values() {
-            reads.push(reader.read(&image, broker));
+            reads.push(reader.read(broker));
         }
         let readings = join_all(reads).await;
         let mut traffic = ClusterTraffic::default();

@@ -246,9 +246,7 @@ fn answering(
     since_ms: Option<TimestampMs>,
 ) -> Vec<&ReplicaProgress> {
     let others = view.voters.iter().filter(|it| it.node_id != leader);
-    // An older release reports no times.
-    let has_times = others.clone().any(|it| it.last_fetch_ms.is_some());
-    others.filter(|it| !has_times || it.last_fetch_ms >= since_ms).collect()
+    others.filter(|it| it.last_fetch_ms >= since_ms).collect()
 }
 
 fn listed(view: &QuorumProgress) -> String {

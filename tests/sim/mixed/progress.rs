@@ -191,8 +191,7 @@ impl Cluster {
     fn is_whole(&self) -> bool {
         let Some(controller) = self.controller() else { return false };
         let image = controller.quorum().image();
-        image.reports_work()
-            && self.are_voters_ready()
+        self.are_voters_ready()
             && self
                 .broker_ids()
                 .into_iter()

@@ -97,8 +97,6 @@ kinds! {
         "it copies the records again once the ISR can spare it: bring the other replicas back, or lower min.insync.replicas meanwhile; after a trim that failed, repeat the trim";
     PROBE_FAILED = blocking_error "probe-failed",
         "check the firewall, advertised.listeners and the inter-broker credentials";
-    TOPICS_UNKNOWN = blocking_error "topics-unknown",
-        "ask as a user that may describe all topics";
     COORDINATOR_FAILING = error "coordinator-failing",
         "drain that broker, so that another replica loads the partition, and check its disk";
     LIMIT_REACHED = error "limit-reached",

@@ -40,6 +40,8 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<MeasureBacklogs>(),
     #[cfg(test)]
     call::<super::envelope_test::AskNodeId>(),
+    #[cfg(test)]
+    call::<crate::protocol::envelope::testing::Unfinalized>(),
 ]);
 
 pub(in crate::broker) trait PeerCall: Message {

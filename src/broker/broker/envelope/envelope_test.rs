@@ -13,10 +13,10 @@ use crate::broker::testing::{Nodes, until};
 use crate::broker::{Broker, NextStep, Outbox, Partition};
 use crate::codec::encode;
 use crate::codec::testing::Golden;
-use crate::controller::{ControllerRequest, Refusal};
+use crate::controller::Refusal;
 use crate::metadata::Durability;
 use crate::protocol::ErrorCode;
-use crate::protocol::envelope::testing::{schema, unreadable};
+use crate::protocol::envelope::testing::{Unfinalized, schema, unreadable};
 use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
 use crate::protocol::native::{Frame, Kind, WireError};
 use crate::types::{NodeId, Offset, TopicIdPartition};
@@ -74,6 +74,24 @@ impl Report for LogEndReport {
     }
 }
 
+impl PeerCall for Unfinalized {
+    type Reply = ();
+
+    async fn serve(self, _: &Broker) -> Result<(), Refusal> {
+        Ok(())
+    }
+}
+
+impl Push for Unfinalized {
+    fn apply(self, _: &Partition, _: u32) -> Result<Option<Sealed>, NextStep> {
+        Ok(None)
+    }
+}
+
+impl Report for Unfinalized {
+    fn apply(self, _: &Partition, _: NodeId, _: u32) {}
+}
+
 /// Two brokers with one record in one partition.
 struct Pair {
     nodes: Nodes,
@@ -83,9 +101,8 @@ struct Pair {
 }
 
 impl Pair {
-    async fn at_level(level: i16) -> Self {
+    async fn start() -> Self {
         let nodes = Nodes::start(2, Durability::PageCache).await;
-        nodes.set_format_level(level);
         let topic_id = nodes.create_topic(NodeId(1), "t", 1, 2).await;
         let id = TopicIdPartition { topic_id, partition: 0 };
         nodes.produce_surely(id, "a").await;
@@ -115,7 +132,7 @@ impl Pair {
     }
 
     /// Sends the encoded request `sealed` from broker 1 to broker 2, bypassing the sender's check that the cluster's
-    /// format version allows it.
+    /// format level allows it.
     async fn call(&self, sealed: &Sealed) -> Result<(u8, NodeId), Refusal> {
         let broker = self.nodes.broker(NodeId(1));
         broker.call_peer(NodeId(2), FRAME_KIND, sealed, LONG).await.unwrap().0
@@ -124,7 +141,7 @@ impl Pair {
 
 #[tokio::test]
 async fn a_call_is_answered_also_after_unreadable_ones() {
-    let pair = Pair::at_level(5).await;
+    let pair = Pair::start().await;
     for (sealed, words) in unreadable(AskNodeId::SCHEMA) {
         let refusal = pair.call(&sealed).await.unwrap_err();
         assert!(refusal.message.contains(&words), "{refusal}");
@@ -135,7 +152,7 @@ async fn a_call_is_answered_also_after_unreadable_ones() {
 
 #[tokio::test]
 async fn pushes_answers_and_reports_cross_a_replica_stream() {
-    let pair = Pair::at_level(5).await;
+    let pair = Pair::start().await;
     let slot = pair.slot().unwrap();
     assert_eq!(pair.push(7), Ok(true));
     pair.until_received(slot, LogEndReport(7, 1)).await;
@@ -152,7 +169,7 @@ async fn pushes_answers_and_reports_cross_a_replica_stream() {
 
 #[tokio::test]
 async fn an_unreadable_envelope_gets_an_error_and_the_stream_survives() {
-    let pair = Pair::at_level(5).await;
+    let pair = Pair::start().await;
     let (to_follower, slot) = pair.leader.stream_to_follower(pair.follower_id).unwrap();
     let (to_leader, _) = pair.follower.stream_to_leader().unwrap();
     let replies = Outbox::default();
@@ -185,23 +202,18 @@ async fn an_unreadable_envelope_gets_an_error_and_the_stream_survives() {
 
 #[tokio::test]
 async fn every_kind_is_refused_until_its_level_is_finalised() {
-    let pair = Pair::at_level(4).await;
-    let broker = pair.nodes.broker(NodeId(1));
-    // An attempt to reach this unknown broker would be a network error.
-    let unsent = broker.ask_peer(NodeId(9), &AskNodeId(7), LONG).await.unwrap();
+    let pair = Pair::start().await;
+    let (broker, image) = (pair.nodes.broker(NodeId(1)), pair.nodes.controller.image());
     let refusals = [
-        unsent.unwrap_err(),
-        pair.call(&Sealed::new(&AskNodeId(7))).await.unwrap_err(),
-        pair.push(7).unwrap_err(),
-        pair.report(LogEndReport(7, 1)).unwrap_err(),
+        broker.ask_peer(NodeId(2), &Unfinalized, LONG).await.unwrap().unwrap_err(),
+        pair.call(&Sealed::new(&Unfinalized)).await.unwrap_err(),
+        pair.leader.send_push(&image, pair.follower_id, &Unfinalized).unwrap_err(),
+        pair.follower.send_report(&image, &Unfinalized).unwrap_err(),
     ];
     for refusal in refusals {
         assert_eq!(refusal.code, ErrorCode::UnsupportedVersion);
-        assert!(refusal.message.contains("needs format level 5"), "{refusal}");
+        assert!(refusal.message.contains("needs format level 32767"), "{refusal}");
     }
-    let finalize = ControllerRequest::FinalizeFormat { level: 5, validate_only: false };
-    broker.admin("test", finalize, LONG).await.unwrap();
-    assert_eq!(pair.push(7), Ok(true));
 }
 
 #[test]

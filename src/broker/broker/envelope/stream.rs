@@ -46,7 +46,7 @@ const REPORTS: Registry<ReportHandler> = Registry::new(&[
 /// A message from the leader of a partition to a follower, sent on the replica stream.
 pub(in crate::broker) trait Push: Message {
     /// Handles this leader-to-follower message in the follower's replica stream task. May answer with a [`Report`] that
-    /// needs no newer cluster format level (protocol version) than this message. `Err` ends the follower's subscription
+    /// needs no newer format level than this message. `Err` ends the follower's subscription
     /// to the partition and says when to subscribe again.
     fn apply(self, partition: &Partition, slot: u32) -> Result<Option<Sealed>, NextStep>;
 }

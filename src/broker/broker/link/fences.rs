@@ -7,20 +7,13 @@ use crate::broker::Broker;
 use crate::controller::Refusal;
 use crate::controller::link::{KeepLink, Upkeep};
 use crate::link::source::Source;
-use crate::metadata::link::ADDITIONS_LEVEL;
 use crate::protocol::ErrorCode;
 use crate::types::gather::Gather;
 
 impl Broker {
-    /// Returns those of `topics` that `link` itself has fenced at the source. Returns all of them while the cluster's
-    /// format level (on-disk and protocol version) is too old to record fences.
+    /// Returns those of `topics` that `link` itself has fenced at the source.
     pub(super) fn own_fences(&self, link: &str, topics: &[String]) -> BTreeSet<String> {
-        let (image, all) = (self.image(), topics.iter().cloned().gather());
-        if image.format_level() < ADDITIONS_LEVEL {
-            all
-        } else {
-            &image.link_additions(link).fenced & &all
-        }
+        &self.image().link_additions(link).fenced & &topics.iter().cloned().gather()
     }
 
     pub(super) async fn fence(
@@ -65,9 +58,6 @@ impl Broker {
     }
 
     async fn record_fences(&self, link: &str, upkeep: Upkeep) -> Result<(), Refusal> {
-        if self.image().format_level() < ADDITIONS_LEVEL {
-            return Ok(());
-        }
         self.submit_for_link(link, KeepLink { link: link.to_owned(), upkeep }).await
     }
 }

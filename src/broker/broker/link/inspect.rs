@@ -14,9 +14,7 @@ use crate::controller::link::unknown_link;
 use crate::link::plan::Plan;
 use crate::link::source::Source;
 use crate::metadata::TopicImage;
-use crate::metadata::link::{
-    ADDITIONS_LEVEL, AddedOptions, Link, LinkOptions, SourceAccess, Start, schema,
-};
+use crate::metadata::link::{AddedOptions, Link, LinkOptions, SourceAccess, Start, schema};
 use crate::metadata::security::AclOperation;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
@@ -34,8 +32,7 @@ pub struct InspectSource {
     pub taken_over: Vec<String>,
 }
 
-/// A request to inspect a link's source cluster: [`InspectSource`] plus the fields added in level 7 of the cluster's
-/// on-disk and wire format.
+/// A request to inspect a link's source cluster: [`InspectSource`] with more fields.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct InspectSourceV2 {
     pub asked: InspectSource,
@@ -47,7 +44,7 @@ pub struct InspectSourceV2 {
 }
 
 impl Message for InspectSourceV2 {
-    const SCHEMA: Schema = Schema { version: 2, level: ADDITIONS_LEVEL, ..InspectSource::SCHEMA };
+    const SCHEMA: Schema = Schema { version: 2, level: 7, ..InspectSource::SCHEMA };
 }
 
 impl From<InspectSource> for InspectSourceV2 {

@@ -13,7 +13,7 @@ use super::View;
 use crate::broker::Broker;
 use crate::controller::Refusal;
 use crate::link::source::{Bound, Source, SourceRead, WriteLimit};
-use crate::metadata::link::{ADDITIONS_LEVEL, Intent, MirrorTopic};
+use crate::metadata::link::{Intent, MirrorTopic};
 use crate::protocol::ErrorCode;
 use crate::record::batches;
 use crate::types::gather::Gather;
@@ -151,8 +151,7 @@ impl Broker {
         let is_write =
             matches!(question, Question::Write { .. } | Question::Commit { dry_run: false, .. });
         // A fence can outlive its topic here.
-        let lifts = matches!(question, Question::SetFence { is_fenced: false, .. })
-            && view.image.format_level() >= ADDITIONS_LEVEL;
+        let lifts = matches!(question, Question::SetFence { is_fenced: false, .. });
         for topic in question.topics().into_iter().filter(|_| !lifts) {
             if mirror(&view, link, topic)?.intent != Intent::RollBack && is_write {
                 return Err(Refusal::new(

@@ -86,13 +86,12 @@ pub struct LinkStatus {
     pub hidden_topics: usize,
     /// The ACLs that the link copied from the source, and that have been removed in this cluster since the cut-over.
     pub revoked_acls: Vec<AclBinding>,
-    /// The status fields added in level 7 of the cluster's on-disk and wire format. They are sent separately, because
-    /// this struct's wire layout must not change.
+    /// These fields are sent separately, because this struct's wire layout must not change.
     #[serde(skip)]
     pub added: AddedStatus,
 }
 
-/// The fields that level 7 of the cluster's on-disk and wire format adds to a [`LinkStatus`].
+/// The fields that the wire layout of a [`LinkStatus`] has no room for.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct AddedStatus {
     /// The topics that this link has closed to writes in the source cluster, with a deny ACL.
@@ -102,7 +101,7 @@ pub struct AddedStatus {
     pub deleted: Vec<String>,
     /// The copied users, quotas and group configs that were changed or removed in this cluster since the cut-over.
     pub changed_settings: Vec<(Setting, LinkedSetting)>,
-    /// The same for roles. They need format level 8, and are sent separately.
+    /// The same for roles. They are sent separately.
     #[serde(skip)]
     pub changed_roles: Vec<(String, LinkedRole)>,
 }

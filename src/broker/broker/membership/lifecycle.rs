@@ -26,7 +26,6 @@ use crate::controller::{
     ControllerCall, ControllerReply, ControllerRequest, HeartbeatReply, HeartbeatRequest, Refusal,
     RegisterBrokerRequest,
 };
-use crate::metadata::MetadataImage;
 use crate::metadata::{RegisterBrokerRecord, partition_limit, supported_features};
 use crate::net::Identity;
 use crate::protocol::ErrorCode;
@@ -346,8 +345,7 @@ impl Lifecycle {
     ) -> Result<Result<HeartbeatReply, Refusal>, Unanswered> {
         let node_id = self.identity.node_id;
         // The controller takes a disk that names an earlier registration than the last unfenced one for an old copy.
-        let is_unrecorded = self.signals.recorded_epoch.load(Ordering::Acquire) < broker_epoch.0
-            && self.publication.with_image(MetadataImage::compares_logs);
+        let is_unrecorded = self.signals.recorded_epoch.load(Ordering::Acquire) < broker_epoch.0;
         let request = ControllerRequest::Heartbeat(HeartbeatRequest {
             node_id,
             broker_epoch,

@@ -101,8 +101,6 @@ impl Broker {
     /// offsets copied in memory.
     async fn measure_lag(&self, series_max: usize, risks: &GroupRisks) -> Lags {
         let (mut lags, mut ends, mut silent) = (Lags::default(), Ends::new(), BTreeSet::new());
-        // An older release tells ends, but no starts.
-        let mut silent_on_starts = BTreeSet::new();
         let (shards, mut backlogs) = (&self.coordinators.groups, Backlogs::default());
         for number in shards.led() {
             let read = shards.read_on(Some(number), |it, context| it.positions(context.image));
@@ -110,7 +108,7 @@ impl Broker {
                 risks.mark_unknown(number);
                 continue;
             };
-            self.locate_starts(&mut shard, &mut silent_on_starts).await;
+            self.locate_starts(&mut shard, &mut silent).await;
             self.sample_risks(risks, number, &shard, &mut backlogs).await;
             let partitions = shard.iter().flat_map(|Positions { topic_id, offsets, .. }| {
                 let topic_id = *topic_id;

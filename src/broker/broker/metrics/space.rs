@@ -10,8 +10,7 @@ use super::{Metrics, Observed};
 use crate::broker::Broker;
 use crate::broker::envelope::calls::PeerCall;
 use crate::controller::Refusal;
-use crate::controller::formats::require_level;
-use crate::metadata::{BrokerImage, MetadataImage};
+use crate::metadata::BrokerImage;
 use crate::net::Peers;
 use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
 use crate::storage::LogDirs;
@@ -77,16 +76,11 @@ impl SpaceReader {
 
     /// Returns the full log directories of `broker`. `None` if the broker does not answer, or the format
     /// level is too low for the call.
-    pub async fn full_directories(
-        &self,
-        image: &MetadataImage,
-        broker: &BrokerImage,
-    ) -> Option<Vec<FullDirectory>> {
+    pub async fn full_directories(&self, broker: &BrokerImage) -> Option<Vec<FullDirectory>> {
         if broker.registration.node_id == self.node_id {
             let logs = self.own.upgrade()?.get()?.logs.clone();
             return full_directories(logs).await;
         }
-        require_level(image, ListFullDirectories::SCHEMA.level).ok()?;
         let (address, call) =
             (&broker.registration.endpoints.peer, Sealed::new(&ListFullDirectories));
         let asked = self.peers.call(address, FRAME_KIND, &call, Bytes::new(), READ_TIMEOUT);

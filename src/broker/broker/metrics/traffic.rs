@@ -14,8 +14,7 @@ use super::Metrics;
 use crate::broker::Broker;
 use crate::broker::envelope::calls::PeerCall;
 use crate::controller::Refusal;
-use crate::controller::formats::require_level;
-use crate::metadata::{BrokerImage, MetadataImage};
+use crate::metadata::BrokerImage;
 use crate::net::Peers;
 use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
 use crate::types::metrics::Latency;
@@ -104,18 +103,13 @@ impl TrafficReader {
         Arc::new(Self { node_id, own: metrics.meters(), peers })
     }
 
-    pub async fn read(
-        &self,
-        image: &MetadataImage,
-        broker: &BrokerImage,
-    ) -> Result<TrafficCounters, String> {
+    pub async fn read(&self, broker: &BrokerImage) -> Result<TrafficCounters, String> {
         if broker.registration.node_id == self.node_id {
             return Ok(self.own.read());
         }
         if broker.fenced {
             return Err("it is fenced".to_owned());
         }
-        require_level(image, ReadTraffic::SCHEMA.level).map_err(|refusal| refusal.message)?;
         let (address, call) = (&broker.registration.endpoints.peer, Sealed::new(&ReadTraffic));
         let asked = self.peers.call(address, FRAME_KIND, &call, Bytes::new(), READ_TIMEOUT);
         let (reply, _): (Result<TrafficCounters, Refusal>, _) =

@@ -5,7 +5,7 @@ use super::Partition;
 use super::error::FollowerError;
 use super::state::State;
 use crate::controller::{LogPosition, Provenance, spans_epoch_gap};
-use crate::metadata::{COMPARISON_LEVEL, PartitionImage};
+use crate::metadata::PartitionImage;
 use crate::protocol::native::Subscription;
 use crate::replication::{Context, FollowerRefusal, Reset};
 use crate::types::log::{error, warn};
@@ -23,9 +23,7 @@ impl Partition {
     /// Older metadata can do that, and the log's batches would then count as damaged. Reporting the log position instead
     /// leads to an election in a later epoch.
     pub(super) fn decline_outdated_epoch(&self, image: &PartitionImage) -> Option<PartitionImage> {
-        let is_outdated = image.leader == self.me
-            && image.leader_epoch < self.log.latest_epoch()
-            && self.events.format_level() >= COMPARISON_LEVEL;
+        let is_outdated = image.leader == self.me && image.leader_epoch < self.log.latest_epoch();
         is_outdated.then(|| {
             mark!("a leader declines an epoch that its log has passed");
             let (partition, epoch) = (self.name(), image.leader_epoch);

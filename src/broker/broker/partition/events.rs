@@ -28,14 +28,6 @@ pub trait PartitionEvents: Send + Sync {
     fn comparison_wanted(&self, _partition: TopicIdPartition) {}
     /// The high watermark moved. Repeated every few seconds while it keeps moving.
     fn written(&self, _partition: TopicIdPartition) {}
-    /// The finalised format level, by the published image.
-    fn format_level(&self) -> i16 {
-        crate::metadata::FORMAT_LEVEL_MIN
-    }
-    /// Whether the broker's binary knows this format level, finalised or not.
-    fn supports_level(&self, _node: NodeId, _level: i16) -> bool {
-        false
-    }
     /// Writes wait, and have made no progress for longer than a slow follower can explain. Repeated at each tick.
     fn writes_stuck(&self, _partition: TopicIdPartition) {}
     /// A follower lacks these offsets, and stays in the ISR because that needs it. Repeated at each tick.

@@ -90,7 +90,7 @@ impl Partition {
             let follower = follower(state)?;
             follower.on_push(slot, fetch_offset, self.log_ends())?;
             check_epochs(batches, follower.epoch())?;
-            // From format level 6 on, the leader has said before this push whether the replica is complete.
+            // The leader has said before this push whether the replica is complete.
             self.drop_unverified_log(state, log_start_offset, state.is_complete)?;
             let is_late = regressed!(TrimLiveReplicasOnly) || regressed!(KeepTailBelowLogStart);
             if log_start_offset > self.log.start_offset() && !is_late {

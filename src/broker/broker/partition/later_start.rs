@@ -57,25 +57,21 @@ impl Partition {
     /// machine receives that offset.
     #[inline]
     pub(super) fn on_follower_start(&self, state: &mut State, follower: NodeId, start: Offset) {
-        if self.is_later_start(follower, start)
+        if self.is_later_start(start)
             && let Some(leader) = state.replica.leader_mut()
         {
             leader.doubt_start(follower);
         }
     }
 
-    /// Returns true if a follower's log start offset is later than this leader's, and the follower can be told to copy
-    /// the log again.
+    /// Returns true if a follower's log start offset is later than this leader's.
     ///
-    /// Tiered logs are exempt, because replicas differ in what they have evicted. The follower's release must support
-    /// [`CopyAgain`], but the cluster's format level (on-disk and protocol version) need not be raised to 8, because
-    /// nothing new is stored.
+    /// Tiered logs are exempt, because replicas differ in what they have evicted.
     #[inline]
-    fn is_later_start(&self, follower: NodeId, start: Offset) -> bool {
+    fn is_later_start(&self, start: Offset) -> bool {
         start > self.log.start_offset()
             && self.log.tier().is_none()
             && self.log.known_tier().is_none()
-            && self.events.supports_level(follower, CopyAgain::SCHEMA.level)
     }
 
     /// Handles the followers whose log starts later than this leader's: applies retention first, then tells those that still
@@ -91,7 +87,7 @@ impl Partition {
         }
         let starts = leader.remotes().iter().filter(|it| it.session.is_some());
         let starts = Vec::from_iter(starts.filter_map(|it| Some((it.node, it.start_offset()?))));
-        let later = || starts.iter().filter(|(node, start)| self.is_later_start(*node, *start));
+        let later = || starts.iter().filter(|(_, start)| self.is_later_start(*start));
         // Retention stops at the high watermark, which a new leader still has to learn.
         let is_due = leader.is_high_watermark_settled() || !leader.has_enough_replicas();
         let highest = later().map(|it| it.1).max().filter(|_| is_due);

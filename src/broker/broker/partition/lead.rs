@@ -161,11 +161,6 @@ impl Partition {
             }
         })?;
         let mut state = self.state.lock();
-        let held_start = (told == (-1, -1) && from == first)
-            .then(|| self.start_of_complete_follower(&state, follower))
-            .flatten()
-            .filter(|&start| start < first);
-        let first = held_start.unwrap_or(first);
         // If the subscription is over, so is this leadership perhaps: what was read may be of the next one.
         let Some(stream) = state.stream_mut(follower, slot) else { return Ok(None) };
         stream.is_being_read = false;
@@ -173,9 +168,6 @@ impl Partition {
             return Ok(None);
         }
         stream.told = (high_watermark, first);
-        if held_start.is_some() {
-            stream.mark();
-        }
         if !slice.is_empty() {
             stream.next_offset = slice.next_offset;
             if slice.next_offset < ends.end {

@@ -47,7 +47,6 @@ struct Asked {
     is_isolated: Mutex<bool>,
     offline: Mutex<Option<NodeId>>,
     unclean_epoch: Mutex<Option<LeaderEpoch>>,
-    is_before_level_6: Mutex<bool>,
     expects_trouble: Mutex<bool>,
     sync_quorum: Mutex<Option<SyncQuorum>>,
 }
@@ -67,9 +66,6 @@ impl PartitionEvents for Asked {
     }
     fn unclean_epoch(&self, _: TopicIdPartition) -> Option<LeaderEpoch> {
         *self.unclean_epoch.lock()
-    }
-    fn format_level(&self) -> i16 {
-        if *self.is_before_level_6.lock() { 5 } else { 6 }
     }
     fn sync_quorum(&self, _: TopicIdPartition) -> Option<SyncQuorum> {
         self.sync_quorum.lock().clone()

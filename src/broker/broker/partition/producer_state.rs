@@ -1,5 +1,4 @@
-//! The producer state that a leader sends to a follower because it cannot be derived from the batches. It is sent from
-//! cluster format level (on-disk and protocol version) 6 on.
+//! The producer state that a leader sends to a follower because it cannot be derived from the batches.
 //!
 //! Invariant: each message is posted before the batches that it concerns are handed to the stream, so it arrives first.
 
@@ -11,6 +10,7 @@ use super::Partition;
 use super::error::{FollowerError, NextStep};
 use super::state::{FollowerStream, State};
 use crate::broker::envelope::stream::{Push, post};
+use crate::controller::formats::is_always_finalized;
 use crate::protocol::envelope::{Message, Schema, Sealed};
 use crate::replication::{Remote, Role};
 use crate::storage::ProducerAges;
@@ -125,39 +125,16 @@ impl Partition {
         }
     }
 
-    /// Returns the follower's own log start offset if it is electable and the cluster's format level (on-disk and
-    /// protocol version) is below 6; otherwise `None`.
-    ///
-    /// At such a level, no [`LogStart`] tells a follower that it has all committed records, and its own metadata may
-    /// not show that yet. If the leader's first message names the follower's own log start offset, the follower does
-    /// not empty its log.
-    pub(super) fn start_of_complete_follower(
-        &self,
-        state: &State,
-        follower: NodeId,
-    ) -> Option<Offset> {
-        let Role::Leader(leader) = state.replica.role() else { return None };
-        if self.events.format_level() >= LogStart::SCHEMA.level || !leader.can_be_elected(follower)
-        {
-            return None;
-        }
-        leader.remotes().iter().find(|remote| remote.node == follower)?.start_offset()
-    }
-
     /// Sends the live producers and their idle times to a follower. Call it before old batches are pushed.
     pub(super) fn tell_live_producers(&self, stream: &mut FollowerStream) {
-        // The copy of the table is not free.
-        if self.events.format_level() >= LiveProducers::SCHEMA.level {
-            let (end_offset, idle_ms) = self.log.idle_producers();
-            stream.ages_told = (end_offset, time::now());
-            self.tell(stream, &LiveProducers { end_offset, idle_ms });
-        }
+        let (end_offset, idle_ms) = self.log.idle_producers();
+        stream.ages_told = (end_offset, time::now());
+        self.tell(stream, &LiveProducers { end_offset, idle_ms });
     }
 
     pub(super) fn tell<P: Push>(&self, stream: &FollowerStream, push: &P) {
-        if self.events.format_level() >= P::SCHEMA.level
-            && let Err(error) = post(&stream.outbox, stream.slot, &Sealed::new(push))
-        {
+        const { assert!(is_always_finalized(P::SCHEMA.level), "use `send_push`") };
+        if let Err(error) = post(&stream.outbox, stream.slot, &Sealed::new(push)) {
             let follower = stream.node;
             warn!(partition = %self.name(), %follower, %error, "cannot send producer state");
         }

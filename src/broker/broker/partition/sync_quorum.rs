@@ -2,11 +2,11 @@
 
 use super::Partition;
 use super::state::{AfterUnlock, State};
-use crate::metadata::sync_quorum::{SYNC_QUORUM_LEVEL, SyncReplicas};
+use crate::metadata::sync_quorum::SyncReplicas;
 use crate::replication::Context;
 
 impl Partition {
-    /// Takes over the partition's sync quorum from the published metadata, after that row or the format level changed.
+    /// Takes over the partition's sync quorum from the published metadata, after that row changed.
     pub(in crate::broker) fn on_sync_quorum(&self) {
         self.update(|state, context, after| self.follow_sync_quorum(state, context, after));
     }
@@ -29,8 +29,7 @@ impl Partition {
         };
         let is_wanted = self.log.settings().sync_replicas == SyncReplicas::Majority
             && !self.log.is_page_cache()
-            && !self.events.has_page_cache_replica(self.id)
-            && self.events.format_level() >= SYNC_QUORUM_LEVEL;
+            && !self.events.has_page_cache_replica(self.id);
         let effects = leader.set_sync_quorum(stored, is_wanted, context);
         self.take_effects(state, effects, after);
     }

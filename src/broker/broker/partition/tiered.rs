@@ -92,10 +92,7 @@ impl Partition {
     /// it on the leader. Each follower gets one push, because a second one would replace it in the outbox.
     pub(in crate::broker) fn ask_for_upload(&self, mut parts: Vec<Part>) -> Vec<Part> {
         self.update(|state, _, _| {
-            let can_ask = self.events.format_level() >= UploadAgain::SCHEMA.level;
-            let Some(leader) = state.replica.leader_mut().filter(|_| can_ask) else {
-                return Vec::new();
-            };
+            let Some(leader) = state.replica.leader_mut() else { return Vec::new() };
             let mut lowest = Offset::MAX;
             for stream in &state.streams {
                 let remote = leader.remotes().iter().find(|it| it.node == stream.node);

@@ -16,7 +16,7 @@ use crate::broker::Broker;
 use crate::broker::envelope::calls::PeerCall;
 use crate::broker::membership::lifecycle::Phase;
 use crate::controller::Refusal;
-use crate::metadata::config::schemas::{SCHEMAS_LEVEL, SCHEMAS_TOPIC};
+use crate::metadata::config::schemas::SCHEMAS_TOPIC;
 use crate::net::BoxFuture;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
@@ -84,7 +84,7 @@ pub(in crate::broker) struct ConfirmSchemasLeader(TopicIdPartition, PartitionEpo
 
 impl Message for ConfirmSchemasLeader {
     const SCHEMA: Schema =
-        Schema { name: "ConfirmSchemasLeader", number: 95, version: 1, level: SCHEMAS_LEVEL };
+        Schema { name: "ConfirmSchemasLeader", number: 95, version: 1, level: 7 };
 }
 
 impl PeerCall for ConfirmSchemasLeader {

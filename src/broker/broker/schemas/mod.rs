@@ -30,8 +30,7 @@ pub(super) use self::observe::SchemaMetrics;
 use self::peer_calls::{FindSchemasEnd, Leader};
 pub(super) use self::validation::Validator;
 use super::Broker;
-use crate::controller::formats::require_level;
-use crate::metadata::config::schemas::{self, SCHEMAS_LEVEL, SCHEMAS_TOPIC};
+use crate::metadata::config::schemas::{self, SCHEMAS_TOPIC};
 use crate::net::BoxFuture;
 use crate::types::tasks::{boxed, sleep, spawn_on, timeout};
 use crate::types::{LeaderEpoch, Offset, TopicId, time};
@@ -232,14 +231,12 @@ impl Broker {
             let Some(leader) = Leader::of(&image) else {
                 // A starting broker's own listener is not in the metadata yet.
                 self.readiness().map_err(unavailable)?;
-                if !schemas::has_listener(&image) {
+                if !schemas::is_on(&image) {
                     return Err(Code::NotFound.because(
                         "The schema registry is off; set schema.registry.listeners on the brokers",
                     ));
                 }
-                return require_level(&image, SCHEMAS_LEVEL)
-                    .map(|()| Arc::default())
-                    .map_err(|it| unavailable(it.message));
+                return Ok(Arc::default());
             };
             let end = self
                 .ask_writer(leader, FindSchemasEnd(leader), SHORT_PATIENCE)

@@ -143,18 +143,12 @@ impl Broker {
         }
     }
 
-    /// Reports the topics and listeners that need the schema registry while it is off. Only the link coordinator
+    /// Reports the topics that need the schema registry while it is off. Only the link coordinator
     /// reports, to avoid duplicates.
     fn observe_absence(&self, found: &mut Observations) {
         let image = self.image();
         if image.link_coordinator() != Some(self.node_id()) {
             return;
-        }
-        if schemas::has_listener(&image) {
-            found.add(Observation::new(
-                &kinds::SCHEMAS_UNAVAILABLE,
-                "the schema registry waits for `kontiki cluster upgrade finalize`",
-            ));
         }
         for topic in schemas::validating_topics(&image) {
             let cause = format!(

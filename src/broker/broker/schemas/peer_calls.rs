@@ -12,7 +12,7 @@ use crate::broker::envelope::calls::PeerCall;
 use crate::broker::{Broker, FetchPartition, FetchQuery, Partition, cold_read, disk_watch};
 use crate::controller::Refusal;
 use crate::metadata::MetadataImage;
-use crate::metadata::config::schemas::{self, SCHEMAS_LEVEL, SCHEMAS_TOPIC};
+use crate::metadata::config::schemas::{self, SCHEMAS_TOPIC};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::protocol::native::PartitionError;
@@ -103,8 +103,7 @@ impl Broker {
 pub(in crate::broker) struct FindSchemasEnd(pub(super) Leader);
 
 impl Message for FindSchemasEnd {
-    const SCHEMA: Schema =
-        Schema { name: "FindSchemasEnd", number: 90, version: 1, level: SCHEMAS_LEVEL };
+    const SCHEMA: Schema = Schema { name: "FindSchemasEnd", number: 90, version: 1, level: 7 };
 }
 
 impl PeerCall for FindSchemasEnd {
@@ -138,8 +137,7 @@ pub(in crate::broker) struct Batches {
 }
 
 impl Message for ReadSchemas {
-    const SCHEMA: Schema =
-        Schema { name: "ReadSchemas", number: 91, version: 1, level: SCHEMAS_LEVEL };
+    const SCHEMA: Schema = Schema { name: "ReadSchemas", number: 91, version: 1, level: 7 };
 }
 
 impl PeerCall for ReadSchemas {
@@ -192,8 +190,7 @@ impl PeerCall for ReadSchemas {
 pub(in crate::broker) struct WriteSchemas(pub(super) Leader, pub(super) Call);
 
 impl Message for WriteSchemas {
-    const SCHEMA: Schema =
-        Schema { name: "WriteSchemas", number: 92, version: 1, level: SCHEMAS_LEVEL };
+    const SCHEMA: Schema = Schema { name: "WriteSchemas", number: 92, version: 1, level: 7 };
 }
 
 impl PeerCall for WriteSchemas {
@@ -211,8 +208,7 @@ impl PeerCall for WriteSchemas {
 pub(in crate::broker) struct AwaitSchemas(pub(super) Position);
 
 impl Message for AwaitSchemas {
-    const SCHEMA: Schema =
-        Schema { name: "AwaitSchemas", number: 93, version: 1, level: SCHEMAS_LEVEL };
+    const SCHEMA: Schema = Schema { name: "AwaitSchemas", number: 93, version: 1, level: 7 };
 }
 
 impl PeerCall for AwaitSchemas {

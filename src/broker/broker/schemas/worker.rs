@@ -68,7 +68,6 @@ impl Broker {
                     || recoveries > 0
                     || snapshot.end.is_some_and(|it| it.offset > 0),
                 cluster_id: &cluster.to_string(),
-                format_level: image.format_level(),
                 wall_ms,
                 size_max,
                 read_only: &|| match image.following_mirror(SCHEMAS_TOPIC) {

@@ -26,8 +26,7 @@ impl Message for StreamNumber {
 }
 
 impl StreamNumber {
-    /// The first regular (not catch-up) replica stream. It is the only stream while the cluster's format level (its
-    /// on-disk and protocol version) is below 7.
+    /// The first regular (not catch-up) replica stream.
     pub(in crate::broker) const FIRST: Self = Self::regular(0);
 
     pub(in crate::broker) const fn regular(index: u32) -> Self {

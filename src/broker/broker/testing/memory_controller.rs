@@ -14,8 +14,7 @@ use crate::controller::{
     heartbeat_reply,
 };
 use crate::metadata::MetadataImage;
-use crate::metadata::envelope::testing::level_record;
-use crate::metadata::test_support::apply;
+use crate::metadata::test_support::empty_image;
 use crate::net::BoxFuture;
 use crate::protocol::native::QuorumStatus;
 use crate::types::{ClusterId, NodeId, Uuid, time};
@@ -44,7 +43,7 @@ impl MemoryController {
         liveness.on_elected(&MetadataImage::default(), Duration::ZERO);
         Arc::new(Self {
             liveness: Mutex::new(liveness),
-            images: watch::channel(Arc::default()).0,
+            images: watch::channel(Arc::new(empty_image())).0,
             started: time::now(),
             answers_to_lose: AtomicU32::new(0),
             id_requests_to_lose: AtomicU32::new(0),
@@ -54,14 +53,6 @@ impl MemoryController {
 
     pub(in crate::broker) fn image(&self) -> Arc<MetadataImage> {
         self.images.borrow().clone()
-    }
-
-    /// Also lowers the level, which no request can: a new cluster has the newest one.
-    pub(in crate::broker) fn set_format_level(&self, level: i16) {
-        let _between_turns = self.liveness.lock();
-        let mut image = (*self.image()).clone();
-        apply(&mut image, vec![level_record(level)]);
-        self.images.send_replace(Arc::new(image));
     }
 
     /// Goes back to older metadata while no broker runs, and fences these brokers in order.

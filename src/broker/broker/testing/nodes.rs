@@ -168,11 +168,6 @@ impl Nodes {
         crate::broker::ControlPlane::images(&*self.controller)
     }
 
-    /// Brokers publish it soon after, and before they answer the next admin request.
-    pub fn set_format_level(&self, level: i16) {
-        self.controller.set_format_level(level);
-    }
-
     /// One of the two log directories of a broker.
     pub(in crate::broker) fn log_dir(&self, node_id: NodeId, name: &str) -> PathBuf {
         self.directories[&node_id].path().join(name)

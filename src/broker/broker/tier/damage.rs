@@ -15,7 +15,6 @@ use super::{Error, Problems, Replica, Result, off_worker};
 use crate::broker::partition::Partition;
 use crate::controller::tier::ReportDamage;
 use crate::metadata::tier::{DamagedObjects, Kind, ObjectId, Part};
-use crate::protocol::envelope::Message;
 use crate::storage::remote::{Object, object_name};
 use crate::types::gather::Gather;
 use crate::types::log::warn;
@@ -103,9 +102,7 @@ impl Replica {
             }
             self.to_row(damaged)
         };
-        if objects.0.keys().eq(recorded.0.keys())
-            || image.format_level() < ReportDamage::SCHEMA.level
-        {
+        if objects.0.keys().eq(recorded.0.keys()) {
             return Ok(());
         }
         Box::pin(self.tiering.ask(ReportDamage { partition: id, leader_epoch, objects })).await

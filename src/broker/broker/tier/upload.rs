@@ -70,7 +70,7 @@ impl Lead {
     }
 
     /// Returns true if the topic may ever have been compacted, so that replicas may differ in the tombstones that they
-    /// have removed. Below cluster format version 6 the metadata does not record this, so the local log is checked too.
+    /// have removed. Metadata from before format level 6 does not record this, so the local log is checked too.
     pub(super) fn may_be_compacted(&self) -> bool {
         let image = self.tiering.publication.image();
         image.was_ever_compacted(self.folder.topic_id) || self.log().has_been_compacted()

@@ -135,8 +135,7 @@ impl Owners {
 
 impl Broker {
     /// Finds the hanging transactions (open, but no coordinator will end them) in the partitions that this broker
-    /// leads. Waits up to a second for the coordinators; below cluster format version 7, only those on this broker
-    /// answer. Call it on the Tokio runtime that serves records.
+    /// leads. Waits up to a second for the coordinators. Call it on the Tokio runtime that serves records.
     pub async fn hanging_transactions(&self) -> HangingSearch {
         let mut open: Vec<(Arc<Partition>, ProducerEntry)> = Vec::new();
         for partition in self.registry.all().values().filter(|it| !is_hidden(&it.name().topic)) {

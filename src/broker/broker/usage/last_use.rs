@@ -16,7 +16,6 @@ use crate::controller::envelope::Request;
 use crate::controller::topic_use::ReportUses;
 use crate::metadata::MetadataImage;
 use crate::metadata::topic_use::{LastUse, STORED_PRECISION_MS, TopicUse, Uses};
-use crate::protocol::envelope::Message;
 use crate::types::cluster_clock::ClusterClock;
 use crate::types::log::debug;
 use crate::types::tasks::{sleep, timeout};
@@ -135,8 +134,7 @@ impl Broker {
 
     fn report_uses(&self, due: BTreeMap<TopicId, Uses>) -> impl Future<Output = ()> + use<> {
         let (control, me) = (self.control.clone(), self.node_id());
-        let has_level = self.image().format_level() >= ReportUses::SCHEMA.level;
-        let due = Vec::from_iter(due.into_iter().filter(|_| has_level));
+        let due = Vec::from_iter(due);
         async move {
             for chunk in due.chunks(TOPICS_MAX) {
                 let call = ControllerCall::new(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Note, Plan, Selected, Subject, listed};
 use crate::link::source::SourceConfig;
 use crate::metadata::config::{schemas, topic_def, validate_topic};
-use crate::metadata::link::{ADDITIONS_LEVEL, LinkOptions, Start};
+use crate::metadata::link::{LinkOptions, Start};
 
 /// Topic configs that decide which records a topic accepts and retains. They are set explicitly on a new mirror, so
 /// that later changes of broker defaults do not affect it.
@@ -109,10 +109,8 @@ impl Plan<'_> {
             Some(Start::Adopt { ends, .. }) => ends.iter().any(|end| *end > 0),
             start => matches!(start, Some(Start::Replace { .. })),
         };
-        // Format level 6 does not record reversals.
-        let is_reversed = self.here.topic(topic).is_some()
-            && (self.link.options.added.reversed.contains(topic)
-                || self.here.format_level() < ADDITIONS_LEVEL);
+        let is_reversed =
+            self.here.topic(topic).is_some() && self.link.options.added.reversed.contains(topic);
         has_records || is_reversed || self.here.mirror_topic(topic).is_some()
     }
 

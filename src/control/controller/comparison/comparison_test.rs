@@ -36,7 +36,6 @@ fn plain(end: i64) -> LogPosition {
 /// A cluster in which all brokers are down. The brokers in `earlier` were fenced before the others died.
 fn outage(replicas: &[i32], earlier: &[i32]) -> World {
     let mut world = World::new(3);
-    world.image.features.insert("metadata.version".to_owned(), 2);
     world.create("t", 7, &[replicas]);
     earlier.iter().for_each(|node| world.fence(*node));
     world.liveness.on_elected(&world.image, Duration::ZERO);
@@ -47,7 +46,6 @@ fn outage(replicas: &[i32], earlier: &[i32]) -> World {
 fn restart_with(world: &mut World, node: i32, change: impl FnOnce(&mut RegisterBrokerRequest)) {
     let mut registration = registration(node, 0);
     registration.incarnation = uuid(u8::try_from(100 + world.image.index).unwrap());
-    registration.features.insert("metadata.version".to_owned(), (1, 2));
     let mut request = RegisterBrokerRequest {
         cluster_id: uuid(CLUSTER),
         registration,
@@ -105,19 +103,15 @@ fn a_stale_replica_never_wins_in_any_start_order() {
 }
 
 #[test]
-fn before_level_8_a_later_log_start_wins_only_against_an_old_disk() {
-    for (level, is_latest, leader) in [(7, true, 2), (7, false, 3), (8, true, 3)] {
-        let mut world = outage(&[1, 2, 3], &[]);
-        for (node, start_offset) in [(3, 20), (2, 0), (1, 0)] {
-            let mut log = LogPosition { start_offset, ..plain(20) };
-            log.provenance.is_latest = is_latest || node == 3;
-            world.image.features.insert("metadata.version".to_owned(), 2);
-            restart_with(&mut world, node, |_| {});
-            world.image.features.insert("metadata.version".to_owned(), level);
-            report(&mut world, node, log, 0);
-        }
-        assert_eq!(world.partition(7, 0).leader.0, leader, "level {level}, {is_latest}");
+fn among_equal_logs_the_latest_start_wins() {
+    let mut world = outage(&[1, 2, 3], &[]);
+    for (node, start_offset) in [(3, 20), (2, 0), (1, 0)] {
+        let mut log = LogPosition { start_offset, ..plain(20) };
+        log.provenance.is_latest = true;
+        restart_with(&mut world, node, |_| {});
+        report(&mut world, node, log, 0);
     }
+    assert_eq!(world.partition(7, 0).leader.0, 3);
 }
 
 #[test]
@@ -240,7 +234,6 @@ fn an_added_replica_is_elected_uncleanly_once_the_original_counts_as_lost() {
         [(true, false, Some(20)), (true, true, Some(2)), (false, true, None)]
     {
         let mut world = World::new(2);
-        world.image.features.insert("metadata.version".to_owned(), 2);
         world.create("t", 7, &[&[1]]);
         configure(&mut world, "unclean.leader.election.enable", &is_unclean.to_string());
         world.fence(1);

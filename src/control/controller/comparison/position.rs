@@ -14,8 +14,7 @@ pub fn spans_epoch_gap(earlier: LeaderEpoch, later: LeaderEpoch) -> bool {
 }
 
 /// A broker's report of its log positions in leaderless partitions, repeated until each has a leader. The controller
-/// compares the replicas' logs to elect one. A leader reports its own partition to request a new comparison. Needs
-/// cluster format level (on-disk and protocol version) 2.
+/// compares the replicas' logs to elect one. A leader reports its own partition to request a new comparison.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportLogsRequest {
     pub node_id: NodeId,

@@ -6,8 +6,8 @@ use crate::controller::envelope::Request;
 use crate::controller::test_support::{World, creatable};
 use crate::controller::{ControllerReply, ControllerRequest, CreatableTopic, TopicSelector};
 use crate::metadata::deleted::{EarlyPurges, UNDELETE_WINDOW, Undeletion, hidden_name};
+use crate::metadata::partition_limit;
 use crate::metadata::test_support::{apply, uuid};
-use crate::metadata::{FORMAT_FEATURE, partition_limit};
 use crate::types::{ConfigResource, NodeId};
 
 fn set(world: &mut World, resource: ConfigResource, key: &str, value: &str) {
@@ -15,11 +15,9 @@ fn set(world: &mut World, resource: ConfigResource, key: &str, value: &str) {
     apply(&mut world.image, vec![record]);
 }
 
-/// A cluster at `level` with the topic `t`, whose id is 1.
-fn world_at(level: i16) -> World {
+/// A cluster with the topic `t`, whose id is 1.
+fn world() -> World {
     let mut world = World::new(3);
-    let name = FORMAT_FEATURE.to_owned();
-    apply(&mut world.image, vec![MetadataRecord::FeatureLevel { name, level }]);
     world.create("t", 1, &[&[1, 2, 3], &[2, 3, 1]]);
     set(&mut world, ConfigResource::Topic("t".into()), "retention.ms", "-1");
     world
@@ -55,7 +53,7 @@ fn deleted_ids(world: &World) -> Vec<TopicId> {
 
 #[test]
 fn a_deleted_topic_is_hidden_and_returns_with_its_configs_under_new_epochs() {
-    let mut world = world_at(8);
+    let mut world = world();
     delete_named(&mut world, "t");
     assert!(world.image.topic_ids.is_empty() && world.image.live_topic(uuid(1)).is_none());
     assert_eq!(world.image.topic_config(&hidden_name(uuid(1)), NodeId(1)).retention_ms, -1);
@@ -75,14 +73,12 @@ fn a_deleted_topic_is_hidden_and_returns_with_its_configs_under_new_epochs() {
 }
 
 #[test]
-fn nothing_is_kept_below_level_8_without_a_window_or_of_an_internal_topic() {
-    let mut without_window = world_at(8);
+fn nothing_is_kept_without_a_window_or_of_an_internal_topic() {
+    let mut without_window = world();
     set(&mut without_window, ConfigResource::Cluster, UNDELETE_WINDOW, "0");
-    let mut internal = world_at(8);
+    let mut internal = world();
     internal.create("__consumer_offsets", 2, &[&[1]]);
-    for (mut world, name) in
-        [(world_at(7), "t"), (without_window, "t"), (internal, "__consumer_offsets")]
-    {
+    for (mut world, name) in [(without_window, "t"), (internal, "__consumer_offsets")] {
         let id = world.image.topic(name).unwrap().topic_id;
         delete_named(&mut world, name);
         assert!(world.image.topic_by_id(id).is_none(), "{name}");
@@ -91,7 +87,7 @@ fn nothing_is_kept_below_level_8_without_a_window_or_of_an_internal_topic() {
 
 #[test]
 fn a_taken_name_is_refused_unless_its_topic_is_replaced_which_can_be_undone() {
-    let mut world = world_at(8);
+    let mut world = world();
     delete_named(&mut world, "t");
     world.create("t", 2, &[&[1, 2, 3]]);
     world.create("a.b", 3, &[&[1]]);
@@ -124,7 +120,7 @@ fn a_taken_name_is_refused_unless_its_topic_is_replaced_which_can_be_undone() {
 
 #[test]
 fn without_a_permission_on_the_cluster_only_the_deleter_may_undelete() {
-    let mut world = world_at(8);
+    let mut world = world();
     delete_named(&mut world, "t");
     let request = UndeleteTopic { as_deleter: true, ..undelete(1, "t") }.to_request();
     let call = crate::controller::ControllerCall::new("User:other", request.clone());
@@ -135,7 +131,7 @@ fn without_a_permission_on_the_cluster_only_the_deleter_may_undelete() {
 
 #[test]
 fn a_broker_purges_only_what_is_due_by_the_controllers_clock_or_takes_its_space() {
-    let mut world = world_at(8);
+    let mut world = world();
     delete_named(&mut world, "t");
     let purge = |cause| PurgeTopics { topics: [uuid(1), uuid(9)].into(), cause }.to_request();
     world.call(purge(PurgeCause::Deadline)).unwrap();
@@ -152,7 +148,7 @@ fn a_broker_purges_only_what_is_due_by_the_controllers_clock_or_takes_its_space(
 fn a_deadline_that_was_missed_by_far_starts_a_new_window() {
     // The controller's clock stands at 1000.
     for (purge_ms, expected) in [(-299_000, None), (-299_001, Some(1000 + 86_400_000))] {
-        let mut world = world_at(8);
+        let mut world = world();
         delete_named(&mut world, "t");
         let row = SoftDeletion { purge_ms, ..world.image.deleted_topics().remove(0).1 };
         apply(&mut world.image, vec![MetadataRecord::put_row(&uuid(1), &row)]);
@@ -165,7 +161,7 @@ fn a_deadline_that_was_missed_by_far_starts_a_new_window() {
 
 #[test]
 fn a_creation_beyond_max_partitions_purges_the_oldest_deleted_topics_that_it_needs() {
-    let mut world = world_at(8);
+    let mut world = world();
     let broker = std::sync::Arc::make_mut(world.image.brokers.get_mut(&NodeId(1)).unwrap());
     partition_limit::advertise(&mut broker.registration.features, 5);
     world.create("u", 2, &[&[1], &[2]]);

@@ -6,15 +6,9 @@ use crate::codec::encode;
 use crate::codec::testing::Golden;
 use crate::controller::test_support::World;
 use crate::controller::{ConfigChange, ConfigOperation, ControllerCall, DecisionRequest};
-use crate::metadata::envelope::testing::{Note, level_record};
-use crate::metadata::test_support::{apply, uuid};
-use crate::protocol::envelope::testing::unreadable;
-
-fn world_at(level: i16) -> World {
-    let mut world = World::new(1);
-    apply(&mut world.image, vec![level_record(level)]);
-    world
-}
+use crate::metadata::envelope::testing::Note;
+use crate::metadata::test_support::uuid;
+use crate::protocol::envelope::testing::{Unfinalized, unreadable};
 
 fn put(world: &mut World, request: &PutNote) -> Result<Option<String>, Refusal> {
     PutNote::read_reply(&world.call(request.to_request())?)
@@ -22,7 +16,7 @@ fn put(world: &mut World, request: &PutNote) -> Result<Option<String>, Refusal> 
 
 #[test]
 fn a_request_writes_its_row_and_gets_its_reply() {
-    let mut world = world_at(5);
+    let mut world = World::new(1);
     assert_eq!(put(&mut world, &PutNote::new(1, "a")), Ok(None));
     let reply = world.call(PutNote::new(1, "b").to_request()).unwrap();
     assert_eq!(PutNote::read_reply(&reply), Ok(Some("a".to_owned())));
@@ -35,7 +29,7 @@ fn a_request_writes_its_row_and_gets_its_reply() {
 
 #[test]
 fn a_dry_run_and_a_refused_request_write_nothing() {
-    let mut world = world_at(5);
+    let mut world = World::new(1);
     let before = world.image.clone();
     let dry_run = PutNote { validate_only: true, ..PutNote::new(1, "a") };
     assert!(dry_run.to_request().is_validate_only() && !dry_run.to_request().must_happen_once());
@@ -46,7 +40,7 @@ fn a_dry_run_and_a_refused_request_write_nothing() {
 
 #[test]
 fn a_repeated_change_gets_its_first_reply() {
-    let mut world = world_at(5);
+    let mut world = World::new(1);
     let request = PutNote::new(1, "a").to_request();
     assert!(request.must_happen_once());
     let call = ControllerCall { once: Some(uuid(1)), ..ControllerCall::new("test", request) };
@@ -59,17 +53,15 @@ fn a_repeated_change_gets_its_first_reply() {
 
 #[test]
 fn a_request_needs_its_format_level() {
-    // A dry run has no record that could be refused instead.
-    let dry_run = PutNote { validate_only: true, ..PutNote::new(1, "a") };
-    let refusal = put(&mut world_at(4), &dry_run).unwrap_err();
+    let refusal = World::new(1).call(Unfinalized.to_request()).unwrap_err();
     assert_eq!(refusal.code, ErrorCode::UnsupportedVersion);
-    assert!(refusal.message.contains("needs format level 5"), "{refusal}");
+    assert!(refusal.message.contains("needs format level 32767"), "{refusal}");
 }
 
 #[test]
 fn an_unreadable_request_is_refused() {
     use ErrorCode::{InvalidRequest, UnsupportedVersion};
-    let mut world = world_at(5);
+    let mut world = World::new(1);
     let codes = [UnsupportedVersion, UnsupportedVersion, InvalidRequest];
     for ((sealed, words), code) in unreadable(PutNote::SCHEMA).into_iter().zip(codes) {
         let refusal = world.call(carrier_of(&sealed)).unwrap_err();
@@ -79,7 +71,7 @@ fn an_unreadable_request_is_refused() {
 
 #[test]
 fn a_config_request_cannot_write_a_row() {
-    let mut world = world_at(5);
+    let mut world = World::new(1);
     put(&mut world, &PutNote::new(1, "a")).unwrap();
     let before = world.image.clone();
     let MetadataRecord::Config { resource, key, .. } = MetadataRecord::remove_row::<Note>(&1)
@@ -96,7 +88,7 @@ fn a_config_request_cannot_write_a_row() {
 #[test]
 fn the_carriers_match_their_golden_bytes() {
     let request = PutNote::new(1, "a").to_request();
-    let reply = world_at(5).call(request.clone()).unwrap();
+    let reply = World::new(1).call(request.clone()).unwrap();
     let ControllerReply::Operation { reply, .. } = reply else { panic!("{reply:?}") };
     let reply = ControllerReply::Operation { reply, index: 7 };
     Golden::new("envelope-controller")

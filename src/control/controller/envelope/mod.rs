@@ -1,8 +1,8 @@
 //! Enveloped controller requests: versioned requests that are serialised inside an existing request type, the carrier.
 //! New kinds of request belong here.
 //!
-//! The carrier is a `ReportOffline` without a node id, which no Kafka API or HTTP route can produce and which older
-//! releases refuse. The reply is carried by an `Operation` reply, which has a metadata index. Enveloped requests are
+//! The carrier is a `ReportOffline` without a node id, which no Kafka API or HTTP route can produce.
+//! The reply is carried by an `Operation` reply, which has a metadata index. Enveloped requests are
 //! therefore handled like all others: they are forwarded to the controller, deduplicated by idempotency key, checked
 //! against the format level, and can wait until all brokers have applied the result.
 //!
@@ -72,6 +72,8 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<ChangeSyncQuorums>(),
     #[cfg(any(test, feature = "testing"))]
     request::<testing::PutNote>(),
+    #[cfg(any(test, feature = "testing"))]
+    request::<crate::protocol::envelope::testing::Unfinalized>(),
 ]);
 
 const KEY: &str = "/envelope";

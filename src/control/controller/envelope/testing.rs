@@ -1,4 +1,4 @@
-//! A controller request that exists only in unit tests.
+//! Controller requests that exist only in unit tests.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ use crate::controller::{DecisionContext, Refusal};
 use crate::metadata::envelope::testing::Note;
 use crate::metadata::security::AclOperation;
 use crate::metadata::{MetadataImage, MetadataRecord};
-use crate::protocol::envelope::testing::schema;
+use crate::protocol::envelope::testing::{Unfinalized, schema};
 use crate::protocol::envelope::{Message, Schema};
 
 /// A test request that writes a note and returns the text that it replaced. Only nodes may write note 0.
@@ -55,5 +55,30 @@ impl Request for PutNote {
         }
         let record = MetadataRecord::put_row(&self.id, &Note::new(&self.text, Some(principal)));
         Ok((vec![record], image.rows::<Note>().get(&self.id).map(|note| note.text)))
+    }
+}
+
+impl Request for Unfinalized {
+    type Reply = ();
+
+    fn access(&self) -> Access {
+        Access::AnyClient
+    }
+
+    fn is_change(&self) -> bool {
+        false
+    }
+
+    fn summary(&self) -> String {
+        "do nothing".to_owned()
+    }
+
+    fn decide(
+        &self,
+        _: &MetadataImage,
+        _: &DecisionContext<'_>,
+        _: &str,
+    ) -> Result<(Vec<MetadataRecord>, ()), Refusal> {
+        Ok((Vec::new(), ()))
     }
 }

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::metadata::demotion::{OUTCOMES_LEVEL, Symptom, schema};
+use crate::metadata::demotion::{Symptom, schema};
 use crate::metadata::incomplete::IncompleteReplicas;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::{BrokerEpoch, MetadataIndex, NodeId, TimestampMs, TopicIdPartition};
 
-/// A node's health report to the active controller, sent about three times per broker session timeout. It is answered
-/// with an `Option<Standing>`.
+/// The part of a [`WorkReportV2`] that tells how the node's work progresses.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkReport {
     pub applied_index: MetadataIndex,
@@ -23,12 +22,8 @@ pub struct WorkReport {
     pub callers: BTreeSet<NodeId>,
 }
 
-impl Message for WorkReport {
-    const SCHEMA: Schema = schema("WorkReport", 1);
-}
-
-/// A node's periodic health report to the active controller. It replaces [`WorkReport`] from cluster format version 8
-/// on, and is answered with an `Option<(Standing, Option<Permit>)>`.
+/// A node's health report to the active controller, sent about three times per broker session timeout. It is answered
+/// with an `Option<(Standing, Option<Permit>)>`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkReportV2 {
     pub work: WorkReport,
@@ -37,7 +32,7 @@ pub struct WorkReportV2 {
 }
 
 impl Message for WorkReportV2 {
-    const SCHEMA: Schema = Schema { version: 2, level: OUTCOMES_LEVEL, ..WorkReport::SCHEMA };
+    const SCHEMA: Schema = Schema { version: 2, level: 8, ..schema("WorkReport", 1) };
 }
 
 /// The part of a node's periodic health report to the controller that says whether its broker can serve clients.

@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::controller::envelope::{Access, Request};
-use crate::controller::sweep::{Sweep, Unclean};
+use crate::controller::sweep::Sweep;
 use crate::controller::{DecisionContext, Refusal, brokers};
 use crate::metadata::demotion::{Demotion, schema};
 use crate::metadata::incomplete::IncompleteReplicas;
@@ -25,7 +25,7 @@ pub enum Ruling {
     BucketFault(NodeId),
     EndBucketFault(NodeId),
     /// Records, for each partition, the replicas that lack the oldest records of their leader's log; `None` clears the
-    /// list. Needs level 8 of the cluster's on-disk and wire format.
+    /// list.
     Incomplete(Vec<(TopicIdPartition, Option<IncompleteReplicas>)>),
 }
 
@@ -47,7 +47,7 @@ impl Reroute {
         // A member of the ELR is elected from an empty ISR, as after a fencing.
         wanted.isr.retain(|it| old.isr.contains(&self.leader) && Some(*it) != self.leaving);
         let acceptable = |node| node == self.leader && image.is_active(node);
-        let sweep = Sweep { unclean: Unclean::Never, ..Sweep::new(image, &acceptable) };
+        let sweep = Sweep::new(image, &acceptable);
         let record = sweep.change(self.partition, old, wanted, image.min_isr(&topic.name));
         record.filter(|it| !brokers::is_leaderless(it))
     }

@@ -10,8 +10,8 @@ use crate::controller::envelope::{Access, Request};
 use crate::controller::request::{invalid, refuse};
 use crate::controller::{DecisionContext, RECORDS_MAX, Refusal, protection};
 use crate::metadata::link::{
-    ADDITIONS_LEVEL, AddedOptions, Intent, Link, LinkAdditions, LinkOptions, LinkedAcl, LinkedRole,
-    LinkedSetting, Mirror, MirrorTopic, RoleSync, Setting, SourceAccess, Start, schema,
+    AddedOptions, Intent, Link, LinkAdditions, LinkOptions, LinkedAcl, LinkedRole, LinkedSetting,
+    Mirror, MirrorTopic, RoleSync, Setting, SourceAccess, Start, schema,
 };
 use crate::metadata::security::AclOperation;
 use crate::metadata::topic_use::TopicUse;
@@ -69,7 +69,7 @@ pub enum LinkChange {
     Delete,
 }
 
-/// The fields of a cluster link change that need level 7 of the cluster's on-disk and protocol format.
+/// The fields of a cluster link change that [`ChangeLink`] has no room for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddedChange {
     pub options: Option<AddedOptions>,
@@ -91,7 +91,7 @@ pub struct AddedChange {
 pub struct ChangeLinkV2(pub ChangeLink, pub AddedChange);
 
 impl Message for ChangeLinkV2 {
-    const SCHEMA: Schema = Schema { version: 2, level: ADDITIONS_LEVEL, ..ChangeLink::SCHEMA };
+    const SCHEMA: Schema = Schema { version: 2, level: 7, ..ChangeLink::SCHEMA };
 }
 
 impl Request for ChangeLinkV2 {
@@ -226,7 +226,7 @@ impl ChangeLink {
             .retain(|it| link.pending.contains_key(it) && !added.starts.contains_key(it));
         additions.truncates.extend(added.truncates.iter().cloned());
         let is_deleted = matches!(self.change, LinkChange::Delete);
-        let next = (!is_deleted && image.format_level() >= ADDITIONS_LEVEL).then_some(additions);
+        let next = (!is_deleted).then_some(additions);
         match next {
             _ if image.rows().get(name) == next => {}
             Some(next) => edit.records.push(MetadataRecord::put_row(name, &next)),

@@ -6,8 +6,7 @@ use super::*;
 use crate::codec::testing::Golden;
 use crate::controller::envelope::Request;
 use crate::controller::test_support::{CLUSTER, World};
-use crate::metadata::envelope::testing::level_record;
-use crate::metadata::link::{CutOver, Intent, LINK_LEVEL, SourceAccess};
+use crate::metadata::link::{CutOver, Intent, SourceAccess};
 use crate::metadata::security::{
     AclBinding, AclOperation, AclPermission, PatternType, ResourceType, SecurityRecord,
 };
@@ -31,12 +30,6 @@ fn create(source_cluster_id: String) -> LinkChange {
     LinkChange::Create { access, source_cluster_id, options, pending }
 }
 
-fn world_at(level: i16) -> World {
-    let mut world = World::new(3);
-    apply(&mut world.image, vec![level_record(level)]);
-    world
-}
-
 /// Sends `SyncTopics` for a source topic `t` with these leader epochs and configs. A new mirror gets the id `uuid(id)`.
 fn sync(
     world: &mut World,
@@ -56,7 +49,7 @@ fn sync(
 }
 
 fn mirroring() -> World {
-    let mut world = world_at(LINK_LEVEL);
+    let mut world = World::new(3);
     change(&mut world, create(SOURCE.to_owned())).unwrap();
     sync(&mut world, 1, &[50], &[("retention.ms", "7")]).unwrap();
     world
@@ -82,10 +75,8 @@ fn stop() -> LinkChange {
 }
 
 #[test]
-fn a_link_needs_its_format_level_and_another_cluster() {
-    let early = change(&mut world_at(LINK_LEVEL - 1), create(SOURCE.to_owned())).unwrap_err();
-    assert_eq!(early.code, ErrorCode::UnsupportedVersion);
-    let own = change(&mut world_at(LINK_LEVEL), create(uuid(CLUSTER).to_string())).unwrap_err();
+fn a_link_needs_another_cluster_and_a_free_name() {
+    let own = change(&mut World::new(3), create(uuid(CLUSTER).to_string())).unwrap_err();
     assert!(own.message.contains("is this cluster"), "{own}");
     let twice = change(&mut mirroring(), create(SOURCE.to_owned())).unwrap_err();
     assert_eq!(twice.code, ErrorCode::DuplicateResource);
@@ -111,7 +102,7 @@ fn a_mirror_counts_as_compacted_after_its_source_has_turned_compaction_off() {
 
 #[test]
 fn a_local_topic_of_the_same_name_is_left_alone() {
-    let mut world = world_at(LINK_LEVEL);
+    let mut world = World::new(3);
     world.create("t", 1, &[&[1]]);
     change(&mut world, create(SOURCE.to_owned())).unwrap();
     let refusal = sync(&mut world, 2, &[0, 0], &[]).unwrap_err();

@@ -10,7 +10,7 @@ use crate::controller::request::invalid;
 use crate::controller::roles::replace_role;
 use crate::controller::{DecisionContext, Refusal};
 use crate::metadata::link::{LinkedAcl, LinkedRole, Moved, RoleSync};
-use crate::metadata::roles::{ROLE, ROLES_LEVEL};
+use crate::metadata::roles::ROLE;
 use crate::metadata::security::AclBinding;
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Message, Schema};
@@ -26,7 +26,7 @@ pub struct ChangeLinkV3 {
 }
 
 impl Message for ChangeLinkV3 {
-    const SCHEMA: Schema = Schema { version: 3, level: ROLES_LEVEL, ..ChangeLinkV2::SCHEMA };
+    const SCHEMA: Schema = Schema { version: 3, level: 8, ..ChangeLinkV2::SCHEMA };
 }
 
 impl Request for ChangeLinkV3 {
@@ -77,7 +77,7 @@ pub struct SyncRole {
 }
 
 impl Message for SyncRole {
-    const SCHEMA: Schema = Schema { name: "SyncRole", number: 151, version: 1, level: ROLES_LEVEL };
+    const SCHEMA: Schema = Schema { name: "SyncRole", number: 151, version: 1, level: 8 };
 }
 
 impl Request for SyncRole {

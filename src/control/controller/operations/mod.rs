@@ -22,9 +22,7 @@ pub use self::request::{
     BrokerLoad, BrokerOutlook, DiskUsage, NewOperation, OperationPlan, OperationReply,
     OperationRequest, StopCheck,
 };
-pub use self::warnings::{
-    ReplicaChange, VOTER_LEAVES, move_warnings, vote_warnings, voters_wanted,
-};
+pub use self::warnings::{ReplicaChange, move_warnings, vote_warnings, voters_wanted};
 
 use self::draft::Draft;
 use super::request::refuse;

@@ -7,16 +7,15 @@ use crate::controller::{
     AlterPartition, AlterPartitionRequest, ControllerReply, ControllerRequest, Reassignment,
     Refusal, TopicSelector,
 };
-use crate::metadata::operations::{OPERATIONS_LEVEL, Operation, OperationGoal, OperationState};
+use crate::metadata::MetadataImage;
+use crate::metadata::operations::{Operation, OperationGoal, OperationState};
 use crate::metadata::test_support::{nodes, uuid};
 use crate::metadata::wanted_factor::WantedFactor;
-use crate::metadata::{FORMAT_FEATURE, MetadataImage, supported_features};
 use crate::protocol::ErrorCode;
 use crate::types::{BrokerEpoch, ConfigResource, NodeId, TopicIdPartition};
 
 fn world(brokers: i32, replicas: &[&[i32]]) -> World {
     let mut world = World::new(brokers);
-    world.image.features.insert(FORMAT_FEATURE.to_owned(), OPERATIONS_LEVEL);
     world.create("a", 1, replicas);
     world
 }
@@ -114,7 +113,6 @@ fn a_decommission_moves_in_waves_and_ends_when_the_node_has_left_the_quorum() {
     assert_eq!(world.advance(&[], &[]).state, OperationState::Done);
 
     let mut request = register_request(1, 1);
-    request.registration.features = supported_features();
     assert_eq!(
         world.refused(ControllerRequest::RegisterBroker(request.clone())),
         ErrorCode::InvalidRegistration
@@ -154,27 +152,23 @@ fn a_leaving_broker_gets_no_new_replicas_until_the_operation_is_cancelled() {
 
 #[test]
 fn a_topic_remembers_the_factor_that_a_decommission_has_cost_it_until_it_is_purged() {
-    for (level, wanted) in [(7, None), (8, Some(WantedFactor(3)))] {
-        let mut world = world(3, &[&[1]]);
-        world.image.features.insert(FORMAT_FEATURE.to_owned(), level);
-        world.decommission(1, None);
-        let topics = vec![creatable("b", 2)];
-        world.call(ControllerRequest::CreateTopics { topics, validate_only: false }).unwrap();
-        assert_eq!(world.image.topic("b").unwrap().replication_factor(), 2);
-        assert_eq!(world.image.rows::<WantedFactor>().get(&uuid(2)), wanted);
-        let topics = vec![TopicSelector::Id(uuid(2))];
-        world.call(ControllerRequest::DeleteTopics { topics }).unwrap();
-        assert_eq!(world.image.rows::<WantedFactor>().get(&uuid(2)), wanted);
-        if level == 8 {
-            let purge = crate::controller::deleted::PurgeTopic {
-                topic_id: uuid(2),
-                former_name: "b".into(),
-                is_dry_run: false,
-            };
-            world.call(crate::controller::envelope::Request::to_request(&purge)).unwrap();
-        }
-        assert!(world.image.rows::<WantedFactor>().is_empty());
-    }
+    let wanted = Some(WantedFactor(3));
+    let mut world = world(3, &[&[1]]);
+    world.decommission(1, None);
+    let topics = vec![creatable("b", 2)];
+    world.call(ControllerRequest::CreateTopics { topics, validate_only: false }).unwrap();
+    assert_eq!(world.image.topic("b").unwrap().replication_factor(), 2);
+    assert_eq!(world.image.rows::<WantedFactor>().get(&uuid(2)), wanted);
+    let topics = vec![TopicSelector::Id(uuid(2))];
+    world.call(ControllerRequest::DeleteTopics { topics }).unwrap();
+    assert_eq!(world.image.rows::<WantedFactor>().get(&uuid(2)), wanted);
+    let purge = crate::controller::deleted::PurgeTopic {
+        topic_id: uuid(2),
+        former_name: "b".into(),
+        is_dry_run: false,
+    };
+    world.call(crate::controller::envelope::Request::to_request(&purge)).unwrap();
+    assert!(world.image.rows::<WantedFactor>().is_empty());
 }
 
 #[test]

@@ -45,7 +45,7 @@ pub enum OperationRequest {
         members: BTreeSet<NodeId>,
     },
     /// Lists the cluster's operations, such as balances and decommissions. Like `CheckStop` and `ListUnderMinIsr`, it
-    /// is answered by the receiving node, whatever the cluster's format version.
+    /// is answered by the receiving node.
     List,
     CheckStop {
         node_id: NodeId,

@@ -7,9 +7,6 @@ use crate::types::NodeId;
 use crate::types::gather::Gather;
 use crate::types::text::{count, nodes};
 
-/// A phrase in the warning that a quorum voter is being decommissioned. Callers recognise the warning by it.
-pub const VOTER_LEAVES: &str = "votes on metadata";
-
 /// New replicas for one partition.
 #[derive(Debug)]
 pub struct ReplicaChange<'a> {
@@ -59,8 +56,10 @@ pub fn vote_warnings(voters: &[NodeId], leaving: &[NodeId], spares: usize) -> Ve
     let staying = voters.len() - voting.len();
     let after = staying + spares.min(voters_wanted(voters.len()).saturating_sub(staying));
     let successor = if after > staying { "another" } else { "no other" };
-    let mut warnings =
-        vec![format!("node {} {VOTER_LEAVES}; {successor} node takes that vote", nodes(&voting))];
+    let mut warnings = vec![format!(
+        "node {} votes on metadata; {successor} node takes that vote",
+        nodes(&voting)
+    )];
     let tolerated = |voters: usize| voters.saturating_sub(1) / 2;
     if tolerated(after) < tolerated(voters.len()) {
         warnings.push(format!(

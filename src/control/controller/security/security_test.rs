@@ -6,17 +6,15 @@ use crate::controller::{
     ConfigChange, ConfigOperation, ControllerCall, ControllerRequest, DecisionRequest,
     check_topic_name,
 };
+use crate::metadata::MetadataDelta;
 use crate::metadata::security::ScramMechanism::{Sha256, Sha512};
 use crate::metadata::security::*;
-use crate::metadata::{FORMAT_FEATURE, MetadataDelta};
 use crate::types::ConfigResource;
 
 const OK: ErrorCode = ErrorCode::None;
 
 fn world() -> World {
-    let mut world = World::new(1);
-    world.image.features.insert(FORMAT_FEATURE.to_owned(), SECURITY_LEVEL);
-    world
+    World::new(1)
 }
 
 fn ask(
@@ -296,14 +294,4 @@ fn only_snapshots_carry_the_tables_and_config_requests_cannot_reach_them() {
         assert!(format!("{reply:?}").contains("UnknownTopicOrPartition"), "{reply:?}");
     }
     assert_eq!(world.image.configs, image.configs);
-}
-
-#[test]
-fn level_2_refuses_changes_and_names_the_command() {
-    let mut world = world();
-    world.image.features.insert(FORMAT_FEATURE.to_owned(), 2);
-    let request = SecurityRequest::CreateAcls(vec![acl("orders", PatternType::Literal)]);
-    let refusal = world.call(ControllerRequest::Security(request)).unwrap_err();
-    assert_eq!(refusal.code, ErrorCode::UnsupportedVersion);
-    assert!(refusal.message.contains("kontiki cluster upgrade finalize"), "{refusal}");
 }

@@ -6,7 +6,6 @@ use crate::metadata::security::{
 };
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::ErrorCode::{DuplicateResource, ResourceNotFound, UnacceptableCredential};
-use crate::protocol::envelope::Message;
 
 const SALT_SIZE_MAX: usize = 1024;
 
@@ -76,8 +75,7 @@ pub(super) fn origin(
         return present.map(|_| MetadataRecord::remove_row::<CredentialOrigin>(&key));
     }
     let is_new = !only_removes && image.scram_credential(user, *mechanism).is_none();
-    (is_new && image.format_level() >= CredentialOrigin::SCHEMA.level)
-        .then(|| MetadataRecord::put_row(&key, &CredentialOrigin(image.index)))
+    is_new.then(|| MetadataRecord::put_row(&key, &CredentialOrigin(image.index)))
 }
 
 impl UserSeed {

@@ -13,7 +13,7 @@ use super::brokers::provisional_index;
 use super::envelope::{Access, Request};
 use super::sweep::Sweep;
 use super::{DecisionContext, Refusal};
-use crate::metadata::sync_quorum::{SYNC_QUORUM_LEVEL, SyncQuorum};
+use crate::metadata::sync_quorum::SyncQuorum;
 use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::{LeaderEpoch, MetadataIndex, NodeId, TopicIdPartition};
@@ -34,8 +34,7 @@ pub struct QuorumChange {
 pub struct ChangeSyncQuorums(pub BTreeMap<TopicIdPartition, QuorumChange>);
 
 impl Message for ChangeSyncQuorums {
-    const SCHEMA: Schema =
-        Schema { name: "ChangeSyncQuorums", number: 170, version: 1, level: SYNC_QUORUM_LEVEL };
+    const SCHEMA: Schema = Schema { name: "ChangeSyncQuorums", number: 170, version: 1, level: 8 };
 }
 
 impl Request for ChangeSyncQuorums {

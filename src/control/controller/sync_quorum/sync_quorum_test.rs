@@ -6,9 +6,7 @@ use crate::controller::test_support::World;
 use crate::controller::{
     ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, Reassignment, TopicSelector,
 };
-use crate::metadata::FORMAT_FEATURE;
 use crate::metadata::deleted::UNDELETE_WINDOW;
-use crate::metadata::sync_quorum::SYNC_REPLICAS;
 use crate::metadata::test_support::{nodes, uuid};
 use crate::types::ConfigResource;
 
@@ -18,7 +16,6 @@ fn id() -> TopicIdPartition {
 
 fn world() -> World {
     let mut world = World::new(3);
-    world.image.features.insert(FORMAT_FEATURE.to_owned(), SYNC_QUORUM_LEVEL);
     world.create("t", 7, &[&[1, 2, 3]]);
     world
 }
@@ -91,18 +88,6 @@ fn a_purged_topic_leaves_no_row() {
     let topics = vec![TopicSelector::Name("t".to_owned())];
     world.call(ControllerRequest::DeleteTopics { topics }).unwrap();
     assert!(world.image.rows::<SyncQuorum>().is_empty());
-}
-
-#[test]
-fn the_config_needs_format_level_8() {
-    for resource in [ConfigResource::Topic("t".into()), ConfigResource::Cluster] {
-        let mut world = world();
-        world.image.features.insert(FORMAT_FEATURE.to_owned(), 7);
-        let refusal = set(&mut world, resource.clone(), SYNC_REPLICAS, "majority").unwrap_err();
-        assert!(refusal.message.contains("upgrade finalize"), "{refusal}");
-        world.image.features.insert(FORMAT_FEATURE.to_owned(), 8);
-        set(&mut world, resource, SYNC_REPLICAS, "majority").unwrap();
-    }
 }
 
 #[test]

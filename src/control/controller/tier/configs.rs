@@ -4,12 +4,11 @@
 use std::sync::Arc;
 
 use crate::controller::Refusal;
-use crate::controller::formats::require_level;
 use crate::controller::request::refuse;
 use crate::metadata::config::{list_items, topic_def};
 use crate::metadata::tier::{
     COPY_DISABLE, COPY_LAG_BYTES, COPY_LAG_MS, DELETE_ON_DISABLE, ENABLE, LOCAL_BYTES, LOCAL_MS,
-    OnceCompacted, TIER_LEVEL, Tier,
+    OnceCompacted, Tier,
 };
 use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
@@ -80,8 +79,7 @@ fn check_cluster(image: &MetadataImage, topic: &str) -> Result<(), Refusal> {
             "{ENABLE}: tiered storage is disabled on broker {brokers}; set remote.storage.url on every broker"
         ));
     }
-    require_level(image, TIER_LEVEL)
-        .or_else(|refusal| invalid(format!("{ENABLE}: {}", refusal.message)))
+    Ok(())
 }
 
 fn default<'a>(image: &'a MetadataImage, key: &str) -> Option<&'a str> {
@@ -141,7 +139,7 @@ pub(in crate::controller) fn follow_compaction<'a>(
 ) -> Vec<MetadataRecord> {
     let (by_default, by_default_after) = (image.compacts_by_default(), after.compacts_by_default());
     let is_unchanged = image.configs.ptr_eq(&after.configs) && by_default == by_default_after;
-    if is_unchanged || image.format_level() < TIER_LEVEL {
+    if is_unchanged {
         return Vec::new();
     }
     let ended = topics.into_iter().filter(|topic| {

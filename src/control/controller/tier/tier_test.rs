@@ -7,19 +7,18 @@ use crate::controller::{
     ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, TopicSelector,
 };
 use crate::metadata::config::StaticConfig;
-use crate::metadata::envelope::testing::level_record;
 use crate::metadata::test_support::{apply, uuid};
 use crate::metadata::tier::{
     COPY_DISABLE, COPY_LAG_MS, DELETE_ON_DISABLE, ENABLE, Kind, LOCAL_MS, ObjectId, Part,
-    TIER_LEVEL, advertise_bucket,
+    advertise_bucket,
 };
 use crate::types::ConfigResource;
 
 const ID: TopicIdPartition = TopicIdPartition { topic_id: Uuid([1; 16]), partition: 0 };
 
-/// A cluster at metadata format version `level`, with the topic `t` on two brokers. The first `with_bucket` of them
-/// have a tiered storage bucket. A third broker has none, and is fenced.
-fn world(level: i16, with_bucket: i32) -> World {
+/// A cluster with the topic `t` on two brokers. The first `with_bucket` of them have a tiered storage bucket. A third
+/// broker has none, and is fenced.
+fn world(with_bucket: i32) -> World {
     let mut world = World::new(0);
     for node_id in 1..=2 {
         let mut request = register_request(node_id, 0);
@@ -30,7 +29,6 @@ fn world(level: i16, with_bucket: i32) -> World {
         world.unfence(node_id).unwrap();
     }
     world.call(ControllerRequest::RegisterBroker(register_request(3, 0))).unwrap();
-    apply(&mut world.image, vec![level_record(level)]);
     world.create("t", 1, &[&[1, 2]]);
     world
 }
@@ -59,7 +57,7 @@ fn alter(
 }
 
 fn tiered() -> World {
-    let mut world = world(TIER_LEVEL, 2);
+    let mut world = world(2);
     configure(&mut world, &[(ENABLE, "true")]).unwrap();
     world
 }
@@ -164,10 +162,9 @@ fn an_upload_from_before_tiering_was_turned_off_is_never_committed() {
 }
 
 #[test]
-fn tiering_needs_its_format_level_and_a_bucket_on_every_live_broker() {
+fn tiering_needs_a_bucket_on_every_live_broker() {
     let enable = |world: &mut World| configure(world, &[(ENABLE, "true")]);
-    assert!(enable(&mut world(TIER_LEVEL - 1, 2)).unwrap_err().contains("level"));
-    let mut partly = world(TIER_LEVEL, 1);
+    let mut partly = world(1);
     assert!(enable(&mut partly).unwrap_err().contains("disabled on broker 2"));
     partly.fence(2);
     assert_eq!(enable(&mut partly), Ok(()));
@@ -220,7 +217,7 @@ fn a_topic_counts_as_compacted_until_it_is_deleted_wherever_its_policy_was_set()
         (ConfigResource::Cluster, "log.cleanup.policy"),
         (ConfigResource::Broker(NodeId(2)), "log.cleanup.policy"),
     ] {
-        let mut world = world(TIER_LEVEL, 2);
+        let mut world = world(2);
         let steps = [("delete", false, 0), ("compact,delete", true, 0), ("delete", true, 1)];
         for (policy, is_compacted, rows) in steps {
             alter(&mut world, resource.clone(), &[(key, policy)]).unwrap();
@@ -241,23 +238,12 @@ fn a_static_default_that_ends_marks_the_topics_that_had_it() {
     StaticConfig::new(&settings.into()).advertise(&mut request.registration.features);
     world.call(ControllerRequest::RegisterBroker(request)).unwrap();
     world.unfence(1).unwrap();
-    apply(&mut world.image, vec![level_record(TIER_LEVEL)]);
     world.create("t", 1, &[&[1]]);
     configure(&mut world, &[("cleanup.policy", "delete")]).unwrap();
     world.create("inherits", 2, &[&[1]]);
-    let mut request = register_request(2, 0);
-    request.registration.features.insert("metadata.version".to_owned(), (1, TIER_LEVEL));
-    world.call(ControllerRequest::RegisterBroker(request)).unwrap();
+    world.call(ControllerRequest::RegisterBroker(register_request(2, 0))).unwrap();
     world.create("later", 3, &[&[1]]);
     assert_eq!([1, 2, 3].map(|id| world.image.was_ever_compacted(uuid(id))), [true, true, false]);
-}
-
-#[test]
-fn compaction_can_be_turned_off_below_the_level_of_tiered_storage() {
-    let mut world = world(TIER_LEVEL - 1, 2);
-    for policy in ["compact", "delete"] {
-        assert_eq!(configure(&mut world, &[("cleanup.policy", policy)]), Ok(()));
-    }
 }
 
 #[test]
@@ -270,7 +256,7 @@ fn the_request_matches_its_golden_bytes() {
 
 #[test]
 fn only_the_leader_records_damage_and_it_goes_with_the_topic() {
-    let mut world = world(DamagedObjects::SCHEMA.level, 2);
+    let mut world = world(2);
     let TierChange::Commit { row, .. } = commit(0, 10) else { unreachable!() };
     let damaged = DamagedObjects([(row.root.unwrap().id, "missing".to_owned())].into());
     let sound = DamagedObjects::default();

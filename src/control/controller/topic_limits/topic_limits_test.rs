@@ -11,7 +11,6 @@ use crate::controller::{
     ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, CreatableTopic, DiskUsage,
     MorePartitions, NewOperation, OperationRequest, Reassignment, TopicSelector,
 };
-use crate::metadata::FORMAT_FEATURE;
 use crate::metadata::link::{Link, LinkOptions, SourceAccess, Start};
 use crate::metadata::operations::OperationGoal;
 use crate::metadata::test_support::{apply, nodes, uuid};
@@ -31,9 +30,7 @@ fn partitions(max: u32) -> Limits {
 }
 
 fn world() -> World {
-    let mut world = World::new(3);
-    world.image.features.insert(FORMAT_FEATURE.to_owned(), Limits::SCHEMA.level);
-    world
+    World::new(3)
 }
 
 fn send<R: Request>(world: &mut World, request: &R) -> Result<R::Reply, Refusal> {
@@ -351,9 +348,6 @@ fn limits_are_set_and_lifted_one_by_one_and_name_the_topics_that_exceed_them() {
     }
     send(&mut world, &lifting(LimitKind::MinReplicationFactor)).unwrap();
     assert!(world.image.rows::<Limits>().is_empty() && world.image.topics == topics);
-
-    world.image.features.insert(FORMAT_FEATURE.to_owned(), Limits::SCHEMA.level - 1);
-    assert_eq!(world.refused(setting("p.", TEN_DAYS).to_request()), ErrorCode::UnsupportedVersion);
 }
 
 #[test]

@@ -134,7 +134,7 @@ impl GroupShard {
                 ids.iter().filter(|id| known.contains_key(id)).map(|id| id.topic_id),
             );
             topics.dedup();
-            let (changes, results) = self.delete_share_offsets(group, &topics, context);
+            let (changes, results) = self.delete_share_offsets(group, &topics);
             return (
                 changes,
                 Linked::of_share(results.map(drop).map_err(|it| it.code), Linked::Copied),

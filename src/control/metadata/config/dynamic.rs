@@ -133,17 +133,8 @@ impl MetadataImage {
         if let Some(def) = super::group_defs::defaulted_by(key) {
             self.validate_bounded(def, key, value)?;
         }
-        let canonical = canonical(setting, key, value).map_err(|reason| {
-            InvalidConfig(format!("{value:?} is not valid for {key}: {reason}"))
-        })?;
-        // Such a node would ignore the value and, as the active controller, refuse to delete it.
-        match self.brokers.iter().find(|(_, node)| *node.registration.format_levels().end() < 2) {
-            Some((id, _)) => Err(InvalidConfig(format!(
-                "{key} cannot be changed at run time while node {id} runs an older release; \
-                 upgrade that node first"
-            ))),
-            None => Ok(canonical),
-        }
+        canonical(setting, key, value)
+            .map_err(|reason| InvalidConfig(format!("{value:?} is not valid for {key}: {reason}")))
     }
 }
 
@@ -224,10 +215,11 @@ mod tests {
     }
 
     #[test]
-    fn new_keys_wait_until_no_node_runs_an_older_release() {
-        let image = image_with_brokers(1);
-        let refused = image.validate_broker(&BROKER, "max.connections", "5").unwrap_err();
-        assert!(refused.0.contains("node 1 runs an older release"), "{refused}");
+    fn the_registration_of_an_old_release_does_not_block_a_change() {
+        let mut image = image_with_brokers(1);
+        let broker = std::sync::Arc::make_mut(image.brokers.get_mut(&NodeId(1)).unwrap());
+        broker.registration.features.clear();
+        assert_eq!(image.validate_broker(&BROKER, "max.connections", "5"), Ok("5".to_owned()));
         assert_eq!(image.validate_broker(&BROKER, "log.retention.ms", "-5"), Ok("-1".to_owned()));
     }
 }

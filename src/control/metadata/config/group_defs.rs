@@ -5,7 +5,6 @@
 
 use super::defs::ConfigKind::{Boolean, Choice, Int, List, Long};
 use super::defs::{ConfigDef, config};
-use crate::metadata::GROUP_TYPES_LEVEL;
 
 /// The definitions of all group configs, sorted by name.
 pub(super) fn group_defs() -> &'static [ConfigDef] {
@@ -22,12 +21,9 @@ pub(super) fn defaulted_by(setting: &str) -> Option<&'static ConfigDef> {
     GROUP_DEFS.iter().find(|def| def.cluster_name == Some(setting))
 }
 
-/// The cluster format level (on-disk and protocol version) from which the group config `name` can be set.
-pub(crate) fn group_config_level(name: &str) -> i16 {
-    match name {
-        "consumer.heartbeat.interval.ms" | "consumer.session.timeout.ms" => 1,
-        _ => GROUP_TYPES_LEVEL,
-    }
+/// Whether the broker's default for the group config `name` applies even if it lies outside the bounds.
+pub(super) fn has_unbounded_default(name: &str) -> bool {
+    matches!(name, "consumer.heartbeat.interval.ms" | "consumer.session.timeout.ms")
 }
 
 /// Returns true for a config that Kafka treats as internal: it is described only for a group that sets it.

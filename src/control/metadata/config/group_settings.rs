@@ -8,7 +8,7 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
 use super::StaticConfig;
-use super::group_defs::{bound_settings, group_config_level, group_def};
+use super::group_defs::{bound_settings, group_def, has_unbounded_default};
 use super::resolved_group::ResolvedGroup;
 use crate::metadata::MetadataImage;
 use crate::types::{ConfigResource, NodeId, settings};
@@ -97,8 +97,7 @@ impl GroupSettings {
             image.configs.get(&ConfigResource::Group(group.into())).and_then(|it| it.get(key));
         let value = match (own, def.cluster_name.filter(|_| def.implemented)) {
             (Some(own), _) => own,
-            // The broker's timeouts for consumer groups have always been allowed outside the bounds.
-            (None, Some(name)) if group_config_level(key) == 1 => {
+            (None, Some(name)) if has_unbounded_default(key) => {
                 return self.broker_text(image, name);
             }
             (None, Some(name)) => self.broker_text(image, name),

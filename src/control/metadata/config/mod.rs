@@ -40,7 +40,6 @@ pub use dynamic::{CLEANER_MEMORY, CLEANER_RATE, IO_THREADS, IO_THREADS_MAX, PROD
 pub(crate) use dynamic::check_scope;
 pub use entry::{ConfigEntry, Synonym};
 pub use group_defs::bound_settings;
-pub(crate) use group_defs::group_config_level;
 pub use group_settings::GroupSettings;
 pub use resolved_group::{DeadLetterValues, OffsetReset, ResolvedGroup, ShareValues};
 pub(crate) use resolved_group::StreamsValues;

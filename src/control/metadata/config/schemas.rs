@@ -6,7 +6,6 @@ use crate::types::ConfigResource;
 use crate::types::settings::keys::{REGISTRY_LEVEL, REGISTRY_LISTENERS, REGISTRY_TAKEOVER};
 
 pub const SCHEMAS_TOPIC: &str = "_schemas";
-pub const SCHEMAS_LEVEL: i16 = 7;
 
 pub(super) const ADVERTISED: [&str; 3] = [REGISTRY_LISTENERS, REGISTRY_LEVEL, REGISTRY_TAKEOVER];
 
@@ -50,7 +49,7 @@ impl std::str::FromStr for SubjectStrategy {
 
 /// Returns true if any broker has a schema registry listener, which turns the registry on for the cluster. Fenced
 /// brokers count, so that a broker failure does not change the result.
-pub fn has_listener(image: &MetadataImage) -> bool {
+pub fn is_on(image: &MetadataImage) -> bool {
     image.static_values(REGISTRY_LISTENERS).any(|it| !it.trim().is_empty())
 }
 
@@ -58,10 +57,6 @@ pub fn has_live_listener(image: &MetadataImage) -> bool {
     let live = image.brokers.values().filter(|it| !it.fenced);
     live.filter_map(|it| it.registration.static_default(REGISTRY_LISTENERS))
         .any(|it| !it.trim().is_empty())
-}
-
-pub fn is_on(image: &MetadataImage) -> bool {
-    image.format_level() >= SCHEMAS_LEVEL && has_listener(image)
 }
 
 /// Whether the built-in schema registry takes over the `_schemas` topic even if another registry has written to it
@@ -101,14 +96,8 @@ pub fn validating_topics(image: &MetadataImage) -> impl Iterator<Item = &str> {
 
 /// The reason why no topic of this cluster can have this schema validation config. `None` if the config is allowed.
 pub fn obstacle(image: &MetadataImage, key: &str, value: &str) -> Option<String> {
-    let remedy = match VALIDATION_CONFIGS.contains(&key) {
-        true if image.format_level() < SCHEMAS_LEVEL => {
-            "run `kontiki cluster upgrade finalize`".to_owned()
-        }
-        true if value == "true" && !has_listener(image) => {
-            format!("set {REGISTRY_LISTENERS} on the brokers")
-        }
-        _ => return None,
-    };
-    Some(format!("{key} needs the built-in schema registry; {remedy}"))
+    let is_blocked = VALIDATION_CONFIGS.contains(&key) && value == "true" && !is_on(image);
+    is_blocked.then(|| {
+        format!("{key} needs the built-in schema registry; set {REGISTRY_LISTENERS} on the brokers")
+    })
 }

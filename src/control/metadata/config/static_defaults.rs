@@ -1,7 +1,7 @@
 //! Topic defaults from the static configuration of nodes.
 //!
-//! A node lists them in the feature map of its registration, as `config:NAME=VALUE`, where older releases store and
-//! ignore them. A broker opens its replicas only with an image that has its current registration, so the defaults apply
+//! A node lists them in the feature map of its registration, as `config:NAME=VALUE`.
+//! A broker opens its replicas only with an image that has its current registration, so the defaults apply
 //! from the first moment, and they end with that registration.
 //!
 //! Invariant: for the keys in [`ELECTION_KEYS`], leaders and the controller derive one value from the same image.

@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 use super::change_notes::{OldValues, RetentionChanged};
 use super::deleted::{EarlyPurges, FormerTopics, SoftDeletion, Undeletion};
 use super::demotion::Demotion;
+use super::format_history::check_row_level;
 use super::incomplete::IncompleteReplicas;
 use super::link::{
     Link, LinkAdditions, LinkedAcl, LinkedRole, LinkedSetting, Mirror, MirrorTopic, RoleSync,
@@ -159,9 +160,8 @@ impl MetadataRecord {
 }
 
 impl RowChange<'_> {
-    /// The cluster format version that this change of a metadata row needs. An undecodable change counts as the newest
-    /// version. If the cluster is at that version, the controller's version check passes, and applying the change fails
-    /// with the decoding error.
+    /// The format level that this change needs. An undecodable change counts as the newest level, so that replay
+    /// refuses it with the decoding error.
     pub(super) fn format_level(&self) -> i16 {
         self.look_up().map_or(FORMAT_LEVEL_MAX, |((schema, _), _)| schema.level)
     }
@@ -195,12 +195,7 @@ impl RowChange<'_> {
     fn check(&self, level: i16) -> Result<(), String> {
         let unreadable = |error| format!("cannot read metadata table {}: {error}", self.number);
         let ((schema, handler), row) = self.look_up().map_err(unreadable)?;
-        if schema.level > level {
-            let Schema { name, level: needed, .. } = schema;
-            return Err(format!(
-                "{name} needs format level {needed} and the cluster is at level {level}"
-            ));
-        }
+        check_row_level(schema, level)?;
         (handler.check)(self.key, row.as_ref()).map_err(unreadable)
     }
 }
@@ -228,11 +223,10 @@ impl MetadataImage {
     /// Validates the versioned metadata rows of an image that was loaded from a snapshot, with the same checks as when
     /// the metadata log is replayed.
     pub(super) fn check_rows(&self) -> Result<(), String> {
-        let level = self.format_level();
         for (resource, rows) in &self.configs {
             let Some(number) = number_of(resource) else { continue };
             for (key, value) in rows {
-                RowChange { number, key, value: Some(value) }.check(level)?;
+                RowChange { number, key, value: Some(value) }.check(self.format_level())?;
             }
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! The options and state that cluster links have from format level 7 on. They are stored in separate rows, because the
-//! layout of the `Link` row cannot change.
+//! The options and state of a cluster link that are stored in separate rows, because the layout of the `Link` row
+//! cannot change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -13,12 +13,9 @@ use crate::metadata::envelope::Row;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
-pub const ADDITIONS_LEVEL: i16 = 7;
-
-/// The envelope schema (name, number and version 1) of a cluster link request or metadata row that needs the cluster's
-/// on-disk and protocol format to be at [`ADDITIONS_LEVEL`].
+/// The schema of the first version of a request or row that format level 7 added to cluster links.
 pub const fn level_7_schema(name: &'static str, number: u16) -> Schema {
-    Schema { name, number, version: 1, level: ADDITIONS_LEVEL }
+    Schema { name, number, version: 1, level: 7 }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +33,7 @@ pub struct AddedOptions {
     /// If this link reverses the direction of an earlier one: the local topics that were that link's source topics.
     /// They keep their local configs.
     pub reversed: BTreeSet<String>,
-    /// It needs format level 8, so it is stored as a [`RoleSync`] row, and sent beside the other options.
+    /// It is stored as a [`RoleSync`] row, and sent beside the other options.
     #[serde(skip)]
     pub syncs_roles: bool,
 }
@@ -60,8 +57,7 @@ impl AddedOptions {
     }
 }
 
-/// The options and state that a cluster link has from cluster format level (on-disk and protocol version) 7 on, stored
-/// under the link's name.
+/// The options and state of a cluster link that its [`Link`] row has no room for, stored under the link's name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkAdditions {
     pub options: AddedOptions,
@@ -122,9 +118,8 @@ impl MetadataImage {
         Some(link)
     }
 
-    /// Returns the additional options and state of cluster link `name`, or a default if none are stored. Clusters at
-    /// format level (on-disk and protocol version) 6 did not record which source topics a link had fenced with ACLs, so
-    /// the default counts every topic that was cut over as fenced by this link.
+    /// Returns the additional options and state of cluster link `name`. A link that was last changed at format level 6
+    /// has no such row, and every topic that it cut over counts as fenced by it.
     pub fn link_additions(&self, name: &str) -> LinkAdditions {
         self.rows().get(&name.to_owned()).unwrap_or_else(|| {
             let fenced = self.link(name).map(|it| it.released).unwrap_or_default();

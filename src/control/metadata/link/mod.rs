@@ -14,9 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-pub use self::additions::{
-    ADDITIONS_LEVEL, AddedOptions, LinkAdditions, Truncation, level_7_schema,
-};
+pub use self::additions::{AddedOptions, LinkAdditions, Truncation, level_7_schema};
 pub use self::mirror::{CutOver, Intent, Mirror, MirrorState, MirrorTopic, SourceEpochs};
 pub use self::options::LinkOptions;
 pub use self::ownership::{LinkedSetting, Moved, Setting, SettingValue};
@@ -28,12 +26,9 @@ use super::security::{AclBinding, SecretBytes};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::{HostPort, NodeId, Offset, TimestampMs, TopicId};
 
-/// The format level that introduced cluster links.
-pub const LINK_LEVEL: i16 = 6;
-
 /// Builds the descriptor (name, type number and layout version 1) of a cluster link request or metadata entry type.
 pub const fn schema(name: &'static str, number: u16) -> Schema {
-    Schema { name, number, version: 1, level: LINK_LEVEL }
+    Schema { name, number, version: 1, level: 6 }
 }
 
 /// How to reach a source cluster.

@@ -53,8 +53,7 @@ pub struct LinkOptions {
     pub follows_start: bool,
     /// The link's bandwidth limit for all brokers together. `None` if unlimited.
     pub bytes_per_second: Option<u64>,
-    /// The link options that need level 7 of the cluster's on-disk and protocol format. They are stored and sent
-    /// separately, because the serialised layout of this struct cannot change.
+    /// These options are stored and sent separately, because the serialised layout of this struct cannot change.
     #[serde(skip)]
     pub added: AddedOptions,
 }

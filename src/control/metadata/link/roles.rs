@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::LinkedSetting;
 use crate::metadata::MetadataImage;
 use crate::metadata::envelope::Row;
-use crate::metadata::roles::ROLES_LEVEL;
 use crate::protocol::envelope::{Message, Schema};
 
 /// Exists for each link with `role.sync.enable=true`. The other rows of a link have released layouts.
@@ -15,7 +14,7 @@ use crate::protocol::envelope::{Message, Schema};
 pub struct RoleSync;
 
 impl Message for RoleSync {
-    const SCHEMA: Schema = Schema { name: "RoleSync", number: 153, version: 1, level: ROLES_LEVEL };
+    const SCHEMA: Schema = Schema { name: "RoleSync", number: 153, version: 1, level: 8 };
 }
 
 impl Row for RoleSync {
@@ -57,8 +56,7 @@ impl LinkedRole {
 }
 
 impl Message for LinkedRole {
-    const SCHEMA: Schema =
-        Schema { name: "LinkedRole", number: 154, version: 1, level: ROLES_LEVEL };
+    const SCHEMA: Schema = Schema { name: "LinkedRole", number: 154, version: 1, level: 8 };
 }
 
 impl Row for LinkedRole {

@@ -1,5 +1,4 @@
-//! The cluster's security metadata: ACLs, SCRAM credentials, client quotas and delegation tokens. It needs version 3 of
-//! the cluster's formats (format level 3).
+//! The cluster's security metadata: ACLs, SCRAM credentials, client quotas and delegation tokens.
 
 mod acl;
 #[cfg(test)]
@@ -23,8 +22,7 @@ pub use scram::{ScramCredential, ScramMechanism, ScramUser};
 pub use secret::SecretBytes;
 pub use token::DelegationToken;
 
-/// The format level (version of the cluster's on-disk and protocol formats) that introduced ACLs, SCRAM credentials,
-/// quotas and delegation tokens.
+/// The format level that introduced [`SecurityRecord`].
 pub const SECURITY_LEVEL: i16 = 3;
 
 /// A change of the security metadata.

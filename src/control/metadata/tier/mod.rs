@@ -25,8 +25,6 @@ use super::{MetadataImage, RegisterBrokerRecord};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::{ClusterId, LeaderEpoch, Offset, TimestampMs, TopicId, TopicIdPartition, Uuid};
 
-/// The cluster format level (on-disk and protocol version) from which tiered storage is available.
-pub(crate) const TIER_LEVEL: i16 = 6;
 /// The entry in a registration's feature map which says that the broker has a bucket. It is never finalised as a
 /// feature.
 const HAS_BUCKET: &str = "remote.storage";
@@ -38,7 +36,7 @@ pub const RESTORED_EPOCH: LeaderEpoch = LeaderEpoch(0);
 
 /// The envelope schema (name, number and version 1) of a tiered storage request or metadata row.
 pub const fn schema(name: &'static str, number: u16) -> Schema {
-    Schema { name, number, version: 1, level: TIER_LEVEL }
+    Schema { name, number, version: 1, level: 6 }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

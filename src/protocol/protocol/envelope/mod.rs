@@ -23,9 +23,8 @@ const WHAT: &str = "envelope";
 /// releases answer such a call with `WireError::Unexpected`.
 pub const FRAME_KIND: Kind = Kind::Hello;
 
-/// The lowest cluster format level (version of the stored and wire formats) that a message kind may require, since
-/// releases up to level 5 cannot read envelopes. Test builds allow level 5, so that tests can finalise the level of
-/// their own kinds.
+/// The lowest format level that a message kind may have, because the releases up to level 5 cannot read envelopes. Test
+/// builds allow level 5, which the test-only kinds have.
 const LEVEL_MIN: i16 = if cfg!(any(test, feature = "testing")) { 5 } else { 6 };
 
 /// Identifies one version of one kind of envelope message.
@@ -37,8 +36,7 @@ pub struct Schema {
     pub number: u16,
     /// The version of the message's layout, starting at 1.
     pub version: u16,
-    /// The format level (version of the stored and wire formats) that the cluster must have finalised before this
-    /// message may be used.
+    /// The format level that the cluster must have finalised before this message may be used.
     pub level: i16,
 }
 
@@ -191,7 +189,17 @@ impl<H> Registry<H> {
 pub mod testing {
     //! Test helpers that build envelopes which no release knows.
 
-    use super::{Schema, Sealed};
+    use serde::{Deserialize, Serialize};
+
+    use super::{Message, Schema, Sealed};
+
+    /// A message of a format level that no cluster has finalised.
+    #[derive(Debug, Serialize, Deserialize)]
+    pub struct Unfinalized;
+
+    impl Message for Unfinalized {
+        const SCHEMA: Schema = Schema { level: i16::MAX, ..schema("Unfinalized", 60_001) };
+    }
 
     pub const fn schema(name: &'static str, number: u16) -> Schema {
         Schema { name, number, version: 1, level: 5 }

@@ -1,6 +1,6 @@
 //! The call with which a node charges a client's `controller_mutation_rate` on the active controller.
 //!
-//! It is sent only for clients that have such a quota, which requires format level 3.
+//! It is sent only for clients that have such a quota.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,4 @@
-//! Calls that the leader of a share-partition makes to other brokers. They need version 5 of the cluster's on-disk and
-//! protocol formats (format level 5).
+//! Calls that the leader of a share-partition makes to other brokers.
 
 use serde::{Deserialize, Serialize};
 

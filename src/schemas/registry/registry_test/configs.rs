@@ -87,23 +87,6 @@ fn a_null_level_is_reset_and_the_other_configs_stay() {
 }
 
 #[test]
-fn a_config_that_older_brokers_would_ignore_waits_for_level_8() {
-    let mut log = Log { is_level_7: true, ..Log::default() };
-    for config in [
-        json!({"alias": "t"}),
-        json!({"validateNewSchemas": false}),
-        json!({"compatibilityPolicy": "LENIENT"}),
-        json!({"overrideMetadata": {"sensitive": ["a"]}}),
-    ] {
-        let answer = log.send("PUT /config/s", config);
-        assert!(answer["message"].as_str().unwrap().contains("upgrade finalize"), "{answer}");
-    }
-    let neutral = json!({"compatibilityPolicy": "STRICT", "validateFields": false});
-    assert_eq!(log.send("PUT /config/s", &neutral), neutral);
-    assert_eq!(log.records, []);
-}
-
-#[test]
 fn an_alias_redirects_the_requests_for_versions_and_changes_nothing_itself() {
     let mut log = Log::default();
     log.send("POST /subjects/a%2Fb/versions", INT);

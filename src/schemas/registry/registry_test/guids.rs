@@ -67,12 +67,13 @@ fn a_guid_that_was_served_at_level_7_stays_valid() {
     let (old, new) =
         ("6a8beed8-2c9e-25e8-fbf9-6800751bdd03", "095d71cf-1255-6b9d-5e33-0ad575b3df5d");
     let body = r#"{"schema":"\"string\""}"#;
-    let [mut taken_over, mut own] = [(); 2].map(|()| Log { is_level_7: true, ..Log::default() });
+    let [mut taken_over, mut own] = [(); 2].map(|()| Log::default());
     taken_over.foreign_schema("s", 1, "\"string\"");
-    own.send("POST /subjects/s/versions", body);
+    let version =
+        json!({"subject": "s", "version": 1, "id": 1, "guid": old, "schema": "\"string\""});
+    stored(&mut own, "s", version);
     for (mut log, later) in [(taken_over, new), (own, old)] {
-        assert_eq!(log.send("POST /subjects/s", body)["guid"], old);
-        log.is_level_7 = false;
+        assert_eq!(log.send("POST /subjects/s", body)["guid"], later);
         assert_eq!(log.send("POST /subjects/t/versions", body)["guid"], later);
         for guid in [old, new] {
             log.expect(&[(&format!("GET /schemas/guids/{guid}/ids"), "", "42205")]);
@@ -101,11 +102,7 @@ fn two_schemas_with_one_md5_digest_get_two_guids() {
 
 #[test]
 fn the_records_of_level_7_are_served_unchanged() {
-    let mut log = Log::default();
-    let lines = include_str!("../records-7.txt").lines().map(|it| it.split_once('|').unwrap());
-    for (key, value) in lines {
-        log.append(Record { key: key.into(), value: (!value.is_empty()).then(|| value.into()) });
-    }
+    let mut log = Log::of_level_7();
     let all = json!([
         {
             "subject": "m", "version": 1, "id": 3, "guid": "1e77d052-9575-d593-ad33-a1929e99300c",

@@ -11,7 +11,7 @@ use crate::controller::envelope::{Request as _, carrier_of};
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::envelope::testing::Note;
 use crate::protocol::ErrorCode;
-use crate::protocol::envelope::testing::unreadable;
+use crate::protocol::envelope::testing::{Unfinalized, unreadable};
 use crate::protocol::envelope::{FRAME_KIND, Message, Sealed};
 use crate::protocol::native::{Frame, Purpose};
 use crate::security::audit::{Audit, Destination, FileSettings};
@@ -25,10 +25,8 @@ fn count() -> Sealed {
     Sealed::new(&CountPartitions("t".to_owned()))
 }
 
-async fn start_at_level(level: i16) -> Fixture {
+async fn start() -> Fixture {
     let fixture = Fixture::start().await;
-    fixture.nodes.set_format_level(level);
-    // The broker has published the level when this returns.
     fixture.topic("t").await;
     fixture
 }
@@ -39,7 +37,7 @@ async fn submit(fixture: &Fixture, request: ControllerRequest) -> Decided {
 
 #[tokio::test]
 async fn a_call_needs_its_permission() {
-    let fixture = start_at_level(5).await;
+    let fixture = start().await;
     fixture.grant(&[(Describe, CLUSTER)]);
     let denied: Counted = fixture.native(FRAME_KIND, count(), &[]).await.unwrap();
     assert_eq!(denied.unwrap_err().code, ErrorCode::TopicAuthorizationFailed);
@@ -49,7 +47,7 @@ async fn a_call_needs_its_permission() {
 
 #[tokio::test]
 async fn a_controller_request_needs_its_permission() {
-    let fixture = start_at_level(5).await;
+    let fixture = start().await;
     let put = |id| submit(&fixture, PutNote::new(id, "a").to_request());
     fixture.grant(&[(Describe, CLUSTER)]);
     assert_eq!(put(1).await.unwrap_err().code, ErrorCode::ClusterAuthorizationFailed);
@@ -63,17 +61,18 @@ async fn a_controller_request_needs_its_permission() {
 
 #[tokio::test]
 async fn both_are_refused_before_their_level_is_finalised() {
-    let fixture = start_at_level(4).await;
-    let counted: Counted = fixture.native(FRAME_KIND, count(), &[]).await.unwrap();
-    let decided = submit(&fixture, PutNote::new(1, "a").to_request()).await;
+    let fixture = start().await;
+    let counted: Counted =
+        fixture.native(FRAME_KIND, Sealed::new(&Unfinalized), &[]).await.unwrap();
+    let decided = submit(&fixture, Unfinalized.to_request()).await;
     for refusal in [counted.unwrap_err(), decided.unwrap_err()] {
-        assert!(refusal.message.contains("needs format level 5"), "{refusal}");
+        assert!(refusal.message.contains("needs format level 32767"), "{refusal}");
     }
 }
 
 #[tokio::test]
 async fn the_connection_survives_unreadable_envelopes() {
-    let fixture = start_at_level(5).await;
+    let fixture = start().await;
     let opened = fixture.peers.open_stream(&fixture.address, Purpose::Client).await;
     let (mut reader, mut writer, _) = opened.unwrap();
     let mut ask = async |frame: Frame| {
@@ -97,7 +96,7 @@ async fn the_connection_survives_unreadable_envelopes() {
 
 #[tokio::test]
 async fn a_change_is_audited_and_a_dry_run_is_not() {
-    let fixture = start_at_level(5).await;
+    let fixture = start().await;
     let file = tempfile::NamedTempFile::new().unwrap();
     let settings = FileSettings { path: file.path().into(), size_max: None, rotated_max: 1 };
     let audit = Audit::start(NodeId(1), Destination::File(settings)).unwrap();

@@ -6,8 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::*;
 use crate::client::Security;
-use crate::controller::ControllerRequest;
-use crate::metadata::FORMAT_LEVEL_MAX;
 use crate::metadata::security::AclPermission;
 use crate::protocol::kafka::{AclCreation, DescribeAclsRequest};
 use crate::security::acl::AclSettings;
@@ -36,9 +34,6 @@ impl Fixture {
     /// Starts a broker whose authorizer has not loaded its ACLs yet.
     pub(super) async fn starting() -> (Self, Arc<StandardAuthorizer>) {
         let (mut fixture, properties) = (Self::start().await, properties());
-        let finalize =
-            ControllerRequest::FinalizeFormat { level: FORMAT_LEVEL_MAX, validate_only: false };
-        fixture.broker().admin("", finalize, DEADLINE).await.unwrap();
         fixture.load_coordinators().await;
         let settings = AclSettings::parse(|key| properties.get(key).map(String::as_str));
         let authorizer = StandardAuthorizer::new(settings.unwrap().unwrap());

@@ -18,10 +18,9 @@ pub(super) const FEATURES: &[(&str, i16, i16)] = &[
     ("group.version", 0, 1),
     ("transaction.version", 0, 2),
     ("eligible.leader.replicas.version", 0, 1),
+    ("share.version", 0, 2),
+    ("streams.version", 0, 1),
 ];
-
-/// As [`FEATURES`], but at level 0 until the format level lets every node coordinate all group types.
-pub(super) const GROUP_TYPE_FEATURES: &[(&str, i16, i16)] = &[("share.version", 0, 2), ("streams.version", 0, 1)];
 
 /// Before this version, Java clients do not take levels that begin at 0 (KAFKA-17011).
 const LEVEL_ZERO_FROM: i16 = 4;
@@ -43,8 +42,7 @@ pub(super) async fn handle(call: AdminCall, request: ApiVersionsRequest) -> Repl
     };
     let image = service.view(&call.context);
     let format = (KAFKA_FORMAT_FEATURE, FORMAT_LEVEL_MIN, image.format_level());
-    let group_types = GROUP_TYPE_FEATURES.iter().filter(|_| image.has_all_group_types());
-    let features = FEATURES.iter().chain(group_types).chain([&format]);
+    let features = FEATURES.iter().chain([&format]);
     ApiVersionsResponse {
         api_keys: call.apis().filter(is_listed).map(range).collect(),
         supported_features: supported(call.version),
@@ -81,7 +79,7 @@ fn check_addressee(
 }
 
 fn supported(version: i16) -> Vec<SupportedFeature> {
-    let all = FEATURES.iter().chain(GROUP_TYPE_FEATURES);
+    let all = FEATURES.iter();
     let told = all.filter(|(_, min, _)| *min > 0 || version >= LEVEL_ZERO_FROM);
     let feature = |(name, min_version, max_version): &(&'static str, i16, i16)| {
         let (min_version, max_version) = (*min_version, *max_version);

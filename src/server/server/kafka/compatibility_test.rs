@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::api_versions::{FEATURES, GROUP_TYPE_FEATURES};
+use super::api_versions::FEATURES;
 use super::dispatch::needs_broker;
 use crate::protocol::kafka::Api;
 
@@ -21,7 +21,7 @@ fn tables() -> String {
         text += &format!("| {} | {} | {versions} | {on_controllers}|\n", api.key(), api.name());
     }
     text += "\n| Feature | Level |\n|---|---|\n";
-    for (name, _, level) in FEATURES.iter().chain(GROUP_TYPE_FEATURES) {
+    for (name, _, level) in FEATURES {
         text += &format!("| `{name}` | {level} |\n");
     }
     text + "\n"

@@ -6,7 +6,6 @@ use super::describe_configs::resource;
 use super::dispatch::Reply;
 use super::refusal::{each, filled_in, outcome, results_of};
 use crate::controller::{ConfigChange, ConfigOperation, ControllerRequest, Refusal};
-use crate::metadata::GROUP_TYPES_LEVEL;
 use crate::metadata::config::{KEEP_THROTTLE, MIN_ISR, THROTTLED_REPLICAS};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
@@ -78,12 +77,10 @@ pub(super) async fn alter(
     }
     let mut changes: Vec<_> =
         checked.iter().filter_map(|change| change.as_ref().ok().cloned()).collect();
-    // Kafka's tools remove their throttles themselves. An older controller does not know the key.
-    if call.service().view(&call.context).format_level() >= GROUP_TYPES_LEVEL {
-        for ConfigChange { operations, .. } in &mut changes {
-            if operations.iter().any(|(key, _)| THROTTLED_REPLICAS.contains(&key.as_str())) {
-                operations.push((KEEP_THROTTLE.to_owned(), ConfigOperation::Delete));
-            }
+    // Kafka's tools remove their throttles themselves.
+    for ConfigChange { operations, .. } in &mut changes {
+        if operations.iter().any(|(key, _)| THROTTLED_REPLICAS.contains(&key.as_str())) {
+            operations.push((KEEP_THROTTLE.to_owned(), ConfigOperation::Delete));
         }
     }
     let count = changes.len();

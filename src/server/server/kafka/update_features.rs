@@ -1,7 +1,7 @@
 //! UpdateFeatures: finalises the format level. Each of Kafka's own features has one fixed level in a build.
 
 use super::admin_call::AdminCall;
-use super::api_versions::{FEATURES, GROUP_TYPE_FEATURES};
+use super::api_versions::FEATURES;
 use super::dispatch::Reply;
 use super::refusal::{DONE, Outcome, outcome, outcome_of, refused};
 use crate::controller::{ControllerRequest, Refusal};
@@ -21,15 +21,15 @@ pub(super) async fn handle(
     call: AdminCall,
     request: UpdateFeaturesRequest,
 ) -> Reply<UpdateFeaturesResponse> {
-    let (current, has_group_types) = match call.service().cluster_wide_view(&call.context, Alter) {
-        Ok(image) => (image.format_level(), image.has_all_group_types()),
+    let current = match call.service().cluster_wide_view(&call.context, Alter) {
+        Ok(image) => image.format_level(),
         Err(refusal) => {
             let (error_code, error_message) = outcome_of(&refusal);
             return UpdateFeaturesResponse { error_code, error_message, ..Default::default() }
                 .into();
         }
     };
-    let mut response = respond(&request.feature_updates, has_group_types);
+    let mut response = respond(&request.feature_updates);
     // As in Kafka, a request is applied whole or not at all.
     if response.error_code == 0 {
         (response.error_code, response.error_message) =
@@ -66,9 +66,9 @@ async fn finalize(
     call.submit(change, request.timeout_ms).await.map(drop)
 }
 
-fn respond(updates: &[FeatureUpdate], has_group_types: bool) -> UpdateFeaturesResponse {
+fn respond(updates: &[FeatureUpdate]) -> UpdateFeaturesResponse {
     let results = updates.iter().map(|asked| {
-        let (error_code, error_message) = update(asked, has_group_types);
+        let (error_code, error_message) = update(asked);
         FeatureUpdateResult { feature: asked.feature.clone(), error_code, error_message }
     });
     let results: Vec<_> = results.collect();
@@ -78,21 +78,13 @@ fn respond(updates: &[FeatureUpdate], has_group_types: bool) -> UpdateFeaturesRe
     UpdateFeaturesResponse { error_code, error_message, results, ..Default::default() }
 }
 
-fn update(asked: &FeatureUpdate, has_group_types: bool) -> Outcome {
+fn update(asked: &FeatureUpdate) -> Outcome {
     let (name, level) = (&*asked.feature, asked.max_version_level);
     let hint = format!("to finalize an upgrade, use --feature {KAFKA_FORMAT_FEATURE}=LEVEL");
     if ![UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE].contains(&asked.upgrade_type) {
         return refused(ErrorCode::InvalidUpdateVersion, format!("{name}: unknown upgrade type"));
     }
-    let is_group_type = GROUP_TYPE_FEATURES.iter().any(|(known, ..)| *known == name);
-    match FEATURES.iter().chain(GROUP_TYPE_FEATURES).find(|(known, ..)| *known == name) {
-        Some(_) if is_group_type && !has_group_types => match level {
-            0 => DONE,
-            _ => refused(
-                ErrorCode::InvalidUpdateVersion,
-                format!("{name} is enabled by finalizing format level 5; {hint}"),
-            ),
-        },
+    match FEATURES.iter().find(|(known, ..)| *known == name) {
         Some((.., current)) if *current == level => DONE,
         Some((.., current)) => refused(
             ErrorCode::InvalidUpdateVersion,
@@ -118,15 +110,13 @@ mod tests {
             ..Default::default()
         };
         let (name, _, level) = FEATURES[0];
-        assert_eq!(respond(&[update(name, level)], true).error_code, 0);
-        let refused = respond(&[update(name, level), update(name, level + 1)], true);
+        assert_eq!(respond(&[update(name, level)]).error_code, 0);
+        let refused = respond(&[update(name, level), update(name, level + 1)]);
         assert_eq!(refused.error_code, ErrorCode::InvalidUpdateVersion.code());
         assert_eq!(refused.error_message, refused.results[1].error_message);
         assert_eq!(refused.results[0].error_code, 0);
-        assert_ne!(respond(&[update("no.such", 1)], true).error_code, 0);
-        for (level, has_group_types) in [(0, false), (0, true), (1, false), (1, true)] {
-            let response = respond(&[update("streams.version", level)], has_group_types);
-            assert_eq!(response.error_code == 0, (level == 1) == has_group_types);
-        }
+        assert_ne!(respond(&[update("no.such", 1)]).error_code, 0);
+        assert_eq!(respond(&[update("streams.version", 1)]).error_code, 0);
+        assert_ne!(respond(&[update("streams.version", 0)]).error_code, 0);
     }
 }

@@ -25,7 +25,6 @@ use crate::controller::judge::Finding;
 use crate::metadata::MetadataImage;
 use crate::metadata::deleted::EarlyPurges;
 use crate::metadata::demotion::Symptom;
-use crate::metadata::roles::ROLES_LEVEL;
 use crate::metadata::wanted_factor::WantedFactor;
 use crate::protocol::envelope::{Message, Schema};
 use crate::security::acl::AclSettings;
@@ -140,8 +139,7 @@ pub fn unresponsive_voter(voter: NodeId) -> Observation {
 /// Reports the roles and groups that ACLs name and that no caller can have.
 fn observe_dormant_acls(image: &MetadataImage, found: &mut Observations) {
     let mut brokers = image.brokers.values();
-    if image.format_level() >= ROLES_LEVEL
-        && brokers.any(|it| AclSettings::fingerprint_of(&it.registration).is_some())
+    if brokers.any(|it| AclSettings::fingerprint_of(&it.registration).is_some())
         && let Some(cause) = super::roles::dormant(image)
     {
         found.add(Observation::new(&kinds::DORMANT_ACLS, cause));

@@ -17,7 +17,6 @@ use super::limits::Refusals;
 use super::{Observation, Observations, kinds, of_finding, unresponsive_voter};
 use crate::broker::Broker;
 use crate::controller::Refusal;
-use crate::controller::formats::require_level;
 use crate::controller::judge::Finding;
 use crate::net::tls::{Expiry, Tls};
 use crate::net::{BoxFuture, Peers, Reply};
@@ -184,13 +183,6 @@ impl Monitor {
     /// Collects the problems observed by this node, the unfenced brokers and the dedicated controllers that vote.
     async fn ask_nodes(self: &Arc<Self>) -> Vec<Observation> {
         let (image, voters) = (self.quorum.image(), self.quorum.status().voters);
-        if let Err(refusal) = require_level(&image, ObserveNode::SCHEMA.level) {
-            let mut found = self.observe().await;
-            let cause =
-                format!("the conditions of the other nodes are unknown: {}", refusal.message);
-            found.push(Observation::new(&kinds::NOT_CHECKED, cause));
-            return found;
-        }
         let mut asked = Vec::new();
         for (id, broker) in &image.brokers {
             if !broker.fenced && *id != self.node_id {

@@ -1,5 +1,4 @@
-//! The native-protocol calls for cluster links that are available only once the cluster's format level (the version of
-//! its stored and wire formats) is 7 or later.
+//! The native calls for cluster links whose schemas have format level 7.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +12,7 @@ use crate::broker::link::status::{AddedStatus, LinkStatus};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::link::source::{Credentials, ExportCredentials};
-use crate::metadata::link::{ADDITIONS_LEVEL, AddedOptions, level_7_schema};
+use crate::metadata::link::{AddedOptions, level_7_schema};
 use crate::metadata::security::AclBinding;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
@@ -30,7 +29,7 @@ use crate::types::gather::Gather;
 pub struct DescribeLinksV2(pub DescribeLinks);
 
 impl Message for DescribeLinksV2 {
-    const SCHEMA: Schema = Schema { version: 2, level: ADDITIONS_LEVEL, ..DescribeLinks::SCHEMA };
+    const SCHEMA: Schema = Schema { version: 2, level: 7, ..DescribeLinks::SCHEMA };
 }
 
 impl ClientCall for DescribeLinksV2 {
@@ -81,7 +80,7 @@ impl ClientCall for InspectSourceV2 {
 pub struct AskSourceV2(pub AskSource, pub Vec<String>);
 
 impl Message for AskSourceV2 {
-    const SCHEMA: Schema = Schema { version: 2, level: ADDITIONS_LEVEL, ..AskSource::SCHEMA };
+    const SCHEMA: Schema = Schema { version: 2, level: 7, ..AskSource::SCHEMA };
 }
 
 impl ClientCall for AskSourceV2 {

@@ -1,4 +1,4 @@
-//! The native-protocol calls for cluster links that need format level 8.
+//! The native calls for cluster links whose schemas have format level 8.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +7,6 @@ use crate::broker::link::status::{AddedStatus, LinkStatus};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::metadata::link::{AddedOptions, LinkedRole};
-use crate::metadata::roles::ROLES_LEVEL;
 use crate::protocol::envelope::{Message, Schema};
 use crate::service::envelope::ClientCall;
 use crate::service::{BrokerService, RequestContext};
@@ -18,7 +17,7 @@ use crate::service::{BrokerService, RequestContext};
 pub struct DescribeLinksV3(pub DescribeLinksV2);
 
 impl Message for DescribeLinksV3 {
-    const SCHEMA: Schema = Schema { version: 3, level: ROLES_LEVEL, ..DescribeLinksV2::SCHEMA };
+    const SCHEMA: Schema = Schema { version: 3, level: 8, ..DescribeLinksV2::SCHEMA };
 }
 
 impl ClientCall for DescribeLinksV3 {

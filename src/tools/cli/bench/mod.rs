@@ -27,7 +27,6 @@ use super::error::Failure;
 use super::output::{Output, say, warn};
 use crate::client::{Client, Error, NewTopic, Protocol};
 use crate::cluster::ClusterService;
-use crate::cluster::deleted::UNDELETE_LEVEL;
 use crate::node::StopSignals;
 use crate::types::tasks::boxed_local;
 
@@ -72,7 +71,7 @@ async fn remove(target: &Target, name: &str) -> Result<(), Error> {
     let admin = target.client.admin();
     let id = admin.describe_topic(name).await?.topic_id;
     admin.delete_topic(name).await?;
-    if admin.format_levels().await?.finalized >= UNDELETE_LEVEL {
+    if admin.format_levels().await?.is_supported() {
         let mut config = target.config.clone();
         config.protocol = Protocol::Native;
         let native = Client::connect_secured(config, &target.security).await?;

@@ -274,22 +274,19 @@ fn a_dead_leaders_transaction_goes_when_the_log_start_has_passed_it() {
 /// Without a new subscription, the follower would join the ISR on the offsets that it reported for the dropped log.
 #[test]
 fn a_follower_that_drops_its_tail_subscribes_again() {
-    for is_before_level_6 in [false, true] {
-        let [one, two, _] = cluster(&[1, 2], false);
-        *two.asked.is_before_level_6.lock() = is_before_level_6;
-        drop(one.produce(&["committed"; 10], 1));
-        follow(&one, &two);
-        one.put(None, "k", Some("tail"));
-        apply(&[&one, &two], &alone(2, 1));
-        two.put(Some((7, 0)), "k", Some("v"));
-        two.trim(11);
-        let first = stream(&two, &one);
-        assert!(first.try_push().is_err_and(|error| error.is_gap()));
-        assert!(one.partition.log().is_blank() && one.partition.take_ack(first.slot).is_none());
-        assert_eq!(two.partition.pending_alter(), None);
-        assert_eq!(follow(&two, &one), 1);
-        assert_eq!(one.producer_ids().contains(&7), !is_before_level_6);
-    }
+    let [one, two, _] = cluster(&[1, 2], false);
+    drop(one.produce(&["committed"; 10], 1));
+    follow(&one, &two);
+    one.put(None, "k", Some("tail"));
+    apply(&[&one, &two], &alone(2, 1));
+    two.put(Some((7, 0)), "k", Some("v"));
+    two.trim(11);
+    let first = stream(&two, &one);
+    assert!(first.try_push().is_err_and(|error| error.is_gap()));
+    assert!(one.partition.log().is_blank() && one.partition.take_ack(first.slot).is_none());
+    assert_eq!(two.partition.pending_alter(), None);
+    assert_eq!(follow(&two, &one), 1);
+    assert!(one.producer_ids().contains(&7));
 }
 
 #[test]
@@ -333,10 +330,8 @@ fn a_follower_with_only_evicted_records_joins_once_it_has_evicted_them_too() {
 #[test]
 fn a_member_of_the_isr_keeps_its_log_when_it_ends_at_the_log_start() {
     // In the second ISR, three has not heard yet that it has joined.
-    let cases = [false, true].into_iter().flat_map(|it| [(it, &[2, 3][..]), (it, &[2])]);
-    for (is_before_level_6, known_isr) in cases {
+    for known_isr in [&[2, 3][..], &[2]] {
         let [one, two, three] = cluster(&[1, 2, 3], false);
-        *two.asked.is_before_level_6.lock() = is_before_level_6;
         let (to_two, to_three) = (stream(&one, &two), stream(&one, &three));
         one.put(Some((7, 0)), "k", Some("v"));
         to_three.push();
@@ -347,7 +342,7 @@ fn a_member_of_the_isr_keeps_its_log_when_it_ends_at_the_log_start() {
         apply(&[&two], &image(&[2, 3], 2, 1, 2));
         apply(&[&three], &image(known_isr, 2, 1, 1));
         follow(&two, &three);
-        assert!(three.partition.log().size() > 0, "{is_before_level_6} {known_isr:?}");
+        assert!(three.partition.log().size() > 0, "{known_isr:?}");
         assert_eq!((three.partition.log().start_offset(), three.producer_ids()), (1, vec![7]));
     }
 }
@@ -442,17 +437,6 @@ fn imported_producers_expire_by_their_timestamps_on_every_replica() {
 }
 
 #[test]
-fn below_format_level_6_a_follower_is_sent_only_batches() {
-    let [one, two, _] = cluster(&[1], false);
-    *one.asked.is_before_level_6.lock() = true;
-    one.put(Some((7, 0)), "k", Some("v"));
-    one.put(None, "k", Some("v"));
-    one.trim(1);
-    follow(&one, &two);
-    assert_eq!((two.offsets(), two.producer_ids()), (vec![1], vec![]));
-}
-
-#[test]
 fn a_replica_joins_the_isr_only_with_a_synced_copy() {
     let [one, two, _] = cluster(&[1], false);
     drop(one.produce(&["a", "b"], 1));
@@ -522,7 +506,6 @@ fn a_log_that_is_emptied_on_a_full_disk_takes_its_high_watermark_along() {
 #[tokio::test]
 async fn producer_state_crosses_a_real_stream_before_the_batches() {
     let mut nodes = Nodes::start(2, Durability::PageCache).await;
-    nodes.set_format_level(6);
     let id =
         TopicIdPartition { topic_id: nodes.create_topic(NodeId(1), "t", 1, 2).await, partition: 0 };
     nodes.produce_surely(id, "a").await;

@@ -52,8 +52,7 @@ impl Stream {
 
     /// Hands the partition from a regular stream to its catch-up stream, or back.
     fn switch(&self, id: TopicIdPartition) -> Option<()> {
-        let all =
-            self.all.upgrade().filter(|it| self.number.is_catch_up || it.may_open_several())?;
+        let all = self.all.upgrade()?;
         let (mut routes, now) = (all.routes.lock(), Instant::now());
         let (partition, returned_at) =
             self.state.lock().followed.get(&id).map(|it| (it.partition.clone(), it.returned_at))?;

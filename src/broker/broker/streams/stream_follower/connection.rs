@@ -16,11 +16,9 @@ use crate::broker::disk_watch;
 use crate::broker::envelope::stream as envelope;
 use crate::broker::metrics::Metrics;
 use crate::broker::partition::{NextStep, Partition};
-use crate::broker::publication::Publication;
 use crate::broker::streams::number::StreamNumber;
 use crate::broker::streams::outbox::Outbox;
 use crate::broker::streams::ping::Ping;
-use crate::metadata::MetadataImage;
 use crate::net::{FrameReader, FrameWriter, Peers};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
@@ -48,7 +46,6 @@ pub(super) struct Stream {
     pub(super) all: Weak<FollowerStreams>,
     pub(super) metrics: Metrics,
     pub(super) next_slot: Arc<AtomicU32>,
-    pub(super) publication: Arc<Publication>,
     pub(super) tick: Duration,
     pub(super) watchdog: Mutex<Watchdog>,
     pub(super) state: Mutex<Subscriptions>,
@@ -129,13 +126,13 @@ impl Stream {
         }
     }
 
-    /// Runs the watchdog. Below format level 7, a leader may not know pings.
+    /// Runs the watchdog.
     async fn watch(&self) {
         let (mut ticks, mut was_failing) = (Ticks::aligned(self.tick), false);
         loop {
             ticks.tick().await;
             let is_wanted = self.state.lock().wanted_connection().is_some();
-            if !is_wanted || !self.publication.with_image(MetadataImage::reports_work) {
+            if !is_wanted {
                 self.watchdog.lock().start_over();
                 continue;
             }
@@ -493,7 +490,6 @@ mod tests {
             all: Weak::new(),
             metrics: Metrics::default(),
             next_slot: Arc::default(),
-            publication: Arc::new(Publication::new()),
             tick: Duration::from_secs(1),
             watchdog: Mutex::default(),
             state: Mutex::new(Subscriptions { is_kept_open: true, ..Subscriptions::default() }),

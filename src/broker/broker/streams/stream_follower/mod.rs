@@ -29,9 +29,7 @@ use self::subscriptions::Subscriptions;
 use super::number::{STREAMS_MAX, StreamNumber};
 use crate::broker::metrics::Metrics;
 use crate::broker::partition::Partition;
-use crate::broker::publication::Publication;
 use crate::controller::judge::StreamFailure;
-use crate::metadata::MetadataImage;
 use crate::net::Peers;
 use crate::types::hashing::HashMap;
 use crate::types::tasks::{boxed, spawn_on};
@@ -43,7 +41,6 @@ pub(in crate::broker) struct FollowerStreams {
     peers: Peers,
     data: Handle,
     metrics: Metrics,
-    publication: Arc<Publication>,
     /// Of the watchdogs.
     tick: Duration,
     static_count: u32,
@@ -89,7 +86,6 @@ impl FollowerStreams {
         peers: Peers,
         data: Handle,
         metrics: Metrics,
-        publication: Arc<Publication>,
         tick: Duration,
         static_count: u32,
     ) -> Self {
@@ -97,7 +93,6 @@ impl FollowerStreams {
             peers,
             data,
             metrics,
-            publication,
             tick,
             static_count,
             routes: Mutex::new(Routes { count: 1, ..Routes::default() }),
@@ -106,15 +101,9 @@ impl FollowerStreams {
         }
     }
 
-    /// Below format level 7, a leader may take a second stream for the successor of the first.
-    fn may_open_several(&self) -> bool {
-        self.publication.with_image(MetadataImage::reports_work)
-    }
-
-    /// Spreads the partitions anew if the dynamic setting or the format level has changed the number of streams.
+    /// Spreads the partitions anew if the dynamic setting has changed the number of streams.
     pub(in crate::broker) fn set_count(self: &Arc<Self>, dynamic: Option<u32>) {
-        let count_max = if self.may_open_several() { STREAMS_MAX } else { 1 };
-        let count = dynamic.unwrap_or(self.static_count).clamp(1, count_max);
+        let count = dynamic.unwrap_or(self.static_count).clamp(1, STREAMS_MAX);
         let mut routes = self.routes.lock();
         if std::mem::replace(&mut routes.count, count) == count {
             return;
@@ -213,7 +202,6 @@ impl FollowerStreams {
                 all: Arc::downgrade(self),
                 metrics: self.metrics.clone(),
                 next_slot: self.next_slot.clone(),
-                publication: self.publication.clone(),
                 tick: self.tick,
                 watchdog: Mutex::default(),
                 state: Mutex::new(Subscriptions {

@@ -9,16 +9,13 @@ const LATE: u64 = 3600;
 /// A power loss of all brokers. They are fenced in the order 1, 2, 3, so the ELR is 2 and 3.
 fn power_loss() -> World {
     let mut world = outage(&[1, 2, 3], &[]);
-    world.image.features.insert("metadata.version".to_owned(), 8);
     let quorum = SyncQuorum::new(nodes(&[1, 2, 3]), 1);
     apply(&mut world.image, vec![MetadataRecord::put_row(&id(), &quorum)]);
     world
 }
 
 fn restart(world: &mut World, node: i32, log: LogPosition) {
-    restart_with(world, node, |it| {
-        it.registration.features.insert("metadata.version".to_owned(), (1, 8));
-    });
+    restart_with(world, node, |_| {});
     report(world, node, log, 0);
 }
 
@@ -112,7 +109,6 @@ fn the_config_stands_in_for_a_row_that_older_metadata_lacks() {
         ("log.durability", "page-cache", &[], 3),
     ] {
         let mut world = outage(&[1, 2, 3], earlier);
-        world.image.features.insert("metadata.version".to_owned(), 8);
         configure(&mut world, "log.sync.replicas", "majority");
         configure(&mut world, key, value);
         restart(&mut world, 3, plain(10));

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::record::ShareRecord;
-use super::{Member, ShareGroups, assignor, check_enabled, member_size};
+use super::{Member, ShareGroups, assignor, member_size};
 use crate::controller::{Refusal, invalid};
 use crate::coordinator::group::rebalance::{Cause, Culprit, Rebalance};
 use crate::coordinator::group::{Caller, GroupShard};
@@ -58,7 +58,6 @@ impl GroupShard {
         caller: &Caller,
         context: &Context<'_>,
     ) -> Result<(Vec<CoordinatorRecord>, ShareGroupHeartbeatResponse), Refusal> {
-        check_enabled(context.image)?;
         check_heartbeat(request)?;
         let name = self.share.name(&request.group_id);
         let id = Arc::<str>::from(request.member_id.as_str());
@@ -119,7 +118,7 @@ impl GroupShard {
     ) -> Result<Option<ShareGroupMemberMetadataValue>, Refusal> {
         let (name, id, epoch) = (&*request.group_id, &*request.member_id, request.member_epoch);
         if epoch == 0 {
-            self.admit_share_group(name, context)?;
+            self.admit_share_group(name)?;
         }
         let group = self.share.groups.get(name);
         let size_max = || self.settings.of(context.image, name).share.size_max;

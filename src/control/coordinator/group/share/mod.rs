@@ -32,7 +32,6 @@ use super::footprint::{MEMBER_SIZE, Sizes, texts_size};
 use super::typed::TypedGroups;
 use crate::controller::Refusal;
 use crate::coordinator::{Context, CoordinatorRecord, Malformed, RecordView};
-use crate::metadata::MetadataImage;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     ShareGroupMemberMetadataValue, ShareGroupMetadataValue, SharePartitionValue,
@@ -89,16 +88,6 @@ fn member_size(id: &str, member: &ShareGroupMemberMetadataValue) -> usize {
     MEMBER_SIZE
         + texts_size(texts.into_iter().chain([member.rack_id.as_deref()]).chain(topics))
         + SUBSCRIBED_SIZE * member.subscribed_topic_names.len()
-}
-
-/// Refuses share group requests until the cluster's format version guarantees that every node can read the records that
-/// share groups store.
-pub fn check_enabled(image: &MetadataImage) -> Result<(), Refusal> {
-    if image.has_all_group_types() {
-        return Ok(());
-    }
-    let message = "share groups need format level 5; run `kontiki cluster upgrade finalize` once every node is upgraded";
-    Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
 }
 
 impl ShareGroups {
@@ -223,8 +212,7 @@ impl GroupShard {
     }
 
     /// Succeeds if there is a share group of this name, or one may be created.
-    fn admit_share_group(&mut self, name: &str, context: &Context<'_>) -> Result<(), Refusal> {
-        check_enabled(context.image)?;
+    fn admit_share_group(&mut self, name: &str) -> Result<(), Refusal> {
         if name.trim().is_empty() {
             return Err(Refusal::new(ErrorCode::InvalidGroupId, "the group id is empty"));
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::record::ShareRecord;
 use super::window::{ACKNOWLEDGED, ARCHIVED};
-use super::{ShareGroup, ShareGroups, TypedGroups, check_enabled};
+use super::{ShareGroup, ShareGroups, TypedGroups};
 use crate::controller::Refusal;
 use crate::coordinator::group::GroupShard;
 use crate::coordinator::group::positions::{Positions, Unstarted};
@@ -102,8 +102,7 @@ impl GroupShard {
         offsets: &[(TopicIdPartition, Offset)],
         context: &Context<'_>,
     ) -> (Changes<Self>, Results) {
-        if let Err(refusal) = self.admit_share_group(name, context).and(self.check_no_members(name))
-        {
+        if let Err(refusal) = self.admit_share_group(name).and(self.check_no_members(name)) {
             return (Changes::none(), Err(refusal));
         }
         let mut records = Vec::new();
@@ -119,13 +118,12 @@ impl GroupShard {
         &mut self,
         name: &str,
         topics: &[TopicId],
-        context: &Context<'_>,
     ) -> (Changes<Self>, Results) {
         if name.is_empty() {
             let refusal = Refusal::new(ErrorCode::InvalidGroupId, "the group id must not be empty");
             return (Changes::none(), Err(refusal));
         }
-        let checked = check_enabled(context.image).and(self.share_group(name).map(drop));
+        let checked = self.share_group(name).map(drop);
         if let Err(refusal) = checked.and(self.check_no_members(name)) {
             return (Changes::none(), Err(refusal));
         }

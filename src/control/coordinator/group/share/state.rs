@@ -6,7 +6,7 @@
 
 use super::record::ShareRecord;
 use super::window::{ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, Window};
-use super::{OFFSET_MAX, ShareGroup, check_enabled};
+use super::{OFFSET_MAX, ShareGroup};
 use crate::controller::{Refusal, refuse};
 use crate::coordinator::group::GroupShard;
 use crate::coordinator::{Changes, Context, CoordinatorRecord};
@@ -171,7 +171,7 @@ impl GroupShard {
     ) -> Result<Records, Refusal> {
         check_partition(id, LeaderEpoch::NONE, context)?;
         check_start(start_offset)?;
-        self.admit_share_group(group, context)?;
+        self.admit_share_group(group)?;
         let stored = self.share.groups.get(group).and_then(|it| it.partitions.get(&id)).cloned();
         let stored = stored.map_or_else(|| self.new_share_partition(), Ok)?;
         check_state_epoch(state_epoch.unwrap_or(-1), &stored)?;
@@ -194,7 +194,6 @@ impl GroupShard {
         leader_epoch: LeaderEpoch,
         context: &Context<'_>,
     ) -> Result<Option<SharePartitionValue>, Refusal> {
-        check_enabled(context.image)?;
         check_partition(id, leader_epoch, context)?;
         Ok(self.share.groups.get(group).and_then(|it| it.partitions.get(&id)).cloned())
     }

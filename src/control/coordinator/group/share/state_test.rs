@@ -96,8 +96,7 @@ fn the_reset_setting_applies_to_every_partition_of_a_topic_that_is_new_to_the_gr
 
     beat(&mut bench, "a", LEAVE_EPOCH).unwrap();
     let topics = [id(&bench).topic_id];
-    let (changes, _) =
-        bench.run(|shard, context| shard.delete_share_offsets(GROUP, &topics, context));
+    let (changes, _) = bench.run(|shard, _| shard.delete_share_offsets(GROUP, &topics));
     bench.take(changes);
     add_partition(&mut bench, 5);
     beat(&mut bench, "a", 0).unwrap();

@@ -27,7 +27,6 @@ impl Registry {
             may_lack_ids: false,
             read_only: &|| None,
             cluster_id: "",
-            format_level: 8,
             wall_ms: 0,
             size_max: usize::MAX,
             is_visible: &|_| true,

@@ -10,7 +10,7 @@ use crate::controller::ControllerCall;
 use crate::controller::envelope::Request;
 use crate::controller::link::{ChangeLink, LinkChange, SyncTopics, WantedTopic};
 use crate::metadata::config::Durability;
-use crate::metadata::link::{LINK_LEVEL, LinkOptions, SourceAccess};
+use crate::metadata::link::{LinkOptions, SourceAccess};
 use crate::protocol::kafka::OffsetFetchGroup;
 use crate::types::{LeaderEpoch, random};
 
@@ -28,7 +28,6 @@ async fn change(nodes: &Nodes, change: LinkChange) {
 
 /// Creates a link and one mirror partition of a source that never answers.
 async fn create_mirror(nodes: &Nodes, source: &TcpListener) -> TopicIdPartition {
-    nodes.set_format_level(LINK_LEVEL);
     let address = source.local_addr().expect("bound").to_string();
     let bootstrap = vec![address.parse().expect("an address")];
     let create = LinkChange::Create {

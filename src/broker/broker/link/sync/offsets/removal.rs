@@ -15,7 +15,7 @@ use crate::controller::Refusal;
 use crate::coordinator::group::linked::Linked;
 use crate::link::source::AT_ONCE;
 use crate::metadata::InternalTopic;
-use crate::metadata::link::{ADDITIONS_LEVEL, MirrorState, level_7_schema};
+use crate::metadata::link::{MirrorState, level_7_schema};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::gather::Gather;
@@ -161,7 +161,7 @@ impl Removal {
             || pass.wanted.is_some()
             || self.compared_at.is_none_or(|at| time::now() >= at + RESEND_INTERVAL);
         let mut changed = Vec::new();
-        if is_due && view.image.format_level() >= ADDITIONS_LEVEL {
+        if is_due {
             self.notes.clear();
             let compared = self.compare(pass, view, &mut changed).await;
             self.compared_at = (compared.is_ok() && pass.wanted.is_none()).then(time::now);
