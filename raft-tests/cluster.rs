@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,7 +12,9 @@ use kontiki_control::controller::{
     ControllerCall, ControllerReply, ControllerRequest, HeartbeatRequest, Refusal,
     RegisterBrokerRequest,
 };
-use kontiki_control::metadata::{MetadataImage, RegisterBrokerRecord};
+use kontiki_control::metadata::{
+    FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, MetadataImage, RegisterBrokerRecord, supported_features,
+};
 use kontiki_net::{BoxFuture, Error as NetError, Identity, ProbeOutcome, Reply};
 use kontiki_protocol::protocol::native::{Frame, Kind, NodeHello, QuorumStatus, Refused, WhoAmIReply};
 use kontiki_quorum::state_machine::Fault;
@@ -252,7 +255,7 @@ pub(crate) fn registration(identity: &Identity) -> ControllerRequest {
             directory_ids: vec![identity.directory_id],
             endpoints: endpoints(identity.node_id.0),
             rack: None,
-            features: BTreeMap::new(),
+            features: supported_features(),
         },
         previous_broker_epoch: BrokerEpoch::NONE,
         unread_dirs: 0,
@@ -270,6 +273,8 @@ pub(crate) struct Cluster {
     moved: BTreeMap<i32, HostPort>,
     seeds: Vec<(NodeId, HostPort)>,
     pub(crate) snapshot_entries: u64,
+    /// Of the release that is started next.
+    pub(crate) format_levels: RangeInclusive<i16>,
     pub(crate) witness: Arc<Witness>,
 }
 
@@ -286,6 +291,7 @@ impl Cluster {
             moved: BTreeMap::new(),
             seeds: (1..=voters).map(|node| (NodeId(node), address(node))).collect(),
             snapshot_entries: 20_000,
+            format_levels: FORMAT_LEVEL_MIN..=FORMAT_LEVEL_MAX,
             witness: Arc::default(),
         }
     }
@@ -352,6 +358,7 @@ impl Cluster {
         let faults = Faults::default();
         let mut config = QuorumConfig::new(directory, self.address(node));
         config.snapshot_entries = self.snapshot_entries;
+        config.format_levels = self.format_levels.clone();
         let told = faults.clone();
         config.fault = Fault::new(move |reason| told.lock().push(reason.to_owned()));
         let transport = Transport::Router(Arc::new(wire));

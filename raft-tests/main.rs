@@ -10,6 +10,7 @@ mod failures;
 mod formation;
 mod invariants;
 mod membership;
+mod migration;
 mod rollback;
 mod snapshot;
 mod storage;

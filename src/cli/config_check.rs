@@ -71,6 +71,7 @@ pub(super) fn check_start(config: &Config, warnings: &mut Vec<String>) -> Result
     warnings.extend(topology.notes);
     warnings.extend(config.check_directories()?);
     warnings.extend(config.check_bucket_directory());
+    warnings.extend(crate::quorum::migration::warning(&config.metadata_dir()));
     config.check_owners()
 }
 

@@ -1,11 +1,13 @@
 //! How the quorum of a node is opened, and what openraft is told of it.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::store::directory::MetaDirectory;
 use super::store::state_machine::Fault;
 use crate::controller::LivenessConfig;
+use crate::metadata::{FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN};
 use crate::types::HostPort;
 
 /// How the quorum of this node is opened.
@@ -25,6 +27,8 @@ pub struct QuorumConfig {
     pub balance: Option<Duration>,
     /// A snapshot is made after this many entries; half of them stay in the log after it.
     pub snapshot_entries: u64,
+    /// A new cluster starts at the last of these levels, and an older one is migrated to the first.
+    pub format_levels: RangeInclusive<i16>,
     /// What happens when this node may not go on.
     pub fault: Fault,
 }
@@ -41,6 +45,7 @@ impl QuorumConfig {
             replication_factor: None,
             balance: Some(Duration::from_secs(30)),
             snapshot_entries: 20_000,
+            format_levels: FORMAT_LEVEL_MIN..=FORMAT_LEVEL_MAX,
             fault: Fault::exit(),
         }
     }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::QuorumConfig;
 use super::membership::introduction::Profile;
 use super::work::Work;
 use crate::protocol::native::NodeHello;
@@ -44,10 +45,10 @@ struct Contact {
 }
 
 impl Contacts {
-    pub(super) fn new(broker_session: Duration, peer: HostPort) -> Self {
-        let own_profile = Mutex::new(Profile::new(peer));
+    pub(super) fn new(config: &QuorumConfig) -> Self {
+        let own_profile = Mutex::new(Profile::new(config));
         Self {
-            silence_max: 2 * broker_session,
+            silence_max: 2 * config.broker_session,
             own_profile,
             admitted_by: Mutex::default(),
             work: Work::default(),

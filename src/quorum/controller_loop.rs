@@ -89,6 +89,8 @@ pub(super) struct Tools {
     pub(super) events: mpsc::WeakSender<Event>,
     pub(super) liveness: LivenessConfig,
     pub(super) timing: Timing,
+    /// Nothing is decided below this format level.
+    pub(super) format_floor: i16,
     pub(super) partition_count: i32,
     pub(super) replication_factor: Option<i16>,
     pub(super) balance: Option<Duration>,
@@ -283,6 +285,7 @@ impl ControllerLoop {
         if let Some(term) = wanted {
             // Confirms leadership, and waits until everything up to this term's first entry is applied.
             let confirmed = confirm(self.tools.raft.clone(), term, self.image().index);
+            let (mut images, floor) = (self.tools.images.clone(), self.tools.format_floor);
             let ready = Box::pin(async move {
                 if !mutated!(ServeBeforeOwnTerm)
                     && matches!(confirmed.await, TurnEnd::Unanswered(_))
@@ -290,6 +293,8 @@ impl ControllerLoop {
                     // Leadership is gone, as the server state will say.
                     pending::<()>().await;
                 }
+                // `migration` commits the level. The sender ends only with this loop.
+                let _ = images.wait_for(|image| image.format_level() >= floor).await;
             });
             self.role = Role::Taking { term, ready };
             self.elected = time::now();

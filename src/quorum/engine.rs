@@ -139,6 +139,7 @@ impl Engine {
                 ..LivenessConfig::default()
             },
             timing: config.timing,
+            format_floor: *config.format_levels.start(),
             partition_count: config.partition_count,
             replication_factor: config.replication_factor,
             balance: config.balance,

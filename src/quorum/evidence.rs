@@ -23,8 +23,6 @@ use crate::types::probes::mark;
 use crate::types::tasks::boxed;
 use crate::types::{IncarnationId, NodeId, TopicIdPartition, tasks, time};
 
-/// Below this format level, the leader may be of a release that relies on its lease.
-const LEASE_END_LEVEL: i16 = 7;
 /// Leaders that move at once.
 const MOVES_MAX: usize = 1000;
 const MOVES_PAUSE: Duration = Duration::from_secs(10);
@@ -98,7 +96,6 @@ impl ControllerLoop {
         let effects = self.liveness.on_tick(&self.image(), self.now());
         self.execute(effects);
         self.tend_voters();
-        self.finish_forming();
         self.tend_operation(now);
         if let Some(interval) = self.tools.balance
             && now >= self.next_balance
@@ -227,16 +224,11 @@ impl ControllerLoop {
         info!(%dead, "active controller is down; starting an election");
         let Timing { heartbeat, election_max, .. } = self.tools.timing;
         let (raft, turn) = (self.tools.raft.clone(), time::now() + heartbeat * rank);
-        let ends_lease = self.image().format_level() >= LEASE_END_LEVEL;
         self.tools.lease.end();
         // Errors mean that Raft has stopped.
         tasks::spawn(boxed(async move {
-            if ends_lease {
-                // A transfer to another node only ends the lease.
-                let _ = raft
-                    .handle_transfer_leader(TransferLeaderRequest::new(vote, leader, None))
-                    .await;
-            }
+            // A transfer to another node only ends the lease.
+            let _ = raft.handle_transfer_leader(TransferLeaderRequest::new(vote, leader, None)).await;
             // Once when the others have probed too, and once when their leases have run out.
             for wait in [2 * RETRY, election_max] {
                 tasks::sleep_until(turn + wait).await;

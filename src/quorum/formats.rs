@@ -1,22 +1,20 @@
-//! The quorum's part in format levels: which members must support a level, calls to an older controller, and keeping
-//! older binaries out of the directory once a level is finalised.
+//! The quorum's part in format levels: which members must support a level, and keeping older binaries out of the
+//! directory once a level is finalised.
 
 use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 
-use super::Inner;
 use super::controller_loop::ControllerLoop;
 use super::permissions::restrict_to_owner;
 use super::raft::Raft;
-use super::store::directory::require_format_level;
-use crate::controller::formats::{check_finalize, is_forming};
-use crate::controller::{ControllerCall, ControllerRequest, DecisionRequest, Refusal};
-use crate::metadata::security::SECURITY_LEVEL;
-use crate::metadata::{FORMAT_LEVEL_MAX, MetadataImage};
-use crate::protocol::ErrorCode;
+use super::store::directory::{self, require_format_level, required_format_level};
+use super::{Error, Inner};
+use crate::metadata::{FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, MetadataImage};
 use crate::types::gather::Gather;
 use crate::types::log::{info, warn};
 use crate::types::roles::Roles;
@@ -26,8 +24,6 @@ use crate::types::{NodeId, RaftNodeId, tasks};
 /// A learner that has not answered the leader for this long no longer counts as a reader of the metadata log. It may be an
 /// unregistered node, which stays a learner.
 const LEARNER_SILENCE_MAX: Duration = Duration::from_secs(10);
-
-const FORMING_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The nodes that read the metadata log, as the leader sees them: all voters and the live learners.
 fn log_readers(raft: &Raft) -> BTreeSet<NodeId> {
@@ -43,8 +39,7 @@ fn log_readers(raft: &Raft) -> BTreeSet<NodeId> {
 }
 
 impl ControllerLoop {
-    /// The running dedicated controllers that support every format level (the cluster-wide version of stored and sent
-    /// formats) that this release can finalise.
+    /// The running dedicated controllers that support every format level that this release can finalise.
     fn up_to_date_controllers(&self) -> BTreeSet<NodeId> {
         let contacts = &self.tools.contacts;
         let mut profiles = contacts.profiles();
@@ -55,13 +50,13 @@ impl ControllerLoop {
         profiles.into_iter().map(|(node_id, _)| node_id).gather()
     }
 
-    /// Returns the readers of the metadata log that must declare support for a format level (the cluster-wide version
-    /// of stored and sent formats) in a broker registration before that level can be finalised.
+    /// The readers of the metadata log that must declare support for a format level in a broker registration before it
+    /// can be finalised.
     pub(super) fn members_to_register(&self) -> BTreeSet<NodeId> {
         &log_readers(&self.tools.raft) - &self.up_to_date_controllers()
     }
 
-    /// The quorum members that have the broker role and are not registered yet. While a new cluster forms, a member
+    /// The quorum members that have the broker role and are not registered yet. Until the cluster has a topic, a member
     /// that has not reported its roles is assumed to have the same roles as this node.
     pub(super) fn starting_brokers(&self, image: &MetadataImage) -> BTreeSet<NodeId> {
         let mut nodes = log_readers(&self.tools.raft);
@@ -73,55 +68,24 @@ impl ControllerLoop {
         let (own, profiles) = (contacts.own_profile.lock().roles, contacts.profiles());
         nodes.retain(|id| {
             let told = profiles.iter().find(|(node, _)| node == id).map(|(_, it)| it.roles);
-            let is_like_me = *id == self.tools.identity.node_id || is_forming(image);
+            let is_like_me = *id == self.tools.identity.node_id || image.topics.is_empty();
             told.or(is_like_me.then_some(own)).is_some_and(|roles| roles != Roles::Controller)
         });
         nodes
     }
-
-    /// Finalises the newest format level (the cluster-wide version of stored and sent formats) for a new cluster, if
-    /// all quorum members support it. The last broker registration normally does that; this covers a dedicated
-    /// controller that joins later.
-    pub(super) fn finish_forming(&mut self) {
-        let (image, level) = (self.image(), FORMAT_LEVEL_MAX);
-        if is_forming(&image)
-            && !self.up_to_date_controllers().is_empty()
-            && check_finalize(&image, &self.members_to_register(), level).is_ok()
-        {
-            let request = ControllerRequest::FinalizeFormat { level, validate_only: false };
-            self.enqueue(DecisionRequest::Call(ControllerCall::new("controller", request)), None);
-        }
-    }
-}
-
-/// The answer to a request that the active controller could not decode, and therefore did not apply.
-pub(super) fn not_understood(image: &MetadataImage, request: &ControllerRequest) -> Refusal {
-    if let ControllerRequest::FinalizeFormat { level, .. } = request
-        && let Err(refusal) = check_finalize(image, &BTreeSet::new(), *level)
-    {
-        return refusal;
-    }
-    let message = "the active controller runs an older release that does not know this request; \
-                   `kontiki cluster upgrade status` lists the nodes to upgrade";
-    Refusal::new(ErrorCode::UnsupportedVersion, message)
 }
 
 impl Inner {
-    /// Waits until a new cluster has chosen its format level (the cluster-wide version of stored and sent formats), or
-    /// a timeout passes. The cluster starts to serve clients slightly earlier, and their first security changes and
-    /// replica-moving operations need the level.
-    pub(super) async fn wait_until_formed(&self, within: Duration) {
-        let mut images = self.images.clone();
-        // After a timeout, the check of the level refuses the request.
-        let _ = tasks::timeout(within.min(FORMING_WAIT_MAX), images.wait_for(|it| !is_forming(it)))
-            .await;
-    }
-
-    /// Starts the task that writes each finalised format level (the cluster-wide version of stored and sent formats) to
-    /// the metadata directory, so that older binaries refuse to open it.
-    pub(super) fn record_format_levels(&self) {
+    /// Keeps older binaries out of the metadata directory, by writing each finalised format level to the identity file.
+    /// Call it once the floor is applied. It is recorded when this returns, before a broker writes at that level.
+    pub(super) async fn record_format_levels(&self) -> Result<(), Error> {
         let (mut images, mut stopping) = (self.images.clone(), self.stopping.subscribe());
         let path = self.config.directory.path().to_owned();
+        if required_format_level(&path) < FORMAT_LEVEL_MIN.unsigned_abs() {
+            let level = images.borrow().format_level();
+            let recorded = record(path.clone(), level).await;
+            recorded.map_err(|source| directory::Error::Io { path: path.clone(), source })?;
+        }
         self.tasks.lock().push(tasks::spawn(boxed(async move {
             let mut level = 1;
             loop {
@@ -131,13 +95,21 @@ impl Inner {
                     _ = stopping.wait_for(|stop| *stop) => return,
                 };
                 info!(level, "format level is finalized");
-                let path = path.clone();
-                let recorded = tasks::spawn_blocking(move || { if level >= SECURITY_LEVEL { restrict_to_owner(&path); } require_format_level(&path, level) });
                 // An older binary still stops when it replays the log, and the next start tries again.
-                if let Ok(Err(error)) = recorded.await {
+                if let Err(error) = record(path.clone(), level).await {
                     warn!(level, %error, "cannot record the format level in the identity file");
                 }
             }
         })));
+        Ok(())
     }
+}
+
+async fn record(directory: PathBuf, level: i16) -> io::Result<()> {
+    let recording = tasks::spawn_blocking(move || {
+        // The first release left it readable for all, and it can hold credentials.
+        restrict_to_owner(&directory);
+        require_format_level(&directory, level)
+    });
+    recording.await.map_err(io::Error::other)?
 }

@@ -27,6 +27,7 @@ mod golden_test;
 mod holder;
 mod lease;
 mod membership;
+pub mod migration;
 mod network;
 mod offload;
 mod operations;
@@ -170,9 +171,7 @@ impl Quorum {
     ) -> Result<Self, Error> {
         tasks::spawn(boxed(reserve::keep(config.directory.path().to_owned())));
         peers.scale_timeouts(config.timing.election_min);
-        let quorum = Self::open_on(config, identity, Transport::Sockets(peers)).await?;
-        quorum.inner.record_format_levels();
-        Ok(quorum)
+        Self::open_on(config, identity, Transport::Sockets(peers)).await
     }
 
     /// As [`Quorum::open`], on any transport.
@@ -197,7 +196,7 @@ impl Quorum {
                 identity.set_cluster_id(cluster_id);
             }
             let gate = Arc::new(Gate::new(cluster_id.is_none() && stores.is_unused()));
-            let contacts = Arc::new(Contacts::new(config.broker_session, config.peer.clone()));
+            let contacts = Arc::new(Contacts::new(&config));
             let (moved, images) = (Moved::default(), ImageSender::default());
             let recent_writes = Arc::default();
             let wiring = Wiring {
@@ -235,6 +234,8 @@ impl Quorum {
             inner.tasks.lock().push(spawn_until(&inner.stopping, admitting));
             let reporting = work::run(Arc::downgrade(&inner), inner.config.broker_session);
             inner.tasks.lock().push(spawn_until(&inner.stopping, reporting));
+            let migrating = migration::run(Arc::downgrade(&inner));
+            inner.tasks.lock().push(spawn_until(&inner.stopping, migrating));
             Ok(Self { inner })
         })
     }
@@ -349,7 +350,8 @@ impl Quorum {
 
     /// Why this node is held back from the quorum, if it is.
     pub fn obstacle(&self) -> Option<String> {
-        self.inner.gate.state().obstacle
+        let state = self.inner.gate.state();
+        state.migration.or(state.obstacle)
     }
 
     /// A control connection of that node opened.

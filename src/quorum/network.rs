@@ -27,7 +27,7 @@ use super::admission::gate::{AppendProof, Gate};
 use super::contacts::Contacts;
 use super::lease::Lease;
 use super::offload::{INLINE_SIZE_MAX, offload_if};
-use super::raft::{LogId, Member, Raft, SnapshotMeta, TypeConfig, Vote};
+use super::raft::{Member, Raft, SnapshotMeta, TypeConfig, Vote};
 use super::slow_disk::VOTE_TIMEOUT;
 use super::store::log_store::LogStore;
 use super::transport::Transport;
@@ -127,26 +127,12 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     }
 }
 
-/// A peer's vote and last entry, read with a pre-vote for term 0, which changes nothing.
-pub(super) async fn read_peer_vote(
-    transport: &Transport,
-    address: &HostPort,
-    to: RaftNodeId,
-    within: Duration,
-) -> Result<(Vote, Option<LogId>), net::Error> {
-    let message = Ballot { pre_vote: true, request: (&VoteRequest::new(Vote::new(0, 0), None)).into() };
-    let body = Addressed { to, message };
-    let Frozen(reply): Frozen<VoteResponse<TypeConfig>> =
-        transport.call(address, Kind::RaftVote, &body, Bytes::new(), within).await?;
-    Ok((reply.vote, reply.last_log_id))
-}
-
 impl Network {
     fn check_candidacy(
         &self,
         request: &VoteRequest<TypeConfig>,
     ) -> Result<(), Unreachable<TypeConfig>> {
-        if self.factory.gate.supports(request.last_log_id) {
+        if self.factory.gate.may_stand(request.last_log_id) {
             return Ok(());
         }
         Err(Unreachable::from_string("this node may not stand for election yet"))
@@ -168,6 +154,9 @@ impl Network {
         payload: Bytes,
         within: Duration,
     ) -> Result<R, RPCError<TypeConfig>> {
+        if !self.factory.gate.older().allows_raft() {
+            return Err(Unreachable::from_string("a node may run an incompatible release").into());
+        }
         let body = Addressed { to: self.to, message };
         let address = self.address();
         let called = self.factory.transport.call(&address, kind, &body, payload, within);

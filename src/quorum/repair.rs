@@ -101,7 +101,7 @@ impl DamagedNode<'_> {
         loop {
             for address in addresses.clone() {
                 match survey::ask(transport, &address, &asker, query, CALL_TIMEOUT).await {
-                    Found::Peer(peer) if peer.report.is_active_leader() => return true,
+                    Found::Peer(peer) if peer.report.has_lease => return true,
                     Found::Peer(peer) => addresses.extend(peer.report.member_addresses()),
                     Found::Rival => return false,
                     Found::Vacant | Found::Silent => {}

@@ -1,7 +1,6 @@
 //! What only the active controller knows of each member, for DescribeQuorum: its directory, roles and progress.
 //!
-//! An [`Inquiry`] travels as the payload of a `DescribeQuorum` call, and so does its answer. A release without inquiries
-//! ignores the payload and replies without one, so they need no format level.
+//! An [`Inquiry`] travels as the payload of a `DescribeQuorum` call, and so does its answer.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -58,7 +57,6 @@ type Members = BTreeMap<RaftNodeId, MemberReport>;
 #[derive(Debug)]
 pub struct QuorumReport {
     pub status: QuorumStatus,
-    /// The report on each member. Empty if the active controller runs an older release that does not send them.
     pub members: Members,
 }
 
@@ -71,16 +69,14 @@ pub(super) struct Introduction {
 }
 
 /// The active controller's reply to an [`Inquiry`] (an extended `DescribeQuorum` call), and its report on each quorum
-/// member. The reports are `None` from an older release that does not support inquiries.
-type Answered = (Result<ControllerReply, Refusal>, Option<Members>);
+/// member.
+type Answered = (Result<ControllerReply, Refusal>, Members);
 
 impl Quorum {
     /// Asks the active controller, on this node or another, for the quorum status and its report on each member.
     pub async fn report(&self, within: Duration) -> Result<QuorumReport, Error> {
         match self.inner.inquire(Inquiry::Report, within).await? {
-            (Ok(ControllerReply::Quorum(status)), members) => {
-                Ok(QuorumReport { status, members: members.unwrap_or_default() })
-            }
+            (Ok(ControllerReply::Quorum(status)), members) => Ok(QuorumReport { status, members }),
             _ => Err(Error::Unknown(within)),
         }
     }
@@ -91,16 +87,8 @@ impl Quorum {
         node_id: NodeId,
         within: Duration,
     ) -> Result<Result<(), Refusal>, Error> {
-        Ok(match self.inner.inquire(Inquiry::Unregister(node_id), within).await? {
-            (reply, Some(_)) => reply.map(drop),
-            (_, None) => Err(Refusal::new(
-                ErrorCode::UnsupportedVersion,
-                format!(
-                    "the active controller runs an older release that cannot unregister controller {node_id}; \
-                     `kontiki cluster upgrade status` lists the nodes to upgrade"
-                ),
-            )),
-        })
+        let (reply, _) = self.inner.inquire(Inquiry::Unregister(node_id), within).await?;
+        Ok(reply.map(drop))
     }
 }
 
@@ -144,7 +132,9 @@ impl Inner {
             Ok((Err(refusal), _)) if refusal.code == ErrorCode::NotController => {
                 Err(Unanswered::NotController)
             }
-            Ok((reply, payload)) => Ok((reply, MEMBERS.open(&payload).ok())),
+            Ok((reply, payload)) => {
+                Ok((reply, MEMBERS.open(&payload).map_err(|_| Unanswered::Unknown)?))
+            }
             Err(net::Error::Remote(WireError::NotReady(_))) => Err(Unanswered::NotController),
             Err(error) if error.certainly_not_delivered() => Err(Unanswered::NotController),
             Err(_) => Err(Unanswered::Unknown),
@@ -156,7 +146,7 @@ impl Inner {
         let inquiry = inquiry.map_err(|error| WireError::Malformed(error.to_string()))?;
         match self.answer(inquiry).await {
             Ok((reply, members)) => {
-                let payload = MEMBERS.seal(&members.unwrap_or_default()).into();
+                let payload = MEMBERS.seal(&members).into();
                 Ok(Reply { payload, ..Reply::new(&reply) })
             }
             Err(Unanswered::NotController) => {
@@ -173,10 +163,10 @@ impl Inner {
             Inquiry::Report => {
                 self.refresh_introductions().await;
                 let reply = self.decide(describe_call()).await?;
-                Ok((reply, Some(self.member_reports().await)))
+                Ok((reply, self.member_reports().await))
             }
             Inquiry::Unregister(node_id) => {
-                Ok((self.unregister_here(node_id).await?, Some(Members::new())))
+                Ok((self.unregister_here(node_id).await?, Members::new()))
             }
         }
     }

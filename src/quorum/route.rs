@@ -10,12 +10,10 @@ use openraft::{Instant as _, LinearizerOption};
 use tokio::sync::oneshot;
 
 use super::controller_loop::{Answer, Event, Unanswered};
-use super::formats::not_understood;
 use super::raft::Member;
 use super::{Error, Inner};
 use crate::controller::formats::require_level;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
-use crate::metadata::security::SECURITY_LEVEL;
 use crate::net::BoxFuture;
 use crate::net;
 use crate::protocol::ErrorCode;
@@ -102,9 +100,6 @@ impl Inner {
             let deadline = time::now() + within;
             let registration_deadline = time::now() + REGISTRATION_WAIT_MAX.min(within / 2);
             let level = call.request.format_level();
-            if level >= SECURITY_LEVEL {
-                self.wait_until_formed(within).await;
-            }
             if let Err(refusal) = require_level(&self.images.borrow(), level) {
                 return Ok(Err(refusal));
             }
@@ -179,8 +174,9 @@ impl Inner {
             Err(net::Error::Remote(WireError::NotReady(_) | WireError::Unexpected)) => {
                 Attempt::NotApplied
             }
-            Err(net::Error::Remote(WireError::Malformed(_))) => {
-                Attempt::Answered(Err(not_understood(&self.images.borrow(), &call.request)))
+            Err(net::Error::Remote(WireError::Malformed(reason))) => {
+                let message = format!("the active controller cannot decode this request: {reason}");
+                Attempt::Answered(Err(Refusal::new(ErrorCode::InvalidRequest, message)))
             }
             Err(error) if error.certainly_not_delivered() => Attempt::NotApplied,
             Err(_) => Attempt::Unknown,

@@ -9,11 +9,11 @@ use kontiki_verify::model::Shape;
 use kontiki_node::simulated::SimulatedNode;
 use kontiki_broker::broker::Broker;
 use kontiki_quorum::database;
-use kontiki_control::metadata::MetadataImage;
+use kontiki_control::metadata::{FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, MetadataImage};
 use kontiki_control::metadata::config::Durability;
 use kontiki_protocol::types::NodeId;
 use kontiki_protocol::types::random::Seeded;
-use kontiki_protocol::types::simulation::{Group, IS_FIRST_RELEASE, random, with_world};
+use kontiki_protocol::types::simulation::{Group, random, with_world};
 use kontiki_protocol::types::tasks::sleep;
 use kontiki_storage::storage::tape::Tape;
 use parking_lot::Mutex;
@@ -35,7 +35,7 @@ pub(crate) struct Plan {
     pub(crate) faults: usize,
     /// Whether replicas are moved.
     pub(crate) moves: bool,
-    /// Whether the cluster runs at the newest format level, or at level 1.
+    /// Whether the cluster starts at the newest format level, or is finalised to it during the faults.
     pub(crate) is_upgraded: bool,
     /// Whether the brokers have `log.sync.replicas=majority`.
     pub(crate) syncs_majority: bool,
@@ -59,7 +59,7 @@ impl Plan {
             syncs_majority: false,
             is_wide: false,
         };
-        let has_choice = plan.is_upgraded && nodes > 1 && plan.durability == Durability::Fsync;
+        let has_choice = nodes > 1 && plan.durability == Durability::Fsync;
         if !has_choice || random.below(2) == 0 {
             return plan;
         }
@@ -71,7 +71,7 @@ impl Plan {
     /// Whether disks are rolled back and lose files. A move may leave a partition with a single copy, and so may a
     /// power loss under `log.sync.replicas=majority`.
     pub(crate) fn spoils_disks(&self) -> bool {
-        self.is_upgraded && self.nodes > 1 && !self.moves && !self.syncs_majority
+        self.nodes > 1 && !self.moves && !self.syncs_majority
     }
 
     pub(crate) fn node_ids(&self) -> impl Iterator<Item = NodeId> + use<> {
@@ -136,7 +136,6 @@ type Strike = Box<dyn FnOnce(Cluster, NodeId) + Send>;
 
 impl Cluster {
     pub(crate) fn new(plan: Plan, root: PathBuf) -> Self {
-        IS_FIRST_RELEASE.set(!plan.is_upgraded);
         let brokers = plan.node_ids().count();
         let shape = Shape { brokers, dedicated_controllers: 0 };
         let durability = if plan.durability == Durability::Fsync { "fsync" } else { "page-cache" };
@@ -144,8 +143,14 @@ impl Cluster {
         if plan.syncs_majority {
             settings.extend(crate::majority::SETTINGS.map(|(key, value)| (key, value.to_owned())));
         }
-        let layout =
-            Layout { shape, voters: brokers, flush_pause_ms: 12, interrupts_truncations: true };
+        let first_level = if plan.is_upgraded { FORMAT_LEVEL_MAX } else { FORMAT_LEVEL_MIN };
+        let layout = Layout {
+            shape,
+            voters: brokers,
+            flush_pause_ms: 12,
+            interrupts_truncations: true,
+            first_level,
+        };
         let nodes = world::Cluster::new(layout, settings, root);
         let (witness, truth) = (Witness::default(), Mutex::default());
         Self(Arc::new(Inner { plan, witness, truth, nodes, state: Mutex::default() }))
@@ -155,7 +160,6 @@ impl Cluster {
     pub(crate) fn end(&self) {
         self.nodes.end();
         *self.state.lock() = State::default();
-        IS_FIRST_RELEASE.set(false);
     }
 
     /// One step of the world, and the checks. False when nothing can happen any more.
@@ -194,10 +198,6 @@ impl Cluster {
     }
 
     pub(crate) fn fail_tape(&self, node: NodeId, change: impl FnOnce(&Tape)) {
-        // Level 1 compares no logs, so it counts a directory that fails during a start as lost (docs/upgrades.md).
-        if !self.plan.is_upgraded && self.broker(node).is_none() {
-            return;
-        }
         self.host(node, |host| {
             if let (Some(tape), Some(_)) = (&host.tape, host.group) {
                 host.is_failing = true;

@@ -71,9 +71,7 @@ pub(crate) fn crash() -> Crash {
 
 /// What it loses is nothing that counts, or somebody else has it.
 fn may_lose_power(cluster: &Cluster, node: NodeId) -> bool {
-    // Level 1 compares no logs, so it can overlook the other copy if that broker crashes too (docs/known-gaps.md).
-    cluster.plan.durability == Durability::Fsync
-        || cluster.plan.is_upgraded && cluster.is_backed(node)
+    cluster.plan.durability == Durability::Fsync || cluster.is_backed(node)
 }
 
 /// In fsync mode only.

@@ -14,7 +14,7 @@ use kontiki_protocol::types::random::Seeded;
 use kontiki_protocol::types::simulation::{World, take_marks, with_world};
 
 use crate::cluster::{Cluster, Plan};
-use crate::{clients, nemesis};
+use crate::{clients, finalization, nemesis};
 
 pub(crate) struct Done {
     pub(crate) trace: u64,
@@ -118,9 +118,11 @@ fn simulate(cluster: &Cluster) -> u64 {
     clients::start(cluster);
     go(&|| cluster.has_topic(), "the topic is made", HEALED_WITHIN);
     nemesis::start(cluster);
+    finalization::start(cluster);
     go(&|| cluster.nemesis_is_done(), "the faults end", Duration::from_secs(600));
     cluster.heal();
     go(&|| cluster.is_whole(), "every broker is unfenced and every replica in sync", HEALED_WITHIN);
+    go(&|| finalization::is_done(cluster), "every node has the newest level", HEALED_WITHIN);
     for _ in 0..if cluster.plan.spoils_disks() { 2 } else { 0 } {
         let is_done = Arc::new(AtomicBool::new(false));
         let (victim, done) = (cluster.clone(), is_done.clone());

@@ -16,6 +16,7 @@ mod invariants;
 
 mod clients;
 mod cluster;
+mod finalization;
 mod majority;
 mod mixed;
 mod nemesis;

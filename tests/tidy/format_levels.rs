@@ -16,10 +16,8 @@ const ALLOWED: &[&str] = &[
     "src/cli/upgrade.rs",
     // The lowest level of an envelope, checked at compile time.
     "src/protocol/envelope/mod.rs",
-    // The quorum also runs before a migration, at any level.
-    "src/quorum/evidence.rs",
-    "src/quorum/membership/removal.rs",
-    "src/quorum/route.rs",
+    // The controller waits for the migration.
+    "src/quorum/controller_loop.rs",
 ];
 
 /// An expression that ends in a format level.

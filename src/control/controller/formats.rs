@@ -1,33 +1,51 @@
-//! Decisions about the format level, the cluster-wide version of stored and sent formats: the level of a new cluster,
-//! finalising an upgrade, and refusing requests and records of a level that the cluster has not finalised.
+//! Decisions about the format level: the level of a new or migrated cluster, finalising an upgrade, and refusing
+//! requests and records of a level that the cluster has not finalised.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use super::request::refuse;
 use super::{ControllerReply, ControllerRequest, Decision, DecisionRequest, Refusal};
 use crate::metadata::operations::OPERATIONS_LEVEL;
 use crate::metadata::security::SECURITY_LEVEL;
 use crate::metadata::{
-    FORMAT_FEATURE, FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, MetadataImage, MetadataRecord,
-    RegisterBrokerRecord,
+    Cause, FORMAT_FEATURE, FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, MetadataBatch, MetadataImage,
+    MetadataRecord, batch_version,
 };
 use crate::protocol::ErrorCode;
-use crate::types::NodeId;
 use crate::types::gather::Gather;
+use crate::types::{NodeId, TimestampMs};
 
-/// The placeholder for the format level (the cluster-wide version of stored and sent formats) while the initial nodes
-/// of a new cluster register. It counts as level 1, and binaries that know only level 1 ignore it.
-const FORMING: i16 = 0;
-
-/// Whether the cluster is new and has not yet chosen its first format level, the cluster-wide version of stored and
-/// sent formats.
-pub fn is_forming(image: &MetadataImage) -> bool {
-    image.features.get(FORMAT_FEATURE) == Some(&FORMING)
+/// The batch that must precede every decision while `image` is below the supported `levels`. A new cluster gets the
+/// newest level. An old one gets the oldest, so that the previous release can still open it.
+///
+/// Unlike a finalisation, it ignores the registrations, which are those of binaries that have stopped.
+pub fn first_batch(
+    image: &MetadataImage,
+    levels: &RangeInclusive<i16>,
+    controller_epoch: u64,
+    now_ms: TimestampMs,
+) -> Option<MetadataBatch> {
+    if image.format_level() >= *levels.start() {
+        return None;
+    }
+    let (level, verb) = match image.is_new() {
+        true => (*levels.end(), "start at"),
+        false => (*levels.start(), "migrate to"),
+    };
+    let (records, request) = (vec![level_record(level)], format!("{verb} format level {level}"));
+    Some(MetadataBatch {
+        version: batch_version(image, &records),
+        basis: image.batch_index,
+        controller_epoch,
+        time_ms: now_ms.max(image.time_ms),
+        causes: vec![Cause { principal: "controller".to_owned(), request, record_count: 1 }],
+        records,
+    })
 }
 
 impl ControllerRequest {
-    /// The format level (the cluster-wide version of stored and sent formats) that the cluster must have finalised
-    /// before this request may be sent or handled.
+    /// The format level that the cluster must have finalised before this request may be sent or handled.
     pub fn format_level(&self) -> i16 {
         match self {
             // An unreadable envelope is refused at every level.
@@ -49,9 +67,8 @@ impl ControllerRequest {
             | Self::RemoveVoter { .. }
             | Self::TransferController { .. }
             | Self::ElectUnclean { .. }
+            | Self::FinalizeFormat { .. }
             | Self::DescribeQuorum => 1,
-            // The way out of level 1. A level-1 controller rejects it as malformed.
-            Self::FinalizeFormat { .. } => 1,
             Self::ReportLogs(_) => 2,
             Self::Security(_) => SECURITY_LEVEL,
             Self::Operation(_) => OPERATIONS_LEVEL,
@@ -65,12 +82,9 @@ pub fn require_level(image: &MetadataImage, needed: i16) -> Result<(), Refusal> 
     if needed <= level {
         return Ok(());
     }
-    let remedy = match is_forming(image) {
-        true => "start every initial voter of the new cluster",
-        false => "upgrade every node, then run `kontiki cluster upgrade finalize`",
-    };
     let message = format!(
-        "this operation needs format level {needed} and the cluster is at level {level}; {remedy}"
+        "this operation needs format level {needed} and the cluster is at level {level}; upgrade every node, then run \
+         `kontiki cluster upgrade finalize`"
     );
     refuse(ErrorCode::UnsupportedVersion, message)
 }
@@ -80,8 +94,8 @@ pub const fn is_always_finalized(level: i16) -> bool {
     level <= FORMAT_LEVEL_MIN
 }
 
-/// Runs `decide`, and refuses the request if it or its records need a format level (the cluster-wide version of stored
-/// and sent formats) that the cluster has not finalised. Every controller decision passes through this function.
+/// Runs `decide`, and refuses the request if it or its records need a format level that the cluster has not finalised.
+/// Every controller decision passes through this function.
 ///
 /// `members` are the quorum members that must be able to read the log, whether registered or not.
 pub(super) fn gate(
@@ -96,36 +110,9 @@ pub(super) fn gate(
             check_finalize(image, members, level)?;
         }
     }
-    let mut decision = decide();
+    let decision = decide();
     decision.records.iter().try_for_each(|record| require_level(image, record.format_level()))?;
-    let initial = decision.records.iter().find_map(|record| match record {
-        MetadataRecord::RegisterBroker(registration) => initial_level(image, members, registration),
-        _ => None,
-    });
-    decision.records.extend(initial.map(level_record));
     Ok(decision)
-}
-
-/// The format level (the cluster-wide version of stored and sent formats) to record when an initial node of a new
-/// cluster registers: the placeholder `FORMING` until the last one has registered, then the newest level that all
-/// support. `None` if the level stays as it is.
-fn initial_level(
-    image: &MetadataImage,
-    members: &BTreeSet<NodeId>,
-    registration: &RegisterBrokerRecord,
-) -> Option<i16> {
-    let registered = image.brokers.values().map(|broker| &broker.registration);
-    let newest = registered.chain([registration]).map(|it| *it.format_levels().end());
-    let common = newest.fold(FORMAT_LEVEL_MAX, i16::min);
-    let is_complete =
-        members.iter().all(|id| *id == registration.node_id || image.broker(*id).is_some());
-    match image.features.get(FORMAT_FEATURE) {
-        None if image.brokers.is_empty() && image.topics.is_empty() && common > 1 => {
-            Some(if is_complete { common } else { FORMING })
-        }
-        Some(&FORMING) if is_complete || common == 1 => Some(common),
-        _ => None,
-    }
 }
 
 pub(super) fn finalize(
@@ -142,7 +129,7 @@ pub(super) fn finalize(
 }
 
 /// Checks that the cluster may move to `level`. The refusal names every node that prevents it.
-pub fn check_finalize(
+fn check_finalize(
     image: &MetadataImage,
     members: &BTreeSet<NodeId>,
     level: i16,

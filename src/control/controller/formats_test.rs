@@ -1,17 +1,16 @@
 //! The format level of new and upgraded clusters.
 
 use super::*;
-use crate::codec::testing::{recorded, samples};
 use crate::controller::{
     ClusterDefaults, ControllerCall, DecisionContext, Liveness, LivenessConfig,
     RegisterBrokerRequest, Turn,
 };
-use crate::metadata::MetadataBatch;
+use crate::metadata::RegisterBrokerRecord;
 use crate::metadata::test_support::registration;
 use crate::types::{BrokerEpoch, Uuid};
 
-const OLD: i16 = 1;
-const NEW: i16 = 2;
+const OLD: i16 = FORMAT_LEVEL_MIN;
+const NEW: i16 = FORMAT_LEVEL_MAX;
 
 /// A controller whose quorum consists of nodes 1, 2 and 3.
 #[derive(Default)]
@@ -21,21 +20,33 @@ struct Controller {
 }
 
 impl Controller {
-    /// Creates a controller and registers nodes 1, 2, ..., whose binaries support cluster format versions up to
-    /// `levels`.
-    fn founded_by(levels: &[i16]) -> Self {
+    /// A new cluster at `level`, with nodes 1, 2, ... whose binaries support levels up to those in `nodes`.
+    fn founded_at(level: i16, nodes: &[i16]) -> Self {
         let mut controller = Self::default();
-        for (id, level) in (1..).zip(levels) {
-            assert_eq!(controller.image.format_level(), 1);
-            controller.register(id, *level).unwrap();
+        assert!(controller.start(&(level..=level)));
+        for (id, newest) in (1..).zip(nodes) {
+            controller.register(id, *newest).unwrap();
         }
         controller
     }
 
     fn upgraded() -> Self {
-        let mut controller = Self::founded_by(&[OLD; 3]);
-        (1..=3).for_each(|id| controller.register(id, NEW).unwrap());
-        controller
+        Self::founded_at(OLD, &[NEW; 3])
+    }
+
+    /// Applies the first batch of a controller that supports `levels`. Returns false if it needs none.
+    fn start(&mut self, levels: &RangeInclusive<i16>) -> bool {
+        first_batch(&self.image, levels, 1, 0).map(|batch| self.apply(&batch)).is_some()
+    }
+
+    fn apply(&mut self, batch: &MetadataBatch) {
+        self.last_batch_version = batch.version;
+        self.image.replay(self.image.index + 1, batch).unwrap();
+    }
+
+    /// The level, the version of the last batch and that of a snapshot.
+    fn versions(&self) -> (i16, u16, u8) {
+        (self.image.format_level(), self.last_batch_version, self.image.to_snapshot()[5])
     }
 
     fn call(&mut self, request: ControllerRequest) -> Result<(), Refusal> {
@@ -49,8 +60,7 @@ impl Controller {
         let mut turn = Turn::begin(&self.image, context).with_members([1, 2, 3].map(NodeId).into());
         let reply = turn.decide(&DecisionRequest::Call(ControllerCall::new("test", request)));
         if let Some(batch) = turn.finish(1) {
-            self.last_batch_version = batch.version;
-            self.image.replay(self.image.index + 1, &batch).unwrap();
+            self.apply(&batch);
         }
         reply.settled_at(self.image.index).map(drop)
     }
@@ -75,61 +85,61 @@ impl Controller {
 
 #[test]
 fn a_new_cluster_starts_at_the_newest_level() {
-    assert_eq!(Controller::founded_by(&[NEW; 3]).image.format_level(), 2);
+    let mut controller = Controller::default();
+    assert!(controller.start(&(OLD..=NEW)));
+    assert_eq!(controller.versions(), (9, 9, 12));
+    assert!(!controller.start(&(OLD..=NEW)));
 }
 
 #[test]
-fn a_cluster_with_an_old_founder_never_finalizes_by_itself() {
-    for founders in [[OLD; 3], [OLD, NEW, NEW], [NEW, OLD, NEW], [NEW, NEW, OLD]] {
-        let mut controller = Controller::founded_by(&founders);
-        for id in [1, 2, 3, 4, 1] {
-            controller.register(id, NEW).unwrap();
-            assert_eq!((controller.image.format_level(), controller.last_batch_version), (1, 1));
-        }
-        controller.register(2, OLD).expect("a node can go back");
+fn an_old_cluster_is_migrated_to_the_oldest_level_despite_its_registrations() {
+    for level in 2..OLD {
+        let mut controller = Controller::founded_at(level, &[level; 3]);
+        assert!(controller.start(&(OLD..=NEW)));
+        assert_eq!(controller.versions(), (8, 8, 11));
+        assert_eq!(controller.register(1, level).unwrap_err().code, ErrorCode::UnsupportedVersion);
     }
 }
 
 #[test]
-fn a_formation_that_an_old_controller_completed_stays_at_level_1() {
-    let mut controller = Controller::founded_by(&[NEW, NEW, OLD]);
-    controller.image.features.insert(FORMAT_FEATURE.to_owned(), FORMING);
-    for id in [3, 1, 2] {
+fn a_cluster_never_finalizes_by_itself() {
+    let mut controller = Controller::founded_at(OLD, &[OLD; 3]);
+    for id in [1, 2, 3, 4, 1] {
+        assert!(!controller.start(&(OLD..=NEW)));
         controller.register(id, NEW).unwrap();
-        assert_eq!(controller.image.format_level(), 1);
+        assert_eq!(controller.versions(), (8, 8, 11));
     }
+    controller.register(2, OLD).expect("a node can go back");
 }
 
 #[test]
 fn finalizing_names_old_nodes_and_unregistered_members() {
-    let mut controller = Controller::founded_by(&[NEW, OLD]);
-    let Refusal { code, message } = controller.finalize(2).unwrap_err();
+    let mut controller = Controller::founded_at(OLD, &[NEW, OLD]);
+    let Refusal { code, message } = controller.finalize(NEW).unwrap_err();
     assert_eq!(code, ErrorCode::InvalidUpdateVersion);
-    assert!(message.contains("node 2 supports only up to level 1"), "{message}");
+    assert!(message.contains("node 2 supports only up to level 8"), "{message}");
     assert!(message.contains("node 3 is a quorum member but is not registered"), "{message}");
     assert!(!message.contains("node 1"), "{message}");
-    assert_eq!(controller.image.format_level(), 1);
+    assert_eq!(controller.image.format_level(), OLD);
 }
 
 #[test]
 fn a_dry_run_changes_nothing() {
     let mut controller = Controller::upgraded();
     let before = controller.image.clone();
-    controller.call(ControllerRequest::FinalizeFormat { level: 2, validate_only: true }).unwrap();
+    controller.call(ControllerRequest::FinalizeFormat { level: NEW, validate_only: true }).unwrap();
     assert_eq!(controller.image, before);
 }
 
 #[test]
 fn a_finalized_level_is_permanent_and_shuts_old_binaries_out() {
     let mut controller = Controller::upgraded();
-    assert_eq!(controller.image.to_snapshot()[4..6], [0, 4]);
-    controller.finalize(2).unwrap();
+    controller.finalize(NEW).unwrap();
+    assert_eq!(controller.versions(), (9, 9, 12));
     let image = controller.image.clone();
-    assert_eq!((image.format_level(), controller.last_batch_version), (2, 2));
-    assert_eq!(image.to_snapshot()[4..6], [0, 5]);
 
-    controller.finalize(2).expect("repeating it is harmless");
-    for level in [-1, 0, 1, 3] {
+    controller.finalize(NEW).expect("repeating it is harmless");
+    for level in [-1, 0, 1, OLD, NEW + 1] {
         assert_eq!(controller.finalize(level).unwrap_err().code, ErrorCode::InvalidUpdateVersion);
     }
     assert_eq!(controller.register(1, OLD).unwrap_err().code, ErrorCode::UnsupportedVersion);
@@ -137,23 +147,11 @@ fn a_finalized_level_is_permanent_and_shuts_old_binaries_out() {
 }
 
 #[test]
-fn requests_and_records_that_level_1_lacks_are_gated() {
-    let level_1 = recorded("level-1", "controller");
-    for sample in samples::<ControllerCall>("ControllerCall") {
-        let request = sample.value.request;
-        let is_allowed = level_1.contains_key(&sample.label)
-            || matches!(request, ControllerRequest::FinalizeFormat { .. });
-        assert_eq!(request.format_level() == 1, is_allowed, "{}", sample.label);
-        if !is_allowed {
-            let refusal = Controller::upgraded().call(request).unwrap_err();
-            assert_eq!(refusal.code, ErrorCode::UnsupportedVersion, "{}", sample.label);
-        }
-    }
-    let level_1 = recorded("level-1", "metadata");
-    for sample in samples::<MetadataBatch>("MetadataBatch") {
-        let is_allowed =
-            require_level(&MetadataImage::default(), sample.value.records[0].format_level())
-                .is_ok();
-        assert_eq!(is_allowed, level_1.contains_key(&sample.label), "{}", sample.label);
-    }
+fn what_needs_a_newer_level_is_refused_until_it_is_finalized() {
+    let mut controller = Controller::upgraded();
+    let Refusal { code, message } = require_level(&controller.image, NEW).unwrap_err();
+    assert_eq!(code, ErrorCode::UnsupportedVersion);
+    assert!(message.contains("`kontiki cluster upgrade finalize`"), "{message}");
+    controller.finalize(NEW).unwrap();
+    require_level(&controller.image, NEW).unwrap();
 }

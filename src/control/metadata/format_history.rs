@@ -3,7 +3,7 @@
 //! Old logs and snapshots are replayed for good, so these rules cover every level, also those below
 //! [`FORMAT_LEVEL_MIN`](super::FORMAT_LEVEL_MIN).
 
-use super::{MetadataImage, PartitionImage};
+use super::{FORMAT_LEVEL_MAX, MetadataImage, PartitionImage};
 use crate::protocol::envelope::Schema;
 use crate::types::NodeId;
 
@@ -16,7 +16,7 @@ impl MetadataImage {
     /// The version of this image's snapshot. All levels write one layout, but each under its own version, which the
     /// binaries of lower levels refuse.
     pub(super) fn snapshot_version(&self) -> u16 {
-        self.format_level().min(8).unsigned_abs() + 3
+        self.format_level().min(FORMAT_LEVEL_MAX).unsigned_abs() + 3
     }
 }
 

@@ -8,16 +8,15 @@ use std::ops::RangeInclusive;
 
 use super::{MetadataImage, MetadataRecord, RegisterBrokerRecord};
 
-/// The name of the feature, in the metadata image and in broker registrations, that holds the format level: the version
-/// of the cluster's on-disk and protocol formats.
+/// The feature that holds the format level, in the metadata image and in broker registrations.
 pub const FORMAT_FEATURE: &str = "metadata.version";
-/// The feature name under which Kafka clients see the format level (the version of the cluster's on-disk and protocol
-/// formats). It cannot be `metadata.version`, whose levels in Kafka's protocol stand for Kafka's own releases.
+/// The feature under which Kafka clients see the format level. It cannot be `metadata.version`, whose levels in Kafka's
+/// protocol stand for Kafka's own releases.
 pub const KAFKA_FORMAT_FEATURE: &str = "kontiki.format.version";
-/// The oldest version of the cluster's on-disk and protocol formats that this build reads and writes.
+/// The oldest level that this build serves: the newest of the previous release. It migrates a cluster below it.
 pub const FORMAT_LEVEL_MIN: i16 = 8;
-/// The newest version of the cluster's on-disk and protocol formats that this build reads and writes.
-pub const FORMAT_LEVEL_MAX: i16 = 8;
+/// The newest level of this build, at which a new cluster starts.
+pub const FORMAT_LEVEL_MAX: i16 = 9;
 /// The format level (version of the cluster's on-disk and protocol formats) that introduced share groups, streams
 /// groups, their group configs, and client metrics subscriptions.
 const GROUP_TYPES_LEVEL: i16 = 5;
@@ -25,10 +24,6 @@ const GROUP_TYPES_LEVEL: i16 = 5;
 /// The features that this build advertises in [`RegisterBrokerRecord::features`], each with its lowest and highest
 /// supported level.
 pub fn supported_features() -> BTreeMap<String, (i16, i16)> {
-    #[cfg(feature = "simulation")]
-    if crate::types::simulation::IS_FIRST_RELEASE.get() {
-        return BTreeMap::new();
-    }
     BTreeMap::from([(FORMAT_FEATURE.to_owned(), (FORMAT_LEVEL_MIN, FORMAT_LEVEL_MAX))])
 }
 
@@ -37,6 +32,11 @@ impl MetadataImage {
     /// must not be sent or replicated.
     pub fn format_level(&self) -> i16 {
         self.features.get(FORMAT_FEATURE).map_or(1, |level| (*level).max(1))
+    }
+
+    /// Whether no batch has been applied, so that the cluster has no level yet.
+    pub fn is_new(&self) -> bool {
+        self.batch_count == 0
     }
 }
 

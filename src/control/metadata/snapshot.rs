@@ -9,7 +9,7 @@ use crate::codec::{self, Envelope};
 /// 1 GiB is far above the image of a million partitions. Version 1 ends before `offline`, version 2 before `unclean`
 /// and `absences`, version 3 before `answers`. The later versions share one layout.
 const SNAPSHOT: Envelope =
-    Envelope { what: "metadata snapshot", magic: *b"KTsn", version: 11, size_max: 1 << 30 };
+    Envelope { what: "metadata snapshot", magic: *b"KTsn", version: 12, size_max: 1 << 30 };
 
 impl MetadataImage {
     /// The bytes of a snapshot.

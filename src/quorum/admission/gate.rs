@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::survey::Position;
+use crate::migration::Older;
 use crate::protocol::native::WireError;
 use crate::raft::{LogId, Raft, TypeConfig, Vote};
 use crate::types::{HostPort, MetadataIndex, RaftNodeId, tasks};
@@ -52,6 +53,9 @@ pub(crate) struct State {
     pub(crate) relocations: BTreeMap<RaftNodeId, (HostPort, HostPort)>,
     /// Why the node is not ready.
     pub(crate) obstacle: Option<String>,
+    pub(crate) older: Older,
+    /// Why the cluster cannot be migrated to a format level that this node serves.
+    pub(crate) migration: Option<String>,
 }
 
 #[derive(Debug)]
@@ -92,6 +96,8 @@ impl Gate {
         let gate = Self { state: watch::Sender::default(), stored: Mutex::default() };
         if is_new_disk {
             gate.confirm();
+        } else {
+            gate.update(|state| state.older = Older::Unknown);
         }
         gate
     }
@@ -135,7 +141,8 @@ impl Gate {
     }
 
     pub(crate) async fn admit_frame(&self) -> Result<(), WireError> {
-        let is_open = |state: &State| state.follows && !state.has_diverged;
+        let is_open =
+            |state: &State| state.follows && !state.has_diverged && state.older.allows_raft();
         if is_open(&self.state.borrow()) {
             return Ok(());
         }
@@ -148,6 +155,15 @@ impl Gate {
         let state = self.state.borrow();
         let reaches_floor = state.votes && last.map(Into::into) >= state.vote_floor;
         state.follows && !state.has_diverged && (state.has_caught_up || reaches_floor)
+    }
+
+    /// Returns true if this node, whose last log entry is `last`, may ask for votes.
+    pub(crate) fn may_stand(&self, last: Option<LogId>) -> bool {
+        self.older() == Older::None && self.supports(last)
+    }
+
+    pub(crate) fn older(&self) -> Older {
+        self.state.borrow().older
     }
 
     pub(crate) fn admit_ballot(&self, last: Option<LogId>) -> Result<(), WireError> {
@@ -199,7 +215,8 @@ impl Gate {
     }
 
     fn refusal(&self) -> WireError {
-        let obstacle = self.state.borrow().obstacle.clone();
+        let State { migration, obstacle, .. } = self.state();
+        let obstacle = migration.or(obstacle);
         WireError::NotReady(obstacle.unwrap_or_else(|| "comparing metadata logs".to_owned()))
     }
 }

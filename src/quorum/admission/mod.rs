@@ -49,7 +49,7 @@ const PAUSE: Duration = Duration::from_millis(25);
 const LONG_PAUSE: Duration = Duration::from_millis(250);
 /// How long a restarted node waits to be given the addresses in `--peers` before it queries the other nodes without
 /// them.
-const SEEDS_WAIT: Duration = Duration::from_millis(250);
+pub(super) const SEEDS_WAIT: Duration = Duration::from_millis(250);
 /// A wait for admission is logged only once it has lasted this long.
 const QUIET_START: Duration = Duration::from_secs(1);
 /// A Raft node id that no member has. Voting for it uses up this node's vote in a term.
@@ -60,7 +60,8 @@ pub(super) async fn run(node: Weak<Inner>, gate: Arc<Gate>, images: ImageSender)
     let Some(mut admission) = node.upgrade().map(|node| Admission::new(&node)) else { return };
     let _ = tasks::timeout(SEEDS_WAIT, gate.wait_for(|state| state.has_seeds)).await;
     loop {
-        gate.wait_for(|state| state.has_diverged || !(state.is_confirmed || state.is_copy)).await;
+        let has_work = |state: &State| state.has_diverged || !(state.is_confirmed || state.is_copy);
+        gate.wait_for(|state| has_work(state) && state.older.allows_raft()).await;
         let Some(node) = node.upgrade() else { return };
         let stepped = if gate.state().has_diverged {
             Box::pin(admission.start_over(&node, &images)).await

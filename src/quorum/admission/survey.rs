@@ -1,8 +1,6 @@
 //! The survey: a read-only question that a restarted node asks its peers about their metadata logs.
 //!
-//! It travels as the payload of a cluster formation (`Form`) frame, which every release accepts. The first release
-//! ignores the payload and replies without one; its term and last entry are then read with a pre-vote that it cannot
-//! grant.
+//! It travels as the payload of a cluster formation (`Form`) frame.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,7 +18,6 @@ use crate::Inner;
 use crate::codec::{self, Envelope};
 use crate::metadata::MetadataImage;
 use crate::net::{self, Reply};
-use crate::network::read_peer_vote;
 use crate::propose::confirms_lease;
 use crate::protocol::native::{FormReply, FormRequest, Frame, Kind, NodeHello, Refused, WireError};
 use crate::raft::LogId;
@@ -88,7 +85,7 @@ pub(super) type Seats = BTreeMap<RaftNodeId, Seat>;
 /// The answer to a survey: the state of a node's metadata log, and what that node knows about the asker.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Report {
-    /// The incarnation id of the answering process. `None` if it runs the first release, which does not report one.
+    /// The incarnation id of the answering process. Always `Some`.
     pub(super) incarnation: Option<IncarnationId>,
     pub(super) term: u64,
     pub(super) last: Option<Position>,
@@ -104,9 +101,8 @@ pub(crate) struct Report {
     /// an old copy.
     pub(super) stayed_up: bool,
     pub(super) is_leader: bool,
-    /// True if a majority has just acknowledged the answering node as Raft leader. Earlier releases also accept an
-    /// older acknowledgement, within the leader lease.
-    pub(super) has_lease: bool,
+    /// True if a majority has just acknowledged the answering node as Raft leader.
+    pub(crate) has_lease: bool,
     pub(super) history: History,
     /// The index of a committed metadata log entry that the answering node knows the asking node to have stored.
     pub(super) asker_stored: Option<MetadataIndex>,
@@ -115,12 +111,6 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Returns true if the answering node is the Raft leader and a majority acknowledges it. The first release does not
-    /// report that acknowledgement, so its claim to lead is enough.
-    pub(crate) fn is_active_leader(&self) -> bool {
-        self.has_lease || (self.is_leader && self.incarnation.is_none())
-    }
-
     pub(crate) fn member_addresses(&self) -> impl Iterator<Item = HostPort> {
         self.seats.values().map(|seat| seat.peer.clone())
     }
@@ -139,7 +129,6 @@ pub(crate) struct Peer {
 pub(crate) struct Presence {
     pub(crate) node_id: NodeId,
     pub(crate) disk: RaftNodeId,
-    /// The incarnation id of the answering process. `None` if it runs the first release, which does not report one.
     pub(crate) incarnation: Option<IncarnationId>,
     pub(crate) is_admitted: bool,
     pub(crate) is_moving: bool,
@@ -148,8 +137,7 @@ pub(crate) struct Presence {
 impl Peer {
     pub(crate) fn presence(&self) -> Presence {
         let Report { incarnation, follows, stayed_up, is_moving, .. } = self.report;
-        // A level 1 release has no admission.
-        let is_admitted = follows && (stayed_up || incarnation.is_none());
+        let is_admitted = follows && stayed_up;
         Presence { node_id: self.node_id, disk: self.disk, incarnation, is_admitted, is_moving }
     }
 }
@@ -180,24 +168,7 @@ pub(crate) async fn ask(
         let (reply, payload): (FormReply, _) =
             transport.exchange(address, Kind::Form, asker, payload, within).await?;
         let (node_id, disk) = (reply.node_id, reply.directory_id.raft_node_id());
-        let report = if !payload.is_empty() {
-            REPORT.open(&payload)?
-        } else if node_id == asker.node_id || reply.cluster.is_none() {
-            Report::default()
-        } else {
-            let (vote, last) = read_peer_vote(transport, address, disk, within).await?;
-            let is_leader = vote.committed && vote.leader_id.voted_for == disk;
-            Report {
-                term: vote.leader_id.term,
-                last: last.map(Position::from),
-                follows: true,
-                is_leader,
-                // It cannot compare batches; the gate compares log ids as they arrive.
-                history: if is_leader { History::Shared } else { History::Unchecked },
-                ..Report::default()
-            }
-        };
-        Ok::<_, net::Error>(Peer { node_id, disk, report })
+        Ok::<_, net::Error>(Peer { node_id, disk, report: REPORT.open(&payload)? })
     };
     match asking.await {
         Ok(peer) if peer.report.incarnation == Some(query.incarnation) => Found::Vacant,
@@ -327,6 +298,10 @@ impl Inner {
             is_leader: server.current_leader == Some(self.me),
             ..Report::default()
         })
+    }
+
+    pub(crate) fn member_addresses(&self) -> impl Iterator<Item = HostPort> {
+        self.seats().into_values().map(|seat| seat.peer)
     }
 
     /// The quorum members in this node's metadata log, or the initial voters while the log is empty.

@@ -81,7 +81,18 @@ impl Plan {
     }
 }
 
-const UNDECIDED: &str = "is still looking for the other initial voters";
+/// Why a node cannot form a cluster yet.
+struct Delay {
+    reason: String,
+    /// True if another node has just started. It listens first, and then agrees.
+    is_usual: bool,
+}
+
+impl From<String> for Delay {
+    fn from(reason: String) -> Self {
+        Self { reason, is_usual: false }
+    }
+}
 
 type Round = BTreeMap<HostPort, Result<Introduced, net::Error>>;
 
@@ -90,9 +101,16 @@ fn answers(round: &Round) -> impl Iterator<Item = (&HostPort, &Introduced)> {
 }
 
 impl Quorum {
-    /// Forms or joins a cluster. Finds it through the Kafka-style quorum settings if [`Quorum::set_plan`] supplied
-    /// them, and otherwise through `voters`, like [`Quorum::form_or_join`].
+    /// Forms or joins a cluster, and waits until it has a format level that this release serves.
     pub async fn enter(&self, voters: &[(NodeId, HostPort)]) -> Result<(), Error> {
+        self.become_member(voters).await?;
+        self.inner.wait_for_floor().await?;
+        self.inner.record_format_levels().await
+    }
+
+    /// Finds the cluster through the Kafka-style quorum settings if [`Quorum::set_plan`] supplied them, and otherwise
+    /// through `voters`, like [`Quorum::form_or_join`].
+    async fn become_member(&self, voters: &[(NodeId, HostPort)]) -> Result<(), Error> {
         let inner = &self.inner;
         let Some(plan) = inner.plan.get() else { return inner.form_or_join(voters).await };
         inner.seeds.lock().extend(plan.voters.iter().cloned());
@@ -155,9 +173,7 @@ impl Inner {
             if self.config.directory.cluster().is_none() && has_listened {
                 match self.founders(plan, &round).await {
                     Ok(founders) => drop(self.form(&founders).await?),
-                    Err(reason) => {
-                        // A node that has just started listens first, and then agrees.
-                        let is_usual = reason.ends_with(UNDECIDED);
+                    Err(Delay { reason, is_usual }) => {
                         if time::now() - started > 2 * LISTEN_BEFORE_FORMING
                             && logged != reason
                             && !is_usual
@@ -203,50 +219,50 @@ impl Inner {
         &self,
         plan: &Plan,
         round: &Round,
-    ) -> Result<BTreeMap<NodeId, HostPort>, String> {
+    ) -> Result<BTreeMap<NodeId, HostPort>, Delay> {
         let mut listed = Vec::new();
         for address in plan.addresses() {
             let answer = match round.get(&address) {
                 // The list of voters identifies this node by its id.
                 _ if plan.voters.contains(&(self.identity.node_id, address.clone())) => continue,
                 Some(Ok(answer)) => answer,
-                Some(Err(error)) => return Err(format!("no answer from {address}: {error}")),
-                None => return Err(format!("{address} refused the connection")),
+                Some(Err(error)) => return Err(format!("no answer from {address}: {error}").into()),
+                None => return Err(format!("{address} refused the connection").into()),
             };
             if answer.is_broker_only() {
-                return Err(format!("{address} is listed as a controller but is a broker"));
+                return Err(format!("{address} is listed as a controller but is a broker").into());
             }
             let is_alias = answer.node.node_id == self.identity.node_id && address != self.peer;
             if is_alias && has_several_hosts(&address).await {
                 return Err(format!(
                     "{address} resolves to several hosts; list each controller in controller.quorum.bootstrap.servers"
-                ));
+                ).into());
             }
             listed.push(answer);
         }
         let seeds = plan.identified_seeds(round);
         if plan.roles == Roles::Broker || !seeds.contains_key(&self.identity.node_id) {
             return Err("the listed controllers have not formed a cluster, and this node is not one of them"
-                .to_owned());
+                .to_owned().into());
         }
         if plan.has_logs {
             return Err(
                 "its log directories belong to a cluster, but its metadata is missing and no member of that cluster \
                  answers; start the other nodes, or restore the metadata directory"
-                    .to_owned(),
-            );
+                    .to_owned().into());
         }
         if let Some(node_id) = self.contacts.heard().first() {
             return Err(format!(
                 "node {node_id} expects a member of its cluster at this address; list that cluster's controllers"
-            ));
+            ).into());
         }
         for (node_id, caller) in self.contacts.profiles() {
             if !caller.founders.is_empty() && !matches!(round.get(&caller.peer), Some(Ok(_))) {
                 return Err(format!(
                     "node {node_id} may belong to a cluster, but does not answer at {}",
                     caller.peer
-                ));
+                )
+                .into());
             }
         }
         let founders: BTreeSet<_> = seeds.keys().copied().gather();
@@ -258,12 +274,15 @@ impl Inner {
         match listed.into_iter().filter(differs).min_by_key(|it| is_undecided(it)) {
             None => Ok(seeds),
             Some(other) if is_undecided(other) => {
-                Err(format!("node {} {UNDECIDED}", other.node.node_id))
+                let id = other.node.node_id;
+                let reason = format!("node {id} is still looking for the other initial voters");
+                Err(Delay { reason, is_usual: true })
             }
             Some(other) => Err(format!(
                 "node {} has not agreed on the initial voters; all must list the same controllers",
                 other.node.node_id
-            )),
+            )
+            .into()),
         }
     }
 

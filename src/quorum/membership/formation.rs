@@ -53,6 +53,7 @@ impl Inner {
         let has_moved = registered.is_some_and(|it| it.registration.endpoints.peer != self.peer);
         let mut logged = Vec::new();
         while self.config.directory.cluster().is_none() {
+            Box::pin(self.wait_for_compatible_peers()).await;
             let missing = self.form(&seeds).await?;
             if !missing.is_empty() && missing != logged {
                 info!(missing = missing.join(","), "waiting for peers to start");
@@ -65,7 +66,7 @@ impl Inner {
         let cluster = self.config.directory.cluster().expect("known since the loop above");
         self.identity.set_cluster_id(cluster.cluster_id);
         let is_voter = cluster.voters.iter().any(|voter| self.is_me(voter));
-        self.gate.wait_for(|gate| gate.follows).await;
+        self.gate.wait_for(|gate| gate.follows && gate.older.allows_raft()).await;
         let is_forming =
             !self.gate.state().cluster_has_log && !set_aside::exists(self.config.directory.path());
         // A cluster that has grown from this node alone was initialised long ago.
@@ -126,7 +127,7 @@ impl Inner {
     fn report_unreached(&self) {
         let reason = format!(
             "this node is starting: the active controller has admitted it, but its metadata has not arrived at {}; check \
-             that address and the firewall. A controller that is also a broker, or of an older release, needs \
+             that address and the firewall. A controller that is also a broker needs \
              inter.broker.listener.name and that listener's security settings",
             self.peer
         );

@@ -10,15 +10,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Inner;
 use crate::codec::{self, Envelope};
 use crate::contacts::Contacts;
-use crate::metadata::FORMAT_LEVEL_MAX;
 use crate::net::{self, Identity, Reply};
 use crate::protocol::native::{FormReply, FormRequest, Frame, Kind, NodeHello, WireError};
 use crate::transport::Transport;
 use crate::types::roles::Roles;
 use crate::types::{HostPort, NodeId};
+use crate::{Inner, QuorumConfig};
 
 const PROFILE: Envelope =
     Envelope { what: "node profile", magic: *b"KTnp", version: 1, size_max: 16 << 10 };
@@ -34,9 +33,10 @@ pub(crate) struct Profile {
 }
 
 impl Profile {
-    pub(crate) fn new(peer: HostPort) -> Self {
+    pub(crate) fn new(config: &QuorumConfig) -> Self {
         let (roles, founders) = (Roles::Combined, BTreeSet::new());
-        Self { roles, peer, format_level_max: FORMAT_LEVEL_MAX, founders }
+        let (peer, format_level_max) = (config.peer.clone(), *config.format_levels.end());
+        Self { roles, peer, format_level_max, founders }
     }
 }
 
@@ -49,6 +49,11 @@ pub(crate) struct Introduced {
 }
 
 impl Introduced {
+    /// The newest format level of the node's binary.
+    pub(crate) fn format_level_max(&self) -> i16 {
+        self.profile.as_ref().map_or(1, |profile| profile.format_level_max)
+    }
+
     pub(crate) fn is_broker_only(&self) -> bool {
         self.profile.as_ref().is_some_and(|profile| profile.roles == Roles::Broker)
     }

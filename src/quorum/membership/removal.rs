@@ -12,7 +12,6 @@ use futures_util::future::join_all;
 use crate::Quorum;
 use crate::controller::envelope::Request;
 use crate::controller::{CheckRemoval, ControllerCall, ControllerReply, Refusal};
-use crate::protocol::envelope::Message;
 use crate::protocol::native::Kind;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
@@ -41,10 +40,7 @@ impl Quorum {
 
     async fn is_told_of_removal(&self, check: &CheckRemoval) -> bool {
         // A node that is starting asks to join, and then receives the metadata.
-        if !self.inner.gate.is_confirmed()
-            || self.readiness().is_ok()
-            || self.image().format_level() < CheckRemoval::SCHEMA.level
-        {
+        if !self.inner.gate.is_confirmed() || self.readiness().is_ok() {
             return false;
         }
         let call = ControllerCall::new(format!("broker-{}", check.node_id), check.to_request());

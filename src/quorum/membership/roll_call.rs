@@ -2,8 +2,7 @@
 //!
 //! A voter counts as able to vote only on two pieces of evidence, both obtained after the roll call began: a process on
 //! the voter's own data directory answers that it is admitted to the quorum, and the active controller hears from it
-//! and has replicated the committed log to it. Older releases answer both queries too, so a roll call works during an
-//! upgrade.
+//! and has replicated the committed log to it.
 //!
 //! Invariant: an answer from the right node id or address is no evidence. After a disk is replaced, the node answers
 //! under both, but has no vote.
@@ -174,7 +173,7 @@ fn silent_brokers(image: &MetadataImage, present: &BTreeMap<NodeId, Presence>) -
     let live = image.brokers.values().filter(|it| !it.fenced).map(|it| &it.registration);
     live.filter(|broker| {
         let found = present.get(&broker.node_id);
-        found.is_none_or(|it| it.incarnation.is_some_and(|it| it != broker.incarnation))
+        found.is_none_or(|it| it.incarnation != Some(broker.incarnation))
     })
     .map(|it| it.node_id)
     .gather()

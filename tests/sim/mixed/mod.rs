@@ -35,6 +35,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use kontiki_broker::broker::simulated_tier::check_evictions;
+use kontiki_control::metadata::FORMAT_LEVEL_MAX;
 use kontiki_net::bucket;
 use kontiki_protocol::types::mutants::Regression;
 use kontiki_protocol::types::simulation::{World, take_marks};
@@ -241,8 +242,13 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
         has_registry.then(|| ("schema.registry.listeners", "http://127.0.0.1:7001".to_owned())),
     );
     settings.push(("usage.sample.interval.ms", "700".to_owned()));
-    let layout =
-        Layout { shape: setup.shape, voters: 3, flush_pause_ms: 30, interrupts_truncations: false };
+    let layout = Layout {
+        shape: setup.shape,
+        voters: 3,
+        flush_pause_ms: 30,
+        interrupts_truncations: false,
+        first_level: FORMAT_LEVEL_MAX,
+    };
     let cluster = Cluster::new(layout, [setup.settings(), settings].concat(), root.clone());
     let tiering =
         tiers.map(|tiers| Tiering { bucket: Bucket::new(&cluster), tiers, pins: Vec::new() });

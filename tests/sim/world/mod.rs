@@ -52,6 +52,8 @@ pub(crate) struct Layout {
     pub(crate) flush_pause_ms: usize,
     /// Whether a node may be killed whenever it truncates a log.
     pub(crate) interrupts_truncations: bool,
+    /// The format level at which the cluster is formed.
+    pub(crate) first_level: i16,
 }
 
 /// A handle to the simulated cluster. Cheap to clone.
@@ -304,6 +306,7 @@ impl Cluster {
                 let exiting = cluster.clone();
                 config.fault = Fault::new(move |reason| exiting.on_exit(id, group, reason));
                 config.snapshot_entries = snapshot_entries;
+                config.format_levels = *config.format_levels.start()..=cluster.layout.first_level;
                 Transport::Router(Arc::new(Wire { from, cluster }))
             },
         );

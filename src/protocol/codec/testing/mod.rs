@@ -15,8 +15,10 @@ use serde::{Serialize, de::DeserializeOwned};
 pub use self::sampler::samples;
 
 /// The directories under `tests/golden`, one for each version of the on-disk and protocol formats, oldest first.
-pub(crate) const LEVELS: [&str; 8] =
-    ["level-1", "level-2", "level-3", "level-4", "level-5", "level-6", "level-7", "level-8"];
+pub(crate) const LEVELS: [&str; 9] = [
+    "level-1", "level-2", "level-3", "level-4", "level-5", "level-6", "level-7", "level-8",
+    "level-9",
+];
 /// The number of leading `LEVELS` that are released. Their golden files accept no new samples.
 const RELEASED_LEVELS: usize = 7;
 

@@ -26,8 +26,6 @@ pub use futures::{
 use super::random::Seeded;
 
 thread_local! {
-    /// Brokers register as those of the first release do, which keeps their cluster at format level 1.
-    pub static IS_FIRST_RELEASE: Cell<bool> = const { Cell::new(false) };
     static WORLD: RefCell<Option<World>> = const { RefCell::new(None) };
     static MARKS: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
 }
