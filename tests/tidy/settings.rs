@@ -8,16 +8,15 @@ use super::{Findings, check, is_test, lines_with_word, production, rust_files};
 const EXEMPT: [&str; 2] = ["src/broker/settings/", "src/broker/describe.rs"];
 
 /// Code fragments that access or parse the raw text of a setting.
-const BANNED: [&str; 18] = [
+const BANNED: [&str; 17] = [
     ".texts",
-    ".static_configs",
+    ".statics.values(",
     ".explicit(",
     ".is_set(",
     ".dynamic_settings(",
     ".static_default(",
     ".agreed_default(",
     ".throttled_rate(",
-    ".topic_config(",
     ".topic_configs(",
     "image.configs",
     "configs.get(",
@@ -30,7 +29,7 @@ const BANNED: [&str; 18] = [
 ];
 
 fn settings_are_typed(path: &str, text: &str) -> Findings {
-    const ADVICE: &str = "read a field of Settings, BrokerSettings or TopicSettings";
+    const ADVICE: &str = "read a field of Config, BrokerConfig or TopicConfig";
     let applies = ["src/broker/", "src/node/"].iter().any(|it| path.starts_with(it));
     if !applies || is_test(path) || EXEMPT.iter().any(|it| path.starts_with(it)) {
         return Vec::new();
@@ -69,10 +68,10 @@ fn broker_and_node_look_up_no_setting_by_name() {
 fn self_test() {
     for violation in [
         "let size = config.texts[key];",
-        "let map = &config.static_configs;",
+        "let map = config.statics.values();",
         "let count = self.static_config().explicit(key);",
         "let own = image.configs.iter();",
-        "let config = image.topic_config(topic, me);",
+        "let own = image.topic_configs(topic);",
         "let count: u32 = text.parse()?;",
         "let count = text.parse::<u32>();",
         "let threads = live.get(\"num.io.threads\");",
@@ -87,7 +86,8 @@ fn self_test() {
         }
     }
     for allowed in [
-        "let size = self.settings.journal_bytes;",
+        "let size = self.config.journal_bytes;",
+        "let config = image.topic_config(topic, me);",
         "let header = BatchHeader::parse(batch);",
         "let (partition, used) = (registry.get(id), counter.get());",
         "// live.get(\"num.io.threads\")",

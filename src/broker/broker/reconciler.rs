@@ -36,7 +36,7 @@ use super::streams::isr_log::log_isr_changes;
 use super::streams::stream_follower::{FollowerStreams, Target};
 use super::ticks::Ticks;
 use super::tier::{self, Tiering};
-use crate::metadata::config::{Durability, TopicSettings};
+use crate::metadata::config::{Durability, TopicConfig};
 use crate::metadata::link::Mirrors;
 use crate::metadata::sync_quorum::SyncQuorum;
 use crate::metadata::{
@@ -338,14 +338,14 @@ impl Reconciler {
                 Some(log) => {
                     log.set_tier(tier);
                     retention_delay::on_open(&log, image);
-                    log.update_settings(config);
+                    log.update_config(config);
                     Ok(log)
                 }
                 None if self.offline.is_missing(*id, was_assigned) => {
                     missing += 1;
                     continue;
                 }
-                None => self.logs.create_with(&name, id.topic_id, config).inspect(|log| {
+                None => self.logs.create(&name, id.topic_id, config).inspect(|log| {
                     // A new partition has had no other configs.
                     if state.partition_epoch.0 > 0 {
                         retention_delay::on_open(log, image);
@@ -452,8 +452,8 @@ impl Reconciler {
         }
     }
 
-    fn config(&self, image: &MetadataImage, topic: &str) -> Arc<TopicSettings> {
-        let config = image.topic_settings(topic, self.me());
+    fn config(&self, image: &MetadataImage, topic: &str) -> Arc<TopicConfig> {
+        let config = image.topic_config(topic, self.me());
         for config in &config.invalid {
             warn!(topic, config, "cannot parse a stored topic config; using the built-in default");
         }
@@ -574,10 +574,10 @@ impl Reconciler {
                 if let Some(partition) = self.registry.get(id) {
                     partition.log().delay_expiry_by(&config);
                     if partition.is_responsive() {
-                        partition.update_settings(config.clone());
+                        partition.update_config(config.clone());
                     } else {
                         // Retention must not go by the old configs when the disk responds again.
-                        partition.log().update_settings(config.clone());
+                        partition.log().update_config(config.clone());
                         self.deferred.configs.insert(*topic_id);
                     }
                 }

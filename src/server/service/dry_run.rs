@@ -141,7 +141,7 @@ fn check_record(
     let Some(leader) = partition.leader.known() else {
         return Err(Refusal::new(ErrorCode::LeaderNotAvailable, "the partition has no leader"));
     };
-    let config = image.topic_settings(&record.topic, leader);
+    let config = image.topic_config(&record.topic, leader);
     let validates = config.validation.iter().any(|it| it.is_on);
     if validates && !schemas::is_on(image) {
         let message = "the topic validates schema ids, but the schema registry is off";

@@ -30,7 +30,7 @@ use super::start::{self, OpenedDir, Opener};
 use super::{
     Error, PartitionLog, Result, StorageConfig, flusher, housekeeper, ownership, placement, syncer,
 };
-use crate::metadata::config::{TopicConfig, TopicSettings};
+use crate::metadata::config::TopicConfig;
 use crate::types::cluster_clock::ClusterClock;
 use crate::types::log::{info, warn};
 use crate::types::{BrokerEpoch, DirectoryId, TopicId, TopicPartition, random};
@@ -190,16 +190,6 @@ impl LogDirs {
         name: &TopicPartition,
         topic_id: TopicId,
         config: Arc<TopicConfig>,
-    ) -> Result<Arc<PartitionLog>> {
-        self.create_with(name, topic_id, Arc::new(config.into()))
-    }
-
-    /// As [`LogDirs::create`], with all configs of the topic.
-    pub fn create_with(
-        &self,
-        name: &TopicPartition,
-        topic_id: TopicId,
-        config: Arc<TopicSettings>,
     ) -> Result<Arc<PartitionLog>> {
         let mut online = Vec::with_capacity(self.inner.dirs.len());
         let mut offline = no_directory();

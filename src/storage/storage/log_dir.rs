@@ -33,7 +33,7 @@ use super::spares::Spares;
 use super::sync_times::SyncTimes;
 use super::syncer::SyncQueue;
 use super::{Error, PartitionLog, Result, StorageConfig};
-use crate::metadata::config::{Durability, TopicSettings};
+use crate::metadata::config::{Durability, TopicConfig};
 use crate::types::log::{error, warn};
 use crate::types::time::now;
 use crate::types::{Agenda, TopicIdPartition, TopicPartition};
@@ -272,7 +272,7 @@ impl LogDir {
         Self { deleted: Arc::clone(deleted), ..self }
     }
 
-    pub(super) fn durability_of(&self, config: &TopicSettings) -> Durability {
+    pub(super) fn durability_of(&self, config: &TopicConfig) -> Durability {
         config.durability.unwrap_or(self.durability)
     }
 
@@ -336,7 +336,7 @@ impl LogDir {
             let logs = self.logs.lock();
             found.extend(logs.values().map(|log| OfflineLog {
                 id: log.id(),
-                lossy: log.settings().durability.unwrap_or(self.durability)
+                lossy: log.config().durability.unwrap_or(self.durability)
                     == Durability::PageCache,
             }));
         }

@@ -21,7 +21,7 @@ use super::{
     Error, OnDurable, PartitionLog, Result, StorageConfig, duplicates, identity, journal, lock,
     ownership, syncer,
 };
-use crate::metadata::config::TopicSettings;
+use crate::metadata::config::TopicConfig;
 use crate::types::gather::Gather;
 use crate::types::log::{info, warn};
 use crate::types::probes::regressed;
@@ -282,7 +282,7 @@ pub(super) fn recover(
     // Of topics of one name, the metadata knows at most one: the broker sets aside the logs of the others.
     let found = duplicates::resolve(found, opener)?;
     let (threads, progress) = (config.recovery_threads, &config.progress);
-    let config = Arc::new(TopicSettings::default());
+    let config = Arc::new(TopicConfig::default());
     let count = found.len();
     let started = now();
     progress.begin(count);

@@ -258,7 +258,7 @@ impl Round {
         let mut was_awaited = false;
         wakes::batched(|| {
             for dirty in self.begun.iter().filter(|dirty| dirty.log.end_flush(dirty)) {
-                was_awaited |= dir.durability_of(&dirty.log.settings()) != Durability::PageCache;
+                was_awaited |= dir.durability_of(&dirty.log.config()) != Durability::PageCache;
                 on_durable(&dirty.log);
             }
         });

@@ -67,7 +67,7 @@ pub(super) fn find_breach(
         if old != new {
             return Some(format!("the protected topic {name} was deleted"));
         }
-        let rules = |it: &MetadataImage| RetentionRules::of(&it.topic_settings(name, NodeId::NONE));
+        let rules = |it: &MetadataImage| RetentionRules::of(&it.topic_config(name, NodeId::NONE));
         let key = rules(before).loosened_key(&rules(after))?;
         Some(format!("the protected topic {name} keeps less by {key}"))
     })

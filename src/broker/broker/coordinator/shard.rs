@@ -234,7 +234,7 @@ impl<M: StateMachine> Shard<M> {
     }
 
     fn batch_size_max(&self) -> usize {
-        let config = self.partition.log().settings();
+        let config = self.partition.log().config();
         config.max_message_bytes.min(config.segment_bytes) as usize
     }
 

@@ -57,7 +57,7 @@ use self::state::{AfterUnlock, State};
 use super::disk_watch;
 use super::metrics::topic_metrics::Traffic;
 use crate::metadata::PartitionImage;
-use crate::metadata::config::{TopicConfig, TopicSettings};
+use crate::metadata::config::TopicConfig;
 use crate::replication::{Context, LogEnds, Replica, Role, RoleChange, Settings, Timing};
 use crate::storage::PartitionLog;
 use crate::types::probes::mutated;
@@ -187,12 +187,7 @@ impl Partition {
 
     /// Takes over the topic's configs.
     pub fn update_config(&self, topic: Arc<TopicConfig>) {
-        self.update_settings(self.log.settings().with_config(topic));
-    }
-
-    pub(super) fn update_settings(&self, settings: Arc<TopicSettings>) {
-        let topic = Arc::clone(settings.config());
-        self.log.update_settings(settings);
+        self.log.update_config(Arc::clone(&topic));
         self.update(|state, context, after| {
             let settings = Settings { topic, ..state.replica.settings().clone() };
             let effects = state.replica.set_settings(settings, context);

@@ -27,7 +27,7 @@ impl Partition {
             }
             return;
         };
-        let is_wanted = self.log.settings().sync_replicas == SyncReplicas::Majority
+        let is_wanted = self.log.config().sync_replicas == SyncReplicas::Majority
             && !self.log.is_page_cache()
             && !self.events.has_page_cache_replica(self.id);
         let effects = leader.set_sync_quorum(stored, is_wanted, context);

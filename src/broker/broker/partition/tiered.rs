@@ -323,7 +323,7 @@ impl Partition {
             {
                 mark!("a fetch reads the bucket");
                 return match replica.read((&row, local), offsets, limits, waiting) {
-                    Err(Miss::Loading) if !self.log.settings().cleanup_policy.compact => {
+                    Err(Miss::Loading) if !self.log.config().cleanup_policy.compact => {
                         Ok((Slice::empty(from), Vec::new()))
                     }
                     read => Ok(read?),

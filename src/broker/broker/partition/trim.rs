@@ -64,7 +64,7 @@ impl Partition {
     fn check_trim(&self, state: &mut State, offset: Option<Offset>) -> Result<Offset, PartitionError> {
         let high_watermark = state.leader(self.me)?.high_watermark();
         self.check_not_mirror()?;
-        let policy = self.log.settings().cleanup_policy;
+        let policy = self.log.config().cleanup_policy;
         if policy.compact && !policy.delete {
             let message = "cannot delete records by offset from a compacted topic";
             return Err(PartitionError::new(ErrorCode::PolicyViolation, message));

@@ -145,7 +145,7 @@ pub(super) fn topic_problem(image: &MetadataImage, leader: NodeId) -> Option<Str
             "{SCHEMAS_TOPIC} has the configs of an unfinished restore; wait for it, or run `kontiki restore --resume`. If there is none, set cleanup.policy=compact"
         ));
     }
-    let config = image.topic_settings(SCHEMAS_TOPIC, leader);
+    let config = image.topic_config(SCHEMAS_TOPIC, leader);
     let expires =
         config.cleanup_policy.delete && (config.retention_ms >= 0 || config.retention_bytes >= 0);
     expires.then(|| {

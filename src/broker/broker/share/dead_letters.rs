@@ -175,7 +175,7 @@ impl Broker {
         let topic = image
             .topic(name)
             .ok_or_else(|| Trouble::Retry(format!("topic {name} is being created")))?;
-        if !image.topic_settings(name, self.node_id()).accepts_dead_letters {
+        if !image.topic_config(name, self.node_id()).accepts_dead_letters {
             return Err(Trouble::Drop(format!("topic {name} needs {ACCEPTS_DEAD_LETTERS}=true")));
         }
         let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);

@@ -60,7 +60,7 @@ impl Throttle {
     }
 
     pub(in crate::broker) fn turn(&self, follower: NodeId, partition: &Partition) -> Turn {
-        let (config, number) = (partition.log().settings(), partition.id().partition);
+        let (config, number) = (partition.log().config(), partition.id().partition);
         let at_leader = config.throttled_at_leader.contains(number, self.me);
         let at_follower = config.throttled_at_follower.contains(number, follower);
         if !(at_leader || at_follower) || partition.is_in_sync(follower) {

@@ -111,7 +111,7 @@ async fn find(
 fn plan(partition: &Partition, replica: &Replica, state: &TierState) -> Result<(Offset, bool)> {
     let log = partition.log();
     let spans = log.spans(0).map_err(Error::failed)?;
-    let (row, settings, now_ms) = (&state.row, log.settings(), log.with_clock(|it| it.now_ms()));
+    let (row, settings, now_ms) = (&state.row, log.config(), log.with_clock(|it| it.now_ms()));
     let high_watermark = log.high_watermark_checkpoint();
     let mut start = row.start.min(high_watermark);
     let is_deleted = |span: &Span| span.offsets.end <= start.max(log.start_offset());

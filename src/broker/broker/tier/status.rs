@@ -89,7 +89,7 @@ impl Replica {
 /// Returns a warning if `remote.log.copy.disable=true` keeps `max.compaction.lag.ms` from being met. The controller
 /// refuses that combination on a topic, but a broker's default can still produce it.
 pub(super) fn unkept_lag(partition: &Partition) -> Option<String> {
-    let settings = partition.log().settings();
+    let settings = partition.log().config();
     let has_deadline = settings.cleanup_policy.compact && settings.max_compaction_lag_ms < i64::MAX;
     let cause = "with remote.log.copy.disable=true, tombstones do not reach the bucket, so max.compaction.lag.ms is not kept";
     (has_deadline && settings.tier.is_copy_disabled).then(|| cause.to_owned())
@@ -108,7 +108,7 @@ impl LedTier {
         let (root, start_offset) = (row.live_root(), log.first_offset());
         let tiered_end_offset = row.end().max(start_offset);
         let spans = log.spans(tiered_end_offset).unwrap_or_default();
-        let is_copied = !log.settings().tier.is_copy_disabled;
+        let is_copied = !log.config().tier.is_copy_disabled;
         let replica = partition.tier.get();
         let skips = replica.is_some_and(|it| it.tiering.settings().skips_tiered);
         let lag_bytes =

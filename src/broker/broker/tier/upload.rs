@@ -89,7 +89,7 @@ impl Lead {
 
     /// The end offset of the last segment that is due for upload to tiered storage.
     fn due_end(&self, spans: &[Span], stable: Offset) -> Offset {
-        let (settings, now_ms) = (self.log().settings(), self.log().with_clock(|it| it.now_ms()));
+        let (settings, now_ms) = (self.log().config(), self.log().with_clock(|it| it.now_ms()));
         let mut after: u64 = spans.iter().map(|span| span.size).sum();
         let due = spans.iter().take_while(|span| {
             after -= span.size;

@@ -91,7 +91,7 @@ pub(in crate::broker) async fn keep_forecast(weak: Weak<Broker>) {
 }
 
 fn stored(log: &PartitionLog) -> Stored {
-    let settings = log.settings();
+    let settings = log.config();
     let retention = match settings.cleanup_policy.delete {
         _ if log.is_tiered() => settings.tier.local_retention(&settings),
         true => Limit::of_retention(&settings),

@@ -169,7 +169,7 @@ fn neither_retention_nor_compaction_changes_a_topic_that_is_rolled_back() {
     let mut world = mirroring();
     sync(&mut world, 1, &[50], &[("cleanup.policy", "compact"), ("retention.ms", "7")]).unwrap();
     let settings = |world: &World| {
-        let it = world.image.topic_settings("t", NodeId(1));
+        let it = world.image.topic_config("t", NodeId(1));
         let of_own = world.image.topic_configs("t").unwrap().len();
         (it.cleanup_policy.compact, it.retention_ms == 7, of_own)
     };

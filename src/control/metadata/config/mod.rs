@@ -16,6 +16,7 @@ mod group_defs;
 mod group_settings;
 mod group_values;
 mod resolved_group;
+mod resolved_topic;
 pub mod retention;
 pub mod schemas;
 mod static_config;
@@ -23,7 +24,6 @@ mod static_defaults;
 mod subscriptions;
 mod throttle;
 mod topic;
-mod topic_settings;
 mod value;
 
 pub use defs::{
@@ -33,7 +33,7 @@ pub use describe::{ConfigSource, ConfigSynonym, DescribedConfig};
 pub use group_defs::group_def;
 pub use group_values::validate_group;
 pub use throttle::{MOVE_RATE, THROTTLED_RATES, THROTTLED_REPLICAS, ThrottledReplicas};
-pub use topic::{CleanupPolicy, Durability, MinIsr, TimestampType, TopicConfig};
+pub use topic::{ACCEPTS_DEAD_LETTERS, CleanupPolicy, Durability, MinIsr, TimestampType, TopicConfig};
 pub use value::{InvalidConfig, validate_cluster, validate_topic};
 
 pub use dynamic::{CLEANER_MEMORY, CLEANER_RATE, IO_THREADS, IO_THREADS_MAX, PRODUCER_EXPIRATION, is_renewal_setting, needs_restart, read_only};
@@ -49,5 +49,4 @@ pub(crate) use static_defaults::ELECTION_KEYS;
 pub use subscriptions::{PUSH_INTERVAL_MS, SELECTORS, Subscription, subscription_def};
 pub(crate) use subscriptions::validate_subscription;
 pub use throttle::KEEP_THROTTLE;
-pub use topic_settings::{ACCEPTS_DEAD_LETTERS, TopicSettings};
 pub use crate::types::settings::list_items;

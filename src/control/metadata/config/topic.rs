@@ -1,17 +1,21 @@
 //! What holds for one topic, typed.
 
 use std::str::FromStr;
-use std::sync::Arc;
 
 use imbl::OrdMap;
 
 use super::defs::topic_def;
+use super::schemas::{self, Validation};
 use super::static_defaults::{MIN_ISR, UNCLEAN_ELECTION, is_inherited};
 use super::throttle::ThrottledReplicas;
 use super::list_items;
 use crate::metadata::MetadataImage;
+use crate::metadata::sync_quorum::{SYNC_REPLICAS, SyncReplicas};
+use crate::metadata::tier::{self, TopicTiering};
 use crate::record::Compression;
-use crate::types::{ConfigResource, NodeId, TimestampMs};
+use crate::types::{ConfigResource, TimestampMs};
+
+pub const ACCEPTS_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 
 /// When a record counts (design D9).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,6 +99,21 @@ pub struct TopicConfig {
     /// What leaders feed slowly, and what followers get slowly.
     pub throttled_at_leader: ThrottledReplicas,
     pub throttled_at_follower: ThrottledReplicas,
+    /// Share groups may use the topic as their dead letter queue.
+    pub accepts_dead_letters: bool,
+    /// True for a mirror topic that was cut over and can still be rolled back. Compaction must keep the tombstones
+    /// written since, because a rollback copies them to the source.
+    pub keeps_own_tombstones: bool,
+    /// True for a protected mirror topic. It does not adopt its source's log start offset, which a trim can have moved,
+    /// and applies its retention configs instead.
+    pub keeps_own_start: bool,
+    pub sync_replicas: SyncReplicas,
+    pub tier: TopicTiering,
+    /// The schema validation configs, for keys (index 0) and for values (index 1).
+    pub validation: [Validation; 2],
+    /// Stored values that this release cannot parse, as `key=value`. The built-in default applies in their place,
+    /// because committed metadata must not stop a broker. The broker logs them.
+    pub invalid: Vec<String>,
 }
 
 impl Default for TopicConfig {
@@ -129,6 +148,13 @@ impl Default for TopicConfig {
             durability: None,
             throttled_at_leader: ThrottledReplicas::default(),
             throttled_at_follower: ThrottledReplicas::default(),
+            accepts_dead_letters: false,
+            keeps_own_tombstones: false,
+            keeps_own_start: false,
+            sync_replicas: SyncReplicas::default(),
+            tier: TopicTiering::default(),
+            validation: Default::default(),
+            invalid: Vec::new(),
         }
     }
 }
@@ -163,9 +189,9 @@ impl TopicConfig {
         Some((compression, level))
     }
 
-    /// Returns false, and changes nothing, if the value cannot be parsed.
-    pub(super) fn set(&mut self, key: &str, value: &str) -> bool {
-        match key {
+    /// A value that cannot be parsed is only added to `invalid`.
+    pub(super) fn set(&mut self, key: &str, value: &str) {
+        let is_valid = match key {
             "segment.bytes" => assign(&mut self.segment_bytes, value),
             "preallocate" => assign(&mut self.preallocate, value),
             "segment.ms" => assign(&mut self.segment_ms, value),
@@ -229,13 +255,28 @@ impl TopicConfig {
             "follower.replication.throttled.replicas" => {
                 store(&mut self.throttled_at_follower, ThrottledReplicas::parse(value))
             }
+            ACCEPTS_DEAD_LETTERS => assign(&mut self.accepts_dead_letters, value),
+            schemas::KEY_VALIDATION => assign(&mut self.validation[0].is_on, value),
+            schemas::KEY_STRATEGY => assign(&mut self.validation[0].strategy, value),
+            schemas::VALUE_VALIDATION => assign(&mut self.validation[1].is_on, value),
+            schemas::VALUE_STRATEGY => assign(&mut self.validation[1].strategy, value),
+            SYNC_REPLICAS => assign(&mut self.sync_replicas, value),
+            tier::ENABLE => assign(&mut self.tier.is_enabled, value),
+            tier::COPY_DISABLE => assign(&mut self.tier.is_copy_disabled, value),
+            tier::LOCAL_MS => assign(&mut self.tier.local.ms, value),
+            tier::LOCAL_BYTES => assign(&mut self.tier.local.bytes, value),
+            tier::COPY_LAG_MS => assign(&mut self.tier.lag.ms, value),
+            tier::COPY_LAG_BYTES => assign(&mut self.tier.lag.bytes, value),
             _ => true,
+        };
+        if !is_valid {
+            self.invalid.push(format!("{key}={value}"));
         }
     }
 }
 
 /// Returns whether the value could be parsed.
-pub(super) fn assign<T: FromStr>(field: &mut T, value: &str) -> bool {
+fn assign<T: FromStr>(field: &mut T, value: &str) -> bool {
     store(field, value.parse().ok())
 }
 
@@ -279,13 +320,6 @@ impl FromStr for Durability {
 }
 
 impl MetadataImage {
-    /// What holds for a topic on a broker: its own configs, then the broker's dynamic defaults, then those of all
-    /// brokers, then static and built-in ones. Also answers for topics that do not exist. Not for hot paths: keep the result
-    /// until a delta names the topic.
-    pub fn topic_config(&self, topic: &str, node_id: NodeId) -> Arc<TopicConfig> {
-        Arc::clone(self.topic_settings(topic, node_id).config())
-    }
-
     /// `min.insync.replicas` of a topic, without making all of its config.
     pub fn min_isr(&self, topic: &str) -> MinIsr {
         MinIsr(self.election_config(topic, MIN_ISR).and_then(|value| value.parse().ok()))
@@ -318,6 +352,7 @@ mod tests {
     use crate::metadata::MetadataRecord;
     use crate::metadata::config::topic_defs;
     use crate::metadata::test_support::*;
+    use crate::types::NodeId;
 
     fn set(resource: ConfigResource, key: &str, value: &str) -> MetadataRecord {
         MetadataRecord::Config { resource, key: key.into(), value: Some(value.into()) }

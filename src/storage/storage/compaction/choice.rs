@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::super::log::View;
 use super::super::segment::Segment;
 use super::super::{PartitionLog, ReadError};
-use crate::metadata::config::TopicSettings;
+use crate::metadata::config::TopicConfig;
 use crate::types::{Offset, TimestampMs};
 
 /// Until a log is looked at again that waits for its followers.
@@ -57,7 +57,7 @@ pub(super) fn judge(
     horizon_ms: Option<TimestampMs>,
     now_ms: TimestampMs,
 ) -> Result<Verdict, ReadError> {
-    let (config, delay_end) = log.expiry_settings();
+    let (config, delay_end) = log.expiry_config();
     let view = log.view();
     let Some(active) = view.segments.last() else {
         return Ok(Verdict::Wait { until_ms: None, dirt: None });
@@ -133,7 +133,7 @@ impl Deadlines {
 fn find_young(
     view: &View,
     start: Offset,
-    config: &TopicSettings,
+    config: &TopicConfig,
     now_ms: TimestampMs,
 ) -> Result<Option<(Offset, TimestampMs)>, ReadError> {
     let lag_ms = config.min_compaction_lag_ms;

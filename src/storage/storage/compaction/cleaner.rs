@@ -8,7 +8,7 @@ use super::choice::{Dirt, Verdict, judge, time_until};
 use super::pace::Pace;
 use super::pass::{Stop, clean};
 use super::{Compaction, State};
-use crate::metadata::config::TopicSettings;
+use crate::metadata::config::TopicConfig;
 use crate::storage::PartitionLog;
 use crate::types::log::{debug, error, warn};
 use crate::types::{Offset, TimestampMs, TopicPartition};
@@ -31,7 +31,7 @@ struct Tracked {
     /// The last pass kept tombstones or markers below this offset for a follower.
     held_end: Option<Offset>,
     /// When a pass found it unreadable: the configs, and how often it had been cut by then.
-    uncleanable: Option<(Arc<TopicSettings>, u64)>,
+    uncleanable: Option<(Arc<TopicConfig>, u64)>,
     /// The size limit of the map in its last pass. With a larger one, an uncleanable log is tried again.
     map_bytes_max: usize,
     dirty_ppm: u32,
@@ -120,7 +120,7 @@ impl Cleaner {
                 return true;
             }
             if let Some((config, cuts)) = &tracked.uncleanable {
-                if Arc::ptr_eq(config, &log.settings()) && *cuts == log.cuts() && map_bytes_max <= tracked.map_bytes_max {
+                if Arc::ptr_eq(config, &log.config()) && *cuts == log.cuts() && map_bytes_max <= tracked.map_bytes_max {
                     tracked.look_ms = None;
                     return true;
                 }
@@ -195,7 +195,7 @@ impl Cleaner {
             }
             Err(Stop::Unreadable(error)) => {
                 error!(log = %log.name(), %error, "cannot compact log");
-                tracked.uncleanable = Some((log.settings(), log.cuts()));
+                tracked.uncleanable = Some((log.config(), log.cuts()));
                 tracked.look_ms = None;
             }
             // Its directory is offline, and said why.

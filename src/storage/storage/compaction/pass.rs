@@ -21,7 +21,7 @@ use super::offset_map::OffsetMap;
 use super::pace::Pace;
 use super::rules::{Rules, Seen};
 use super::transactions::Outcomes;
-use crate::metadata::config::TopicSettings;
+use crate::metadata::config::TopicConfig;
 use crate::record::{Batch, BatchHeader, DECOMPRESSED_SIZE_MAX, Refusal, batches, select};
 use crate::types::{Offset, TimestampMs};
 
@@ -56,7 +56,7 @@ pub(super) struct Done {
 pub(super) struct Pass<'a, 'q> {
     pub(super) log: &'a Arc<PartitionLog>,
     pub(super) view: &'a View,
-    pub(super) config: Arc<TopicSettings>,
+    pub(super) config: Arc<TopicConfig>,
     pub(super) pace: &'a mut Pace<'q>,
 }
 
@@ -69,7 +69,7 @@ pub(super) fn clean(
     pace: &mut Pace<'_>,
 ) -> Result<Done, Stop> {
     let view = &dirt.view;
-    let mut pass = Pass { log, view, config: log.expiry_settings().0, pace };
+    let mut pass = Pass { log, view, config: log.expiry_config().0, pace };
     let mut rules = pass.map_keys(dirt, now_ms, map_bytes_max)?;
     rules.delete_retention_ms = pass.config.delete_retention_ms;
     rules.copied_end = view.copied_end;
@@ -230,7 +230,7 @@ pub(super) fn add_keys(batch: &Batch<'_>, start: Offset, rules: &mut Rules) -> R
 /// Neighbours that fit into one segment.
 fn groups<'s>(
     segments: &'s [Arc<Segment>],
-    config: &TopicSettings,
+    config: &TopicConfig,
 ) -> impl Iterator<Item = &'s [Arc<Segment>]> + use<'s> {
     let (size_max, index_size_max) =
         (u64::from(config.segment_bytes), config.segment_index_bytes as usize);

@@ -13,7 +13,7 @@ use super::super::{AppendError, Result, ownership};
 use super::copied::ProducerAges;
 use super::{EPOCHS, PARTITION_METADATA, PartitionLog, Writer};
 use crate::metadata::config::schemas::Validation;
-use crate::metadata::config::{TimestampType, TopicSettings};
+use crate::metadata::config::{TimestampType, TopicConfig};
 use crate::record::schema_ids::IdCheck;
 use crate::record::{
     self, Batch, BatchHeader, ProduceRules, Refusal, STORED_SIZE_MAX, Validated, batches,
@@ -44,7 +44,7 @@ pub struct Appended {
 
 /// Checks a batch against the configs of its topic.
 pub fn check_batch(
-    config: &TopicSettings,
+    config: &TopicConfig,
     batch: &mut [u8],
     now_ms: TimestampMs,
     by_coordinator: bool,
@@ -272,7 +272,7 @@ impl PartitionLog {
         &self,
         writer: &mut Writer,
         bytes: &[u8],
-        config: &TopicSettings,
+        config: &TopicConfig,
         now_ms: TimestampMs,
     ) -> Result<(), AppendError> {
         let dir = self.dir();
@@ -303,7 +303,7 @@ impl PartitionLog {
         &self,
         writer: &mut Writer,
         bytes: &[u8],
-        config: &TopicSettings,
+        config: &TopicConfig,
         now_ms: TimestampMs,
     ) -> Result<(), AppendError> {
         let mut rest = bytes;
@@ -361,7 +361,7 @@ impl PartitionLog {
         &self,
         writer: &mut Writer,
         header: &BatchHeader,
-        config: &TopicSettings,
+        config: &TopicConfig,
         now_ms: TimestampMs,
     ) -> Result<Arc<Segment>> {
         let segments = self.segments.load_full();
@@ -462,7 +462,7 @@ impl PartitionLog {
 fn longest_run(
     segment: &Segment,
     bytes: &[u8],
-    config: &TopicSettings,
+    config: &TopicConfig,
     now_ms: TimestampMs,
 ) -> usize {
     let mut size = 0;

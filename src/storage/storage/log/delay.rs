@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::PartitionLog;
 use crate::metadata::config::retention::RetentionRules;
-use crate::metadata::config::{TopicConfig, TopicSettings};
+use crate::metadata::config::TopicConfig;
 use crate::types::time::now;
 
 /// Limits a delay under an interval that stands for "never", so that its end can be represented.
@@ -30,7 +30,7 @@ impl PartitionLog {
     /// Keeps the present retention rules in force for a while if `next` deletes more. Call it before the log gets the
     /// config `next`.
     pub fn delay_expiry_by(&self, next: &TopicConfig) {
-        let (present, next) = (RetentionRules::of(&self.settings()), RetentionRules::of(next));
+        let (present, next) = (RetentionRules::of(&self.config()), RetentionRules::of(next));
         if present.union(next) != next {
             self.delay_expiry(present);
         }
@@ -52,14 +52,14 @@ impl PartitionLog {
     }
 
     /// The settings by which retention and compaction may delete now, and when the next delay ends.
-    pub fn expiry_settings(&self) -> (Arc<TopicSettings>, Option<Instant>) {
+    pub fn expiry_config(&self) -> (Arc<TopicConfig>, Option<Instant>) {
         // A delay is added before its config is stored, so the config must be read first.
-        let (settings, now) = (self.settings(), now());
+        let (settings, now) = (self.config(), now());
         let mut delays = self.delays.lock();
         delays.retain(|it| it.end > now);
         let Some(first) = delays.first() else { return (settings, None) };
         let rules =
             delays.iter().fold(RetentionRules::of(&settings), |all, it| all.union(it.rules));
-        (settings.with_config(Arc::new(rules.applied_to(&settings))), Some(first.end))
+        (Arc::new(rules.applied_to(&settings)), Some(first.end))
     }
 }

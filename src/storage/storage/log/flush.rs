@@ -13,7 +13,7 @@ use super::super::segment::Segment;
 use super::super::{Error, Result, together};
 use super::journaling::{Cover, JournalState};
 use super::{EPOCHS, PARTITION_METADATA, PartitionLog};
-use crate::metadata::config::TopicSettings;
+use crate::metadata::config::TopicConfig;
 use crate::types::Offset;
 use crate::types::probes::regressed;
 use crate::types::time::now;
@@ -213,7 +213,7 @@ impl PartitionLog {
     }
 
     /// In page-cache mode nobody waits for a flush; `flush.messages` and `flush.ms` say when there is one all the same.
-    pub(super) fn flush_as_configured(&self, config: &TopicSettings) {
+    pub(super) fn flush_as_configured(&self, config: &TopicConfig) {
         let flushed = self.durable_end_offset.load(Ordering::Acquire);
         if self.end_offset() - flushed >= config.flush_messages {
             self.flush_soon();

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use super::super::{AppendError, ReadError};
 use super::PartitionLog;
-use crate::metadata::config::TopicSettings;
+use crate::metadata::config::TopicConfig;
 use crate::types::log::info;
 use crate::types::probes::regressed;
 use crate::types::time::now;
@@ -42,7 +42,7 @@ impl PartitionLog {
     pub(super) fn adopt_follower_start(&self, now_ms: TimestampMs) -> Result<(), AppendError> {
         let wanted = self.follower_start.load(Ordering::Acquire);
         let (config, upper) =
-            (self.expiry_settings().0, wanted.min(self.high_watermark_checkpoint()));
+            (self.expiry_config().0, wanted.min(self.high_watermark_checkpoint()));
         let deletes = || config.cleanup_policy.delete && !self.is_tiered() && !self.has_uploads();
         let mut raised = Ok(());
         if upper > self.start_offset() && deletes() {
@@ -61,7 +61,7 @@ impl PartitionLog {
     /// replicas roll their segments at different offsets.
     fn first_retained(
         &self,
-        config: &TopicSettings,
+        config: &TopicConfig,
         now_ms: TimestampMs,
         upper: Offset,
     ) -> Result<Offset, ReadError> {

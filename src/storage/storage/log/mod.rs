@@ -66,7 +66,7 @@ use super::producers::Producers;
 use super::segment::{Segment, file_name};
 use super::transactions::{Unstable, Verifications};
 use super::{AppendError, Result, unlinked};
-use crate::metadata::config::{Durability, TopicConfig, TopicSettings};
+use crate::metadata::config::{Durability, TopicConfig};
 use crate::types::cluster_clock::ClusterClock;
 use crate::types::time::now;
 use crate::types::{LeaderEpoch, Offset, TopicId, TopicIdPartition, TopicPartition};
@@ -86,7 +86,7 @@ pub struct PartitionLog {
     topic_id: TopicId,
     /// Where its directory is; see `relocate`.
     dir: ArcSwap<LogDir>,
-    config: ArcSwap<TopicSettings>,
+    config: ArcSwap<TopicConfig>,
     delays: Mutex<Vec<delay::Delay>>,
     page_cache: AtomicBool,
     /// Its topic's configs are known. A log that was found at start does not know them at first.
@@ -182,7 +182,7 @@ impl PartitionLog {
         dir: &Arc<LogDir>,
         name: TopicPartition,
         topic_id: TopicId,
-        config: Arc<TopicSettings>,
+        config: Arc<TopicConfig>,
     ) -> Arc<Self> {
         let page_cache = dir.durability_of(&config) == Durability::PageCache;
         Arc::new_cyclic(|me| Self {
@@ -295,16 +295,9 @@ impl PartitionLog {
     }
 
     pub fn config(&self) -> Arc<TopicConfig> {
-        Arc::clone(self.config.load().config())
-    }
-    pub fn update_config(&self, config: Arc<TopicConfig>) {
-        self.update_settings(self.settings().with_config(config));
-    }
-
-    pub fn settings(&self) -> Arc<TopicSettings> {
         self.config.load_full()
     }
-    pub fn update_settings(&self, config: Arc<TopicSettings>) {
+    pub fn update_config(&self, config: Arc<TopicConfig>) {
         let page_cache = self.dir().durability_of(&config) == Durability::PageCache;
         let retention = config.retention();
         let before = self.config.swap(config);

@@ -22,7 +22,7 @@ use super::prepare::{is_repairing, prepare};
 use super::replay::Replay;
 use super::truncate::remove_segment;
 use super::{PartitionLog, Writer};
-use crate::metadata::config::{Durability, TopicSettings};
+use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::{BatchHeader, EndMarker};
 use crate::types::log::{info, warn};
 use crate::types::time::{steady_ms, wall_ms};
@@ -31,7 +31,7 @@ use crate::types::{LeaderEpoch, Offset, TimestampMs};
 pub(in super::super) fn open_log(
     dir: &Arc<LogDir>,
     mut found: FoundLog,
-    config: Arc<TopicSettings>,
+    config: Arc<TopicConfig>,
 ) -> Result<Arc<PartitionLog>> {
     let log = PartitionLog::new(dir, found.name.clone(), found.entry.topic_id, config);
     let distrusted = Damage::read(&log.path())?.map(|damage| damage.segment);

@@ -71,13 +71,13 @@ impl PartitionLog {
             // Windows drives under WSL2 do not rename a directory that holds an open file.
             self.segments.load().iter().for_each(|segment| segment.close());
             fs::rename(&old, &new)?;
-            open_log(&dir, found, self.settings()).inspect_err(|_| {
+            open_log(&dir, found, self.config()).inspect_err(|_| {
                 if let Err(error) = fs::rename(&new, &old) {
                     dir.fail(error);
                 }
             })?
         } else {
-            Self::new(&dir, found.name, self.topic_id, self.settings())
+            Self::new(&dir, found.name, self.topic_id, self.config())
         };
         if let Some(known) = self.known_tier() {
             log.learn_tier(known);

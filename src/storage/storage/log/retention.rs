@@ -15,7 +15,7 @@ use super::super::segment::Segment;
 use super::super::{AppendError, Result, fs};
 use super::truncate::into_error;
 use super::{PartitionLog, Writer};
-use crate::metadata::config::TopicSettings;
+use crate::metadata::config::TopicConfig;
 use crate::types::log::info;
 use crate::types::time::now;
 use crate::types::{Offset, TimestampMs};
@@ -100,7 +100,7 @@ impl PartitionLog {
         let mut writer = self.writer.lock();
         self.check_writable(&writer)?;
         writer.retention_slack = u64::MAX;
-        let (config, delay_end) = self.expiry_settings();
+        let (config, delay_end) = self.expiry_config();
         if let Some(due) = delay_end {
             self.dir().chores.add(|chores| chores.retention.bring_forward(&self.name, due));
         }
@@ -143,7 +143,7 @@ impl PartitionLog {
     }
 
     /// What has expired at `now_ms`, and what would have to happen for more.
-    fn look(&self, config: &TopicSettings, now_ms: TimestampMs) -> Result<Look> {
+    fn look(&self, config: &TopicConfig, now_ms: TimestampMs) -> Result<Look> {
         let segments = self.segments.load_full();
         let high_watermark = self.high_watermark_checkpoint();
         let retention_bytes = u64::try_from(config.retention_bytes).unwrap_or(u64::MAX);

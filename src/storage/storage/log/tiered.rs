@@ -209,7 +209,7 @@ impl PartitionLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::config::{Durability, TopicConfig, TopicSettings};
+    use crate::metadata::config::{Durability, TopicConfig};
     use crate::record::Compression;
     use crate::storage::tests::test_support::{Disk, append, batch};
 
@@ -218,7 +218,7 @@ mod tests {
         for (is_tiered, segments) in [(false, 2), (true, 1)] {
             let disk = Disk::new(Durability::PageCache);
             let log = disk.create("t", &TopicConfig { segment_ms: 1000, ..TopicConfig::default() });
-            let mut settings = TopicSettings::clone(&log.settings());
+            let mut settings = TopicConfig::clone(&log.config());
             settings.tier.is_enabled = is_tiered;
             log.config.store(settings.into());
             for timestamp_ms in [1, 5000] {

@@ -30,7 +30,7 @@ use super::index::{Index, OffsetEntry, TimeEntry};
 use super::open_files::KeptFile;
 use super::transactions::Aborted;
 use super::{Error, ReadError, Result, fs};
-use crate::metadata::config::TopicSettings;
+use crate::metadata::config::TopicConfig;
 use crate::record::{BatchHeader, batches};
 use crate::types::{Offset, TimestampMs};
 
@@ -112,7 +112,7 @@ impl Segment {
     pub(super) fn create(
         dir: &Path,
         base_offset: Offset,
-        config: &TopicSettings,
+        config: &TopicConfig,
         now_ms: TimestampMs,
     ) -> Result<Self> {
         let path = dir.join(file_name(base_offset, "log"));
@@ -296,7 +296,7 @@ impl Segment {
         &self,
         header: &BatchHeader,
         pending: usize,
-        config: &TopicSettings,
+        config: &TopicConfig,
         now_ms: TimestampMs,
     ) -> bool {
         if header.last_offset() - self.base_offset > i64::from(i32::MAX) {
@@ -325,7 +325,7 @@ impl Segment {
     }
 
     /// How much earlier than others this segment ends, always the same: below `segment.jitter.ms` and `segment.ms`.
-    fn jitter_ms(&self, config: &TopicSettings) -> TimestampMs {
+    fn jitter_ms(&self, config: &TopicConfig) -> TimestampMs {
         let bound = config.segment_jitter_ms.min(config.segment_ms);
         if bound <= 1 {
             return 0;
@@ -337,7 +337,7 @@ impl Segment {
     }
 
     /// Writes batches, which are whole and in order, with one system call.
-    pub(super) fn append(&self, bytes: &[u8], config: &TopicSettings) -> Result<()> {
+    pub(super) fn append(&self, bytes: &[u8], config: &TopicConfig) -> Result<()> {
         let position = self.state.lock().size;
         let file = self.file()?;
         // The kernel may forget a write-back error once the file is closed.

@@ -338,7 +338,7 @@ fn a_delay_keeps_what_the_old_retention_kept_until_space_is_needed() {
     log.delay_expiry_by(&shorter);
     log.update_config(Arc::new(shorter));
     log.retain(wall_ms()).unwrap();
-    assert_eq!((log.start_offset(), log.expiry_settings().0.retention_ms), (0, 4 * HOUR));
+    assert_eq!((log.start_offset(), log.expiry_config().0.retention_ms), (0, 4 * HOUR));
     log.end_delays();
     wait_until("retention has run", || log.start_offset() == log.end_offset());
 }

@@ -233,7 +233,7 @@ impl Cursor {
     /// Returns this mirror partition's updated entry for the cluster metadata (source leader epochs, failure,
     /// counters), to be sent to the controller. `None` if no update is due.
     pub(super) fn update(&self) -> Option<Mirror> {
-        let settings = self.partition.log().settings();
+        let settings = self.partition.log().config();
         let age_ms = self.current_ms - self.row.current_ms;
         let is_old = settings.cleanup_policy.compact && age_ms > settings.delete_retention_ms / 4;
         let is_due = self.failure.is_some()
@@ -381,7 +381,7 @@ impl Cursor {
     /// Returns the end offset of a confirmed gap at the end of the source's log, or 0. Only compaction leaves
     /// such a gap (KAFKA-17076).
     fn proven_gap(&mut self, is_silent: bool, is_starved: bool, high_watermark: Offset) -> Offset {
-        if !is_silent || !self.partition.log().settings().cleanup_policy.compact {
+        if !is_silent || !self.partition.log().config().cleanup_policy.compact {
             self.gap = None;
             return 0;
         }
@@ -400,7 +400,7 @@ impl Cursor {
     ) -> Result<usize, Trouble> {
         let (log, now_ms) =
             (self.partition.log().clone(), self.partition.log().with_clock(|it| it.now_ms()));
-        let (settings, start, end) = (log.settings(), log.first_offset(), log.end_offset());
+        let (settings, start, end) = (log.config(), log.first_offset(), log.end_offset());
         let is_late = verdict::is_late(self.current_ms, now_ms, settings.delete_retention_ms)
             && (settings.cleanup_policy.compact || self.compaction != Compaction::Known(false));
         let needs_open = source_start > end || (is_late && source_start.max(start) >= end);

@@ -1,89 +1,14 @@
-//! The configs of one topic, as the broker and storage work with them.
-//!
-//! [`TopicConfig`] is public API and cannot get new fields, so a new topic config becomes a field of [`TopicSettings`].
+//! Finds the value of each config of a topic: its own, the defaults of brokers, and what a link or a bucket imposes.
 
-use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
 
 use super::defs::topic_defs;
-use super::schemas::{self, Validation};
 use super::static_defaults::is_inherited;
-use super::topic::{TopicConfig, assign};
+use super::topic::TopicConfig;
 use crate::metadata::MetadataImage;
 use crate::metadata::link::MirrorTopic;
-use crate::metadata::sync_quorum::{SYNC_REPLICAS, SyncReplicas};
-use crate::metadata::tier::{self, TopicTiering};
+use crate::metadata::tier;
 use crate::types::{ConfigResource, NodeId};
-
-pub const ACCEPTS_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
-
-/// All parsed configs of one topic. Dereferences to `TopicConfig`, the part that is public API.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TopicSettings {
-    config: Arc<TopicConfig>,
-    /// Share groups may use the topic as their dead letter queue.
-    pub accepts_dead_letters: bool,
-    /// True for a mirror topic that was cut over and can still be rolled back. Compaction must keep the tombstones
-    /// written since, because a rollback copies them to the source.
-    pub keeps_own_tombstones: bool,
-    /// True for a protected mirror topic. It does not adopt its source's log start offset, which a trim can have moved,
-    /// and applies its retention configs instead.
-    pub keeps_own_start: bool,
-    pub sync_replicas: SyncReplicas,
-    pub tier: TopicTiering,
-    /// The schema validation configs, for keys (index 0) and for values (index 1).
-    pub validation: [Validation; 2],
-    /// Stored values that this release cannot parse, as `key=value`. The built-in default applies in their place,
-    /// because committed metadata must not stop a broker. The broker logs them.
-    pub invalid: Vec<String>,
-}
-
-impl TopicSettings {
-    /// The configs that are part of the public API.
-    pub fn config(&self) -> &Arc<TopicConfig> {
-        &self.config
-    }
-
-    /// Returns a copy with `config` as its `TopicConfig`, and all other configs unchanged.
-    pub fn with_config(&self, config: Arc<TopicConfig>) -> Arc<Self> {
-        Arc::new(Self { config, ..self.clone() })
-    }
-
-    fn set(&mut self, key: &str, value: &str) {
-        let is_valid = match key {
-            ACCEPTS_DEAD_LETTERS => assign(&mut self.accepts_dead_letters, value),
-            schemas::KEY_VALIDATION => assign(&mut self.validation[0].is_on, value),
-            schemas::KEY_STRATEGY => assign(&mut self.validation[0].strategy, value),
-            schemas::VALUE_VALIDATION => assign(&mut self.validation[1].is_on, value),
-            schemas::VALUE_STRATEGY => assign(&mut self.validation[1].strategy, value),
-            SYNC_REPLICAS => assign(&mut self.sync_replicas, value),
-            tier::ENABLE => assign(&mut self.tier.is_enabled, value),
-            tier::COPY_DISABLE => assign(&mut self.tier.is_copy_disabled, value),
-            tier::LOCAL_MS => assign(&mut self.tier.local.ms, value),
-            tier::LOCAL_BYTES => assign(&mut self.tier.local.bytes, value),
-            tier::COPY_LAG_MS => assign(&mut self.tier.lag.ms, value),
-            tier::COPY_LAG_BYTES => assign(&mut self.tier.lag.bytes, value),
-            _ => Arc::make_mut(&mut self.config).set(key, value),
-        };
-        if !is_valid {
-            self.invalid.push(format!("{key}={value}"));
-        }
-    }
-}
-
-impl From<Arc<TopicConfig>> for TopicSettings {
-    fn from(config: Arc<TopicConfig>) -> Self {
-        Self { config, ..Self::default() }
-    }
-}
-
-impl Deref for TopicSettings {
-    type Target = TopicConfig;
-
-    fn deref(&self) -> &TopicConfig {
-        &self.config
-    }
-}
 
 impl MetadataImage {
     /// Whether a topic that does not set `key` has `value` on every broker.
@@ -99,14 +24,15 @@ impl MetadataImage {
         self.brokers.keys().all(|node_id| of_broker(*node_id).unwrap_or(def.default) == value)
     }
 
-    /// Parses the configs of a topic, with the precedence of [`MetadataImage::topic_config`]. The caller can cache the
-    /// result until a metadata delta names the topic.
-    pub fn topic_settings(&self, topic: &str, node_id: NodeId) -> Arc<TopicSettings> {
+    /// Parses the configs of a topic on a broker: its own, then the broker's dynamic defaults, then those of all brokers,
+    /// then static and built-in ones. Also answers for topics that do not exist. Not for hot paths: keep the result until
+    /// a metadata delta names the topic.
+    pub fn topic_config(&self, topic: &str, node_id: NodeId) -> Arc<TopicConfig> {
         self.settings_of(topic, node_id, self.mirror_topic(topic))
     }
 
-    /// As [`MetadataImage::topic_settings`], but without the values that a cluster link imposes on a mirror topic.
-    pub(crate) fn configured_settings(&self, topic: &str, node_id: NodeId) -> Arc<TopicSettings> {
+    /// As [`MetadataImage::topic_config`], but without the values that a cluster link imposes on a mirror topic.
+    pub(crate) fn configured_settings(&self, topic: &str, node_id: NodeId) -> Arc<TopicConfig> {
         self.settings_of(topic, node_id, None)
     }
 
@@ -115,8 +41,8 @@ impl MetadataImage {
         topic: &str,
         node_id: NodeId,
         mirror: Option<MirrorTopic>,
-    ) -> Arc<TopicSettings> {
-        static BUILT_IN: LazyLock<Arc<TopicSettings>> = LazyLock::new(Arc::default);
+    ) -> Arc<TopicConfig> {
+        static BUILT_IN: LazyLock<Arc<TopicConfig>> = LazyLock::new(Arc::default);
         let of_topic = self.topic_configs(topic);
         let of_broker = self.configs.get(&ConfigResource::Broker(node_id));
         let of_cluster = self.configs.get(&ConfigResource::Cluster);
@@ -128,7 +54,7 @@ impl MetadataImage {
         {
             return BUILT_IN.clone();
         }
-        let mut settings = TopicSettings::default();
+        let mut settings = TopicConfig::default();
         for def in topic_defs() {
             let own = of_topic.and_then(|configs| configs.get(def.name));
             let default = || {
@@ -147,8 +73,7 @@ impl MetadataImage {
         }
         if settings.tier.is_enabled && of_topic.is_some_and(|it| !it.contains_key("segment.bytes"))
         {
-            let size = settings.segment_bytes.min(tier::SEGMENT_BYTES_MAX);
-            Arc::make_mut(&mut settings.config).segment_bytes = size;
+            settings.segment_bytes = settings.segment_bytes.min(tier::SEGMENT_BYTES_MAX);
         }
         if let Some(mut mirror) = mirror {
             settings.keeps_own_start = !self.protections_of(topic).is_empty();
@@ -163,22 +88,8 @@ impl MetadataImage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::MetadataRecord;
-    use crate::metadata::config::{topic_def, validate_topic};
-    use crate::metadata::test_support::{apply, image_with_topic};
-
-    #[test]
-    fn replacing_the_released_part_keeps_the_private_configs() {
-        let mut image = image_with_topic("a", 1);
-        assert!(!image.topic_settings("a", NodeId(1)).accepts_dead_letters);
-        let (key, value) = (ACCEPTS_DEAD_LETTERS.into(), Some("true".into()));
-        let resource = ConfigResource::Topic("a".into());
-        apply(&mut image, vec![MetadataRecord::Config { resource, key, value }]);
-        let config = Arc::new(TopicConfig { segment_ms: 5, ..TopicConfig::default() });
-        let settings = image.topic_settings("a", NodeId(1)).with_config(config.clone());
-        assert!(settings.accepts_dead_letters && settings.segment_ms == 5);
-        assert!(Arc::ptr_eq(settings.config(), &config));
-    }
+    use crate::metadata::config::{ACCEPTS_DEAD_LETTERS, schemas, topic_def, validate_topic};
+    use crate::metadata::sync_quorum::SYNC_REPLICAS;
 
     #[test]
     fn every_implemented_config_has_an_effect() {
@@ -229,10 +140,10 @@ mod tests {
         let elsewhere = ["unclean.leader.election.enable", tier::DELETE_ON_DISABLE];
         for (key, value) in other_values {
             assert_eq!(validate_topic(key, value), Ok(value.to_owned()));
-            let mut config = TopicSettings::default();
+            let mut config = TopicConfig::default();
             config.set(key, value);
             assert!(config.invalid.is_empty(), "{key}");
-            assert_ne!(config, TopicSettings::default(), "{key}");
+            assert_ne!(config, TopicConfig::default(), "{key}");
         }
         let implemented = topic_defs().iter().filter(|def| def.implemented).count();
         assert_eq!(implemented, other_values.len() + elsewhere.len());
@@ -245,15 +156,15 @@ mod tests {
         let unparsed =
             ["unclean.leader.election.enable", tier::DELETE_ON_DISABLE, "cleanup.policy"];
         for def in topic_defs().iter().filter(|it| it.implemented && !unparsed.contains(&it.name)) {
-            let mut settings = TopicSettings::default();
+            let mut settings = TopicConfig::default();
             settings.set(def.name, def.default);
             assert_eq!(settings.invalid, [""; 0]);
             // These two are `None` until they are set.
             if !["min.insync.replicas", "log.durability"].contains(&def.name) {
-                assert_eq!(settings, TopicSettings::default(), "{}", def.name);
+                assert_eq!(settings, TopicConfig::default(), "{}", def.name);
             }
             let expected =
-                TopicSettings { invalid: vec![format!("{}=bad", def.name)], ..settings.clone() };
+                TopicConfig { invalid: vec![format!("{}=bad", def.name)], ..settings.clone() };
             settings.set(def.name, "bad");
             assert_eq!(settings, expected);
         }
