@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::error::Failure;
 use super::output::{Output, table};
 use super::server::SettingsArgs;
-use crate::config::{Config, Review, Status};
+use crate::config::{Review, Status, Summary, check_start};
 
 const HELP: &str = "Examples:
   kontiki config check /etc/kafka/server.properties
@@ -38,14 +38,15 @@ enum ConfigCommand {
     },
 }
 
-pub(super) fn run(args: &ConfigArgs) -> Result<(), Failure> {
+pub(super) fn run(args: &SummaryArgs) -> Result<(), Failure> {
     let ConfigCommand::Check { settings, output } = &args.command;
     let (mut review, loaded) = settings.review()?;
     let problems = match &loaded {
         Ok(config) => Vec::from_iter(check_start(config, &mut review.warnings).err()),
         Err(problems) => problems.0.clone(),
     };
-    let config = loaded.as_ref().ok();
+    let summary = loaded.as_ref().ok().map(Summary::of);
+    let config = summary.as_ref();
     output.print(&to_json(&review, config, &problems), || {
         to_text(&review, config.filter(|_| problems.is_empty()))
     })?;
@@ -54,25 +55,6 @@ pub(super) fn run(args: &ConfigArgs) -> Result<(), Failure> {
         Some(_) => Err(Failure::refused(problems.join("\n"))),
         None => Err(Failure::usage(problems.join("\n"))),
     }
-}
-
-/// Runs the startup checks that follow the loading of the settings: listeners, TLS, SASL and
-/// directories.
-pub(super) fn check_start(config: &Config, warnings: &mut Vec<String>) -> Result<(), String> {
-    let topology = config.topology().map_err(|problems| problems.to_string())?;
-    let tls = config.tls(&topology).map_err(|problems| problems.to_string())?;
-    let sasl = config.sasl(&topology).map_err(|problems| problems.to_string())?;
-    let peers =
-        config.peer_security(&topology, &tls, &sasl).map_err(|problems| problems.to_string())?;
-    warnings.extend(
-        tls.all().filter_map(|it| Some(format!("{}; replace the key store", it.expiry()?.1))),
-    );
-    warnings.extend([tls.notes, sasl.notes, peers.notes].concat());
-    warnings.extend(topology.notes);
-    warnings.extend(config.check_directories()?);
-    warnings.extend(config.check_bucket_directory());
-    warnings.extend(crate::quorum::migration::warning(&config.metadata_dir()));
-    config.check_owners()
 }
 
 fn status_name(status: Status) -> &'static str {
@@ -84,11 +66,11 @@ fn status_name(status: Status) -> &'static str {
     }
 }
 
-fn log_dirs(config: &Config) -> Vec<String> {
+fn log_dirs(config: &Summary) -> Vec<String> {
     config.log_dirs.iter().map(|dir| dir.display().to_string()).collect()
 }
 
-fn to_json(review: &Review, config: Option<&Config>, problems: &[String]) -> Value {
+fn to_json(review: &Review, config: Option<&Summary>, problems: &[String]) -> Value {
     let settings = review.rows.iter().map(|row| {
         json!({
             "key": row.key,
@@ -103,13 +85,13 @@ fn to_json(review: &Review, config: Option<&Config>, problems: &[String]) -> Val
         "problems": problems,
         "warnings": review.warnings,
         "settings": settings.collect::<Value>(),
-        "effective": config.map(Config::effective),
-        "metadata_dir": config.map(|config| config.metadata_dir().display().to_string()),
+        "effective": config.map(|config| &config.effective),
+        "metadata_dir": config.map(|config| config.metadata_dir.display().to_string()),
         "log_dirs": config.map(log_dirs),
     })
 }
 
-fn to_text(review: &Review, valid: Option<&Config>) -> String {
+fn to_text(review: &Review, valid: Option<&Summary>) -> String {
     let rows = review.rows.iter().map(|row| {
         let value = match row.value.char_indices().nth(VALUE_WIDTH) {
             Some((end, _)) => format!("{}...", &row.value[..end]),
@@ -121,7 +103,7 @@ fn to_text(review: &Review, valid: Option<&Config>) -> String {
     let mut lines = vec![table(["key", "value", "source", "status", "note"], rows), String::new()];
     lines.extend(review.warnings.iter().map(|warning| format!("warning: {warning}")));
     if let Some(config) = valid {
-        lines.push(format!("metadata: {}", config.metadata_dir().display()));
+        lines.push(format!("metadata: {}", config.metadata_dir.display()));
         lines.push(format!("log directories: {}", log_dirs(config).join(", ")));
         lines.push(format!("the settings of node {} are valid", config.node_id));
     }

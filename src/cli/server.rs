@@ -8,7 +8,7 @@ use clap::Args;
 use super::pairs::parse_pair;
 use super::error::Failure;
 use super::lifeline;
-use crate::config::{Config, KEYS, Problems, Review, Sources};
+use crate::config::{Config, KEYS, Problems, Review, Sources, Summary};
 use crate::{logging, node};
 
 const EXAMPLE: &str = "Examples:
@@ -120,10 +120,9 @@ pub(super) fn run(args: ServerArgs) -> Result<(), Failure> {
             .map_err(|error| Failure::refused(format!("cannot enable faults: {error}")))?;
     }
     let (review, config) = args.settings.review()?;
-    let config = config.and_then(|config| Ok((config.log_format()?, config)));
-    logging::init(config.as_ref().map(|(format, _)| *format).unwrap_or_default());
+    logging::init(config.as_ref().map(|it| Summary::of(it).log_format).unwrap_or_default());
     review.log();
-    let (_, config) = config.map_err(|problems| Failure::usage(problems.to_string()))?;
+    let config = config.map_err(|problems| Failure::usage(problems.to_string()))?;
     #[cfg(not(feature = "simulation"))]
     crate::quorum::allow_restart();
     runner.run(config).map_err(refused)
@@ -150,6 +149,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
+    use crate::config::Topology;
 
     #[derive(Debug, Parser)]
     struct Command {
@@ -157,17 +157,18 @@ mod tests {
         args: SettingsArgs,
     }
 
-    fn load(flags: &str) -> Config {
+    fn load(flags: &str) -> Topology {
         let flags = std::iter::once("server").chain(flags.split(' '));
         let args = Command::try_parse_from(flags).expect("valid flags").args;
-        Config::load(args.config.as_deref(), &overrides(&args)).expect("a valid config")
+        let config = Config::load(args.config.as_deref(), &overrides(&args));
+        Summary::of(&config.expect("a valid config")).topology
     }
 
     #[test]
     fn an_id_and_peers_are_enough() {
         let config = load("--node-id 2 --peers 1@127.0.0.1:9001,2@127.0.0.1:9002");
-        assert_eq!(config.peer.bind.port, 9002);
-        assert_eq!(config.voters.len(), 2);
+        assert_eq!(config.peer().addresses.bind.port, 9002);
+        assert_eq!(config.voters().len(), 2);
     }
 
     #[test]
@@ -178,18 +179,18 @@ mod tests {
             load(&format!("--config {} {flags}", file.path().display()))
         };
         let peers = "--peers 1@127.0.0.1:9001,2@127.0.0.1:9002";
-        assert_eq!(load_with("node.id=2", peers).peer.bind.port, 9002);
+        assert_eq!(load_with("node.id=2", peers).peer().addresses.bind.port, 9002);
         let own = "node.id=2\npeer.listener=127.0.0.1:9005";
-        assert_eq!(load_with(own, peers).peer.bind.port, 9005);
-        assert_eq!(load_with(own, "--peer-listen 127.0.0.1:9006").peer.bind.port, 9006);
+        assert_eq!(load_with(own, peers).peer().addresses.bind.port, 9005);
+        assert_eq!(load_with(own, "--peer-listen 127.0.0.1:9006").peer().addresses.bind.port, 9006);
     }
 
     #[test]
     fn what_is_set_wins_over_flags() {
         let config = load("--node-id 2 --peers 2@127.0.0.1:9002 --peer-listen 127.0.0.1:9003");
-        assert_eq!(config.peer.bind.port, 9003);
+        assert_eq!(config.peer().addresses.bind.port, 9003);
         let config = load("--node-id 2 --listen 127.0.0.1:9003 --set listeners=127.0.0.1:9004");
-        assert_eq!(config.client.bind.port, 9004);
+        assert_eq!(config.client().addresses.bind.port, 9004);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! Keys are Kafka's where Kafka has them. [`KEYS`] holds the keys that a process reads, with defaults and meanings;
 //! `types::settings` classifies the rest of Kafka's. Sources, strongest first: `--set key=value` and flags, environment
 //! variables (only for `kontiki server`), the properties file, the defaults. Loading reports all problems at once, and
-//! names the nearest known key for an unknown one. A node works with `Settings`, which parses what has no field in
+//! names the nearest known key for an unknown one. Each setting is parsed once, into the struct of its subject in
 //! [`Config`].
 
 mod admin_access;
@@ -18,13 +18,13 @@ mod listeners;
 mod misplaced;
 mod oidc;
 mod peers;
-mod ranges;
 mod reader;
 mod review;
 mod sasl;
-mod saved;
+pub(crate) mod saved;
 mod settings;
 mod sources;
+mod summary;
 mod texts;
 mod tls;
 mod variables;
@@ -38,20 +38,20 @@ mod sasl_test;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
 
 use self::reader::Reader;
-use crate::broker::{InternalTopicConfig, InternalTopicsConfig};
-use crate::coordinator::group::consumer::{Assignor, ConsumerSettings};
-use crate::coordinator::group::{GroupConfig, MigrationPolicy};
-use crate::coordinator::transaction::TransactionConfig;
-use crate::metadata::config::{Durability, list_items};
-use crate::storage::CompactionConfig;
-use crate::types::settings::keys::{self, *};
+use self::settings::sizing::Sizing;
+use self::settings::{
+    AccessSettings, ControllerSettings, ListenerSettings, LoginSettings, RequestSettings,
+};
+use self::texts::Texts;
+use crate::broker::BrokerConfig;
+use crate::logging::Format;
+use crate::schema::RegistrySettings;
+use crate::storage::origin::META;
 use crate::types::settings::INT_MAX;
+use crate::types::settings::keys::{self, *};
 use crate::types::{HostPort, NodeId};
 
 pub(crate) use self::listeners::NamedListener;
@@ -59,63 +59,31 @@ pub use self::listeners::Topology;
 pub(crate) use self::peers::{PeerListener, PeerSecurity};
 pub use self::review::{Review, Status};
 pub(crate) use self::sasl::NodeSasl;
-pub(crate) use self::saved::{SAVED_SETTINGS, dynamic_threads};
-pub(crate) use self::settings::{ConnectionSettings, Settings};
+pub(crate) use self::settings::ConnectionSettings;
 pub use self::sources::Sources;
-#[doc(hidden)]
+pub use self::summary::{Summary, check_start};
 pub use self::variables::setting_of_variable;
 pub(crate) use self::tls::NodeTls;
 pub use crate::properties::read_properties;
 pub use crate::types::settings::keys::{KEYS, Key};
 
-/// The settings of one process, complete and valid.
-#[derive(Clone)]
+/// The settings of a node, complete and valid, with the key stores and other files that they name.
 pub struct Config {
-    pub node_id: NodeId,
+    pub(crate) node_id: NodeId,
     /// The parent of the metadata directory: `metadata.log.dir`, else `data.dir`, else one of `log.dirs`.
-    pub data_dir: PathBuf,
-    pub log_dirs: Vec<PathBuf>,
-    pub accepts_lost_dirs: bool,
-    /// `None`: what suits the file system.
-    pub log_dirs_min_free: Option<u64>,
-    /// Peer listeners of the initial voters. Empty if only bootstrap servers are set.
-    pub voters: Vec<(NodeId, HostPort)>,
-    /// The first client listener.
-    pub client: Listener,
-    pub peer: Listener,
-    /// Where connections to other nodes come from.
-    pub peer_source: Option<IpAddr>,
-    pub admin: Listener,
-    pub rack: Option<String>,
-    /// Consumers read from a replica in their rack.
-    pub nearest_replicas: bool,
-    pub auto_create_topics: bool,
-    pub partition_count: i32,
-    pub replication_factor: Option<i16>,
-    pub durability: Durability,
-    pub retention_check_interval: Duration,
-    pub producer_expiration_ms: i64,
-    pub compaction: CompactionConfig,
-    pub groups: Arc<GroupConfig>,
-    pub transactions: Arc<TransactionConfig>,
-    pub internal_topics: InternalTopicsConfig,
-    pub heartbeat_interval: Duration,
-    pub session_timeout: Duration,
-    pub raft_heartbeat: Duration,
-    pub election_timeout: Duration,
-    /// How often leadership goes back to first replicas; `None`: never by itself.
-    pub balance: Option<Duration>,
-    pub replica_lag_time_max: Duration,
-    pub request_size_max: usize,
-    /// Of all clients together.
-    pub requests_size_max: usize,
-    pub connections_max: usize,
-    pub connection_idle_max: Duration,
-    pub fetch_bytes_max: usize,
-    pub fetch_sessions_max: usize,
-    pub controlled_shutdown_timeout: Duration,
-    /// Every key with its value as text. Passwords are included; `Debug` leaves them out.
-    pub texts: BTreeMap<String, String>,
+    pub(crate) data_dir: PathBuf,
+    pub(crate) log_format: Format,
+    pub(crate) sizing: Sizing,
+    pub(crate) controller: ControllerSettings,
+    pub(crate) broker: BrokerConfig,
+    pub(crate) requests: RequestSettings,
+    pub(crate) logins: LoginSettings,
+    pub(crate) listeners: ListenerSettings,
+    pub(crate) access: AccessSettings,
+    pub(crate) schemas: Option<RegistrySettings>,
+    texts: Texts,
+    /// Names the given settings whose values are replaced with the nearest usable ones.
+    adjustments: Vec<String>,
 }
 
 /// An address to bind and the address to tell others.
@@ -135,19 +103,6 @@ impl fmt::Display for Problems {
     }
 }
 
-/// Kafka's names for who serves consumers.
-const RACK_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
-const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
-
-/// What other defaults `network.profile` wan has: for round trips of up to 150 ms that now and then take longer.
-const WAN: [(&str, &str); 5] = [
-    (HEARTBEAT_INTERVAL, "400"),
-    (SESSION_TIMEOUT, "4000"),
-    (RAFT_HEARTBEAT, "200"),
-    (ELECTION_TIMEOUT, "800"),
-    (REPLICA_LAG_TIME, "30000"),
-];
-
 impl Config {
     /// Reads the properties file, if any, lets `overrides` win, and checks everything.
     pub fn load(file: Option<&Path>, overrides: &[(String, String)]) -> Result<Self, Problems> {
@@ -156,192 +111,69 @@ impl Config {
 
     /// `explicit` holds accepted keys with canonical values.
     fn from_set(explicit: BTreeMap<String, String>) -> Result<Self, Problems> {
-        let mut set = explicit.clone();
-        let profile = set.get(PROFILE).map_or("lan", String::as_str);
-        if !["lan", "wan"].contains(&profile) {
-            return Err(Problems(vec![format!("{PROFILE}={profile}: expected lan or wan")]));
-        }
-        if profile == "wan" {
-            for (key, value) in WAN {
-                set.entry(key.to_owned()).or_insert_with(|| value.to_owned());
-            }
-        }
-        if !explicit.contains_key(SESSION_TIMEOUT) {
-            ranges::fit_session_to_heartbeat(&mut set);
-        }
-        settings::sizing::fill_defaults(&mut set, environment::Environment::detect());
-        let own = set.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-        let mut reader = Reader::of_given(own);
-        let mut config = reader.config();
-        config.record_explicit(explicit);
-        Settings::check(&config, reader.into_problems())?;
-        Ok(config)
-    }
-}
-
-impl Reader<'_> {
-    fn config(&mut self) -> Config {
-        let node_id = NodeId(self.number(NODE_ID, 0..=i64::from(i32::MAX)));
-        let topology = self.topology(node_id);
-        let (data_dir, log_dirs) = self.directories(node_id);
-        let durability = self.text(DURABILITY);
-        if !["fsync", "page-cache"].contains(&durability) {
-            self.problems.push(format!("{DURABILITY}={durability}: expected fsync or page-cache"));
-        }
-        let selector = self.text(REPLICA_SELECTOR);
-        if !["", LEADER_SELECTOR, RACK_SELECTOR].contains(&selector) {
-            let problem = format!(
-                "{REPLICA_SELECTOR}={selector}: expected {RACK_SELECTOR} or {LEADER_SELECTOR}"
-            );
-            self.problems.push(problem);
-        }
-        let heartbeat_interval = self.duration(HEARTBEAT_INTERVAL);
-        let session_timeout = self.duration(SESSION_TIMEOUT);
-        if session_timeout < 2 * heartbeat_interval {
-            let problem = format!("{SESSION_TIMEOUT} must be at least twice {HEARTBEAT_INTERVAL}");
-            self.problems.push(problem);
-        }
-        let raft_heartbeat = self.duration(RAFT_HEARTBEAT);
-        let election_timeout = self.duration(ELECTION_TIMEOUT);
-        if election_timeout < 2 * raft_heartbeat {
-            let problem = format!("{ELECTION_TIMEOUT} must be at least twice {RAFT_HEARTBEAT}");
-            self.problems.push(problem);
-        }
-        if !self.parsed(TRANSACTION_VERIFICATION, true) {
-            let problem =
-                format!("{TRANSACTION_VERIFICATION}=false: transactions are always verified");
-            self.problems.push(problem);
-        }
-        let imbalance_interval = 1..=i64::from(i32::MAX);
-        let imbalance_interval =
-            Duration::from_secs(self.clamped(IMBALANCE_INTERVAL, 1, imbalance_interval));
-        Config {
+        let texts = Texts::new(explicit)?;
+        let mut reader = texts.reader();
+        let node_id = NodeId(reader.number(NODE_ID, 0..=INT_MAX));
+        let topology = reader.topology(node_id);
+        let (data_dir, log_dirs) = reader.directories(node_id);
+        let statics = texts.described(&topology, &data_dir);
+        let broker = BrokerConfig::read(&mut reader, log_dirs, statics);
+        let controller = ControllerSettings::read(&mut reader);
+        let peer_source = reader.peer_source();
+        let log_format = reader.parsed(LOG_FORMAT, Format::Text);
+        reader.check_group_types();
+        let requests = RequestSettings::read(&mut reader);
+        let logins = LoginSettings::read(&mut reader);
+        let sizing = Sizing::read(&mut reader);
+        let schemas = settings::schemas::read(&mut reader);
+        let adjustments = reader.finish()?;
+        // The rest depends on valid listeners.
+        let access = AccessSettings::read(&texts, &topology);
+        let metadata_dir = data_dir.join(META);
+        let listeners =
+            ListenerSettings::read(&texts, topology, peer_source, &metadata_dir, &requests);
+        let (listeners, access) = settings::both(listeners, access)?;
+        Ok(Self {
             node_id,
-            log_dirs,
-            accepts_lost_dirs: self.parsed(ACCEPT_LOST_DIRS, false),
-            log_dirs_min_free: Some(self.text(LOG_DIRS_MIN_FREE))
-                .filter(|text| !text.is_empty())
-                .map(|_| self.parsed(LOG_DIRS_MIN_FREE, 0)),
             data_dir,
-            voters: topology.quorum.voters.clone(),
-            client: topology.client().addresses.clone(),
-            peer: topology.peer().addresses.clone(),
-            peer_source: match self.text(PEER_SOURCE) {
-                "" => None,
-                _ => Some(self.parsed(PEER_SOURCE, IpAddr::from([127, 0, 0, 1]))),
-            },
-            admin: topology.admin.clone(),
-            rack: Some(self.text(RACK).to_owned()).filter(|rack| !rack.is_empty()),
-            nearest_replicas: selector == RACK_SELECTOR,
-            auto_create_topics: self.parsed(AUTO_CREATE, false),
-            partition_count: self.number(NUM_PARTITIONS, 1..=100_000),
-            replication_factor: Some(self.number(REPLICATION_FACTOR, 0..=i64::from(i16::MAX)))
-                .filter(|factor| *factor > 0),
-            durability: if durability == "fsync" {
-                Durability::Fsync
-            } else {
-                Durability::PageCache
-            },
-            retention_check_interval: self.duration(RETENTION_CHECK),
-            producer_expiration_ms: self.number(PRODUCER_EXPIRATION, 1..=i64::MAX),
-            compaction: CompactionConfig {
-                enabled: self.parsed(CLEANER, true),
-                memory_max: self.clamped(CLEANER_MEMORY, 1, 16 << 20..=i64::from(u32::MAX)),
-                bytes_per_second_max: self.cleaner_rate(),
-            },
-            groups: Arc::new(self.groups()),
-            transactions: Arc::new(TransactionConfig {
-                timeout_ms_max: self.clamped(TRANSACTION_TIMEOUT, 1, 1..=i64::from(i32::MAX)),
-                id_expiration_ms: self.number(TRANSACTIONAL_ID_EXPIRATION, 1..=i64::MAX),
-            }),
-            internal_topics: InternalTopicsConfig {
-                offsets: self.internal_topic(OFFSETS_PARTITIONS, OFFSETS_FACTOR, OFFSETS_SEGMENT),
-                transactions: self.internal_topic(
-                    TRANSACTIONS_PARTITIONS,
-                    TRANSACTIONS_FACTOR,
-                    TRANSACTIONS_SEGMENT,
-                ),
-            },
-            heartbeat_interval: self.limit_heartbeat(heartbeat_interval),
-            session_timeout,
-            raft_heartbeat,
-            election_timeout,
-            balance: self.parsed(REBALANCE, true).then_some(imbalance_interval),
-            replica_lag_time_max: self.duration(REPLICA_LAG_TIME),
-            request_size_max: self.number(REQUEST_SIZE, 1024..=i64::from(i32::MAX)),
-            requests_size_max: self.requests_size_max(),
-            connections_max: self.clamped(CONNECTIONS, 1, 1..=1_000_000),
-            connection_idle_max: self.connection_idle_max(),
-            fetch_bytes_max: self.number(FETCH_BYTES, 1024..=i64::from(i32::MAX)),
-            fetch_sessions_max: self.clamped(FETCH_SESSIONS, 0, 0..=1_000_000),
-            controlled_shutdown_timeout: match self.parsed(CONTROLLED_SHUTDOWN, true) {
-                true => self.duration(CONTROLLED_SHUTDOWN_TIMEOUT),
-                false => Duration::ZERO,
-            },
-            texts: KEYS
-                .iter()
-                .map(|key| (key.name.to_owned(), self.text(key.name).to_owned()))
-                .chain(topology.derived_texts())
-                .collect(),
-        }
-    }
-
-    fn groups(&mut self) -> GroupConfig {
-        let (session_timeout_min_ms, session_timeout_max_ms) =
-            (self.number(SESSION_MIN, 0..=INT_MAX), self.number(SESSION_MAX, 1..=INT_MAX));
-        if session_timeout_min_ms > session_timeout_max_ms {
-            self.problems.push(format!("{SESSION_MIN} must not be more than {SESSION_MAX}"));
-        }
-        let consumer = ConsumerSettings {
-            session_timeout_ms: self.number(CONSUMER_SESSION, 1..=INT_MAX),
-            heartbeat_interval_ms: self.number(CONSUMER_HEARTBEAT, 1..=INT_MAX),
-            size_max: self.number(CONSUMER_SIZE, 1..=INT_MAX),
-            assignors: self.assignors(),
-        };
-        if consumer.heartbeat_interval_ms >= consumer.session_timeout_ms {
-            self.problems
-                .push(format!("{CONSUMER_HEARTBEAT} must be less than {CONSUMER_SESSION}"));
-        }
-        GroupConfig {
-            session_timeout_min_ms,
-            session_timeout_max_ms,
-            initial_rebalance_delay_ms: self.number(REBALANCE_DELAY, 0..=INT_MAX),
-            size_max: self.number(GROUP_SIZE, 1..=INT_MAX),
-            metadata_size_max: self.number(OFFSET_METADATA, 0..=INT_MAX),
-            retention_ms: 60_000 * self.number::<i64>(OFFSETS_RETENTION, 1..=INT_MAX),
-            retention_check_ms: self.number(OFFSETS_RETENTION_CHECK, 1..=i64::MAX),
-            consumer,
-            migration: self.parsed(CONSUMER_MIGRATION, MigrationPolicy::default()),
-        }
-    }
-
-    fn assignors(&mut self) -> Vec<Assignor> {
-        let names = self.text(CONSUMER_ASSIGNORS);
-        let known: Result<Vec<_>, ()> = list_items(names).map(str::parse).collect();
-        known.ok().filter(|known| !known.is_empty()).unwrap_or_else(|| {
-            let message = format!("{CONSUMER_ASSIGNORS}={names}: expected uniform, range or both");
-            self.problems.push(message);
-            Vec::new()
+            log_format,
+            sizing,
+            controller,
+            broker,
+            requests,
+            logins,
+            listeners,
+            access,
+            schemas,
+            texts,
+            adjustments,
         })
     }
 
-    fn internal_topic(
-        &mut self,
-        partitions: &str,
-        factor: &str,
-        segment: &str,
-    ) -> InternalTopicConfig {
-        InternalTopicConfig {
-            partition_count: self.number(partitions, 1..=9_000),
-            replication_factor: self.number(factor, 1..=i64::from(i16::MAX)),
-            segment_bytes: self.number(segment, 1 << 20..=i64::from(i32::MAX)),
-        }
+    /// The listeners as configured, before they are bound: a port may still be 0.
+    pub(crate) fn topology(&self) -> &Topology {
+        &self.listeners.topology
+    }
+}
+
+/// Leaves out the secrets.
+impl fmt::Debug for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Config")
+            .field("node_id", &self.node_id)
+            .field("data_dir", &self.data_dir)
+            .field("log_dirs", &self.broker.log_dirs)
+            .field("texts", &self.texts.effective(self.topology()))
+            .finish_non_exhaustive()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+    use crate::metadata::config::Durability;
 
     fn load(set: &[(&str, &str)]) -> Result<Config, Problems> {
         let set: Vec<_> = set.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
@@ -352,10 +184,10 @@ mod tests {
     fn a_profile_has_other_defaults_and_no_say_over_what_is_set() {
         let wan =
             load(&[(NODE_ID, "1"), (PROFILE, "wan"), (RAFT_HEARTBEAT, "100")]).expect("valid");
-        assert_eq!(wan.session_timeout, Duration::from_secs(4));
-        assert_eq!(wan.raft_heartbeat, Duration::from_millis(100));
+        assert_eq!(wan.broker.session_timeout, Duration::from_secs(4));
+        assert_eq!(wan.controller.raft_heartbeat, Duration::from_millis(100));
         assert_eq!(
-            load(&[(NODE_ID, "1")]).expect("valid").session_timeout,
+            load(&[(NODE_ID, "1")]).expect("valid").broker.session_timeout,
             Duration::from_millis(700)
         );
         assert!(load(&[(NODE_ID, "1"), (PROFILE, "man")]).is_err());
@@ -364,9 +196,9 @@ mod tests {
     #[test]
     fn a_node_id_is_enough() {
         let config = load(&[("node.id", "7")]).expect("valid");
-        assert_eq!(config.voters, vec![(NodeId(7), "127.0.0.1:9192".parse().expect("address"))]);
-        assert_eq!(config.log_dirs, vec![PathBuf::from("kontiki-data/logs")]);
-        assert_eq!(config.durability, Durability::Fsync);
+        assert_eq!(config.topology().voters(), vec![(NodeId(7), "127.0.0.1:9192".parse().expect("address"))]);
+        assert_eq!(config.broker.log_dirs, vec![PathBuf::from("kontiki-data/logs")]);
+        assert_eq!(config.broker.durability, Durability::Fsync);
     }
 
     #[test]
@@ -378,8 +210,8 @@ mod tests {
             ("group.consumer.assignors", "range , uniform,"),
         ])
         .expect("valid");
-        assert_eq!(config.log_dirs, ["/disk1/kontiki", "/disk2/kontiki"].map(PathBuf::from));
-        assert_eq!((config.voters.len(), config.groups.consumer.assignors.len()), (2, 2));
+        assert_eq!(config.broker.log_dirs, ["/disk1/kontiki", "/disk2/kontiki"].map(PathBuf::from));
+        assert_eq!((config.topology().voters().len(), config.broker.groups.consumer.assignors.len()), (2, 2));
     }
 
     #[test]

@@ -57,8 +57,6 @@ mod repair;
 mod restart_test;
 mod routes;
 mod security_tasks;
-#[cfg(test)]
-mod settings_test;
 mod signals;
 #[cfg(feature = "simulation")]
 pub mod simulated;
@@ -130,18 +128,13 @@ pub struct Node {
     acl_guard: Option<Arc<AclGuard>>,
 }
 
-/// Runs a node until SIGTERM, SIGINT or SIGHUP, which may come during its start, or until it cannot go on.
-pub fn run(config: Config) -> Result<(), Error> {
-    Runner::new()?.run(config)
-}
-
 impl Node {
     /// Starts everything. Returns when clients are served, which on a first start takes until all initial voters are
     /// there; whether they are *sent* here is another question, which `/readyz` answers.
     ///
     /// Blocks; call it outside of any async runtime.
     pub fn start(config: Config) -> Result<Self, Error> {
-        let started = Self::start_unless(config, std::future::pending::<()>())?;
+        let started = Self::start_unless(&config, std::future::pending::<()>())?;
         Ok(started.expect("only a cancelled start gives no node"))
     }
 
@@ -228,14 +221,14 @@ mod tests {
         let ports = ["listeners", "peer.listener", "admin.listener"].map(any);
         let settings = [&ports[..], &[("node.id".to_owned(), "1".to_owned())]].concat();
         let config = Config::load(None, &settings).unwrap();
-        let listeners = Listeners::bind(config.topology().unwrap()).unwrap();
-        let HostPort { host, port } = listeners.endpoints(&config).client;
+        let listeners = Listeners::bind(config.topology().clone()).unwrap();
+        let HostPort { host, port } = listeners.endpoints().client;
         let connect = || std::net::TcpStream::connect((host.as_str(), port));
         assert_eq!(connect().unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
         let _serving = listeners.client.listen().unwrap();
         connect().unwrap();
 
-        let mut taken = config.client.clone();
+        let mut taken = config.topology().client().addresses.clone();
         taken.bind.port = port;
         assert!(matches!(Port::bind("listeners", &taken), Err(Error::Listen { .. })));
     }
@@ -251,9 +244,9 @@ mod tests {
             directory.cluster_id(),
         ));
         let endpoints = Endpoints {
-            client: config.client.advertised.clone(),
-            peer: config.peer.advertised.clone(),
-            admin: config.admin.advertised.clone(),
+            client: config.topology().client().addresses.advertised.clone(),
+            peer: config.topology().peer().addresses.advertised.clone(),
+            admin: config.topology().admin.advertised.clone(),
         };
         let peers = Peers::from_address(identity.clone(), Limits::DEFAULT, None);
         let quorum_config = quorum_config(&config, directory, &endpoints);

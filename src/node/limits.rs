@@ -52,7 +52,7 @@ impl LimitsFollower {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Config, Settings};
+    use crate::config::Config;
     use crate::types::time;
 
     #[tokio::test]
@@ -60,7 +60,7 @@ mod tests {
         const RATE: &str = "max.connection.creation.rate";
         for key in [RATE.to_owned(), format!("listener.name.plaintext.{RATE}")] {
             let config = Config::load(None, &[("node.id".to_owned(), "1".to_owned())]).unwrap();
-            let settings = Settings::of(&config).unwrap().listeners.connections;
+            let settings = config.listeners.connections;
             let follower = LimitsFollower { settings, descriptors: 10, admission: Arc::default() };
             let now = time::now();
             let admit = || follower.admission.admit(&"PLAINTEXT".into(), [127, 0, 0, 1].into());

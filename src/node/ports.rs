@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 use socket2::{Domain, SockRef, Socket, Type};
 
 use super::Error;
-use crate::config::{Config, Listener, NamedListener, Topology};
+use crate::config::{Listener, NamedListener, Topology};
 use crate::types::log::{info, warn};
 use crate::types::settings::keys::REGISTRY_LISTENERS;
 use crate::types::{Endpoints, HostPort};
@@ -43,8 +43,8 @@ impl Listeners {
     }
 
     /// The advertised addresses.
-    pub(super) fn endpoints(&self, config: &Config) -> Endpoints {
-        let mut admin = config.admin.advertised.clone();
+    pub(super) fn endpoints(&self) -> Endpoints {
+        let mut admin = self.topology.admin.advertised.clone();
         if admin.port == 0 || self.topology.admin_may_move {
             admin.port = port_of(&SockRef::from(&self.admin));
         }
@@ -190,6 +190,7 @@ fn bind(address: &HostPort) -> io::Result<Socket> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
 
     #[test]
     fn a_configured_port_refuses_connections_until_it_listens() {
@@ -213,7 +214,7 @@ mod tests {
         let holder = TcpListener::bind("127.0.0.1:0").unwrap();
         let taken = holder.local_addr().unwrap();
         let config = Config::load(None, &[("broker.id".to_owned(), "1".to_owned())]).unwrap();
-        let mut topology = config.topology().unwrap();
+        let mut topology = config.listeners.topology;
         topology.admin.bind.port = taken.port();
         let moved = listen_for_admin(&topology).unwrap().local_addr().unwrap();
         assert!(moved.ip().is_loopback() && moved != taken);

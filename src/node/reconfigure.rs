@@ -11,7 +11,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::broker::Broker;
-use crate::config::{Config, NodeTls, SAVED_SETTINGS, dynamic_threads};
+use crate::config::Config;
+use crate::config::saved::{self, SAVED_SETTINGS, dynamic_threads};
 use crate::metadata::config::{IO_THREADS, is_renewal_setting};
 use crate::net::tls::Tls;
 use crate::quorum::directory::write_durably;
@@ -34,10 +35,11 @@ pub(super) struct Reconfigurer {
 }
 
 impl Reconfigurer {
-    pub(super) fn new(config: &Config, tls: &NodeTls, static_threads: usize) -> io::Result<Self> {
-        let saved = config.saved_settings().map_err(io::Error::other)?;
+    pub(super) fn new(config: &Config) -> io::Result<Self> {
+        let static_threads = config.sizing.data_threads;
+        let saved = saved::read(&config.metadata_dir()).map_err(io::Error::other)?;
         Ok(Self {
-            tls: tls.all().cloned().collect(),
+            tls: config.listeners.tls.all().cloned().collect(),
             metadata_dir: config.metadata_dir(),
             running_threads: dynamic_threads(&saved).unwrap_or(static_threads),
             static_threads,

@@ -50,7 +50,7 @@ impl PeerRoutes {
         Arc::new(Self {
             security: security.clone(),
             certificates: NodeCertificates::new(security.clone()),
-            source: config.peer_source,
+            source: config.listeners.peer_source,
             inter_broker: topology.inter_broker.clone(),
             configured_controllers: voters
                 .chain(&topology.quorum.bootstrap_servers)

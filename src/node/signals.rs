@@ -81,7 +81,7 @@ impl Runner {
         let (cancel, cancelled) = oneshot::channel::<()>();
         let (report, mut started) = oneshot::channel();
         std::thread::Builder::new().name("start".to_owned()).spawn(move || {
-            let _ = report.send(Node::start_unless(config, cancelled));
+            let _ = report.send(Node::start_unless(&config, cancelled));
         })?;
         let panicked = |_| io::Error::other("the start-up thread panicked");
         let mut outcome = Ok(());

@@ -1,16 +1,16 @@
 //! A node for the simulator: the quorum and the broker of a real node, from the same settings, without listeners or threads.
 
+use std::fmt;
 use std::sync::{Arc, OnceLock};
-use std::{fmt, io};
 
 use tokio::runtime::Handle;
 
 use super::Error;
 use super::forwarded::WithPolicy;
 use super::parts::Parts;
-use super::wiring::{broker_setup, plan, quorum_config};
-use crate::broker::{Broker, BrokerSetup, Metrics, SpaceReader};
-use crate::config::{Config, Settings};
+use super::wiring::{broker_resources, plan, quorum_config};
+use crate::broker::{Broker, BrokerResources, Metrics, SpaceReader};
+use crate::config::Config;
 use crate::controller::{Refusal, StopCheck};
 use crate::metadata::MetadataImage;
 use crate::metadata::operations::Operation;
@@ -25,7 +25,6 @@ use crate::types::{Endpoints, NodeId};
 /// A simulated node, from one start to its stop or crash. Its tasks belong to the simulator's task group that opens it.
 pub struct SimulatedNode {
     config: Config,
-    settings: Settings,
     identity: Arc<Identity>,
     parts: Arc<Parts>,
     policy: Policy,
@@ -48,9 +47,9 @@ fn peers(identity: &Arc<Identity>, idle: &Handle) -> Peers {
 
 fn endpoints(config: &Config) -> Endpoints {
     Endpoints {
-        client: config.client.advertised.clone(),
-        peer: config.peer.advertised.clone(),
-        admin: config.admin.advertised.clone(),
+        client: config.topology().client().addresses.advertised.clone(),
+        peer: config.topology().peer().addresses.advertised.clone(),
+        admin: config.topology().admin.advertised.clone(),
     }
 }
 
@@ -62,8 +61,7 @@ impl SimulatedNode {
         idle: Handle,
         connect: impl FnOnce(&mut QuorumConfig, Arc<Identity>) -> Transport,
     ) -> Result<Self, Error> {
-        let settings = Settings::of(&config).map_err(io::Error::other)?;
-        let topology = &settings.listeners.topology;
+        let topology = config.topology();
         let directory = MetaDirectory::open_or_format(config.metadata_dir(), config.node_id)
             .map_err(quorum::Error::from)?;
         directory.mark_controller_only(topology.roles == Roles::Controller)?;
@@ -77,37 +75,37 @@ impl SimulatedNode {
         }
         let metadata_at_start = quorum.image();
         let mut policy = Policy::default();
-        let (peers, sasl) = (peers(&identity, &idle), settings.listeners.sasl.shared.clone());
+        let (peers, sasl) = (peers(&identity, &idle), config.listeners.sasl.shared.clone());
         policy.monitor =
             Some(Monitor::new(config.node_id, &policy, quorum.clone(), &peers, idle.clone(), sasl));
         let metrics = Metrics::default();
         policy.space = Some(SpaceReader::new(config.node_id, &metrics, peers));
         let parts = Arc::new(Parts { quorum, recovery: Arc::default(), broker: OnceLock::new() });
-        Ok(Self { config, settings, identity, parts, policy, metrics, idle, metadata_at_start })
+        Ok(Self { config, identity, parts, policy, metrics, idle, metadata_at_start })
     }
 
     /// Forms or joins the cluster, and starts the broker if the node has one.
     pub async fn serve(&self) -> Result<(), Error> {
-        self.parts.quorum.enter(&self.config.voters).await?;
-        if self.settings.listeners.topology.roles == Roles::Controller {
+        self.parts.quorum.enter(self.config.topology().voters()).await?;
+        if self.config.topology().roles == Roles::Controller {
             return Ok(());
         }
         let peers = peers(&self.identity, &self.idle);
-        let setup = broker_setup(
-            (&self.config, &self.settings),
+        let resources = broker_resources(
+            &self.config,
             endpoints(&self.config),
             self.metadata_at_start.clone(),
             self.parts.recovery.clone(),
             [self.idle.clone(), self.idle.clone()],
             self.metrics.clone(),
         );
-        let setup = BrokerSetup {
+        let resources = BrokerResources {
             make_connector: crate::link::simulated::connector,
             clients_max: 16,
-            ..setup
+            ..resources
         };
         let control = Arc::new(self.parts.quorum.clone());
-        let broker = Broker::start_with(setup, self.identity.clone(), control, peers).await?;
+        let broker = Broker::start(self.config.broker.clone(), resources, self.identity.clone(), control, peers).await?;
         broker.report_to(&self.parts.quorum);
         self.policy.monitor.iter().for_each(|it| it.set_broker(&broker));
         self.parts.broker.set(broker).expect("a node is served once");

@@ -21,15 +21,14 @@ use super::quorum_metrics::QuorumMetrics;
 use super::reconfigure::Reconfigurer;
 use super::registration::WithListeners;
 use super::routes::PeerRoutes;
-use super::wiring::{broker_setup, plan, policy, quorum_config, server_config};
+use super::wiring::{broker_resources, plan, policy, quorum_config, server_config};
 use super::{Error, Node, RUNTIME_STOP_MAX};
 use crate::broker::Broker;
 use crate::broker::cold_read::ColdReads;
 use crate::broker::disk_watch::DiskWatch;
 use crate::cluster::BrokerAccess;
-use crate::config::{Config, Settings, Topology};
+use crate::config::{Config, Topology};
 use crate::metadata::MetadataImage;
-use crate::metadata::config::StaticConfig;
 use crate::metadata::logins::ConsoleLogin;
 use crate::net::{Acceptor, Connector, Identity, Limits, PeerGate, PeerServer, Peers};
 use crate::quorum::{self, MetaDirectory, Quorum};
@@ -48,7 +47,6 @@ use crate::{admin, broker, telemetry};
 /// The state that the steps of a node's start-up share. The steps run in the context of the control runtime.
 struct Start<'a> {
     config: &'a Config,
-    settings: &'a Settings,
     /// The listener topology, with the ports that were actually bound.
     topology: Topology,
     routes: Arc<PeerRoutes>,
@@ -73,21 +71,20 @@ impl Node {
     /// the node has found its cluster.
     pub(super) fn start_once(
         config: &Config,
-        settings: &Settings,
         cancelled: impl Future,
     ) -> Result<Option<Self>, Error> {
-        let connections = Connections::of_process(config.connections_max);
-        let listeners = Listeners::bind(settings.listeners.topology.clone())?;
-        let (endpoints, roles) = (listeners.endpoints(config), listeners.topology.roles);
+        let connections = Connections::of_process(config.requests.connections_max);
+        let listeners = Listeners::bind(config.topology().clone())?;
+        let (endpoints, roles) = (listeners.endpoints(), listeners.topology.roles);
         let (directory, identity) = open_directory(config, roles)?;
         let reconfigurer =
-            Reconfigurer::new(config, &settings.listeners.tls, settings.sizing.data_threads)?;
+            Reconfigurer::new(config)?;
         let data_threads =
             if roles == Roles::Controller { 1 } else { reconfigurer.running_threads };
-        log_start(&identity, &listeners.topology, &endpoints, settings, data_threads);
-        let audit = Audit::start(config.node_id, settings.access.audit.clone())?;
+        log_start(&identity, &listeners.topology, &endpoints, config, data_threads);
+        let audit = Audit::start(config.node_id, config.access.audit.clone())?;
         let control = ControlThread::start()?;
-        let disk_watch = (config.log_dirs.len() > 1).then(|| DiskWatch::new(data_threads));
+        let disk_watch = (config.broker.log_dirs.len() > 1).then(|| DiskWatch::new(data_threads));
         let data = data_runtime(data_threads, disk_watch.clone())?;
         let (stop, stopped) = watch::channel(false);
         let server_metrics = server::Metrics::default();
@@ -96,14 +93,12 @@ impl Node {
             &endpoints,
             connections,
             server_metrics.clone(),
-            settings.sizing.requests_memory,
         );
-        let routes = PeerRoutes::new(&settings.listeners.peers, &listeners.topology, config);
-        let authorizer = settings.access.authorizer.clone().map(StandardAuthorizer::new);
+        let routes = PeerRoutes::new(&config.listeners.peers, &listeners.topology, config);
+        let authorizer = config.access.authorizer.clone().map(StandardAuthorizer::new);
         let started = control.handle().block_on(boxed_local(async {
             let mut start = Start {
                 config,
-                settings,
                 topology: listeners.topology.clone(),
                 gates: Gates::new(routes.clone(), audit.clone()),
                 endpoints: endpoints.clone(),
@@ -111,7 +106,7 @@ impl Node {
                 peers: routes.peers(identity.clone()),
                 routes,
                 clients: ClientServer::new(server_config, stopped.clone()),
-                policy: policy(settings, authorizer.clone(), audit.clone()),
+                policy: policy(config, authorizer.clone(), audit.clone()),
                 authorizer,
                 connections,
                 metrics: broker::Metrics::with_produce_latency(server_metrics.produce_latency()),
@@ -153,7 +148,7 @@ impl Start<'_> {
         reconfigurer: Reconfigurer,
         cancelled: impl Future,
     ) -> Result<Option<Arc<Parts>>, Error> {
-        let sasl = &self.settings.listeners.sasl;
+        let sasl = &self.config.listeners.sasl;
         sasl.all().for_each(|authenticator| authenticator.activate());
         sasl.provider.iter().for_each(|provider| sasl.shared.watch_provider(provider));
         sasl.shared.set_audit(self.policy.audit.clone());
@@ -171,14 +166,14 @@ impl Start<'_> {
     /// Fills in the fields of `self.policy` that need the quorum, and starts the tasks that watch the metadata
     /// from the first image on.
     fn follow_quorum(&mut self, quorum: &Quorum) {
-        let guards_acls = self.settings.access.guards_acls;
+        let guards_acls = self.config.access.guards_acls;
         self.policy.acl_guard =
             guards_acls.then(|| AclGuard::new(quorum.images(), self.topology.roles));
         self.policy.quorum = Some(quorum.clone());
         self.policy.broker_peers =
             (self.topology.roles != Roles::Controller).then(|| self.peers.clone());
         let (node_id, peers) = (self.config.node_id, self.peers.clone());
-        let sasl = self.settings.listeners.sasl.shared.clone();
+        let sasl = self.config.listeners.sasl.shared.clone();
         let monitor =
             Monitor::new(node_id, &self.policy, quorum.clone(), &peers, self.data.clone(), sasl);
         self.policy.monitor = Some(monitor);
@@ -211,11 +206,11 @@ impl Start<'_> {
             () = parts.quorum.decommissioned() => {
                 return Err(super::decommission::refusal());
             }
-            joined = parts.quorum.enter(&self.config.voters) => joined?,
+            joined = parts.quorum.enter(self.config.topology().voters()) => joined?,
         }
         self.start_security(&parts.quorum, &metadata_at_start).await?;
         if self.topology.roles == Roles::Controller {
-            super::min_isr_seed::spawn(self.settings.min_isr, &parts.quorum);
+            super::min_isr_seed::spawn(self.config.controller.min_isr, &parts.quorum);
             let node = self.dedicated_controller(parts);
             let service = Service::new(node.clone(), self.policy.clone());
             self.clients.open_controller_listeners(AdminService::new(service, node));
@@ -247,12 +242,12 @@ impl Start<'_> {
                 self.topology.roles != Roles::Controller && !metadata_at_start.acls().is_empty();
             super::acl_guard::start(guard, quorum, awaits_verdict).await?;
         }
-        let (sasl, logins) = (&self.settings.listeners.sasl, &self.settings.logins);
+        let (sasl, logins) = (&self.config.listeners.sasl, &self.config.logins);
         let (tokens, users) = (&logins.tokens, &logins.users);
         super::credentials::spawn(sasl, quorum, &self.identity, tokens.clone(), users.clone());
         tokio::spawn(boxed(super::authorizer::run(self.authorizer.clone(), quorum.clone())));
         super::security_tasks::spawn(quorum, users, tokens, &self.policy.audit);
-        if let Some(console) = self.settings.listeners.admin.console.clone() {
+        if let Some(console) = self.config.listeners.admin.console.clone() {
             let quorum = quorum.clone();
             tokio::spawn(boxed(async move { console.caught_up.start(&quorum).await }));
         }
@@ -325,7 +320,7 @@ impl Start<'_> {
         listener: TcpListener,
         for_schemas: Option<TcpListener>,
     ) -> io::Result<()> {
-        let (mut registry, listeners) = (telemetry::registry(), &self.settings.listeners);
+        let (mut registry, listeners) = (telemetry::registry(), &self.config.listeners);
         if listeners.tls.all().next().is_some() {
             listeners.tls.metrics.register(&mut registry);
         }
@@ -335,7 +330,7 @@ impl Start<'_> {
         self.gates.register(&mut registry);
         registry.register_collector(Box::new(QuorumMetrics(parts.quorum.clone())));
         let has_broker = self.topology.roles != Roles::Controller;
-        let log_dirs = if has_broker { &self.config.log_dirs[..] } else { &[] };
+        let log_dirs = if has_broker { &self.config.broker.log_dirs[..] } else { &[] };
         let disks = DiskMetrics::new(&self.config.metadata_dir(), log_dirs);
         registry.register_collector(Box::new(disks));
         self.policy.audit.register(&mut registry);
@@ -374,7 +369,7 @@ impl Start<'_> {
             api_runtime: Some(self.control.admin_api().clone()),
             link_tasks: Arc::default(),
             is_registry: false,
-            memory: admin::Memory::new(server::http_memory(self.settings.sizing.requests_memory)),
+            memory: admin::Memory::new(server::http_memory(self.config.sizing.requests_memory)),
         };
         let _entered = self.control.admin().enter();
         // A console login is for people at the admin port, and not for the programs that use the registry.
@@ -399,7 +394,7 @@ impl Start<'_> {
             identity: self.identity.clone(),
             quorum: parts.quorum.clone(),
             peers: self.peers.clone(),
-            statics: StaticConfig::new(&self.config.described_texts()),
+            statics: self.config.broker.statics.clone(),
             acl_guard: self.policy.acl_guard.clone(),
         })
     }
@@ -409,8 +404,8 @@ impl Start<'_> {
         parts: &Parts,
         metadata_at_start: Arc<MetadataImage>,
     ) -> Result<Arc<Broker>, broker::Error> {
-        let setup = broker_setup(
-            (self.config, self.settings),
+        let resources = broker_resources(
+            self.config,
             self.endpoints.clone(),
             metadata_at_start,
             parts.recovery.clone(),
@@ -418,7 +413,7 @@ impl Start<'_> {
             self.metrics.clone(),
         );
         let topology = self.topology.clone();
-        let authorizer = self.settings.access.authorizer.as_ref().map(|it| it.fingerprint());
+        let authorizer = self.config.access.authorizer.as_ref().map(|it| it.fingerprint());
         let quorum = Arc::new(WithListeners {
             quorum: parts.quorum.clone(),
             topology,
@@ -426,13 +421,13 @@ impl Start<'_> {
             acl_guard: self.policy.acl_guard.clone(),
         });
         let broker =
-            Broker::start_with(setup, self.identity.clone(), quorum, self.peers.clone()).await?;
+            Broker::start(self.config.broker.clone(), resources, self.identity.clone(), quorum, self.peers.clone()).await?;
         broker.report_to(&parts.quorum);
         Ok(broker)
     }
 
     fn broker_access(&self) -> Arc<BrokerAccess> {
-        let routes = Arc::new(self.settings.listeners.peers.to_brokers.clone());
+        let routes = Arc::new(self.config.listeners.peers.to_brokers.clone());
         let own = self.topology.clients.iter().map(|it| &it.addresses);
         let own = own.map(|it| (it.advertised.clone(), it.bind.clone())).collect();
         BrokerAccess::new(
@@ -454,7 +449,7 @@ impl Start<'_> {
         }
         self.clients.open(BrokerService::new(broker.clone(), self.policy.clone()));
         for listener in ports.listen()? {
-            let replicates = self.settings.listeners.peers.serves_diverted
+            let replicates = self.config.listeners.peers.serves_diverted
                 && listener.0.name == self.topology.inter_broker.0;
             let peers =
                 replicates.then(|| peer_server.replication_only().behind(self.gate(&listener)));
@@ -470,7 +465,7 @@ impl Start<'_> {
                 broker.clone(),
                 service,
                 self.broker_access().for_backups(),
-                self.settings.sizing.memory_bytes,
+                self.config.sizing.memory_bytes,
             );
             self.control.admin_api().spawn(boxed(backups));
         }
@@ -479,7 +474,7 @@ impl Start<'_> {
 
     fn limits_follower(&self) -> Arc<LimitsFollower> {
         Arc::new(LimitsFollower {
-            settings: self.settings.listeners.connections.clone(),
+            settings: self.config.listeners.connections.clone(),
             descriptors: Connections::clients_ceiling(),
             admission: self.clients.admission(),
         })
@@ -493,7 +488,7 @@ impl Start<'_> {
         let _entered = runtime.enter();
         let socket = tokio::net::TcpListener::from_std(socket)?;
         Ok(Acceptor::new(listener.name.as_str(), socket)
-            .with_tls(self.settings.listeners.tls.of(&listener.name))
+            .with_tls(self.config.listeners.tls.of(&listener.name))
             .with_optional_tls(self.topology.accepts_plaintext(&listener.name)))
     }
 }
@@ -512,7 +507,7 @@ fn log_start(
     identity: &Identity,
     topology: &Topology,
     endpoints: &Endpoints,
-    settings: &Settings,
+    config: &Config,
     data_threads: usize,
 ) {
     let clients = topology.clients.iter().map(|it| it.addresses.advertised.to_string());
@@ -523,9 +518,9 @@ fn log_start(
         clients = %clients.collect::<Vec<_>>().join(","),
         peers = %endpoints.peer,
         admin = %endpoints.admin,
-        memory_bytes = settings.sizing.memory_bytes,
+        memory_bytes = config.sizing.memory_bytes,
         data_threads,
-        max_partitions = settings.sizing.quotas.partitions_max,
+        max_partitions = config.sizing.quotas.partitions_max,
         "starting"
     );
 }
@@ -538,7 +533,7 @@ fn publish_directory_id(config: &Config, roles: Roles, directory_id: DirectoryId
     {
         warn!(%error, "cannot write meta.properties, which kafka-metadata-quorum add-controller reads");
     }
-    for dir in config.log_dirs.iter().filter(|_| roles != Roles::Controller) {
+    for dir in config.broker.log_dirs.iter().filter(|_| roles != Roles::Controller) {
         // If the file stays, opening the directory reports it.
         let _ = home_properties::remove(dir);
     }

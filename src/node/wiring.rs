@@ -5,8 +5,8 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 
 use super::descriptors::Connections;
-use crate::broker::{self, BrokerConfig, BrokerSetup};
-use crate::config::{Config, Settings, Topology};
+use crate::broker::{self, BrokerResources};
+use crate::config::{Config, Topology};
 use crate::metadata::MetadataImage;
 use crate::quorum::{MetaDirectory, Plan, QuorumConfig, Timing};
 use crate::schema::Registry;
@@ -21,6 +21,9 @@ use crate::storage::origin::find_owner;
 use crate::types::Endpoints;
 use crate::types::roles::Roles;
 
+/// The most entries in a broker's table of clients, however much memory the node has.
+const CLIENTS_MAX: usize = 10_000;
+
 pub(super) fn plan(config: &Config, topology: &Topology) -> Plan {
     let quorum = topology.quorum.clone();
     Plan {
@@ -29,7 +32,7 @@ pub(super) fn plan(config: &Config, topology: &Topology) -> Plan {
         bootstrap_servers: quorum.bootstrap_servers,
         cluster_id: quorum.cluster_id,
         auto_join: quorum.auto_join,
-        has_logs: config.log_dirs.iter().any(|dir| find_owner(dir).is_some()),
+        has_logs: config.broker.log_dirs.iter().any(|dir| find_owner(dir).is_some()),
     }
 }
 
@@ -38,64 +41,40 @@ pub(super) fn quorum_config(
     directory: MetaDirectory,
     endpoints: &Endpoints,
 ) -> QuorumConfig {
+    let defaults = QuorumConfig::new(directory, endpoints.peer.clone());
     QuorumConfig {
         timing: Timing {
-            heartbeat: config.raft_heartbeat,
-            election_min: config.election_timeout,
-            election_max: 2 * config.election_timeout,
+            heartbeat: config.controller.raft_heartbeat,
+            election_min: config.controller.election_timeout,
+            election_max: 2 * config.controller.election_timeout,
         },
-        broker_session: config.session_timeout,
-        partition_count: config.partition_count,
-        replication_factor: config.replication_factor,
-        balance: config.balance,
-        ..QuorumConfig::new(directory, endpoints.peer.clone())
+        broker_session: config.broker.session_timeout,
+        partition_count: config.broker.partition_count.unwrap_or(defaults.partition_count),
+        replication_factor: config.broker.replication_factor,
+        balance: config.controller.balance,
+        ..defaults
     }
 }
 
-pub(super) fn broker_setup(
-    (config, settings): (&Config, &Settings),
+pub(super) fn broker_resources(
+    config: &Config,
     endpoints: Endpoints,
     metadata_at_start: Arc<MetadataImage>,
     recovery: Arc<RecoveryProgress>,
     [control, data]: [Handle; 2],
     metrics: broker::Metrics,
-) -> BrokerSetup {
-    let config = BrokerConfig {
+) -> BrokerResources {
+    let by_memory = usize::try_from(config.sizing.memory_bytes >> 17).unwrap_or(usize::MAX);
+    BrokerResources {
         endpoints,
-        rack: config.rack.clone(),
-        log_dirs: config.log_dirs.clone(),
         metadata_at_start,
-        accepts_lost_dirs: config.accepts_lost_dirs,
-        log_dirs_min_free: config.log_dirs_min_free,
-        durability: config.durability,
         recovery,
-        retention_check_interval: config.retention_check_interval,
-        producer_expiration_ms: config.producer_expiration_ms,
-        compaction: config.compaction.clone(),
-        groups: config.groups.clone(),
-        transactions: config.transactions.clone(),
-        internal_topics: config.internal_topics.clone(),
-        static_configs: config.described_texts(),
-        heartbeat_interval: config.heartbeat_interval,
-        session_timeout: config.session_timeout,
-        controlled_shutdown_max: config.controlled_shutdown_timeout,
-        replica_lag_max: config.replica_lag_time_max,
+        quotas: Some(config.sizing.quotas.clone()),
+        clients_max: CLIENTS_MAX.min(by_memory),
+        make_connector: crate::link::connect::connector,
         control,
         data,
         metrics,
-    };
-    let quotas = Some(settings.sizing.quotas.clone());
-    let make_connector = crate::link::connect::connector;
-    let bucket = settings.bucket.clone();
-    let clients_max = BrokerSetup::CLIENTS_MAX
-        .min(usize::try_from(settings.sizing.memory_bytes >> 17).unwrap_or(usize::MAX));
-    BrokerSetup {
-        config,
-        settings: settings.broker.clone(),
-        quotas,
-        clients_max,
-        make_connector,
-        bucket,
     }
 }
 
@@ -104,19 +83,18 @@ pub(super) fn server_config(
     endpoints: &Endpoints,
     connections: Connections,
     metrics: server::Metrics,
-    requests_memory: usize,
 ) -> ServerConfig {
     ServerConfig {
         admin: endpoints.admin.clone(),
-        request_size_max: config.request_size_max,
-        memory: server::SharedMemory::with_work(config.requests_size_max, requests_memory),
-        reply_memory: server::SharedMemory::new(config.requests_size_max),
+        request_size_max: config.requests.request_size_max,
+        memory: server::SharedMemory::with_work(config.requests.requests_size_max, config.sizing.requests_memory),
+        reply_memory: server::SharedMemory::new(config.requests.requests_size_max),
         connections_max: connections.clients,
-        idle_max: config.connection_idle_max,
-        fetch_size_max: config.fetch_bytes_max,
-        fetch_sessions_max: config.fetch_sessions_max,
-        nearest_replicas: config.nearest_replicas,
-        auto_create_topics: config.auto_create_topics,
+        idle_max: config.requests.connection_idle_max,
+        fetch_size_max: config.requests.fetch_bytes_max,
+        fetch_sessions_max: config.requests.fetch_sessions_max,
+        nearest_replicas: config.requests.nearest_replicas,
+        auto_create_topics: config.broker.creates_topics,
         metrics,
     }
 }
@@ -124,26 +102,26 @@ pub(super) fn server_config(
 /// Builds the rules that the node applies to every request, such as authorization, auditing and quotas. The fields that
 /// need the quorum are filled in later.
 pub(super) fn policy(
-    settings: &Settings,
+    config: &Config,
     authorizer: Option<Arc<StandardAuthorizer>>,
     audit: Audit,
 ) -> Policy {
     // Users are stored after a broker registers, and brokers are often started once the controllers are ready.
-    let awaited_users = match settings.listeners.topology.roles {
+    let awaited_users = match config.listeners.topology.roles {
         Roles::Controller => InitialUsers::default(),
-        Roles::Broker | Roles::Combined => settings.logins.users.clone(),
+        Roles::Broker | Roles::Combined => config.logins.users.clone(),
     };
     Policy {
         authorizer: authorizer.map(|it| it as _),
-        delete_topic_enable: settings.requests.delete_topic_enable,
+        delete_topic_enable: config.requests.delete_topic_enable,
         audit,
-        quotas: Arc::new(ClientQuotas::new(settings.requests.quotas)),
-        tokens: settings.logins.tokens.clone(),
+        quotas: Arc::new(ClientQuotas::new(config.requests.quotas)),
+        tokens: config.logins.tokens.clone(),
         awaited_users,
-        partitions_per_page_max: settings.requests.partitions_per_page_max,
-        tls: settings.listeners.tls.all().cloned().collect(),
-        schema_registry: settings.schemas.clone().map(Registry::new),
-        workers: Workers::new(settings.sizing.memory_bytes),
+        partitions_per_page_max: config.requests.partitions_per_page_max,
+        tls: config.listeners.tls.all().cloned().collect(),
+        schema_registry: config.schemas.clone().map(Registry::new),
+        workers: Workers::new(config.sizing.memory_bytes),
         ..Policy::default()
     }
 }

@@ -70,7 +70,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-pub use config::BrokerConfig;
+pub use config::{BrokerConfig, BrokerResources};
 pub use control_plane::{ControlPlane, Unanswered};
 pub use coordinator::{Coordinators, InternalTopicConfig, InternalTopicsConfig, Pending, Shards};
 #[cfg(feature = "simulation")]
@@ -84,8 +84,6 @@ pub use metrics::traffic::{TrafficCounters, TrafficReader};
 pub use partition::*;
 pub use purgatory::{FetchWaiter, ProduceResult, ProduceWaiter};
 pub use quotas::Quotas;
-pub use settings::tier::read_bucket;
-pub use settings::{BrokerSettings, BrokerSetup};
 #[cfg(feature = "simulation")]
 pub use tier::simulated as simulated_tier;
 pub use serving::Search;
@@ -140,8 +138,7 @@ pub struct Broker {
     schemas: schemas::Schemas,
     marker_demands: Demands,
     completions: Completions,
-    internal_topics: InternalTopicsConfig,
-    settings: BrokerSettings,
+    config: BrokerConfig,
     live_settings: watch::Receiver<settings::live::LiveSettings>,
     /// `None`: the broker has no limits.
     quotas: Option<Quotas>,

@@ -63,7 +63,7 @@ pub(super) struct Reconciler {
     pub(super) offline: Arc<Offline>,
     /// Found on disk at start, and not claimed by an image yet.
     pub(super) recovered: HashMap<TopicIdPartition, Arc<PartitionLog>>,
-    /// See [`super::BrokerConfig::metadata_at_start`]; until the first image of this life is followed.
+    /// See [`super::BrokerResources::metadata_at_start`]; until the first image of this life is followed.
     pub(super) metadata_at_start: Arc<MetadataImage>,
     pub(super) lives: Arc<Lives>,
     /// Of topics that do not say themselves.

@@ -17,7 +17,7 @@ use super::streams::alter_partition::AlterPartitionSender;
 use super::streams::quorum_changes::QuorumChanges;
 use super::ticks::Ticks;
 use super::wiring::Wiring;
-use super::{Broker, BrokerConfig, BrokerSetup, ControlPlane, link, schemas};
+use super::{Broker, BrokerConfig, BrokerResources, ControlPlane, link, schemas};
 use crate::metadata::MetadataImage;
 use crate::net::{BoxFuture, Identity, Peers};
 use crate::storage::{self, LogDirs};
@@ -38,35 +38,21 @@ pub enum Error {
 
 impl Broker {
     /// Recovers the logs, and starts to follow the metadata and to register. Returns before the registration is
-    /// accepted; [`Broker::readiness`] tells. Fails if `static_configs` has an invalid value.
-    pub async fn start(
+    /// accepted; [`Broker::readiness`] tells.
+    pub fn start(
         config: BrokerConfig,
-        identity: Arc<Identity>,
-        control: Arc<dyn ControlPlane>,
-        peers: Peers,
-    ) -> Result<Arc<Self>, Error> {
-        // `Error` is released and has no variant for settings.
-        let setup = BrokerSetup::parse(config).map_err(|problems| storage::Error::Malformed {
-            path: "static_configs".into(),
-            reason: problems.join("\n"),
-        })?;
-        Self::start_with(setup, identity, control, peers).await
-    }
-
-    /// As [`Broker::start`], with settings that are parsed already.
-    pub fn start_with(
-        setup: BrokerSetup,
+        resources: BrokerResources,
         identity: Arc<Identity>,
         control: Arc<dyn ControlPlane>,
         peers: Peers,
     ) -> BoxFuture<'static, Result<Arc<Self>, Error>> {
         Box::pin(async move {
-            let (wiring, recovered) = Wiring::open(&setup, identity, control.clone(), peers).await?;
+            let (wiring, recovered) = Wiring::open(&config, &resources, identity, control.clone(), peers).await?;
             let work = wiring.partition_work(recovered);
             let live_settings = work.reconciler.settings.subscribe();
             let thread = PartitionsThread::start(work, control.images())?;
             let broker = Arc::new_cyclic(|it| wiring.broker(it.clone(), thread, live_settings));
-            let control = &setup.config.control;
+            let control = &resources.control;
             broker.metrics.workload.start(&broker);
             broker.tiering.start();
             spawn_on(control, boxed(wiring.lifecycle().run()));

@@ -1,4 +1,4 @@
-//! Builds the parts of a broker from its setup, and connects them. `start` runs them.
+//! Builds the parts of a broker from its config and resources, and connects them. `start` runs them.
 
 use std::io;
 use std::sync::Arc;
@@ -32,12 +32,12 @@ use super::streams::throttle::Throttle;
 use super::ticks::Ticks;
 use super::tier::Tiering;
 use super::transactions::{Completions, Demands, Markers};
-use super::{Broker, BrokerSetup, ControlPlane, Coordinators, Error};
+use super::{Broker, BrokerConfig, BrokerResources, ControlPlane, Coordinators, Error};
 use crate::net::{Identity, Peers};
 use crate::quorum::RecentWrites;
 use crate::quorum::work::report_period;
 use crate::replication::Timing;
-use crate::storage::{self, LogDirs, PartitionLog, RecoveredLogs, StorageConfig};
+use crate::storage::{self, LogDirs, Opener, PartitionLog, RecoveredLogs, StorageConfig};
 use crate::types::BrokerEpoch;
 use crate::types::cluster_clock::ClusterClock;
 #[cfg(feature = "simulation")]
@@ -45,7 +45,8 @@ use crate::types::simulation::tokio;
 
 /// The components that several parts of a broker share, held while the broker is being built.
 pub(super) struct Wiring<'a> {
-    setup: &'a BrokerSetup,
+    config: &'a BrokerConfig,
+    resources: &'a BrokerResources,
     identity: Arc<Identity>,
     control: Arc<dyn ControlPlane>,
     peers: Peers,
@@ -74,23 +75,24 @@ pub(super) struct Wiring<'a> {
 impl<'a> Wiring<'a> {
     /// Opens and recovers the logs, and creates the shared components.
     pub(super) async fn open(
-        setup: &'a BrokerSetup,
+        config: &'a BrokerConfig,
+        resources: &'a BrokerResources,
         identity: Arc<Identity>,
         control: Arc<dyn ControlPlane>,
         peers: Peers,
     ) -> Result<(Self, RecoveredLogs), Error> {
-        let (config, node_id) = (&setup.config, identity.node_id);
+        let node_id = identity.node_id;
         let (registry, news) = (Arc::<Registry>::default(), Arc::new(watch::Sender::new(())));
-        let (logs, recovered) = open_logs(setup, &identity, &registry, &news).await?;
+        let (logs, recovered) = open_logs(config, resources, &identity, &registry, &news).await?;
         let clock = control.clock();
         logs.follow_clock(&clock);
         let offline = Arc::new(Offline::new(logs.clone(), news));
-        offline.warn_of_removed_directories(&config.metadata_at_start, node_id);
+        offline.warn_of_removed_directories(&resources.metadata_at_start, node_id);
         let lives = Arc::new(Lives::new(logs.online(), config.durability));
-        let publication = Arc::new(Publication::with_statics(node_id, setup.static_config()));
-        config.metrics.observe_compaction(&logs);
-        config.metrics.journal.observe(&logs);
-        config.metrics.observe(node_id, publication.clone(), logs.clone(), setup.quotas.clone());
+        let publication = Arc::new(Publication::with_statics(node_id, config.statics_at(&resources.endpoints)));
+        resources.metrics.observe_compaction(&logs);
+        resources.metrics.journal.observe(&logs);
+        resources.metrics.observe(node_id, publication.clone(), logs.clone(), resources.quotas.clone());
         let visibility =
             Visibility { node_id, peers: peers.clone(), publication: publication.clone() };
         let markers = Arc::<Markers>::default();
@@ -98,7 +100,8 @@ impl<'a> Wiring<'a> {
         let outcomes = Arc::new(Outcomes::new(node_id, publication.clone(), isolation.clone()));
         let coordinators = Coordinators::new(
             node_id,
-            setup,
+            config,
+            resources,
             registry.clone(),
             publication.clone(),
             markers.clone(),
@@ -107,10 +110,10 @@ impl<'a> Wiring<'a> {
         let tick = report_period(config.session_timeout);
         let streams = FollowerStreams::new(
             peers.clone(),
-            config.data.clone(),
-            config.metrics.clone(),
+            resources.data.clone(),
+            resources.metrics.clone(),
             tick,
-            setup.settings.replica_streams,
+            config.replica_streams,
         );
         let wiring = Self {
             streams: Arc::new(streams),
@@ -122,9 +125,10 @@ impl<'a> Wiring<'a> {
             departures: Arc::default(),
             recent_writes: Arc::default(),
             coordinators: Arc::new(coordinators),
-            links: Arc::new(Links::new(setup.make_connector)),
-            tiering: Tiering::new(setup, &identity, control.clone(), publication.clone())?,
-            setup,
+            links: Arc::new(Links::new(resources.make_connector)),
+            tiering: Tiering::new(config, &resources.data, &identity, control.clone(), publication.clone())?,
+            config,
+            resources,
             identity,
             control,
             peers,
@@ -140,16 +144,16 @@ impl<'a> Wiring<'a> {
     }
 
     pub(super) fn lifecycle(&self) -> Lifecycle {
-        let config = &self.setup.config;
+        let (config, resources) = (self.config, self.resources);
         Lifecycle {
             isolation: self.isolation.clone(),
             control: self.control.clone(),
             identity: self.identity.clone(),
             publication: self.publication.clone(),
-            endpoints: config.endpoints.clone(),
+            endpoints: resources.endpoints.clone(),
             rack: config.rack.clone(),
             accepts_lost_dirs: config.accepts_lost_dirs,
-            partitions_max: self.setup.quotas.as_ref().map(|quotas| quotas.partitions_max),
+            partitions_max: resources.quotas.as_ref().map(|quotas| quotas.partitions_max),
             has_bucket: self.tiering.has_bucket(),
             takes_backups: self.tiering.schedule().is_some(),
             previous_broker_epoch: self.previous_broker_epoch,
@@ -158,7 +162,7 @@ impl<'a> Wiring<'a> {
             controlled_shutdown_max: config.controlled_shutdown_max,
             signals: self.signals.clone(),
             offline: self.offline.clone(),
-            metrics: config.metrics.clone(),
+            metrics: resources.metrics.clone(),
         }
     }
 
@@ -175,7 +179,7 @@ impl<'a> Wiring<'a> {
         let (isr_changes, ticks) = (Arc::<IsrChanges>::default(), Arc::<Ticks>::default());
         let log_reporter = LogReporter::new(
             self.identity.clone(),
-            self.setup.config.metadata_at_start.clone(),
+            self.resources.metadata_at_start.clone(),
             self.previous_broker_epoch,
             self.logs.previous_broker_epoch() != BrokerEpoch::NONE,
         );
@@ -200,7 +204,7 @@ impl<'a> Wiring<'a> {
                 registry: self.registry.clone(),
                 changes: isr_changes,
                 recent_writes: self.recent_writes.clone(),
-                metrics: self.setup.config.metrics.clone(),
+                metrics: self.resources.metrics.clone(),
             },
             log_reporter,
             quorum_changes,
@@ -213,7 +217,7 @@ impl<'a> Wiring<'a> {
     }
 
     fn reconciler(&self, recovered: RecoveredLogs, events: Events) -> Reconciler {
-        let config = &self.setup.config;
+        let (config, resources) = (self.config, self.resources);
         Reconciler {
             coordinators: self.coordinators.clone(),
             links: self.links.clone(),
@@ -230,9 +234,9 @@ impl<'a> Wiring<'a> {
             logs: self.logs.clone(),
             offline: self.offline.clone(),
             recovered: recovered.into_iter().map(|log| (log.id(), log)).collect(),
-            metadata_at_start: config.metadata_at_start.clone(),
+            metadata_at_start: resources.metadata_at_start.clone(),
             timing: Timing { lag_max: config.replica_lag_max, ..Timing::default() },
-            metrics: config.metrics.clone(),
+            metrics: resources.metrics.clone(),
             lives: self.lives.clone(),
             durability: config.durability,
             followed: Arc::default(),
@@ -243,11 +247,12 @@ impl<'a> Wiring<'a> {
             deletions: Deletions::new(
                 self.logs.clone(),
                 (config.log_dirs.len() > 1 && !cfg!(feature = "simulation"))
-                    .then(|| config.data.clone()),
+                    .then(|| resources.data.clone()),
             ),
             settings: SettingsFollower::new(
                 self.identity.node_id,
                 config,
+                &resources.metadata_at_start,
                 self.logs.clone(),
                 self.tiering.clone(),
             ),
@@ -260,11 +265,11 @@ impl<'a> Wiring<'a> {
         thread: PartitionsThread,
         live_settings: watch::Receiver<LiveSettings>,
     ) -> Broker {
-        let config = &self.setup.config;
+        let (config, resources) = (self.config, self.resources);
         let leader_streams = LeaderStreams::new(
             self.registry.clone(),
             self.publication.clone(),
-            config.metrics.clone(),
+            resources.metrics.clone(),
             self.departures.clone(),
             Throttle::new(self.identity.node_id, self.publication.clone()),
         );
@@ -285,7 +290,7 @@ impl<'a> Wiring<'a> {
             registry: self.registry.clone(),
             signals: self.signals.clone(),
             producer_ids: Arc::default(),
-            data_peers: self.peers.on(config.data.clone()),
+            data_peers: self.peers.on(resources.data.clone()),
             visibility: self.visibility.clone(),
             logs: self.logs.clone(),
             offline: self.offline.clone(),
@@ -296,13 +301,12 @@ impl<'a> Wiring<'a> {
             schemas: super::schemas::Schemas::default(),
             marker_demands: Demands::default(),
             completions: Completions::default(),
-            internal_topics: config.internal_topics.clone(),
-            settings: self.setup.settings.clone(),
+            config: config.clone(),
             live_settings,
-            quotas: self.setup.quotas.clone(),
+            quotas: resources.quotas.clone(),
             clients: super::usage::ClientTable::new(
-                self.setup.clients_max,
-                self.setup.settings.series_max,
+                resources.clients_max,
+                config.series_max,
                 self.clock.clone(),
             ),
             disk_forecasts: super::usage::disks::DiskForecasts::default(),
@@ -310,8 +314,8 @@ impl<'a> Wiring<'a> {
             departures: self.departures.clone(),
             recent_writes: self.recent_writes.clone(),
             isolation: self.isolation.clone(),
-            metrics: config.metrics.clone(),
-            data: config.data.clone(),
+            metrics: resources.metrics.clone(),
+            data: resources.data.clone(),
             clean_broker_epoch: self.logs.previous_broker_epoch().min(self.previous_broker_epoch),
             partitions_thread: Mutex::new(Some(thread)),
         }
@@ -319,23 +323,25 @@ impl<'a> Wiring<'a> {
 }
 
 async fn open_logs(
-    setup: &BrokerSetup,
+    config: &BrokerConfig,
+    resources: &BrokerResources,
     identity: &Identity,
     registry: &Arc<Registry>,
     news: &Arc<watch::Sender<()>>,
 ) -> Result<(LogDirs, RecoveredLogs), Error> {
-    let (config, news) = (&setup.config, news.clone());
+    let news = news.clone();
     let cluster_id = identity.cluster_id().expect("a broker starts in a cluster");
     let owner = storage::Owner { cluster_id, node_id: identity.node_id };
     let storage = StorageConfig {
-        metadata: config.metadata_at_start.clone(),
+        metadata: resources.metadata_at_start.clone(),
         retention_check_interval: config.retention_check_interval,
         producer_expiration_ms: config.producer_expiration_ms,
-        recovery_threads: config.data.metrics().num_workers(),
+        recovery_threads: resources.data.metrics().num_workers(),
         compaction: config.compaction.clone(),
         min_free: config.log_dirs_min_free,
-        progress: config.recovery.clone(),
+        progress: resources.recovery.clone(),
         on_trouble: Arc::new(move || news.send_replace(())),
+        journal_bytes: config.journal_bytes,
         ..StorageConfig::new(owner, config.log_dirs.clone(), config.durability)
     };
     let registry = registry.clone();
@@ -344,15 +350,10 @@ async fn open_logs(
             partition.on_durable();
         }
     });
-    let journal_size = setup.settings.journal_bytes;
     // Recovery reads what was not flushed cleanly: seconds, after a crash with much data.
     let opened = tokio::task::spawn_blocking(move || {
-        LogDirs::open_for_broker(
-            &storage,
-            &on_durable,
-            kept_page_cache(&storage.dirs),
-            journal_size,
-        )
+        let opener = Opener::Broker { kept_page_cache: kept_page_cache(&storage.dirs) };
+        LogDirs::open(StorageConfig { opener, ..storage }, on_durable)
     })
     .await;
     Ok(opened.map_err(io::Error::other)??)

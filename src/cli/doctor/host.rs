@@ -10,10 +10,9 @@ use std::time::Duration;
 use rustix::process::{Resource, getrlimit};
 
 use super::{Finding, Status, security};
-use crate::cli::config_check::check_start;
 use crate::cli::error::Failure;
 use crate::cli::server::SettingsArgs;
-use crate::config::{Config, Topology};
+use crate::config::{Config, Summary, Topology, check_start};
 use crate::metadata::config::Durability;
 use crate::storage::Space;
 use crate::types::time;
@@ -27,30 +26,29 @@ const SYNC_SLOW: Duration = Duration::from_millis(20);
 pub(super) fn check(settings: &SettingsArgs) -> Result<(Vec<Finding>, Option<Topology>), Failure> {
     let (review, loaded) = settings.review()?;
     // Variables may describe a node without any flag.
-    let config = loaded.as_ref().ok().filter(|it| !settings.is_empty() || it.is_set("node.id"));
-    let connections = config.map_or(CONNECTIONS_DEFAULT, |it| it.connections_max);
+    let summary = loaded.as_ref().ok().map(Summary::of);
+    let connections = summary.as_ref().map_or(CONNECTIONS_DEFAULT, |it| it.connections_max);
     let mut findings = vec![open_files(getrlimit(Resource::Nofile).maximum, connections)];
     let proc = |name: &str| fs::read_to_string(Path::new("/proc").join(name)).ok();
     findings.extend(proc("sys/kernel/osrelease").map(|release| kernel(release.trim())));
     let swappiness = proc("sys/vm/swappiness").and_then(|it| it.trim().parse().ok());
     findings.extend(proc("swaps").zip(swappiness).map(|(swaps, value)| swap(&swaps, value)));
-    let topology = config.and_then(|it| it.topology().ok());
-    match (config, &loaded) {
-        (Some(config), _) => {
-            findings.extend(node_settings(config, review.warnings));
-            findings.extend(topology.iter().flat_map(|it| security::check(config, it)));
-            findings.extend(disks(config, &proc("self/mounts").unwrap_or_default()));
+    match (&summary, &loaded) {
+        (Some(node), Ok(config)) => {
+            findings.extend(node_settings(config, node, review.warnings));
+            findings.extend(security::check(node));
+            findings.extend(disks(node, &proc("self/mounts").unwrap_or_default()));
         }
         (None, Err(problems)) if !settings.is_empty() => {
             let problem = |text| Finding::new("settings", Status::Problem, text);
             findings.extend(problems.0.iter().map(problem));
         }
-        (None, _) => findings.push(
+        _ => findings.push(
             Finding::ok("settings", "no node's settings were given, so no disk was checked")
                 .advising(Status::Skipped, "on a node, run `kontiki doctor FILE`"),
         ),
     }
-    Ok((findings, topology))
+    Ok((findings, summary.map(|it| it.topology)))
 }
 
 /// Checks the hard limit on open files. A node raises its soft limit to the hard one, and gives
@@ -86,12 +84,12 @@ fn swap(swaps: &str, swappiness: u32) -> Finding {
     )
 }
 
-fn node_settings(config: &Config, mut warnings: Vec<String>) -> Vec<Finding> {
+fn node_settings(config: &Config, node: &Summary, mut warnings: Vec<String>) -> Vec<Finding> {
     let start = match check_start(config, &mut warnings) {
-        Ok(()) => Finding::ok("settings", format!("node {} can start", config.node_id)),
+        Ok(()) => Finding::ok("settings", format!("node {} can start", node.node_id)),
         Err(problem) => Finding::new("settings", Status::Problem, problem),
     };
-    let durability = (config.durability == Durability::PageCache).then(|| {
+    let durability = (node.durability == Durability::PageCache).then(|| {
         Finding::ok("settings", "writes are acknowledged before they are on disk").advising(
             Status::Warning,
             "set log.durability=fsync if all replicas can lose power at once",
@@ -103,9 +101,9 @@ fn node_settings(config: &Config, mut warnings: Vec<String>) -> Vec<Finding> {
 
 /// Checks the type, free space and sync latency of each file system that holds a log or metadata
 /// directory.
-fn disks(config: &Config, mounts: &str) -> Vec<Finding> {
+fn disks(node: &Summary, mounts: &str) -> Vec<Finding> {
     let (mut devices, mut findings) = (Vec::new(), Vec::new());
-    for dir in config.log_dirs.iter().chain([&config.metadata_dir()]) {
+    for dir in node.log_dirs.iter().chain([&node.metadata_dir]) {
         let shown = dir.display();
         let (existing, device) = match nearest_existing(dir) {
             Ok(found) => found,
@@ -120,7 +118,7 @@ fn disks(config: &Config, mounts: &str) -> Vec<Finding> {
         }
         devices.push(device);
         findings.extend(mount_type(mounts, &existing).map(|kind| file_system(dir, kind)));
-        findings.extend(Space::of(&existing).map(|it| space(dir, it, config.log_dirs_min_free)));
+        findings.extend(Space::of(&existing).map(|it| space(dir, it, node.log_dirs_min_free)));
         findings.push(match median_sync(&existing) {
             Ok(took) => Finding::ok("sync", format!("{shown}: a sync takes {took:.1?}")).warn_if(
                 took > SYNC_SLOW,

@@ -1,9 +1,10 @@
 //! Checks a node's settings against the security items of the production checklist.
 
 use super::{Finding, Status};
-use crate::config::{Config, Topology};
+use crate::config::Summary;
 
-pub(super) fn check(config: &Config, topology: &Topology) -> Vec<Finding> {
+pub(super) fn check(node: &Summary) -> Vec<Finding> {
+    let topology = &node.topology;
     let mut findings = Vec::new();
     let mut warn = |found: String, advice| {
         findings.push(Finding::ok("security", found).advising(Status::Warning, advice))
@@ -21,8 +22,7 @@ pub(super) fn check(config: &Config, topology: &Topology) -> Vec<Finding> {
             "use SASL_SSL",
         );
     }
-    let has_authorizer = config.texts.get("authorizer.class.name").is_some_and(|it| !it.is_empty());
-    if topology.is_exposed() && !has_authorizer {
+    if topology.is_exposed() && !node.has_authorizer {
         warn(
             "every client may do everything".to_owned(),
             "set authorizer.class.name, and add ACLs",

@@ -2,13 +2,13 @@
 
 use super::keys::*;
 use super::tls::strip_https;
-use super::{Config, NodeSasl, Problems, Reader, Topology};
+use super::{NodeSasl, Problems, Reader, Topology, Texts};
 use crate::admin::{Access, Anonymous};
 
 const AUTHORIZER: &str = "authorizer.class.name";
 const ADMIN_MECHANISMS: &str = "listener.name.admin.sasl.enabled.mechanisms";
 
-impl Config {
+impl Texts {
     pub(super) fn admin_access(
         &self,
         topology: &Topology,
@@ -76,6 +76,7 @@ impl Reader<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
 
     const ACLS: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer super.users=User:ANONYMOUS";
     const SASL: &str = "listeners=PLAINTEXT://127.0.0.1:1,SASL_PLAINTEXT://127.0.0.1:2 sasl.enabled.mechanisms=SCRAM-SHA-256";
@@ -88,9 +89,7 @@ mod tests {
             .chain(["node.id=1"])
             .filter_map(|it| it.split_once('='));
         let set: Vec<_> = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let config = Config::load(None, &set)?;
-        let topology = config.topology()?;
-        config.admin_access(&topology, &config.sasl(&topology)?)
+        Ok(Config::load(None, &set)?.listeners.admin)
     }
 
     #[test]

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use super::keys::*;
-use super::{Config, Problems, Topology};
+use super::{Problems, Topology, Texts};
 use crate::security::audit::{Destination, FileSettings};
 
 const FILE_SIZE_MIN: u64 = 64 << 10;
 
-impl Config {
+impl Texts {
     pub(super) fn audit(&self, topology: &Topology) -> Result<Destination, Problems> {
         self.read(|reader| {
             let path = reader.text(AUDIT_FILE);
@@ -54,7 +54,7 @@ impl Config {
         ];
         let mut listeners = topology.clients.iter().chain(&topology.peers);
         listeners.any(|it| it.protocol.has_sasl())
-            || self.explicit().iter().any(|(key, value)| {
+            || self.explicit.iter().any(|(key, value)| {
                 NAMES.iter().any(|name| key.ends_with(name))
                     && !value.is_empty()
                     && !value.eq_ignore_ascii_case("none")
@@ -65,11 +65,11 @@ impl Config {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
 
     fn destination(key: &str, value: &str) -> Result<Destination, Problems> {
         let set = [(NODE_ID, "1"), (key, value)].map(|(k, v)| (k.to_owned(), v.to_owned()));
-        let config = Config::load(None, &set)?;
-        config.audit(&config.topology()?)
+        Ok(Config::load(None, &set)?.access.audit)
     }
 
     #[test]

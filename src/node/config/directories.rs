@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 
 use super::keys::{ACCEPT_LOST_DIRS, CLUSTER_ID, DATA_DIR, LOG_DIRS, METADATA_DIR, TIER_URL};
 use super::{Config, Reader};
-use crate::broker::read_bucket;
 use crate::metadata::config::list_items;
 use crate::net::bucket::Location;
 use crate::quorum::peek;
@@ -74,20 +73,18 @@ fn find_home(node_id: NodeId, log_dirs: &[PathBuf]) -> PathBuf {
 }
 
 impl Config {
-    #[doc(hidden)]
-    pub fn metadata_dir(&self) -> PathBuf {
+    pub(crate) fn metadata_dir(&self) -> PathBuf {
         self.data_dir.join(META)
     }
 
     /// Whether `metadata.log.dir` is set, and is none of the log directories.
     pub(crate) fn has_separate_metadata(&self) -> bool {
-        self.is_set(METADATA_DIR) && !self.log_dirs.contains(&self.data_dir)
+        self.texts.is_set(METADATA_DIR) && !self.broker.log_dirs.contains(&self.data_dir)
     }
 
     /// Returns a warning if the tiered storage bucket is a local directory that does not exist. The node still starts.
-    #[doc(hidden)]
-    pub fn check_bucket_directory(&self) -> Option<String> {
-        let Location::Directory(path) = read_bucket(&mut Reader::new(&self.texts))? else {
+    pub(crate) fn check_bucket_directory(&self) -> Option<String> {
+        let Location::Directory(path) = self.broker.bucket.as_ref()? else {
             return None;
         };
         (!path.is_dir()).then(|| {
@@ -97,15 +94,14 @@ impl Config {
 
     /// Fails if a directory holds Apache Kafka's data, or if an existing node would start with empty metadata by
     /// mistake. Returns a warning if it starts with empty metadata on purpose.
-    #[doc(hidden)]
-    pub fn check_directories(&self) -> Result<Option<String>, String> {
+    pub(crate) fn check_directories(&self) -> Result<Option<String>, String> {
         let is_new = !has_metadata(&self.data_dir);
         // With cluster.id, Kafka's directories may carry this node's ids.
-        let ours = metadata_owner(&self.data_dir).filter(|_| !self.is_set(CLUSTER_ID));
-        for dir in self.log_dirs.iter().chain(is_new.then_some(&self.data_dir)) {
+        let ours = metadata_owner(&self.data_dir).filter(|_| !self.texts.is_set(CLUSTER_ID));
+        for dir in self.broker.log_dirs.iter().chain(is_new.then_some(&self.data_dir)) {
             refuse_kafka(dir, ours)?;
         }
-        let logs = self.log_dirs.iter().find_map(|dir| Some((dir, find_owner(dir)?)));
+        let logs = self.broker.log_dirs.iter().find_map(|dir| Some((dir, find_owner(dir)?)));
         let meta = self.metadata_dir();
         let here = meta.display();
         if let Some(home) = self.find_other_home(logs.map(|(_, owner)| owner)) {
@@ -117,7 +113,7 @@ impl Config {
                      {METADATA_DIR}={home}"
                 ));
             }
-            if !self.is_set(METADATA_DIR) && !self.is_set(DATA_DIR) {
+            if !self.texts.is_set(METADATA_DIR) && !self.texts.is_set(DATA_DIR) {
                 let condition = match is_default {
                     true => {
                         "the first release was the last to run on these log directories".to_owned()
@@ -139,9 +135,9 @@ impl Config {
             owner.cluster_id
         );
         // An emptied data.dir is the documented way to replace a metadata disk.
-        let is_data_dir = !self.is_set(METADATA_DIR)
-            && (self.is_set(DATA_DIR) || !self.log_dirs.contains(&self.data_dir));
-        if is_data_dir || self.accepts_lost_dirs || meta.is_dir() {
+        let is_data_dir = !self.texts.is_set(METADATA_DIR)
+            && (self.texts.is_set(DATA_DIR) || !self.broker.log_dirs.contains(&self.data_dir));
+        if is_data_dir || self.broker.accepts_lost_dirs || meta.is_dir() {
             return Ok(Some(format!("{missing}; starting with empty metadata")));
         }
         Err(format!(
@@ -160,23 +156,23 @@ impl Config {
         // A start without log.dirs leaves a complete second node there, with the same ids.
         let default =
             default.filter(|home| !(has_metadata(&self.data_dir) && self.has_other_logs(home)));
-        let is_displaced = self.is_set(DATA_DIR) && self.is_set(METADATA_DIR);
-        let data_dir = self.texts.get(DATA_DIR).filter(|_| is_displaced).map(Path::new);
+        let is_displaced = self.texts.is_set(DATA_DIR) && self.texts.is_set(METADATA_DIR);
+        let data_dir = self.texts.explicit.get(DATA_DIR).filter(|_| is_displaced).map(Path::new);
         let own = self.metadata_dir().canonicalize().ok();
-        let mut homes = self.log_dirs.iter().map(PathBuf::as_path).chain(data_dir).chain(default);
+        let mut homes = self.broker.log_dirs.iter().map(PathBuf::as_path).chain(data_dir).chain(default);
         homes.find(|home| has_metadata(home) && home.join(META).canonicalize().ok() != own)
     }
 
     /// Whether `home/logs` is a node's log directory that this configuration does not use.
     fn has_other_logs(&self, home: &Path) -> bool {
         let Ok(logs) = home.join("logs").canonicalize() else { return false };
-        let mut used = self.log_dirs.iter().filter_map(|dir| dir.canonicalize().ok());
+        let mut used = self.broker.log_dirs.iter().filter_map(|dir| dir.canonicalize().ok());
         find_owner(&logs).is_some() && !used.any(|dir| dir == logs)
     }
 
     /// A warning if no setting names a directory.
     pub(super) fn default_directory_warning(&self) -> Option<String> {
-        let set = self.explicit();
+        let set = &self.texts.explicit;
         let is_given = |key: &str| set.get(key).is_some_and(|value| names_directory(value));
         if [LOG_DIRS, DATA_DIR, METADATA_DIR].into_iter().any(is_given) {
             return None;
@@ -191,8 +187,7 @@ impl Config {
 
     /// Checks, without opening them, that the metadata and log directories belong to this node and cluster. It reports
     /// the errors that a start would meet.
-    #[doc(hidden)]
-    pub fn check_owners(&self) -> Result<(), String> {
+    pub(crate) fn check_owners(&self) -> Result<(), String> {
         let meta = self.metadata_dir();
         if let Some(file) = meta.ancestors().find(|path| path.exists() && !path.is_dir()) {
             return Err(format!("{} is not a directory", file.display()));
@@ -206,7 +201,7 @@ impl Config {
             ));
         }
         let cluster = identity.and_then(|(_, cluster_id)| cluster_id);
-        let topology = self.topology().map_err(|problems| problems.to_string())?;
+        let topology = self.topology();
         if let Some((found, configured)) = cluster.zip(topology.quorum.cluster_id)
             && found != configured
         {
@@ -215,7 +210,7 @@ impl Config {
                 "{CLUSTER_ID} is {configured}, but {meta} belongs to cluster {found}"
             ));
         }
-        for dir in self.log_dirs.iter().filter(|_| topology.roles != Roles::Controller) {
+        for dir in self.broker.log_dirs.iter().filter(|_| topology.roles != Roles::Controller) {
             if let Some(Owner { cluster_id, node_id }) = find_owner(dir)
                 && (node_id != self.node_id || cluster.is_some_and(|ours| ours != cluster_id))
             {

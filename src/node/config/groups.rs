@@ -1,8 +1,8 @@
 //! Kafka's ranges and cross-checks for the broker settings of share groups and streams groups.
 //!
-//! The values are only validated here. They stay as text in `Config::texts`, where `GroupSettings` reads them.
+//! The values are only validated here. They stay as text in `BrokerConfig::statics`, where `GroupSettings` reads them.
 
-use super::{Config, INT_MAX, Reader};
+use super::{INT_MAX, Reader, Texts};
 use crate::metadata::config::{bound_settings, list_items};
 use crate::types::settings;
 
@@ -120,7 +120,7 @@ impl Reader<'_> {
     }
 }
 
-impl Config {
+impl Texts {
     /// Warns if the assignment interval of consumer groups is out of bounds. It is not an error, because earlier
     /// releases accepted any value.
     pub(super) fn group_warnings(&self) -> impl Iterator<Item = String> {
@@ -133,6 +133,7 @@ impl Config {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
 
     fn load(key: &str, value: &str) -> Result<Config, String> {
         let set = [("node.id", "1"), (key, value)].map(|(k, v)| (k.to_owned(), v.to_owned()));
@@ -159,13 +160,13 @@ mod tests {
     fn a_built_in_assignor_may_be_named_by_its_class() {
         let class = "org.apache.kafka.coordinator.group.assignor.SimpleAssignor";
         let config = load("group.share.assignors", class).unwrap();
-        assert_eq!(config.explicit()["group.share.assignors"], "simple");
+        assert_eq!(config.texts.explicit["group.share.assignors"], "simple");
     }
 
     #[test]
     fn an_assignment_interval_of_consumer_groups_out_of_bounds_only_warns() {
         let config = load("group.consumer.assignment.interval.ms", "20000").unwrap();
-        let warnings: Vec<_> = config.group_warnings().collect();
+        let warnings: Vec<_> = config.texts.group_warnings().collect();
         assert!(matches!(&warnings[..], [only] if only.contains("(15000)")), "{warnings:?}");
     }
 }

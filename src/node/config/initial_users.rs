@@ -19,14 +19,14 @@ const FIELDS: [&str; 6] =
 
 type Fields<'a> = BTreeMap<&'a str, &'a str>;
 /// Computes a salted password.
-pub(super) type Hasher = fn(ScramMechanism, &[u8], &[u8], u32) -> SecretBytes;
+type Hasher = fn(ScramMechanism, &[u8], &[u8], u32) -> SecretBytes;
 
 /// A `Hasher` that skips the hashing, for validation runs that need no usable credential.
-pub(super) const SKIP_HASHING: Hasher = |_, _, _, _| SecretBytes::default();
+const SKIP_HASHING: Hasher = |_, _, _, _| SecretBytes::default();
 
 impl Reader<'_> {
-    pub(super) fn initial_users(&mut self, hash: Hasher) -> Vec<UserSeed> {
-        parse(self.text(INITIAL_USERS), hash).unwrap_or_else(|reason| {
+    pub(super) fn initial_users(&mut self) -> Vec<UserSeed> {
+        parse(self.text(INITIAL_USERS), ScramMechanism::salt_password).unwrap_or_else(|reason| {
             self.problems.push(format!("{INITIAL_USERS}: {reason}"));
             Vec::new()
         })

@@ -13,11 +13,13 @@ mod quorum;
 mod registry;
 mod security;
 
+use std::net::IpAddr;
+
 use self::address::{is_loopback, is_wildcard, overlap};
 pub(crate) use self::quorum::QuorumSettings;
 pub(crate) use self::security::Plaintext;
 use super::keys::*;
-use super::{Config, Listener, Problems, Reader};
+use super::{Listener, Reader};
 use crate::types::listener::{ListenerName, SecurityProtocol};
 use crate::types::roles::Roles;
 use crate::types::{HostPort, NodeId};
@@ -31,7 +33,7 @@ pub struct NamedListener {
     pub name: ListenerName,
     pub protocol: SecurityProtocol,
     /// The bind address and the advertised address. An empty bind host means every interface.
-    pub(crate) addresses: Listener,
+    pub addresses: Listener,
 }
 
 #[derive(Debug, Clone)]
@@ -92,6 +94,11 @@ impl Topology {
             && self.controller.as_ref().is_some_and(|(name, _)| name == listener)
     }
 
+    /// The peer listeners of the initial voters. Empty if only bootstrap servers are set.
+    pub fn voters(&self) -> &[(NodeId, HostPort)] {
+        &self.quorum.voters
+    }
+
     /// The listener to which other nodes connect.
     pub fn peer(&self) -> &NamedListener {
         let shared = || self.clients.iter().find(|listener| self.is_shared(listener));
@@ -112,31 +119,6 @@ impl Topology {
             texts.push((ADVERTISED_LISTENERS.to_owned(), all.collect::<Vec<_>>().join(",")));
         }
         texts
-    }
-}
-
-impl Config {
-    /// Resolves the node's listeners, roles and quorum settings. Addresses that an embedding program changed in `Config`'s
-    /// public fields after loading take precedence over the settings.
-    #[doc(hidden)]
-    pub fn topology(&self) -> Result<Topology, Problems> {
-        let explicit = self.explicit();
-        let set = explicit.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-        let mut reader = Reader::of_given(set);
-        let mut topology = reader.topology(self.node_id);
-        if !reader.problems.is_empty() {
-            return Err(Problems(reader.into_problems()));
-        }
-        if let Some(client) = topology.clients.first_mut() {
-            client.addresses.clone_from(&self.client);
-        }
-        if let Some(peer) = topology.peers.first_mut() {
-            peer.addresses.clone_from(&self.peer);
-        }
-        topology.admin_may_move &= topology.admin == self.admin;
-        topology.admin.clone_from(&self.admin);
-        topology.quorum.voters.clone_from(&self.voters);
-        Ok(topology)
     }
 }
 
@@ -200,6 +182,10 @@ impl<'a> Reader<'a> {
         topology.unauthenticated = self.check_security(&topology);
         topology.notes = self.topology_notes(node_id, &topology);
         topology
+    }
+
+    pub(super) fn peer_source(&mut self) -> Option<IpAddr> {
+        self.given(PEER_SOURCE).map(|_| self.parsed(PEER_SOURCE, IpAddr::from([127, 0, 0, 1])))
     }
 
     /// The value of a setting, unless it is unset or empty.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::keys::*;
-use super::{Config, NodeSasl, Problems, Topology};
+use super::{NodeSasl, Problems, Topology, Texts};
 use crate::admin::ConsoleLogins;
 use crate::security::node_principals::NodePrincipals;
 use crate::security::sasl::oauth::{self, AUDIENCE, JWKS_URL};
@@ -19,7 +19,7 @@ const AUTHORIZER: &str = "authorizer.class.name";
 const SHARED: [&str; 3] =
     ["sasl.oauthbearer.sub.claim.name", "sasl.oauthbearer.clock.skew.seconds", AUDIENCE];
 
-impl Config {
+impl Texts {
     pub(super) fn console_logins(
         &self,
         sasl: &NodeSasl,
@@ -118,6 +118,7 @@ pub(super) fn notes(set: &Explicit, sasl: &NodeSasl, topology: &Topology) -> Vec
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
     use crate::security::acl::AclSettings;
 
     const ACLS: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer super.users=User:root";
@@ -170,7 +171,7 @@ mod tests {
             (&[ACLS, TOKENS, NODES, PREFIX, "peer.principals=User:oidc:a"], None),
         ] {
             let config = load(settings).unwrap();
-            let notes = config.sasl(&config.topology().unwrap()).unwrap().notes;
+            let notes = config.listeners.sasl.notes;
             assert_eq!(notes.len(), usize::from(expected.is_some()), "{settings:?}: {notes:?}");
             assert!(notes.concat().contains(expected.unwrap_or_default()), "{notes:?}");
         }
@@ -190,15 +191,14 @@ mod tests {
             assert!(load(settings).unwrap_err().contains(named), "{settings:?}");
         }
         let config = load(&[CONSOLE]).unwrap();
-        let settings = crate::config::Settings::of(&config).unwrap();
-        assert!(!format!("{config:?} {settings:?}").contains("hunter2"));
-        assert_eq!(settings.listeners.admin.anonymous, crate::admin::Anonymous::Nowhere);
+        assert!(!format!("{config:?} {:?} {:?}", config.listeners, config.broker).contains("hunter2"));
+        assert_eq!(config.listeners.admin.anonymous, crate::admin::Anonymous::Nowhere);
     }
 
     #[test]
     fn the_claim_and_the_prefix_join_the_fingerprint_only_when_set() {
         let fingerprint = |more| {
-            let settings: AclSettings = load(&[ACLS, more]).unwrap().authorizer().unwrap().unwrap();
+            let settings: AclSettings = load(&[ACLS, more]).unwrap().access.authorizer.unwrap();
             settings.fingerprint()
         };
         // Released nodes compute this text.

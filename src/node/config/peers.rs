@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::keys::*;
 use super::listeners::Plaintext;
 use super::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM, NodeSasl};
-use super::{Config, NamedListener, NodeTls, Problems, Topology};
+use super::{NamedListener, NodeTls, Problems, Topology, Texts};
 use crate::net::Dial;
 use crate::net::tls::Tls;
 use crate::security::node_principals::NodePrincipals;
@@ -63,21 +63,20 @@ impl PeerSecurity {
     }
 }
 
-impl Config {
-    #[doc(hidden)]
-    pub fn peer_security(
+impl Texts {
+    pub(super) fn peer_security(
         &self,
         topology: &Topology,
         tls: &NodeTls,
         sasl: &NodeSasl,
     ) -> Result<PeerSecurity, Problems> {
-        let loader = Loader { set: self.explicit(), topology, tls, sasl };
+        let loader = Loader { set: &self.explicit, topology, tls, sasl };
         loader.load().map_err(|problem| Problems(vec![problem]))
     }
 }
 
 struct Loader<'a> {
-    set: Explicit,
+    set: &'a Explicit,
     topology: &'a Topology,
     tls: &'a NodeTls,
     sasl: &'a NodeSasl,
@@ -149,7 +148,7 @@ impl Loader<'_> {
             INTER_BROKER_MECHANISM
         };
         // Without listeners, so that the login does not become valid for clients.
-        NodeSasl::default().login(&self.set, &named, key).ok().flatten()
+        NodeSasl::default().login(self.set, &named, key).ok().flatten()
     }
 
     /// Builds the settings with which `listener` authenticates other nodes. `None` if it uses neither SASL nor
@@ -188,7 +187,7 @@ impl Loader<'_> {
         own: Option<&ClientLogin>,
         principals: &NodePrincipals,
     ) -> Result<Arc<Authenticator>, String> {
-        let (set, mechanisms) = (&self.set, of_clients.mechanisms());
+        let (set, mechanisms) = (self.set, of_clients.mechanisms());
         let shared = self.sasl.shared.without_credentials();
         let of_nodes = Authenticator::load_beside(Some(of_clients), set, name.as_str(), &shared)?;
         own.filter(|it| mechanisms.contains(&it.mechanism()))

@@ -1,6 +1,7 @@
 //! Tests of mistakes in the settings for authentication between nodes.
 
 use super::*;
+use crate::config::Config;
 
 const BASE: &str =
     "node.id=1|listeners=A://localhost:9092,C://localhost:9093|controller.listener.names=C";
@@ -22,11 +23,7 @@ fn load(parts: &[&str]) -> Result<String, Problems> {
         None,
         &pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect::<Vec<_>>(),
     )?;
-    let topology = config.topology()?;
-    Ok(config
-        .peer_security(&topology, &config.tls(&topology)?, &config.sasl(&topology)?)?
-        .notes
-        .join("\n"))
+    Ok(config.listeners.peers.notes.join("\n"))
 }
 
 #[test]

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
+use super::Problems;
 use crate::types::settings;
 
 pub(super) struct Reader<'a>(settings::Reader<'a>);
@@ -13,24 +14,11 @@ impl<'a> Reader<'a> {
         Self(settings::Reader::new(texts))
     }
 
-    /// A reader that treats every entry of `set` as explicitly configured.
-    pub(super) fn of_given(set: BTreeMap<&'a str, &'a str>) -> Self {
-        Self(settings::Reader { set, problems: Vec::new(), adjustments: Vec::new() })
-    }
-
-    /// Runs `read` on a settings reader over `texts`, the unparsed values by key. Returns its result, or all the
-    /// configuration errors that it recorded.
-    pub(super) fn read<T>(
-        texts: &'a BTreeMap<String, String>,
-        read: impl FnOnce(&mut Self) -> T,
-    ) -> Result<T, Vec<String>> {
-        let mut reader = Self::new(texts);
-        let value = read(&mut reader);
-        if reader.problems.is_empty() { Ok(value) } else { Err(reader.into_problems()) }
-    }
-
-    pub(super) fn into_problems(self) -> Vec<String> {
-        self.0.problems
+    /// Returns the problems that were found, or else the adjustments.
+    pub(super) fn finish(self) -> Result<Vec<String>, Problems> {
+        let settings::Reader { problems, mut adjustments, .. } = self.0;
+        adjustments.sort();
+        if problems.is_empty() { Ok(adjustments) } else { Err(Problems(problems)) }
     }
 }
 

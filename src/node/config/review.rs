@@ -90,10 +90,10 @@ impl Review {
         match &mut config {
             Ok(config) => {
                 review.warnings.extend(config.default_directory_warning());
-                review.warnings.extend(config.group_warnings());
-                review.warnings.extend(super::Settings::adjustments(config));
+                review.warnings.extend(config.texts.group_warnings());
+                review.warnings.extend(config.adjustments.iter().cloned());
                 let set = config
-                    .explicit()
+                    .texts.explicit.clone()
                     .into_iter()
                     .map(|(key, value)| (key, ConfigOperation::Set(value)));
                 review.warnings.extend(
@@ -110,7 +110,7 @@ impl Review {
             }
             Err(_) => {}
         }
-        if let Ok(Ok(Some(authorizer))) = config.as_ref().map(Config::authorizer) {
+        if let Ok(Some(authorizer)) = config.as_ref().map(|it| &it.access.authorizer) {
             review.warnings.extend(authorizer.warnings());
         }
         (review, config)
@@ -158,7 +158,7 @@ impl Review {
             self.warnings.push(format!("ZooKeeper is not used; nodes find each other by {VOTERS}"));
         }
         let loaded = Config::from_set(set.clone());
-        if loaded.as_ref().is_ok_and(|config| !config.uses_sasl()) {
+        if loaded.as_ref().is_ok_and(|config| !super::sasl::uses_sasl(&set, config.topology())) {
             self.mark_unused_sasl(&set);
         }
         let mut others = loaded.as_ref().err().map(|found| found.0.clone()).unwrap_or_default();

@@ -41,7 +41,7 @@ fn each_default_of_kafka_is_valid_alone_and_with_all_others() {
         all.push_str(&line);
     }
     let config = load(&all);
-    assert_eq!((config.session_timeout, config.auto_create_topics), (Duration::from_secs(9), true));
+    assert_eq!((config.broker.session_timeout, config.broker.creates_topics), (Duration::from_secs(9), true));
 }
 
 #[test]
@@ -126,12 +126,12 @@ fn values_are_read_by_their_types_in_kafka() {
         connections.max.idle.ms=-1\nnode.memory.bytes=536870912\nqueued.max.request.bytes=-1
         producer.id.expiration.ms=9999999999",
     );
-    assert!(config.auto_create_topics);
-    assert!(!super::Settings::of(&config).unwrap().requests.delete_topic_enable);
-    assert_eq!(config.rack.as_deref(), Some("dc1:north"));
-    assert_eq!(config.compaction.bytes_per_second_max, 1_500_000);
+    assert!(config.broker.creates_topics);
+    assert!(!config.requests.delete_topic_enable);
+    assert_eq!(config.broker.rack.as_deref(), Some("dc1:north"));
+    assert_eq!(config.broker.compaction.bytes_per_second_max, 1_500_000);
     assert_eq!(
-        (config.requests_size_max, config.producer_expiration_ms),
+        (config.requests.requests_size_max, config.broker.producer_expiration_ms),
         (64 << 20, 9_999_999_999)
     );
 }
@@ -171,7 +171,7 @@ fn variables_of_scripts_clients_and_kubernetes_are_not_settings() {
         KAFKA_ZOOKEEPER_PORT=tcp://a:1 KONTIKI_BOOTSTRAP=a:1 KONTIKI_OLD_BIN=a
         KONTIKI_FUZZ_SEED=1 KAFKA_NODE_IP=a KAFKA_TOPIC=t";
     let (review, config) = review("", variables, "");
-    assert_eq!(Vec::from_iter(config.unwrap().explicit().into_keys()), ["node.id"]);
+    assert_eq!(Vec::from_iter(config.unwrap().texts.explicit.into_keys()), ["node.id"]);
     assert!(review.warnings[0].ends_with(": KAFKA_NODE_IP, KAFKA_TOPIC, KONTIKI_FUZZ_SEED"));
 }
 

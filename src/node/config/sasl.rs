@@ -5,11 +5,12 @@
 mod unused;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use super::keys::{INTER_BROKER_LISTENER, INTER_BROKER_PROTOCOL};
 use super::tls::ADMIN;
-use super::{Config, Problems, Topology};
+use super::{Problems, Topology, Texts};
 use crate::net::listener_prefix;
 use crate::security::sasl::oauth::oidc::Provider;
 use crate::security::sasl::{
@@ -104,11 +105,10 @@ impl NodeSasl {
     }
 }
 
-impl Config {
+impl Texts {
     /// Loads and validates the node's SASL settings. Reads the JAAS file, if one is used.
-    #[doc(hidden)]
-    pub fn sasl(&self, topology: &Topology) -> Result<NodeSasl, Problems> {
-        let set = self.explicit();
+    pub(super) fn sasl(&self, topology: &Topology, metadata_dir: &Path) -> Result<NodeSasl, Problems> {
+        let set = self.explicit.clone();
         let (mut sasl, mut problems) = (NodeSasl::default(), unused::problems(&set, topology));
         let served: BTreeMap<_, _> = topology
             .clients
@@ -128,19 +128,14 @@ impl Config {
             let loaded = Authenticator::load(&set, ADMIN, &sasl.shared);
             sasl.admin = loaded.map_err(|it| problems.push(format!("{it} (admin listener)"))).ok();
         }
-        sasl.provider = Provider::load(&self.texts).map_err(|it| problems.push(it)).ok().flatten();
+        sasl.provider = Provider::load(&self.all()).map_err(|it| problems.push(it)).ok().flatten();
         if problems.is_empty() {
             problems
-                .extend(sasl.load_logins(&self.with_saved_renewal(topology.roles), topology).err());
+                .extend(sasl.load_logins(&self.with_saved_renewal(metadata_dir, topology.roles), topology).err());
         }
         sasl.notes = unused::notes(&set, &sasl, topology);
         sasl.notes.extend(super::oidc::notes(&set, &sasl, topology));
         if problems.is_empty() { Ok(sasl) } else { Err(Problems(problems)) }
-    }
-
-    /// Whether this node serves or dials a listener with SASL.
-    pub(super) fn uses_sasl(&self) -> bool {
-        self.topology().is_ok_and(|topology| uses_sasl(&self.explicit(), &topology))
     }
 }
 
@@ -151,7 +146,8 @@ fn protocols(topology: &Topology) -> BTreeMap<ListenerName, SecurityProtocol> {
     topology.controller.iter().chain([&topology.inter_broker]).cloned().chain(served).collect()
 }
 
-fn uses_sasl(set: &Explicit, topology: &Topology) -> bool {
+/// Whether this node serves or dials a listener with SASL.
+pub(super) fn uses_sasl(set: &Explicit, topology: &Topology) -> bool {
     admin_has_sasl(set) || protocols(topology).values().any(|protocol| protocol.has_sasl())
 }
 

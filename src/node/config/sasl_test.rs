@@ -25,7 +25,7 @@ fn load(text: &str, variables: &str) -> Result<NodeSasl, String> {
     let reviewed = Review::of(Sources { file: Some(file.path()), variables, overrides: &[] });
     assert!(!format!("{reviewed:?}").contains("hunter2"), "{reviewed:?}");
     let config = reviewed.1.map_err(|problems| problems.to_string())?;
-    let sasl = config.sasl(&config.topology().unwrap()).unwrap();
+    let sasl = config.listeners.sasl;
     // Otherwise the login of an unknown user waits for the node's metadata.
     sasl.shared.set_credentials(Arc::new(NoCredentials));
     Ok(sasl)

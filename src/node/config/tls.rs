@@ -3,10 +3,11 @@
 //! Invariant: a setting that promises protection either takes effect or stops the start.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 
 use super::keys::*;
-use super::{Config, NamedListener, Problems, Topology};
+use super::{NamedListener, Problems, Topology, Texts, saved};
 use crate::metadata::config::list_items;
 use crate::net::listener_prefix;
 use crate::net::tls::{Metrics, Settings, Tls, Usage, asks_for_tls};
@@ -50,12 +51,11 @@ impl NodeTls {
     }
 }
 
-impl Config {
+impl Texts {
     /// Loads the node's TLS contexts. Key stores and trust stores that were set dynamically take precedence
     /// over the static ones.
-    #[doc(hidden)]
-    pub fn tls(&self, topology: &Topology) -> Result<NodeTls, Problems> {
-        let set = self.explicit();
+    pub(super) fn tls(&self, topology: &Topology, metadata_dir: &Path) -> Result<NodeTls, Problems> {
+        let set = self.explicit.clone();
         let brokers = broker_listener(&set, topology);
         let mut usages = BTreeMap::new();
         for listener in topology.clients.iter().chain(&topology.peers) {
@@ -72,7 +72,7 @@ impl Config {
         let (mut tls, mut problems) = (NodeTls::default(), unknown_listeners(&set, topology));
         // A dedicated controller follows no dynamic settings, although it may have been a broker.
         let is_broker = topology.roles != Roles::Controller;
-        let saved = if is_broker { self.saved_settings()? } else { BTreeMap::new() };
+        let saved = if is_broker { saved::read(metadata_dir)? } else { BTreeMap::new() };
         let with_sasl = sasl_ssl_listeners(topology);
         let mut sasl_set = set.clone();
         // As in Kafka, only the setting with the listener's prefix applies to SASL_SSL (KIP-684).
@@ -83,7 +83,7 @@ impl Config {
             let advice = match saved.keys().any(|key| key.starts_with(&listener_prefix(name))) {
                 true => format!(
                     "; its stores were set at run time: repair them, or delete {} to start with the static ones",
-                    self.saved_settings_path().display()
+                    metadata_dir.join(saved::SAVED_SETTINGS).display()
                 ),
                 false => String::new(),
             };

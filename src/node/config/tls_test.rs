@@ -1,6 +1,7 @@
 //! Tests which listeners get TLS, and which combinations of settings prevent start-up.
 
 use super::*;
+use crate::config::Config;
 
 const STORES: &str = "ssl.keystore.location=STORES/pkcs1.pem ssl.truststore.location=STORES/ca.pem";
 
@@ -10,7 +11,7 @@ fn load(text: &str) -> Result<NodeTls, String> {
     let set: Vec<_> =
         pairs.map(|(key, it)| (key.to_owned(), it.replace("STORES", stores))).collect();
     let config = Config::load(None, &set).map_err(|problems| problems.to_string())?;
-    Ok(config.tls(&config.topology().unwrap()).unwrap())
+    Ok(config.listeners.tls)
 }
 
 #[test]

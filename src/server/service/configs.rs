@@ -208,7 +208,7 @@ impl BrokerService {
     /// The partition count and replication factor for an auto-created topic. Each is this broker's setting, or -1 to use
     /// the controller's default.
     pub(crate) fn auto_create_defaults(&self) -> (i32, i16) {
-        let settings = self.broker.settings();
+        let settings = self.broker.config();
         (settings.partition_count.unwrap_or(-1), settings.replication_factor.unwrap_or(-1))
     }
 }

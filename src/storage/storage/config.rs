@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::CompactionConfig;
-use super::Owner;
+use super::{Opener, Owner};
 use super::recovery_progress::RecoveryProgress;
 use crate::metadata::MetadataImage;
 use crate::metadata::config::Durability;
@@ -15,7 +15,9 @@ use crate::types::{TopicId, TopicIdPartition, TopicPartition};
 /// Called when [`super::LogDirs::offline_logs`] may have changed. On any thread, under a log's lock: it must only notify.
 pub type OnTrouble = Arc<dyn Fn() + Send + Sync>;
 
+#[derive(Clone)]
 pub struct StorageConfig {
+    pub opener: Opener,
     pub owner: Owner,
     /// The latest that this node has. Where a replica has lost its `partition.metadata`, this gives the id of its topic.
     pub metadata: Arc<MetadataImage>,
@@ -34,6 +36,8 @@ pub struct StorageConfig {
     pub compaction: CompactionConfig,
     /// `log.dirs.min.free`; `None`: what suits the file system.
     pub min_free: Option<u64>,
+    /// `log.journal.bytes`: the size limit of each directory's journal. With 0 there is none.
+    pub journal_bytes: u64,
     pub on_trouble: OnTrouble,
 }
 
@@ -41,6 +45,7 @@ impl StorageConfig {
     /// With defaults for all that may be left alone, and no floor below which clients cannot write.
     pub fn new(owner: Owner, dirs: Vec<PathBuf>, durability: Durability) -> Self {
         Self {
+            opener: Opener::Embedded,
             owner,
             metadata: Arc::default(),
             dirs,
@@ -51,6 +56,7 @@ impl StorageConfig {
             progress: Arc::default(),
             min_free: Some(0),
             compaction: CompactionConfig::default(),
+            journal_bytes: 0,
             on_trouble: Arc::new(|| {}),
         }
     }

@@ -58,7 +58,7 @@ struct Inner {
     previous_broker_epoch: BrokerEpoch,
     has_unread: bool,
     deleted: Arc<DeletedReplicas>,
-    /// `None` for a program that uses storage by itself.
+    /// `None` without a broker.
     empty_at_stop: Option<Arc<EmptyAtStop>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
@@ -71,29 +71,9 @@ impl fmt::Debug for LogDirs {
 }
 
 impl LogDirs {
-    /// Opens the directories, makes missing ones, and recovers every partition in them. A journal that a broker has left is
-    /// replayed; no new one is kept.
+    /// Opens the directories, makes missing ones, replays their journals, and recovers every partition in them.
     pub fn open(config: StorageConfig, on_durable: OnDurable) -> Result<(Self, RecoveredLogs)> {
-        Self::open_as(Opener::Embedded, &config, &on_durable, 0)
-    }
-
-    /// As [`LogDirs::open`], for a broker. `kept_page_cache`: no unsynced write of its last run can be lost.
-    /// `journal_size` bounds the journal of each directory; with 0 there is none.
-    pub fn open_for_broker(
-        config: &StorageConfig,
-        on_durable: &OnDurable,
-        kept_page_cache: bool,
-        journal_size: u64,
-    ) -> Result<(Self, RecoveredLogs)> {
-        Self::open_as(Opener::Broker { kept_page_cache }, config, on_durable, journal_size)
-    }
-
-    pub(super) fn open_as(
-        opener: Opener,
-        config: &StorageConfig,
-        on_durable: &OnDurable,
-        journal_size: u64,
-    ) -> Result<(Self, RecoveredLogs)> {
+        let (config, on_durable, opener) = (&config, &on_durable, config.opener);
         start::raise_descriptor_limit();
         let compaction = Arc::new(Compaction::new(config.compaction.clone()));
         let mut dirs = Vec::with_capacity(config.dirs.len());
@@ -107,7 +87,7 @@ impl LogDirs {
                 );
                 return Err(Error::malformed(path, reason));
             }
-            let dir = LogDir::new(path.clone(), config, &compaction).with_journal(journal_size);
+            let dir = LogDir::new(path.clone(), config, &compaction).with_journal(config.journal_bytes);
             let dir = dir.with_deleted(&deleted);
             let (dir, expected) = start::open_or_fail(Arc::new(dir), config, opener)?;
             if let Some(twin) =

@@ -81,6 +81,7 @@ pub use mover::MoveRefusal;
 pub use recovery_progress::RecoveryProgress;
 pub use room::Space;
 pub use slice::Slice;
+pub use start::Opener;
 pub use together::append_together;
 pub use transactions::{Aborted, Admission, TransactionMarker, VerificationGuard};
 

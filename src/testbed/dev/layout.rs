@@ -481,11 +481,12 @@ mod tests {
         let layout = layout();
         assert_eq!((layout.client(1), layout.peer(2), layout.admin(3)), (9092, 9193, 9294));
         let config = Config::load(None, &layout.configs(2)).expect("valid");
-        assert_eq!(config.client.bind.port, 9093);
-        assert_eq!(config.data_dir, Path::new("/d/node-2"));
-        assert_eq!(config.voters.len(), 3);
+        let config = crate::config::Summary::of(&config);
+        assert_eq!(config.topology.client().addresses.bind.port, 9093);
+        assert_eq!(config.metadata_dir, Path::new("/d/node-2/meta"));
+        assert_eq!(config.topology.voters().len(), 3);
         assert_eq!(config.durability, Durability::PageCache);
-        assert!(config.auto_create_topics);
+        assert_eq!(config.effective["auto.create.topics.enable"], "true");
     }
 
     #[test]

@@ -15,7 +15,7 @@ use kontiki_control::metadata::Durability;
 use kontiki_protocol::types::simulation::{Group, World, mark, random, with_world};
 use kontiki_protocol::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use kontiki_storage::storage::tape::{Crash, Tape};
-use kontiki_storage::storage::{CompactionConfig, LogDirs, Owner, PartitionLog, StorageConfig};
+use kontiki_storage::storage::{CompactionConfig, LogDirs, Opener, Owner, PartitionLog, StorageConfig};
 
 use super::{Cluster, HOUSEKEEPING_MS, note};
 use crate::nemesis::{crash, pick};
@@ -228,10 +228,13 @@ impl Cluster {
             progress: Arc::default(),
             compaction: CompactionConfig::default(),
             min_free: Some(0),
+            opener: Opener::Broker { kept_page_cache: false },
+            // Small enough to wrap around, and to be full at times.
+            journal_bytes: 256 << 10,
             on_trouble: Arc::new(|| {}),
         };
         let (_open, recovered) =
-            LogDirs::open_simulated(&config, false).map_err(|it| it.to_string())?;
+            LogDirs::open(config, Arc::new(|_| {})).map_err(|it| it.to_string())?;
         // In the place of a log without files, a deleted one may come back.
         for (flushed, live) in
             flushed.iter().filter(|(_, it)| !it.is_damaged() && it.end_offset() > 0)

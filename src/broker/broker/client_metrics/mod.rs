@@ -95,8 +95,8 @@ impl Broker {
         Situation {
             image,
             now_ms: time::steady_ms(),
-            size_max: self.settings.telemetry_bytes_max,
-            series_max: self.settings.client_series_max,
+            size_max: self.config.telemetry_bytes_max,
+            series_max: self.config.client_series_max,
         }
     }
 }

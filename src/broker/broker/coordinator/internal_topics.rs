@@ -100,10 +100,10 @@ impl Broker {
         if topic == InternalTopic::TransactionState {
             // A transaction may have been committed in a part of its partitions by what would be lost.
             configs.push(("unclean.leader.election.enable", "false".to_owned()));
-            let min_isr = self.settings.transactions_min_isr;
+            let min_isr = self.config.transactions_min_isr;
             configs.extend(min_isr.map(|count| ("min.insync.replicas", count.to_string())));
         }
-        self.create_own_topic(Self::compacted_topic(topic.name(), self.internal_topics.of(topic), configs, image)).await
+        self.create_own_topic(Self::compacted_topic(topic.name(), self.config.internal_topics.of(topic), configs, image)).await
     }
 
     pub(in crate::broker) fn compacted_topic(
@@ -189,10 +189,10 @@ impl Broker {
             let first = image.topic(topic).and_then(|topic| topic.partition(0));
             first.is_some_and(|first| first.leader == self.node_id())
         };
-        let internal = InternalTopic::ALL.map(|it| (it.name(), self.internal_topics.of(it)));
+        let internal = InternalTopic::ALL.map(|it| (it.name(), self.config.internal_topics.of(it)));
         let schemas = self
             .is_registry_topic(SCHEMAS_TOPIC)
-            .then_some((SCHEMAS_TOPIC, &self.internal_topics.offsets));
+            .then_some((SCHEMAS_TOPIC, &self.config.internal_topics.offsets));
         let led = internal.into_iter().chain(schemas).filter(|(topic, _)| leads_first(topic));
         led.flat_map(|(topic, config)| raise(image, topic, config.replication_factor)).collect()
     }

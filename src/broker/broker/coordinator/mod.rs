@@ -32,7 +32,7 @@ use self::load::Throttle;
 use self::operation::Operation;
 use self::shard::{COMMIT_TIMEOUT, Shard};
 use super::conditions::outcomes::Outcomes;
-use super::BrokerSetup;
+use super::{BrokerConfig, BrokerResources};
 use super::conditions::{Observations, kinds};
 use super::publication::Publication;
 use super::registry::Registry;
@@ -63,20 +63,20 @@ pub struct Coordinators {
 impl Coordinators {
     pub(super) fn new(
         node_id: NodeId,
-        setup: &BrokerSetup,
+        config: &BrokerConfig,
+        resources: &BrokerResources,
         registry: Arc<Registry>,
         publication: Arc<Publication>,
         markers: Arc<Markers>,
         outcomes: Arc<Outcomes>,
     ) -> Self {
-        let config = &setup.config;
         let (groups, transactions) = (config.groups.clone(), config.transactions.clone());
         let (quotas, rebalances) =
-            (setup.quotas.clone(), config.metrics.workload.rebalances.clone());
+            (resources.quotas.clone(), resources.metrics.workload.rebalances.clone());
         let settings = publication.group_settings.clone();
         let surroundings = Arc::new(Surroundings {
             node_id,
-            data: config.data.clone(),
+            data: resources.data.clone(),
             registry,
             publication,
             outcomes,
@@ -86,7 +86,7 @@ impl Coordinators {
         });
         let limits = quotas.clone();
         let make = move || {
-            let mut shard = GroupShard::with_settings(groups.clone(), settings.clone());
+            let mut shard = GroupShard::new(groups.clone(), settings.clone());
             shard.observe_rebalances(rebalances.clone());
             if let Some(quotas) = &quotas {
                 shard.limit(&quotas.groups, &quotas.offsets, &quotas.members);
@@ -97,11 +97,9 @@ impl Coordinators {
             Shards::new(InternalTopic::ConsumerOffsets, surroundings.clone(), make, |effect| {
                 match effect.what {}
             });
-        groups.commit_timeout = setup.settings.commit_timeout;
-        let cleanup_interval_ms = setup.settings.id_cleanup_interval_ms;
+        groups.commit_timeout = config.commit_timeout;
         let make = move || {
             let mut shard = TransactionShard::new(transactions.clone());
-            shard.set_cleanup_interval(cleanup_interval_ms);
             if let Some(quotas) = &limits {
                 shard.limit(&quotas.transactional_ids, &quotas.transaction_partitions);
             }

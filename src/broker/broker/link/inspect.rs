@@ -170,7 +170,7 @@ impl Broker {
                 Subject::Link.remark(format!("the space needed is unknown: {}", refusal.message)),
             ),
         }
-        plan.brokers(&brokers.unwrap_or_default(), self.settings().creates_topics, notes);
+        plan.brokers(&brokers.unwrap_or_default(), self.config.creates_topics, notes);
         planned_settings(&source, &plan, notes).await;
         match planned_acls(&source, &plan, notes).await {
             Ok(acls) => found.acl_count = acls.count,

@@ -200,7 +200,7 @@ impl Broker {
         source: &'a Layout,
         here: &'a MetadataImage,
     ) -> Plan<'a> {
-        let configured = self.settings().replication_factor.and_then(|it| it.try_into().ok());
+        let configured = self.config.replication_factor.and_then(|it| it.try_into().ok());
         let default_factor =
             configured.unwrap_or(here.brokers.len().clamp(1, DEFAULT_REPLICATION_FACTOR));
         Plan { name, link, source, here, default_factor }

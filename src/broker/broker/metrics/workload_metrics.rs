@@ -32,7 +32,7 @@ pub(in crate::broker) struct WorkloadMetrics {
 impl WorkloadMetrics {
     /// Applies `metrics.max.series` and starts the sampling tasks. Call it before the broker serves clients.
     pub(in crate::broker) fn start(&self, broker: &Arc<Broker>) {
-        let series_max = broker.settings.series_max;
+        let series_max = broker.config.series_max;
         self.series_max.store(series_max, Ordering::Relaxed);
         self.links.0.get_or_init(|| Arc::downgrade(broker));
         if cfg!(feature = "simulation") {
@@ -41,7 +41,7 @@ impl WorkloadMetrics {
         let (topics, registry) = (self.topics.clone(), Arc::downgrade(&broker.registry));
         broker.data.spawn(boxed(async move { topics.keep_sizes(registry, series_max).await }));
         let (lag, weak) = (self.lag.clone(), Arc::downgrade(broker));
-        let interval = broker.settings.usage_interval;
+        let interval = broker.config.usage_interval;
         broker.data.spawn(boxed(async move { lag.keep(weak, series_max, interval).await }));
         broker
             .data
@@ -65,7 +65,7 @@ impl Collector for WorkloadMetrics {
             broker.clients.encode(&mut encoder)?;
             broker.disk_forecasts.encode(&mut encoder)?;
             self.lag.risks.keep_shards(&broker.coordinators.groups.led());
-            self.lag.risks.encode(broker.settings.series_max, &mut encoder)?;
+            self.lag.risks.encode(broker.config.series_max, &mut encoder)?;
         }
         self.shares.encode(&mut encoder)?;
         self.rebalances.encode(&mut encoder)

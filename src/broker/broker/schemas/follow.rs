@@ -81,7 +81,7 @@ impl Progress {
             sleep(RETRY).await;
             return Ok(Self::default());
         };
-        let (end, size_max) = (batches.high_watermark, broker.settings.schemas_size_max);
+        let (end, size_max) = (batches.high_watermark, broker.config.schemas_size_max);
         if batches.next <= from && from < end {
             return Err(format!("the records at offset {from} cannot be read yet"));
         }

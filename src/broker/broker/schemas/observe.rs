@@ -101,7 +101,7 @@ impl Broker {
         {
             return;
         }
-        let (snapshot, size_max) = (self.schemas.snapshot(), self.settings.schemas_size_max);
+        let (snapshot, size_max) = (self.schemas.snapshot(), self.config.schemas_size_max);
         if let Some(problem) = topic_problem(&image, node) {
             add(
                 &kinds::SCHEMAS_TOPIC_UNSAFE,

@@ -54,7 +54,7 @@ impl Broker {
         let recoveries = quorum_recovery_count(&image);
         let era = if recoveries > 0 { format!("/{recoveries}") } else { String::new() };
         let writer = format!("{cluster}/{topic}/{}{era}", loss.unwrap_or(LeaderEpoch::NONE));
-        let (level, size_max) = (schemas::default_level(&image), self.settings.schemas_size_max);
+        let (level, size_max) = (schemas::default_level(&image), self.config.schemas_size_max);
         let (is_quick, request, is_visible) =
             (request.is_quick(), request.clone(), is_visible.clone());
         let wall_ms = time::wall_ms();

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::BrokerSettings;
 use super::tier::TierSettings;
 use crate::broker::tier::Tiering;
 use crate::broker::{Broker, BrokerConfig};
@@ -33,8 +32,8 @@ impl Broker {
         self.live_settings.clone()
     }
 
-    pub fn settings(&self) -> &BrokerSettings {
-        &self.settings
+    pub fn config(&self) -> &BrokerConfig {
+        &self.config
     }
 
     /// Returns the static configuration as text, for describing configs.
@@ -68,6 +67,7 @@ impl SettingsFollower {
     pub(in crate::broker) fn new(
         node_id: NodeId,
         config: &BrokerConfig,
+        metadata_at_start: &MetadataImage,
         logs: LogDirs,
         tiering: Arc<Tiering>,
     ) -> Self {
@@ -81,7 +81,7 @@ impl SettingsFollower {
             tiering,
             overruled: Vec::new(),
         };
-        follower.follow(&config.metadata_at_start);
+        follower.follow(metadata_at_start);
         follower
     }
 

@@ -88,7 +88,7 @@ impl TierSettings {
 }
 
 /// Parses the location of the tiered storage bucket. Reads key files and trust stores, but sends no request.
-pub fn read_bucket(reader: &mut Reader<'_>) -> Option<Location> {
+pub(super) fn read_bucket(reader: &mut Reader<'_>) -> Option<Location> {
     let is_on = (!reader.text(TIER_SWITCH).is_empty()).then(|| reader.boolean(TIER_SWITCH));
     let given = reader.set.iter().map(|(key, value)| ((*key).to_owned(), value.trim().to_owned()));
     let location = Location::of_node(given.filter(|it| !it.1.is_empty()).gather(), is_on);

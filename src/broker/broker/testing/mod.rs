@@ -11,6 +11,6 @@ mod scripted_control;
 pub(super) use lagging_control::LaggingControl;
 pub use nodes::{Nodes, batch};
 #[cfg(test)]
-pub(super) use nodes::{rack, try_start, until};
+pub(super) use nodes::{rack, until};
 #[cfg(test)]
 pub(super) use scripted_control::{Answer, ScriptedControl};

@@ -16,10 +16,10 @@ use super::LaggingControl;
 use super::memory_controller::{CLUSTER_ID, MemoryController};
 use crate::broker::control_plane::ControlPlane;
 use crate::broker::{
-    Broker, BrokerConfig, Error, FetchPartition, FetchQuery, InternalTopicsConfig, Metrics,
+    Broker, BrokerConfig, BrokerResources, Error, FetchPartition, FetchQuery, InternalTopicsConfig, Metrics,
 };
 use crate::controller::{ControllerReply, ControllerRequest, CreatableTopic};
-use crate::metadata::config::Durability;
+use crate::metadata::config::{Durability, StaticConfig};
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::net::{
     BoxFuture, FrameReader, FrameWriter, Identity, Limits, PeerService, Peers, Reply, serve_peers,
@@ -27,6 +27,7 @@ use crate::net::{
 use crate::protocol::native::{Frame, NodeHello, PartitionError, Produced, WireError};
 use crate::record::{BatchBuilder, Compression, batches};
 use crate::storage::{self, CompactionConfig};
+use crate::types::settings::Reader;
 use crate::types::settings::keys::JOURNAL_BYTES;
 use crate::types::{
     Endpoints, HostPort, LeaderEpoch, NodeId, Offset, TopicId, TopicIdPartition, random, time,
@@ -35,43 +36,19 @@ use crate::types::{
 /// No condition in a test takes longer, even on a busy machine.
 const LONG: Duration = Duration::from_secs(120);
 
-fn broker_config(log_dirs: Vec<PathBuf>, static_configs: BTreeMap<String, String>) -> BrokerConfig {
-    let here = HostPort { host: "127.0.0.1".to_owned(), port: 0 };
+fn broker_config(log_dirs: Vec<PathBuf>, texts: &BTreeMap<String, String>) -> BrokerConfig {
+    let read = |reader: &mut Reader<'_>| BrokerConfig::read(reader, log_dirs, StaticConfig::new(texts));
     BrokerConfig {
-        endpoints: Endpoints { client: here.clone(), peer: here.clone(), admin: here },
-        rack: None,
-        log_dirs,
-        metadata_at_start: Arc::default(),
-        accepts_lost_dirs: false,
         log_dirs_min_free: Some(0),
-        durability: Durability::Fsync,
-        recovery: Arc::default(),
-        retention_check_interval: Duration::from_secs(300),
-        producer_expiration_ms: 86_400_000,
         compaction: CompactionConfig::default(),
         groups: Arc::default(),
-        transactions: Arc::default(),
         internal_topics: InternalTopicsConfig::default(),
-        static_configs,
         heartbeat_interval: Duration::from_millis(100),
         session_timeout: LONG,
         controlled_shutdown_max: LONG,
         replica_lag_max: Duration::from_secs(10),
-        control: Handle::current(),
-        data: Handle::current(),
-        metrics: Metrics::default(),
+        ..Reader::read(texts, read).expect("valid settings")
     }
-}
-
-/// Starts a broker without a listener on the current runtime, for tests of a start that fails.
-pub(in crate::broker) async fn try_start(
-    log_dir: PathBuf,
-    static_configs: BTreeMap<String, String>,
-) -> Result<Arc<Broker>, Error> {
-    let identity = Arc::new(Identity::new(NodeId(1), random::uuid(), Some(CLUSTER_ID)));
-    let peers = Peers::new(identity.clone(), Limits::DEFAULT);
-    let config = broker_config(vec![log_dir], static_configs);
-    Broker::start(config, identity, MemoryController::new(), peers).await
 }
 
 /// Each broker stands in one of its own.
@@ -221,17 +198,25 @@ impl Nodes {
             let (limits, served) = (Limits::DEFAULT, service.clone());
             tokio::spawn(serve_peers(listener, identity.clone(), served, limits, stopped));
             let config = BrokerConfig {
-                endpoints: Endpoints { client: here.clone(), peer: here.clone(), admin: here },
                 rack: Some(rack(node_id)),
-                metadata_at_start,
                 durability,
+                ..broker_config(log_dirs, &static_configs)
+            };
+            let resources = BrokerResources {
+                endpoints: Endpoints { client: here.clone(), peer: here.clone(), admin: here },
+                metadata_at_start,
+                recovery: Arc::default(),
+                quotas: None,
+                clients_max: 10_000,
+                make_connector: |_| Err("a broker runs links only as part of a node".to_owned()),
+                control: Handle::current(),
                 data: data_handle,
-                ..broker_config(log_dirs, static_configs)
+                metrics: Metrics::default(),
             };
             // Threads of an earlier life hold its directories for a moment longer.
             let broker = loop {
                 let (identity, metadata) = (identity.clone(), metadata.clone());
-                match Broker::start(config.clone(), identity, metadata, peers.clone()).await {
+                match Broker::start(config.clone(), resources.clone(), identity, metadata, peers.clone()).await {
                     Err(Error::Storage(storage::Error::Locked { .. })) => {
                         sleep(Duration::from_millis(5)).await;
                     }

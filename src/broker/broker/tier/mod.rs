@@ -72,7 +72,7 @@ use super::partition::Partition;
 use super::publication::Publication;
 use super::registry::Registry;
 use super::settings::tier::TierSettings;
-use super::{BrokerSetup, ControlPlane};
+use super::{BrokerConfig, ControlPlane};
 use crate::metadata::tier::{ObjectId, Tier};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::net::{BoxFuture, Identity};
@@ -202,12 +202,13 @@ impl Replica {
 
 impl Tiering {
     pub(super) fn new(
-        setup: &BrokerSetup,
+        config: &BrokerConfig,
+        data: &Handle,
         identity: &Identity,
         control: Arc<dyn ControlPlane>,
         publication: Arc<Publication>,
     ) -> std::io::Result<Arc<Self>> {
-        let bucket = setup.bucket.as_ref().map(Bucket::open).transpose();
+        let bucket = config.bucket.as_ref().map(Bucket::open).transpose();
         let bucket = bucket.map_err(std::io::Error::other)?;
         let runtime = (bucket.is_some() && !cfg!(feature = "simulation")).then(|| {
             let mut builder = tokio::runtime::Builder::new_multi_thread();
@@ -219,7 +220,7 @@ impl Tiering {
                 .build()
         });
         let runtime = runtime.transpose()?;
-        let settings = setup.settings.tier;
+        let settings = config.tier;
         // The heap keeps the buffers of requests, beside the cached blocks.
         let in_transfer = (settings.cache_bytes / 8).min(TRANSFERS_MAX * BLOCK_SIZE);
         Ok(Arc::new(Self {
@@ -240,7 +241,7 @@ impl Tiering {
             uploads: Semaphore::new(UPLOADS_MAX),
             listings: Semaphore::new(LISTINGS_MAX),
             cleaner: Arc::new(Semaphore::new(1)),
-            handle: runtime.as_ref().map_or(&setup.config.data, Runtime::handle).clone(),
+            handle: runtime.as_ref().map_or(data, Runtime::handle).clone(),
             runtime: Mutex::new(runtime),
             is_stopped: AtomicBool::new(false),
         }))

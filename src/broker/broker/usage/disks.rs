@@ -78,7 +78,7 @@ impl DiskForecasts {
 pub(in crate::broker) async fn keep_forecast(weak: Weak<Broker>) {
     let mut histories = BTreeMap::new();
     while let Some(broker) = weak.upgrade() {
-        let interval = broker.settings.usage_interval;
+        let interval = broker.config.usage_interval;
         let sampled = spawn_blocking(move || {
             let forecasts = broker.sample_disks(&mut histories);
             *broker.disk_forecasts.0.lock() = forecasts;

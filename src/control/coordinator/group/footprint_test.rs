@@ -73,7 +73,7 @@ fn new_members_are_refused_until_others_expire() {
 fn stored_members_are_loaded_and_counted_above_the_limit() {
     let (mut bench, quota) = limited();
     fill(&mut bench);
-    let (mut loaded, lower) = (GroupShard::new(Arc::default()), Quota::new("lower", 1));
+    let (mut loaded, lower) = (GroupShard::new(Arc::default(), Arc::default()), Quota::new("lower", 1));
     limit(&mut loaded, &lower);
     for (record, _) in &bench.log {
         loaded.replay(&record.view(None)).expect("well formed");

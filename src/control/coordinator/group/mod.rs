@@ -89,11 +89,7 @@ pub enum Late {
 pub enum Effect {}
 
 impl GroupShard {
-    pub fn new(config: Arc<GroupConfig>) -> Self {
-        Self::with_settings(config, Arc::default())
-    }
-
-    pub fn with_settings(config: Arc<GroupConfig>, settings: Arc<GroupSettings>) -> Self {
+    pub fn new(config: Arc<GroupConfig>, settings: Arc<GroupSettings>) -> Self {
         Self {
             config,
             settings,

@@ -44,7 +44,7 @@ pub(super) type Synced = Result<Bytes, ErrorCode>;
 /// One that assigns without delay.
 fn shard(config: Arc<GroupConfig>) -> GroupShard {
     let settings = GroupSettings::with(&[("group.consumer.assignment.interval.ms", "0")]);
-    GroupShard::with_settings(config, Arc::new(settings))
+    GroupShard::new(config, Arc::new(settings))
 }
 
 fn result<T>(code: i16, value: T) -> Result<T, ErrorCode> {

@@ -13,8 +13,6 @@ use crate::types::{ProducerId, TimestampMs, TopicPartition};
 
 /// How often open transactions are looked at.
 const TIMEOUT_CHECK_MS: TimestampMs = 1000;
-/// How often ids that nobody uses are looked for.
-const EXPIRATION_CHECK_MS: TimestampMs = 3_600_000;
 /// The most ids that are forgotten at a time, so that the records fit a batch.
 const EXPIRED_MAX: usize = 1000;
 
@@ -25,12 +23,14 @@ pub struct TransactionConfig {
     pub timeout_ms_max: i32,
     /// "transactional.id.expiration.ms"
     pub id_expiration_ms: TimestampMs,
+    /// The longest time between two searches for expired ids.
+    pub cleanup_interval_ms: TimestampMs,
 }
 
 impl Default for TransactionConfig {
     /// Kafka's.
     fn default() -> Self {
-        Self { timeout_ms_max: 900_000, id_expiration_ms: 7 * 24 * 3_600_000 }
+        Self { timeout_ms_max: 900_000, id_expiration_ms: 7 * 24 * 3_600_000, cleanup_interval_ms: 3_600_000 }
     }
 }
 
@@ -43,7 +43,6 @@ pub struct TransactionShard {
     loading: u64,
     timeouts_due_ms: TimestampMs,
     expiration_due_ms: TimestampMs,
-    cleanup_interval_ms: TimestampMs,
     is_expiry_suspended: bool,
     /// Its part of the broker's quota of transactional ids.
     ids: Option<Claim>,
@@ -60,7 +59,6 @@ impl TransactionShard {
             loading: 0,
             timeouts_due_ms: 0,
             expiration_due_ms: 0,
-            cleanup_interval_ms: EXPIRATION_CHECK_MS,
             is_expiry_suspended: false,
             ids: None,
             partitions: None,
@@ -73,14 +71,9 @@ impl TransactionShard {
         self.ids = Some(Claim::new(ids));
     }
 
-    /// Sets the longest time between two searches for expired ids.
-    pub fn set_cleanup_interval(&mut self, interval_ms: TimestampMs) {
-        self.cleanup_interval_ms = interval_ms;
-    }
-
     /// A short expiration is checked more often, so that lowering it makes room under the quota.
     fn expiration_check_ms(&self) -> TimestampMs {
-        self.config.id_expiration_ms.max(TIMEOUT_CHECK_MS).min(self.cleanup_interval_ms)
+        self.config.id_expiration_ms.max(TIMEOUT_CHECK_MS).min(self.config.cleanup_interval_ms)
     }
 
     pub fn transactions(&self) -> &Transactions {
@@ -305,9 +298,8 @@ mod tests {
         let (image, leader_epoch) = (MetadataImage::default(), LeaderEpoch(1));
         let context = Context { now_ms: 0, wall_ms: 0, image: &image, seed: 0, leader_epoch, batch_size_max: 0 };
         for (interval_ms, due_ms) in [(500, 500), (60_000, 10_000)] {
-            let config = TransactionConfig { id_expiration_ms: 10_000, ..Default::default() };
+            let config = TransactionConfig { id_expiration_ms: 10_000, cleanup_interval_ms: interval_ms, ..Default::default() };
             let mut shard = TransactionShard::new(Arc::new(config));
-            shard.set_cleanup_interval(interval_ms);
             shard.on_loaded(&context);
             assert_eq!(shard.next_deadline_ms(), Some(due_ms));
         }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::types::gather::Gather;
-use crate::types::settings::{self, EXPLICIT};
+use crate::types::settings;
 
 #[derive(Debug, Clone, Default)]
 pub struct StaticConfig {
@@ -14,21 +14,16 @@ pub struct StaticConfig {
 }
 
 impl StaticConfig {
-    /// Builds the static config from the map that `Config::texts` returns. That map includes defaults, so its entry
-    /// `EXPLICIT` names the keys that the operator set. Without that entry, all keys count as set.
-    pub fn new(texts: &BTreeMap<String, String>) -> Self {
-        let mut values = texts.clone();
-        let explicit = match values.remove(EXPLICIT) {
-            Some(keys) => keys.split(',').map(str::to_owned).gather(),
-            None => values.keys().cloned().gather(),
-        };
+    /// Takes the settings that the operator set. [`StaticConfig::derive`] adds the node's defaults.
+    pub fn new(given: &BTreeMap<String, String>) -> Self {
+        let (mut values, explicit) = (given.clone(), given.keys().cloned().gather());
         for (_, secret) in values.iter_mut().filter(|(key, _)| settings::is_secret(key)) {
             secret.clear();
         }
         Self { values, explicit }
     }
 
-    /// Records a default that is known only at start, such as a bound port.
+    /// Records a default of the node, unless `key` has a value that is not empty.
     pub fn derive(&mut self, key: &str, value: String) {
         if self.get(key).is_none_or(str::is_empty) {
             self.values.insert(key.to_owned(), value);

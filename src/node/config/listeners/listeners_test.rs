@@ -1,6 +1,7 @@
 //! Tests of listener and role settings as operators write them, including common mistakes.
 
 use super::*;
+use crate::config::Config;
 
 const COMBINED: &str = "process.roles=broker,controller;controller.listener.names=C;\
     controller.quorum.voters=1@127.0.0.1:2;listeners=A://127.0.0.1:1,C://127.0.0.1:2;\
@@ -17,7 +18,7 @@ fn config(settings: &str) -> Result<Config, String> {
 }
 
 fn load(settings: &str) -> Topology {
-    config(settings).unwrap().topology().unwrap()
+    config(settings).unwrap().listeners.topology
 }
 
 fn shown(listener: &NamedListener) -> String {
@@ -66,17 +67,6 @@ fn bare_addresses_and_defaults_keep_their_meaning() {
     assert_eq!(shown(local.client()), "PLAINTEXT 127.0.0.1:5 localhost:5");
     let old_kafka = load(&format!("{OPEN};broker.id=1;port=5;advertised.host.name=a"));
     assert_eq!(shown(old_kafka.client()), "PLAINTEXT :5 a:5");
-}
-
-#[test]
-fn fields_that_a_program_changes_take_precedence() {
-    let mut config = config("").unwrap();
-    (config.client.bind.port, config.peer.bind.port) = (5, 6);
-    let topology = config.topology().unwrap();
-    assert_eq!(
-        (&topology.client().addresses, &topology.peer().addresses),
-        (&config.client, &config.peer)
-    );
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::both;
 use crate::config::keys::ALLOW_UNENFORCED_ACLS;
-use crate::config::{Config, Problems, Topology};
+use crate::config::{Problems, Texts, Topology};
 use crate::security::acl::AclSettings;
 use crate::security::audit::Destination;
 
@@ -16,31 +16,30 @@ pub(crate) struct AccessSettings {
 }
 
 impl AccessSettings {
-    pub(super) fn read(config: &Config, topology: &Topology) -> Result<Self, Problems> {
-        let allows_unenforced = config.read(|reader| reader.boolean(ALLOW_UNENFORCED_ACLS));
+    pub(in crate::config) fn read(texts: &Texts, topology: &Topology) -> Result<Self, Problems> {
+        let allows_unenforced = texts.read(|reader| reader.boolean(ALLOW_UNENFORCED_ACLS));
         let ((authorizer, allows_unenforced), audit) =
-            both(both(config.authorizer(), allows_unenforced), config.audit(topology))?;
+            both(both(authorizer(texts), allows_unenforced), texts.audit(topology))?;
         Ok(Self { guards_acls: authorizer.is_none() && !allows_unenforced, authorizer, audit })
     }
 }
 
-impl Config {
-    /// Parses the authorizer's settings. `None` if the node has no authorizer.
-    pub(in crate::config) fn authorizer(&self) -> Result<Option<AclSettings>, Problems> {
-        AclSettings::parse(|key| self.texts.get(key).map(String::as_str))
-            .map_err(|problem| Problems(vec![problem]))
-    }
+/// Parses the authorizer's settings. `None` if the node has no authorizer.
+fn authorizer(texts: &Texts) -> Result<Option<AclSettings>, Problems> {
+    let all = texts.all();
+    AclSettings::parse(|key| all.get(key).map(String::as_str)).map_err(|problem| Problems(vec![problem]))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
 
     fn load(class: &str, key: &str, value: &str) -> Result<Option<AclSettings>, String> {
         crate::security::acl::settings::fuzz(value.as_bytes());
         let set = [("node.id", "1"), ("authorizer.class.name", class), (key, value)];
         let config = Config::load(None, &set.map(|(key, value)| (key.into(), value.into())));
-        config.map(|it| it.authorizer().unwrap()).map_err(|problems| problems.to_string())
+        config.map(|it| it.access.authorizer).map_err(|problems| problems.to_string())
     }
 
     const STANDARD: &str = AclSettings::STANDARD_CLASS;

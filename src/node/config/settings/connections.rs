@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::config::keys::CONNECTIONS;
 use crate::config::tls::ADMIN;
-use crate::config::{Config, Topology};
+use crate::config::{Texts, Topology};
 use crate::net::{ConnectionLimits, listener_prefix};
 use crate::types::listener::ListenerName;
 
@@ -17,11 +17,11 @@ pub(crate) struct ConnectionSettings {
 }
 
 impl ConnectionSettings {
-    pub(super) fn read(config: &Config, topology: &Topology) -> Result<Self, String> {
-        let mut statics = config.texts.clone();
+    pub(super) fn read(texts: &Texts, topology: &Topology, connections_max: usize) -> Result<Self, String> {
+        let mut statics = texts.all();
         statics.retain(|key, _| key.contains("max.connection"));
-        // A program may have changed the public field after loading.
-        statics.insert(CONNECTIONS.to_owned(), config.connections_max.to_string());
+        // The given value may be above the highest usable one.
+        statics.insert(CONNECTIONS.to_owned(), connections_max.to_string());
         let clients: Vec<_> = topology.clients.iter().map(|it| it.name.clone()).collect();
         let others = topology.peers.iter().map(|it| it.name.as_str()).chain([ADMIN]);
         for name in others.filter(|name| clients.iter().all(|client| client.as_str() != *name)) {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::config::initial_users::Hasher;
 use crate::config::keys::{LOGIN_TIMEOUT, OIDC_LIFETIME};
 use crate::config::{INT_MAX, Reader};
 use crate::metadata::security::SecretBytes;
@@ -20,12 +19,12 @@ pub(crate) struct LoginSettings {
 }
 
 impl LoginSettings {
-    pub(super) fn read(reader: &mut Reader<'_>, hash: Hasher) -> Self {
+    pub(in crate::config) fn read(reader: &mut Reader<'_>) -> Self {
         // Each SASL listener reads it with its own prefix. This check also covers a node without one.
         reader.number::<i32>(LOGIN_TIMEOUT, 1..=INT_MAX);
         // The same for the console's login, which checks the range.
         reader.number::<i64>(OIDC_LIFETIME, 1..=i64::MAX);
-        Self { tokens: tokens(reader), users: InitialUsers(reader.initial_users(hash).into()) }
+        Self { tokens: tokens(reader), users: InitialUsers(reader.initial_users().into()) }
     }
 }
 

@@ -2,12 +2,26 @@
 
 use std::time::Duration;
 
+use super::sizing;
 use crate::config::keys::*;
 use crate::config::{INT_MAX, Reader};
 use crate::security::quota::{QuotaSettings, Windows};
 
+/// Kafka's names for who serves consumers.
+const RACK_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
+
 #[derive(Debug)]
 pub(crate) struct RequestSettings {
+    pub(crate) request_size_max: usize,
+    /// The limit on the queued requests of all clients together, in bytes.
+    pub(crate) requests_size_max: usize,
+    pub(crate) connections_max: usize,
+    pub(crate) connection_idle_max: Duration,
+    pub(crate) fetch_bytes_max: usize,
+    pub(crate) fetch_sessions_max: usize,
+    /// Consumers read from a replica in their rack.
+    pub(crate) nearest_replicas: bool,
     pub(crate) delete_topic_enable: bool,
     /// The most partitions in one DescribeTopicPartitions response.
     pub(crate) partitions_per_page_max: usize,
@@ -15,7 +29,7 @@ pub(crate) struct RequestSettings {
 }
 
 impl RequestSettings {
-    pub(super) fn read(reader: &mut Reader<'_>) -> Self {
+    pub(in crate::config) fn read(reader: &mut Reader<'_>) -> Self {
         let mut windows = |count, size| Windows {
             count: reader.clamped(count, 1, 1..=100_000),
             size: Duration::from_secs(reader.clamped(size, 1, 1..=86_400)),
@@ -25,6 +39,13 @@ impl RequestSettings {
             mutations: windows(MUTATION_WINDOWS, MUTATION_WINDOW_SIZE),
         };
         Self {
+            request_size_max: reader.number(REQUEST_SIZE, 1024..=INT_MAX),
+            requests_size_max: requests_size_max(reader),
+            connections_max: reader.clamped(CONNECTIONS, 1, 1..=1_000_000),
+            connection_idle_max: connection_idle_max(reader),
+            fetch_bytes_max: reader.number(FETCH_BYTES, 1024..=INT_MAX),
+            fetch_sessions_max: reader.clamped(FETCH_SESSIONS, 0, 0..=1_000_000),
+            nearest_replicas: nearest_replicas(reader),
             delete_topic_enable: reader.boolean(DELETE_TOPICS),
             partitions_per_page_max: reader.number(PARTITIONS_PER_RESPONSE, 1..=INT_MAX),
             quotas,
@@ -32,16 +53,43 @@ impl RequestSettings {
     }
 }
 
+/// A value of 0 or less selects the default limit, because Kafka also keeps its queue bounded at -1, by a count of
+/// requests.
+fn requests_size_max(reader: &mut Reader<'_>) -> usize {
+    if reader.text(REQUESTS_SIZE).parse::<i64>().is_ok_and(|bytes| bytes <= 0) {
+        let memory = reader.text(MEMORY).parse().unwrap_or(0);
+        return usize::try_from(sizing::derived(REQUESTS_SIZE, memory)).unwrap_or(usize::MAX);
+    }
+    reader.clamped(REQUESTS_SIZE, 1, 1 << 20..=i64::from(u32::MAX))
+}
+
+/// A negative value means no limit, as in Kafka.
+fn connection_idle_max(reader: &mut Reader<'_>) -> Duration {
+    if reader.text(CONNECTIONS_IDLE).parse::<i64>().is_ok_and(i64::is_negative) {
+        return Duration::from_millis(INT_MAX.unsigned_abs());
+    }
+    reader.duration(CONNECTIONS_IDLE)
+}
+
+fn nearest_replicas(reader: &mut Reader<'_>) -> bool {
+    let selector = reader.text(REPLICA_SELECTOR);
+    if !["", LEADER_SELECTOR, RACK_SELECTOR].contains(&selector) {
+        let problem = format!("{REPLICA_SELECTOR}={selector}: expected {RACK_SELECTOR} or {LEADER_SELECTOR}");
+        reader.problems.push(problem);
+    }
+    selector == RACK_SELECTOR
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Config, Settings};
+    use crate::config::Config;
 
     fn load(settings: &[(&str, &str)]) -> Result<QuotaSettings, String> {
         let settings = settings.iter().chain(&[("node.id", "1")]);
         let settings: Vec<_> = settings.map(|it| (it.0.to_owned(), it.1.to_owned())).collect();
         let config = Config::load(None, &settings).map_err(|it| it.to_string())?;
-        Ok(Settings::of(&config).unwrap().requests.quotas)
+        Ok(config.requests.quotas)
     }
 
     #[test]

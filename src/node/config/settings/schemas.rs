@@ -8,7 +8,7 @@ use crate::config::keys::{REGISTRY_LEVEL, REGISTRY_TAKEOVER, REGISTRY_TOKEN, REG
 use crate::schema::RegistrySettings;
 use crate::types::settings::check_resolved;
 
-pub(super) fn read(reader: &mut Reader<'_>) -> Option<RegistrySettings> {
+pub(in crate::config) fn read(reader: &mut Reader<'_>) -> Option<RegistrySettings> {
     // These two take effect through the broker's registration.
     reader.boolean(REGISTRY_TAKEOVER);
     let level = reader.text(REGISTRY_LEVEL);
@@ -37,7 +37,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Option<RegistrySettings> {
 mod tests {
     use super::*;
     use crate::config::keys::{NODE_ID, REGISTRY_URL};
-    use crate::config::{Config, Settings};
+    use crate::config::Config;
 
     fn load(url: &str, key: &str, value: &str) -> Result<Config, String> {
         let set = [(NODE_ID, "1"), (REGISTRY_URL, url), (key, value)];
@@ -49,7 +49,7 @@ mod tests {
     fn secrets_appear_neither_in_settings_nor_in_errors() {
         for key in [REGISTRY_USER, REGISTRY_TOKEN, "schema.registry.ssl.key.password"] {
             let config = load("http://localhost", key, "a:hunter2").unwrap();
-            let shown = format!("{config:?} {:?}", Settings::of(&config).unwrap().schemas.unwrap());
+            let shown = format!("{config:?} {:?}", config.schemas.as_ref().unwrap());
             assert!(shown.contains("http://localhost") && !shown.contains("hunter2"), "{shown}");
         }
         for (url, key, value, mentions) in [

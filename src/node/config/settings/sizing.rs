@@ -72,7 +72,7 @@ pub(in crate::config) fn derived(name: &str, memory: u64) -> u64 {
 
 impl Sizing {
     /// Reads the sizing settings. [`fill_defaults`] must have run first.
-    pub(super) fn read(reader: &mut Reader<'_>) -> Self {
+    pub(in crate::config) fn read(reader: &mut Reader<'_>) -> Self {
         let partitions_max = reader.number(MAX_PARTITIONS, 1..=partition_limit::HIGHEST.into());
         let mut quota = |key| Quota::new(key, reader.number(key, 1..=i64::MAX));
         let quotas = Quotas {
@@ -96,7 +96,7 @@ impl Sizing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Config, Problems, Settings};
+    use crate::config::{Config, Problems};
 
     fn load(set: &[(&str, &str)]) -> Result<Config, Problems> {
         let set = set.iter().chain(&[(NODE_ID, "1")]);
@@ -106,8 +106,8 @@ mod tests {
     #[test]
     fn budgets_follow_memory_unless_they_are_set() {
         let config = load(&[(MEMORY, "536870912"), (MAX_GROUPS, "7")]).unwrap();
-        assert_eq!((config.requests_size_max, config.compaction.memory_max), (64 << 20, 32 << 20));
-        let quotas = Settings::of(&config).unwrap().sizing.quotas;
+        assert_eq!((config.requests.requests_size_max, config.broker.compaction.memory_max), (64 << 20, 32 << 20));
+        let quotas = config.sizing.quotas;
         assert_eq!((quotas.partitions_max, quotas.groups.max), (32_768, 7));
     }
 
@@ -123,7 +123,7 @@ mod tests {
     fn from_two_gibibytes_budgets_have_their_listed_defaults() {
         let config = load(&[(MEMORY, "2147483648")]).unwrap();
         for key in KEYS.iter().filter(|key| !key.default.is_empty()) {
-            assert_eq!(config.texts[key.name], key.default, "{}", key.name);
+            assert_eq!(config.texts.all()[key.name], key.default, "{}", key.name);
         }
     }
 
@@ -149,7 +149,7 @@ mod tests {
             std::fs::write(file.path(), lines.join(ending)).unwrap();
             let config = Config::load(Some(file.path()), &[]).unwrap();
             assert_eq!(
-                Settings::of(&config).unwrap().sizing.quotas.partitions_max,
+                config.sizing.quotas.partitions_max,
                 12,
                 "{ending:?}"
             );

@@ -9,7 +9,7 @@ mod kind;
 mod reader;
 
 use crate::types::gather::Gather;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 pub use self::kind::Kind;
@@ -194,15 +194,6 @@ pub fn check_resolved(secret: &str) -> Result<(), &'static str> {
         true => Err("is a placeholder that names no provider in config.providers"),
         false => Ok(()),
     }
-}
-
-/// The special key in a node's settings map whose value lists, comma-separated, the keys that the operator set.
-pub const EXPLICIT: &str = "explicit.keys";
-
-/// Returns the entries of a node's settings map that the operator set explicitly.
-pub fn explicit(texts: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let keys = texts.get(EXPLICIT).into_iter().flat_map(|keys| keys.split(','));
-    keys.filter_map(|key| Some((key.to_owned(), texts.get(key)?.clone()))).gather()
 }
 
 /// Returns true if `text` matches `pattern`, in which each `*` matches any text.

@@ -3,14 +3,14 @@
 //! Invariant: a method that cannot parse a value records a problem that names the key and the value. It then returns a
 //! placeholder, so that all problems are found in one pass; the caller must discard the result if there are any.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
 use super::keys::KEYS;
-use super::{EXPLICIT, Kind, find};
+use super::{Kind, find};
 use crate::types::gather::Gather;
 
 pub const INT_MAX: i64 = i32::MAX as i64;
@@ -26,19 +26,9 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Creates a reader for a node's settings map. An entry counts as explicitly given if [`EXPLICIT`] lists it, if it
-    /// differs from its default, or if the map has no such list.
+    /// Creates a reader that treats every entry of `texts` as given.
     pub fn new(texts: &'a BTreeMap<String, String>) -> Self {
-        let mut set = BTreeMap::new();
-        set.extend(texts.iter().map(|(key, value)| (key.as_str(), value.as_str())));
-        if let Some(listed) = set.remove(EXPLICIT) {
-            let listed: BTreeSet<&str> = listed.split(',').gather();
-            for key in KEYS.iter().filter(|key| !listed.contains(key.name)) {
-                if set.get(key.name) == Some(&key.default) {
-                    set.remove(key.name);
-                }
-            }
-        }
+        let set = texts.iter().map(|(key, value)| (key.as_str(), value.as_str())).gather();
         Self { set, problems: Vec::new(), adjustments: Vec::new() }
     }
 

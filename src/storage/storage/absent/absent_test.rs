@@ -14,6 +14,7 @@ use crate::metadata::config::{Durability, TopicConfig};
 use crate::metadata::test_support::{image_with_brokers, nodes, partition};
 use crate::metadata::tier::Tier;
 use crate::record::Compression;
+use crate::storage::Opener;
 use crate::storage::tests::test_support::{TOPIC_ID, append, batch, name, wait_until};
 use crate::storage::{KnownTier, LogDirs, OnDurable, PartitionLog, StorageConfig, TierState};
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, TopicIdPartition};
@@ -27,7 +28,7 @@ fn config(root: &Path, names: &[&str]) -> StorageConfig {
 
 fn open_with(config: &StorageConfig) -> LogDirs {
     let on_durable: OnDurable = Arc::new(|_| {});
-    LogDirs::open_for_broker(config, &on_durable, true, 0).unwrap().0
+    LogDirs::open(StorageConfig { opener: Opener::Broker { kept_page_cache: true }, ..config.clone() }, on_durable).unwrap().0
 }
 
 fn open(root: &Path, names: &[&str]) -> LogDirs {

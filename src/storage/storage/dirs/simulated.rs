@@ -6,19 +6,9 @@ use std::time::Duration;
 use super::{LogDirs, OnDurable, RecoveredLogs};
 use crate::storage::start::OpenedDir;
 use crate::storage::syncer::steps::Steps;
-use crate::storage::{Result, StorageConfig, compaction, flusher, housekeeper};
+use crate::storage::{compaction, flusher, housekeeper};
 
 impl LogDirs {
-    /// Opens the log directories as a broker does, but with a small journal.
-    pub fn open_simulated(
-        config: &StorageConfig,
-        kept_page_cache: bool,
-    ) -> Result<(Self, RecoveredLogs)> {
-        let on_durable: OnDurable = Arc::new(|_| {});
-        // Small enough to wrap around, and to be full at times.
-        Self::open_for_broker(config, &on_durable, kept_page_cache, 256 << 10)
-    }
-
     /// Runs one round of the flusher and syncer threads of all log directories.
     pub fn flush(&self, on_durable: &OnDurable) {
         self.commit_journals(on_durable);

@@ -40,7 +40,7 @@ fn open(root: &Path, size: u64, kept: bool, on_durable: &OnDurable) -> (LogDirs,
         compaction: without_thread(),
         ..StorageConfig::test_min(root, Durability::Fsync)
     };
-    LogDirs::open_as(Opener::Broker { kept_page_cache: kept }, &config, on_durable, size).unwrap()
+    LogDirs::open(StorageConfig { opener: Opener::Broker { kept_page_cache: kept }, journal_bytes: size, ..config }, on_durable.clone()).unwrap()
 }
 
 fn reopen(root: &Path) -> (LogDirs, RecoveredLogs) {

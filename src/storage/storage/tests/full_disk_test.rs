@@ -10,6 +10,7 @@ use super::test_support::{
 };
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::Compression;
+use crate::storage::Opener;
 use crate::storage::fs::tape::{Crash, Tape};
 use crate::storage::{LogDirs, OnDurable, PartitionLog, StorageConfig};
 
@@ -112,7 +113,7 @@ fn reopen(path: &Path, crash: Crash) -> (LogDirs, Vec<Arc<PartitionLog>>) {
     }
     let on_durable: OnDurable = Arc::new(|_| {});
     let config = StorageConfig::test_min(path, Durability::Fsync);
-    LogDirs::open_for_broker(&config, &on_durable, false, 0).unwrap()
+    LogDirs::open(StorageConfig { opener: Opener::Broker { kept_page_cache: false }, ..config }, on_durable).unwrap()
 }
 
 #[test]

@@ -25,7 +25,7 @@ fn open(root: &Path, durability: Durability, kept_page_cache: bool) -> (LogDirs,
     let on_durable: OnDurable = Arc::new(|_| {});
     let config = StorageConfig::test_min(root, durability);
     let opened =
-        LogDirs::open_as(Opener::Broker { kept_page_cache }, &config, &on_durable, JOURNAL)
+        LogDirs::open(StorageConfig { opener: Opener::Broker { kept_page_cache }, journal_bytes: JOURNAL, ..config }, on_durable)
             .unwrap();
     assert_eq!(opened.0.offline().len(), 0);
     opened

@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use super::test_support::{TOPIC_ID, cases, name, read_all, wait_until};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::{Compression, assign_offset, batches};
+use crate::storage::Opener;
 use crate::storage::compaction::testing::{
     Producer, append_raw, batch_of, compact, compacted, marker, settle, without_thread,
 };
@@ -62,7 +63,7 @@ pub(in crate::storage) fn try_open(
         ..StorageConfig::test_min(dirs[0], Durability::Fsync)
     };
     let on_durable: crate::storage::OnDurable = Arc::new(|_| {});
-    LogDirs::open_for_broker(&config, &on_durable, true, 0)
+    LogDirs::open(StorageConfig { opener: Opener::Broker { kept_page_cache: true }, ..config }, on_durable)
 }
 
 fn open(temp: &TempDir) -> (LogDirs, Arc<PartitionLog>) {

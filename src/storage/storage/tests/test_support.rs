@@ -69,12 +69,11 @@ impl Disk {
         let config = StorageConfig {
             retention_check_interval: self.retention_check_interval,
             recovery_threads: 2,
+            journal_bytes: self.journal_size,
             compaction: self.compaction.clone(),
             ..StorageConfig::test_min(self.path(), self.durability)
         };
-        let on_durable: crate::storage::OnDurable = Arc::new(|_| {});
-        let opener = crate::storage::start::Opener::Embedded;
-        let (dirs, logs) = LogDirs::open_as(opener, &config, &on_durable, self.journal_size)?;
+        let (dirs, logs) = LogDirs::open(config, Arc::new(|_| {}))?;
         self.dirs = Some(dirs);
         Ok(logs)
     }

@@ -13,7 +13,7 @@ use crate::storage::{LogDirs, OnDurable, PartitionLog, RecoveredLogs, StorageCon
 fn open(root: &Path) -> (LogDirs, RecoveredLogs) {
     let on_durable: OnDurable = Arc::new(|_| {});
     let config = StorageConfig::test_min(root, Durability::PageCache);
-    LogDirs::open_as(Opener::Broker { kept_page_cache: true }, &config, &on_durable, 0).unwrap()
+    LogDirs::open(StorageConfig { opener: Opener::Broker { kept_page_cache: true }, ..config }, on_durable).unwrap()
 }
 
 fn write(log: &PartitionLog, epoch: i32, records: usize) {
