@@ -90,8 +90,8 @@ fn fill(log: &PartitionLog) {
             builder.push(now_ms, Some(format!("key-{key:012}").as_bytes()), Some(&value), &[]);
         }
         let mut batch = builder.build();
-        let valid = log.validate(&mut batch, now_ms, Admission::default()).expect("a good batch");
-        log.append_as_leader(valid, LeaderEpoch(1)).expect("appended");
+        let valid = log.validate(&mut batch, now_ms, Admission::default(), None).expect("a good batch");
+        log.append_valid(valid, LeaderEpoch(1)).expect("appended");
     }
 }
 

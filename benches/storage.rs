@@ -75,7 +75,7 @@ fn validating() {
             let count = 500_000_000 / size;
             let before = cpu_seconds();
             for _ in 0..count {
-                validate(&mut batch, &rules).expect("valid");
+                validate(&mut batch, &rules, None).expect("valid");
             }
             format!("{} KiB: {:.2}", size >> 10, per_gb(before, count * size))
         });
@@ -102,8 +102,8 @@ fn appending() {
         let mut copy = batch.clone();
         for _ in 0..count {
             copy.copy_from_slice(&batch);
-            let valid = log.validate(&mut copy, 0, Admission::default()).expect("valid");
-            log.append_as_leader(valid, LeaderEpoch(1)).expect("appended");
+            let valid = log.validate(&mut copy, 0, Admission::default(), None).expect("valid");
+            log.append_valid(valid, LeaderEpoch(1)).expect("appended");
         }
         let ours = per_gb(before, count * batch.len());
         ratios.push(ours / bare);
@@ -173,9 +173,9 @@ fn grouped(path: &Path, batch: &[u8], partitions: usize) -> f64 {
                 let mut count = 0;
                 while start.elapsed() < SYNC_SECONDS {
                     let mut copy = batch.clone();
-                    let valid = log.validate(&mut copy, 0, Admission::default()).expect("valid");
+                    let valid = log.validate(&mut copy, 0, Admission::default(), None).expect("valid");
                     let end =
-                        log.append_as_leader(valid, LeaderEpoch(1)).expect("appended").last_offset;
+                        log.append_valid(valid, LeaderEpoch(1)).expect("appended").0.last_offset;
                     durable.mark_unchanged();
                     while log.durable_end_offset() <= end {
                         durable.changed().await.expect("the log lives");

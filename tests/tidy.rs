@@ -121,8 +121,7 @@ fn banned_calls(path: &str, text: &str) -> Findings {
 fn front_ends(path: &str, text: &str) -> Findings {
     const WORDS: &[&str] = &["Broker", "MetadataImage", ".image()", ".admin(", ".forward("];
     let is_front_end = path.starts_with("src/server/") || path.starts_with("src/admin/");
-    // `serve_clients` takes a broker, and wraps it in the service.
-    if !is_front_end || is_test(path) || path == "src/server/mod.rs" {
+    if !is_front_end || is_test(path) {
         return Vec::new();
     }
     let code = production(text);

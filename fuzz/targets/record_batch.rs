@@ -34,7 +34,7 @@ kontiki_fuzz::target!(DECOMPRESSED_SIZE_MAX + (64 << 20), |input| {
         timestamp_after_max_ms: i64::MAX,
         compression: (flags & 64 != 0).then(|| (codec, codec.default_level())),
     };
-    let accepted = validate(&mut batch, &rules).map(|valid| {
+    let accepted = validate(&mut batch, &rules, None).map(|valid| {
         if let Some(rewritten) = valid.rewritten {
             batch = rewritten;
         }

@@ -121,12 +121,6 @@ impl FrameReader {
         self.buffer = BytesMut::from(&self.buffer[..]);
     }
 
-    /// Waits until the next frame has begun, and says how many bytes it will take; `None` as for `read_frame`, which
-    /// then gives it. Cancel safe.
-    pub async fn next_size(&mut self) -> io::Result<Option<usize>> {
-        Ok(self.read_header().await?.as_ref().map(frame_size))
-    }
-
     /// The kind of the next frame, which stays unread.
     pub(super) async fn next_kind(&mut self) -> io::Result<Kind> {
         Ok(self.read_header().await?.ok_or(io::ErrorKind::UnexpectedEof)?.kind)

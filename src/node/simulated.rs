@@ -105,7 +105,14 @@ impl SimulatedNode {
             ..resources
         };
         let control = Arc::new(self.parts.quorum.clone());
-        let broker = Broker::start(self.config.broker.clone(), resources, self.identity.clone(), control, peers).await?;
+        let broker = Broker::start(
+            self.config.broker.clone(),
+            resources,
+            self.identity.clone(),
+            control,
+            peers,
+        )
+        .await?;
         broker.report_to(&self.parts.quorum);
         self.policy.monitor.iter().for_each(|it| it.set_broker(&broker));
         self.parts.broker.set(broker).expect("a node is served once");

@@ -77,8 +77,7 @@ impl Node {
         let listeners = Listeners::bind(config.topology().clone())?;
         let (endpoints, roles) = (listeners.endpoints(), listeners.topology.roles);
         let (directory, identity) = open_directory(config, roles)?;
-        let reconfigurer =
-            Reconfigurer::new(config)?;
+        let reconfigurer = Reconfigurer::new(config)?;
         let data_threads =
             if roles == Roles::Controller { 1 } else { reconfigurer.running_threads };
         log_start(&identity, &listeners.topology, &endpoints, config, data_threads);
@@ -88,12 +87,7 @@ impl Node {
         let data = data_runtime(data_threads, disk_watch.clone())?;
         let (stop, stopped) = watch::channel(false);
         let server_metrics = server::Metrics::default();
-        let server_config = server_config(
-            config,
-            &endpoints,
-            connections,
-            server_metrics.clone(),
-        );
+        let server_config = server_config(config, &endpoints, connections, server_metrics.clone());
         let routes = PeerRoutes::new(&config.listeners.peers, &listeners.topology, config);
         let authorizer = config.access.authorizer.clone().map(StandardAuthorizer::new);
         let started = control.handle().block_on(boxed_local(async {
@@ -379,7 +373,7 @@ impl Start<'_> {
             [(listener, front)].into_iter().chain(for_schemas.zip(Some(of_schemas)))
         {
             let acceptor = Acceptor::new("ADMIN", tokio::net::TcpListener::from_std(listener)?);
-            tokio::spawn(boxed(admin::serve_at_most(
+            tokio::spawn(boxed(admin::serve(
                 self.connections.admin,
                 acceptor.with_tls(listeners.tls.admin.clone()),
                 front,
@@ -420,8 +414,14 @@ impl Start<'_> {
             authorizer,
             acl_guard: self.policy.acl_guard.clone(),
         });
-        let broker =
-            Broker::start(self.config.broker.clone(), resources, self.identity.clone(), quorum, self.peers.clone()).await?;
+        let broker = Broker::start(
+            self.config.broker.clone(),
+            resources,
+            self.identity.clone(),
+            quorum,
+            self.peers.clone(),
+        )
+        .await?;
         broker.report_to(&parts.quorum);
         Ok(broker)
     }

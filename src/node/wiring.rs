@@ -87,7 +87,10 @@ pub(super) fn server_config(
     ServerConfig {
         admin: endpoints.admin.clone(),
         request_size_max: config.requests.request_size_max,
-        memory: server::SharedMemory::with_work(config.requests.requests_size_max, config.sizing.requests_memory),
+        memory: server::SharedMemory::with_work(
+            config.requests.requests_size_max,
+            config.sizing.requests_memory,
+        ),
         reply_memory: server::SharedMemory::new(config.requests.requests_size_max),
         connections_max: connections.clients,
         idle_max: config.requests.connection_idle_max,

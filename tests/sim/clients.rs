@@ -149,7 +149,7 @@ async fn produce(cluster: Cluster, id: TopicIdPartition, producer: u32) {
             let sent = cluster.at(leader, move |broker| async move {
                 let partition = broker.partition(id)?;
                 let deadline = time::now() + patience;
-                let outcome = partition.produce(bytes, -1, deadline, Admission::default());
+                let outcome = partition.produce(bytes, -1, deadline, Admission::default(), None);
                 match outcome {
                     ProduceOutcome::Done(result) => result.ok(),
                     ProduceOutcome::Wait(waiter) => waiter.await.ok(),
@@ -182,7 +182,7 @@ pub(crate) async fn write_alone(cluster: &Cluster, leader: NodeId, producer: u32
     let bytes = BytesMut::from(&batch.build()[..]);
     let patience = Duration::from_secs(1);
     let sent = cluster.at(leader, move |broker| async move {
-        drop(broker.partition(id)?.produce(bytes, 1, time::now() + patience, Admission::default()));
+        drop(broker.partition(id)?.produce(bytes, 1, time::now() + patience, Admission::default(), None));
         Some(())
     });
     timeout(patience, sent).await.ok()??

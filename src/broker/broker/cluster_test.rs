@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use super::testing::{Nodes, batch, rack, until};
 use super::{Broker, FetchPartition, FetchQuery, FetchedSlice};
+use crate::broker::ProduceQuery;
 use crate::controller::{ControllerReply, ControllerRequest, Reassignment, TopicSelector};
 use crate::metadata::config::Durability;
 use crate::protocol::ErrorCode;
@@ -130,7 +131,7 @@ async fn a_shutdown_moves_the_leaderships_first() {
         let values = nodes.values(*id).await;
         assert_eq!(values[0], "before");
     }
-    let refused = nodes.broker(stopped).produce(vec![(ids[0], batch("late"))], 1, LONG).await;
+    let refused = nodes.broker(stopped).produce(ProduceQuery::new(vec![(ids[0], batch("late"))], 1, LONG)).await;
     let refused = refused[0].as_ref().expect_err("nothing is served after the end");
     assert_eq!(refused.code, ErrorCode::NotLeaderOrFollower);
     nodes.kill(stopped);
@@ -171,7 +172,7 @@ async fn a_deleted_topic_is_gone_everywhere() {
     assert!(matches!(reply, ControllerReply::DeleteTopics { results, .. } if results[0].is_ok()));
     for broker in nodes.brokers() {
         assert!(broker.partition(id).is_none() && broker.image().topic("t").is_none());
-        let refused = broker.produce(vec![(id, batch("late"))], -1, LONG).await;
+        let refused = broker.produce(ProduceQuery::new(vec![(id, batch("late"))], -1, LONG)).await;
         let refused = refused[0].as_ref().expect_err("it is gone");
         assert_eq!(refused.code, ErrorCode::UnknownTopicId);
     }
@@ -198,7 +199,7 @@ fn read_from(partition: TopicIdPartition, fetch_offset: Offset) -> FetchQuery {
 }
 
 async fn fetch_one(broker: &Broker, query: FetchQuery) -> Result<FetchedSlice, ErrorCode> {
-    let result = broker.fetch(query).await.pop().expect("one result");
+    let result = broker.fetch(&query, &|_| true).await.pop().expect("one result");
     result.map_err(|error| error.code)
 }
 
@@ -299,7 +300,7 @@ async fn a_fetch_waits_for_the_next_record() {
     let id = first_of(nodes.create_topic(NodeId(1), "t", 1, 3).await);
     let query = read_from(id, 0);
     let leader = nodes.broker(nodes.leader(id)).clone();
-    let waiting = tokio::spawn(async move { leader.fetch(query).await });
+    let waiting = tokio::spawn(async move { leader.fetch(&query, &|_| true).await });
     nodes.produce(id, "x", -1).await.expect("acknowledged");
     let fetched = waiting.await.expect("no panic").pop().expect("one result").expect("readable");
     assert_eq!((fetched.high_watermark, fetched.slice.next_offset), (1, 1));
@@ -314,7 +315,7 @@ async fn a_fetch_that_may_not_read_more_does_not_wait_for_more() {
     nodes.produce(id, "y", -1).await.expect("acknowledged");
     let mut query = FetchQuery { bytes_min: 1 << 20, ..read_from(id, 0) };
     query.entries[0].bytes_max = 1;
-    let fetched = timeout(LONG / 4, nodes.broker(NodeId(1)).fetch(query)).await;
+    let fetched = timeout(LONG / 4, nodes.broker(NodeId(1)).fetch(&query, &|_| true)).await;
     let fetched = fetched.expect("at once").pop().expect("one result").expect("readable");
     assert_eq!((fetched.high_watermark, fetched.slice.next_offset), (2, 1));
 }
@@ -330,7 +331,7 @@ async fn a_fetch_that_is_woken_often_waits_once_at_each_partition() {
     let broker = nodes.broker(NodeId(1)).clone();
     let waiting = tokio::spawn({
         let broker = broker.clone();
-        async move { broker.fetch(query).await }
+        async move { broker.fetch(&query, &|_| true).await }
     });
     for _ in 0..100 {
         nodes.produce(busy, "x", -1).await.expect("acknowledged");

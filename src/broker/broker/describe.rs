@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{Broker, disk_watch};
 use crate::controller::Refusal;
 use crate::metadata::MetadataImage;
-use crate::metadata::config::{ConfigEntry, DescribedConfig};
+use crate::metadata::config::ConfigEntry;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::ConfigView;
 use crate::storage::{DescribedDir, MoveRefusal};
@@ -55,15 +55,6 @@ impl Broker {
                 ))
             }
         }
-    }
-
-    /// Every dynamic config of a resource, with all levels that have a value.
-    pub fn dynamic_configs(
-        &self,
-        resource: &ConfigResource,
-    ) -> Result<Vec<DescribedConfig>, Refusal> {
-        let of_node = |name: &str| self.static_config().explicit(name).map(str::to_owned);
-        Ok(self.image_with(resource)?.describe_configs(resource, self.node_id(), of_node))
     }
 
     /// Every config of a resource with its effective value; of this broker, also what it was started with.

@@ -86,7 +86,7 @@ pub use purgatory::{FetchWaiter, ProduceResult, ProduceWaiter};
 pub use quotas::Quotas;
 #[cfg(feature = "simulation")]
 pub use tier::simulated as simulated_tier;
-pub use serving::Search;
+pub use serving::{ProduceQuery, Search, WriteOrigin};
 pub use start::Error;
 pub use streams::outbox::Outbox;
 pub use transactions::{Enlisting, HangingSearch, HangingTransaction, TransactionProtocol};

@@ -36,76 +36,60 @@ const FETCH_WAIT_MAX: Duration = Duration::from_secs(60);
 type Attempt = (ProduceOutcome, Option<Box<Validator>>);
 type IsReachable<'a> = &'a (dyn Fn(&BrokerImage) -> bool + Sync);
 
+/// The batches of one produce request.
+#[derive(Debug)]
+pub struct ProduceQuery<'a> {
+    pub entries: Vec<(TopicIdPartition, BytesMut)>,
+    /// -1, 0 or 1.
+    pub acks: i16,
+    pub timeout: Duration,
+    /// The client for which the bytes are counted.
+    pub client: Option<&'a Client>,
+    pub origin: WriteOrigin,
+    /// The answer of the transaction's coordinator for each entry, if it was asked.
+    pub enlisting: Option<Enlisting>,
+}
+
+/// Where the batches of a produce request come from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WriteOrigin {
+    Producer,
+    /// The rollback of a cluster link. The other cluster has accepted its batches, so the schema registry's guards let
+    /// them pass.
+    Rollback,
+}
+
+impl ProduceQuery<'_> {
+    /// A producer's request that counts for no client, and about which no transaction coordinator was asked.
+    pub fn new(entries: Vec<(TopicIdPartition, BytesMut)>, acks: i16, timeout: Duration) -> Self {
+        Self { entries, acks, timeout, client: None, origin: WriteOrigin::Producer, enlisting: None }
+    }
+}
+
 impl Broker {
     /// Appends each batch to its partition before it returns; the future completes when all of them count as written
-    /// under `acks` (-1, 0 or 1), or have failed, or `timeout` has passed. Results are in the order of the entries.
+    /// under `acks`, or have failed, or `timeout` has passed. Results are in the order of the entries.
     pub fn produce(
         &self,
-        entries: Vec<(TopicIdPartition, BytesMut)>,
-        acks: i16,
-        timeout: Duration,
+        query: ProduceQuery<'_>,
     ) -> impl Future<Output = Vec<Result<Produced, PartitionError>>> + Send + 'static + use<> {
-        self.produce_as(None, entries, acks, timeout, false)
+        counted(self.work.outcomes.clone(), self.append_all(query))
     }
 
-    /// As [`Broker::produce`]. What a link's rollback returns was accepted by the other cluster, and passes the registry's guards.
-    pub fn produce_as(
-        &self,
-        client: Option<&Client>,
-        entries: Vec<(TopicIdPartition, BytesMut)>,
-        acks: i16,
-        timeout: Duration,
-        is_rollback: bool,
-    ) -> impl Future<Output = Vec<Result<Produced, PartitionError>>> + Send + 'static + use<> {
-        let admitted = |(id, batch)| (id, batch, Ok(Admission::default()));
-        counted(self.work.outcomes.clone(), self.append_all(client, entries.into_iter().map(admitted), acks, timeout, is_rollback))
-    }
-
-    /// As [`Broker::produce`], of batches that the coordinator of their transaction was asked about.
-    pub fn produce_enlisted(
-        &self,
-        entries: Vec<(TopicIdPartition, BytesMut)>,
-        enlisting: Enlisting,
-        acks: i16,
-        timeout: Duration,
-    ) -> impl Future<Output = Vec<Result<Produced, PartitionError>>> + Send + 'static + use<> {
-        self.produce_enlisted_as(None, entries, enlisting, acks, timeout)
-    }
-
-    /// As [`Broker::produce_enlisted`], and counts the bytes for `client`.
-    pub fn produce_enlisted_as(
-        &self,
-        client: Option<&Client>,
-        entries: Vec<(TopicIdPartition, BytesMut)>,
-        enlisting: Enlisting,
-        acks: i16,
-        timeout: Duration,
-    ) -> impl Future<Output = Vec<Result<Produced, PartitionError>>> + Send + 'static + use<> {
-        let admitted = |((id, batch), enlisted): (_, Result<_, _>)| {
-            (id, batch, enlisted.map(|guard| Admission { guard, ..Admission::default() }))
-        };
-        let entries = entries.into_iter().zip(enlisting).map(admitted);
-        counted(self.work.outcomes.clone(), self.append_all(client, entries, acks, timeout, false))
-    }
-
-    fn append_all(
-        &self,
-        client: Option<&Client>,
-        entries: impl Iterator<Item = (TopicIdPartition, BytesMut, Result<Admission, PartitionError>)>,
-        acks: i16,
-        timeout: Duration,
-        is_rollback: bool,
-    ) -> Vec<(TopicIdPartition, Attempt)> {
+    fn append_all(&self, query: ProduceQuery<'_>) -> Vec<(TopicIdPartition, Attempt)> {
+        let ProduceQuery { entries, acks, timeout, client, origin, enlisting } = query;
+        let mut guards = enlisting.unwrap_or_default().into_iter();
         let deadline = time::now() + timeout;
         let (mut writes, mut unseen) = (client.map(Client::writes), client);
-        let outcomes = entries.map(|(id, batch, admission)| {
+        let outcomes = entries.into_iter().map(|(id, batch)| {
             let size = batch.len() as u64;
             if let Some(client) = unseen.take() {
                 client.on_produce(acks, &batch);
             }
-            let (outcome, validator) = admission
-                .and_then(|admission| {
-                    let attempt = self.append(id, batch, acks, deadline, admission, is_rollback);
+            let (outcome, validator) = (guards.next().unwrap_or(Ok(None)))
+                .and_then(|guard| {
+                    let admission = Admission { guard, ..Admission::default() };
+                    let attempt = self.append(id, batch, acks, deadline, admission, origin);
                     if let Err(error) | Ok((ProduceOutcome::Done(Err(error)), _)) = &attempt {
                         self.work.outcomes.on_error(id, Access::Write, error);
                     }
@@ -201,8 +185,9 @@ impl Broker {
         acks: i16,
         deadline: std::time::Instant,
         admission: Admission,
-        is_rollback: bool,
+        origin: WriteOrigin,
     ) -> Result<Attempt, PartitionError> {
+        let is_rollback = origin == WriteOrigin::Rollback;
         if !matches!(acks, -1..=1) {
             let message = format!("acks must be -1, 0 or 1, not {acks}");
             return Err(PartitionError::new(ErrorCode::InvalidRequiredAcks, message));
@@ -220,7 +205,7 @@ impl Broker {
         let mut validator = if is_rollback { None } else { Validator::of(self, &partition, &batch)? };
         let mut check = validator.as_mut().map(|it| |ids: &SchemaIds| it.check(ids));
         let check = check.as_mut().map(|it| it as IdCheck<'_>);
-        let outcome = partition.produce_with(batch, acks, deadline, admission, check);
+        let outcome = partition.produce(batch, acks, deadline, admission, check);
         if !matches!(outcome, ProduceOutcome::Done(Err(_))) {
             self.metrics.workload.traffic(&partition).on_produced(size);
         }
@@ -229,12 +214,8 @@ impl Broker {
 
     /// Reads all entries; waits while they are fewer than `bytes_min` bytes, no more could be read and none is refused,
     /// until `wait` has passed. At least one batch is returned, if there is one, however large.
-    pub async fn fetch(&self, query: FetchQuery) -> Vec<Result<FetchedSlice, PartitionError>> {
-        self.fetch_for(&query, &|_| true).await
-    }
-
-    /// As [`Broker::fetch`]. Only a broker that the client can reach becomes its preferred read replica.
-    pub async fn fetch_for(
+    /// Only a broker that the client can reach becomes its preferred read replica.
+    pub async fn fetch(
         &self,
         query: &FetchQuery,
         is_reachable: IsReachable<'_>,

@@ -89,10 +89,16 @@ impl<'a> Wiring<'a> {
         let offline = Arc::new(Offline::new(logs.clone(), news));
         offline.warn_of_removed_directories(&resources.metadata_at_start, node_id);
         let lives = Arc::new(Lives::new(logs.online(), config.durability));
-        let publication = Arc::new(Publication::with_statics(node_id, config.statics_at(&resources.endpoints)));
+        let publication =
+            Arc::new(Publication::with_statics(node_id, config.statics_at(&resources.endpoints)));
         resources.metrics.observe_compaction(&logs);
         resources.metrics.journal.observe(&logs);
-        resources.metrics.observe(node_id, publication.clone(), logs.clone(), resources.quotas.clone());
+        resources.metrics.observe(
+            node_id,
+            publication.clone(),
+            logs.clone(),
+            resources.quotas.clone(),
+        );
         let visibility =
             Visibility { node_id, peers: peers.clone(), publication: publication.clone() };
         let markers = Arc::<Markers>::default();
@@ -126,7 +132,13 @@ impl<'a> Wiring<'a> {
             recent_writes: Arc::default(),
             coordinators: Arc::new(coordinators),
             links: Arc::new(Links::new(resources.make_connector)),
-            tiering: Tiering::new(config, &resources.data, &identity, control.clone(), publication.clone())?,
+            tiering: Tiering::new(
+                config,
+                &resources.data,
+                &identity,
+                control.clone(),
+                publication.clone(),
+            )?,
             config,
             resources,
             identity,

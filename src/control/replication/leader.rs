@@ -276,17 +276,8 @@ impl Leader {
     }
 
     /// A follower wants to be sent what it lacks. Its progress counts from now on, under the new session.
+    /// The log knows its leader epochs only from `local_start` on, because older records may be in the bucket.
     pub fn on_subscribe(
-        &mut self,
-        fetch: &FollowerFetch,
-        epoch_end: impl FnOnce(LeaderEpoch) -> Option<(LeaderEpoch, Offset)>,
-        context: Context<'_>,
-    ) -> Result<Effects, SubscribeRefusal> {
-        self.on_subscribe_from(self.ends.start, fetch, epoch_end, context)
-    }
-
-    /// For a log that knows its leader epochs only from `local_start` on, because older records are in the bucket.
-    pub fn on_subscribe_from(
         &mut self,
         local_start: Offset,
         fetch: &FollowerFetch,

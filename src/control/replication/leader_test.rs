@@ -84,7 +84,7 @@ impl Case {
             5 => Some((epoch, 10)),
             _ => None,
         };
-        self.event(|leader, context| leader.on_subscribe(&fetch, epoch_end, context))
+        self.event(|leader, context| leader.on_subscribe(leader.ends.start, &fetch, epoch_end, context))
     }
 
     fn subscribe(&mut self, node: i32, end: Offset) -> Effects {
@@ -289,7 +289,7 @@ fn a_new_subscription_does_not_vouch_for_records_that_were_not_compared() {
             last_fetched_epoch: LeaderEpoch(4),
         };
         let subscribed = case.event(|leader, context| {
-            leader.on_subscribe_from(6, &fetch, |epoch| Some((epoch, 10)), context)
+            leader.on_subscribe(6, &fetch, |epoch| Some((epoch, 10)), context)
         });
         assert_eq!(subscribed, Ok(effects), "slot {slot}");
     }

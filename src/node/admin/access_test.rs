@@ -38,7 +38,7 @@ fn secured(anonymous: Anonymous, remote_logins: bool) -> Front {
     };
     let node = FakeNode::new();
     *node.readiness.lock() = Err("waiting for node-2.test".to_owned());
-    Front { access: Arc::new(access), ..Front::from(&node.api()) }
+    Front { access: Arc::new(access), ..node.front() }
 }
 
 fn request(from: &str, path: &str, headers: &[(&str, &str)]) -> Request<Full<Bytes>> {
@@ -82,7 +82,7 @@ async fn with_sasl_alone_only_loopback_is_open() {
         }
     }
     assert_eq!(get(&front, REMOTE, "/v1/topic", &[]).await.0, 401);
-    let open = Front::from(&FakeNode::new().api());
+    let open = FakeNode::new().front();
     assert_eq!(get(&open, REMOTE, "/v1/topics", &[WRONG]).await.0, 200);
 }
 

@@ -13,7 +13,6 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -21,7 +20,7 @@ use super::handle::handle;
 use super::memory::Unsent;
 use super::problem::Problem;
 use super::route::Routes;
-use super::{AdminApi, Front};
+use super::Front;
 use crate::net::{self, Acceptor, Place, Places};
 use crate::types::log::debug;
 use crate::types::tasks::boxed;
@@ -41,13 +40,7 @@ const HEADERS_MAX: usize = 64;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves until `shutdown` turns true, then lets requests that run end.
-pub async fn serve(listener: TcpListener, api: AdminApi, shutdown: watch::Receiver<bool>) {
-    let api = Front::embedded(&api);
-    serve_at_most(CONNECTIONS_MAX, Acceptor::new("ADMIN", listener), api, shutdown).await;
-}
-
-/// As [`serve`], with another limit of connections.
-pub(crate) async fn serve_at_most(
+pub(crate) async fn serve(
     connections_max: usize,
     acceptor: Acceptor,
     api: Front,

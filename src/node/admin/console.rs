@@ -179,7 +179,7 @@ mod tests {
         request: hyper::http::request::Builder,
     ) -> Response<Full<Bytes>> {
         let access = Access { anonymous, ..Access::default() }.into();
-        let front = Front { access, ..Front::from(&FakeNode::new().api()) };
+        let front = Front { access, ..FakeNode::new().front() };
         handle(front, &Routes::new(), request.body(Full::<Bytes>::default()).unwrap()).await
     }
 

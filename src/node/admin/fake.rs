@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 
-use super::{AdminApi, Node};
+use super::{Front, Memory, Node};
 use crate::controller::{
     ControllerReply, ControllerRequest, CreatableTopic, CreatedTopic, DeletedTopic, Refusal,
 };
@@ -17,6 +17,7 @@ use crate::metadata::{
 use crate::net::BoxFuture;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{ConfigView, QuorumMember, QuorumStatus};
+use crate::service::{Policy, Service};
 use crate::types::{
     BrokerEpoch, ConfigResource, Endpoints, HostPort, LeaderEpoch, NodeId, PartitionEpoch, Uuid,
 };
@@ -41,8 +42,18 @@ impl FakeNode {
         })
     }
 
-    pub(super) fn api(self: &Arc<Self>) -> AdminApi {
-        AdminApi { node: self.clone(), registry: Arc::new(Registry::default()) }
+    pub(super) fn front(self: &Arc<Self>) -> Front {
+        Front {
+            service: Service::new(self.clone(), Policy::default()),
+            registry: Arc::new(Registry::default()),
+            access: Arc::default(),
+            brokers: None,
+            host: None,
+            is_registry: false,
+            api_runtime: None,
+            link_tasks: Arc::default(),
+            memory: Memory::default(),
+        }
     }
 }
 

@@ -7,11 +7,9 @@ use prometheus_client::registry::Registry;
 use tokio::runtime::Handle;
 
 use super::problem::Problem;
-use super::{Access, AdminApi, Memory, origin};
+use super::{Access, Memory, origin};
 use crate::cluster::BrokerAccess;
-use crate::net::Connector;
-use crate::service::{Policy, Service};
-use crate::types::listener::ListenerName;
+use crate::service::Service;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Front {
@@ -31,13 +29,6 @@ pub(crate) struct Front {
 }
 
 impl Front {
-    /// Creates the HTTP port's shared state for a program that embeds the admin API. It has no authorizer, and connects
-    /// to brokers in plaintext.
-    pub(super) fn embedded(api: &AdminApi) -> Self {
-        let brokers = BrokerAccess::new(Connector::of_client(), ListenerName::default());
-        Self { brokers: Some(brokers), ..api.into() }
-    }
-
     pub(super) fn check_origin(&self, headers: &HeaderMap) -> Result<(), Problem> {
         origin::check(headers, &self.access.host_names, |name| self.is_own_host(name))
     }
@@ -46,21 +37,5 @@ impl Front {
         self.host.as_ref().is_some_and(|host| host.eq_ignore_ascii_case(name))
             || self.access.host_names.iter().any(|host| host.eq_ignore_ascii_case(name))
             || self.service.is_cluster_host(name)
-    }
-}
-
-impl From<&AdminApi> for Front {
-    fn from(api: &AdminApi) -> Self {
-        Self {
-            service: Service::new(api.node.clone(), Policy::default()),
-            registry: api.registry.clone(),
-            access: Arc::default(),
-            brokers: None,
-            host: None,
-            is_registry: false,
-            api_runtime: None,
-            link_tasks: Arc::default(),
-            memory: Memory::default(),
-        }
     }
 }

@@ -28,7 +28,7 @@ use crate::types::tasks::boxed;
 
 /// Serves one request. Never fails: what goes wrong is a problem document.
 pub(super) async fn handle<B>(
-    front: impl Into<Front>,
+    front: Front,
     routes: &Routes,
     request: Request<B>,
 ) -> Response<Full<Bytes>>
@@ -37,7 +37,6 @@ where
     B::Data: Send,
     B::Error: Into<Box<dyn StdError + Send + Sync>>,
 {
-    let front: Front = front.into();
     if front.is_registry {
         return Box::pin(super::registry::handle(front, request)).await;
     }

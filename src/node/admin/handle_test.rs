@@ -44,7 +44,7 @@ async fn send(node: &Arc<FakeNode>, method: &str, path: &str, body: impl Into<By
         .header("content-type", "application/json")
         .body(Full::new(body.into()))
         .unwrap();
-    read(handle(&node.api(), &Routes::new(), request).await).await
+    read(handle(node.front(), &Routes::new(), request).await).await
 }
 
 async fn read(response: Response<Full<Bytes>>) -> Answer {
@@ -111,7 +111,7 @@ fn probes_are_answered_by_any_name() {
     let status = |path: &str| {
         let request = Request::get(path).header("host", "node-1.test:9292");
         let request = request.body(Full::new(Bytes::new())).unwrap();
-        runtime.block_on(handle(&node.api(), &Routes::new(), request)).status().as_u16()
+        runtime.block_on(handle(node.front(), &Routes::new(), request)).status().as_u16()
     };
     assert_eq!(["/healthz", "/readyz", "/v1/cluster"].map(status), [200, 200, 421]);
 }
@@ -256,7 +256,7 @@ fn a_body_of_another_type_is_refused() {
         .body(Full::new(Bytes::from_static(br#"{"name": "a"}"#)))
         .unwrap();
     let answer =
-        runtime.block_on(async { read(handle(&node.api(), &Routes::new(), request).await).await });
+        runtime.block_on(async { read(handle(node.front(), &Routes::new(), request).await).await });
     assert_eq!(answer.status, 415);
     assert!(node.asked.lock().is_empty());
 }
@@ -268,7 +268,8 @@ fn with_listener(test: impl FnOnce(std::net::SocketAddr)) {
     let (stop, shutdown) = watch::channel(false);
     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
     let address = listener.local_addr().unwrap();
-    let served = runtime.spawn(super::serve(listener, FakeNode::new().api(), shutdown));
+    let (acceptor, front) = (crate::net::Acceptor::new("ADMIN", listener), FakeNode::new().front());
+    let served = runtime.spawn(super::serve(super::CONNECTIONS_MAX, acceptor, front, shutdown));
     test(address);
     stop.send(true).unwrap();
     let ended =

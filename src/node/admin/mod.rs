@@ -57,16 +57,10 @@ mod handle_test;
 #[cfg(test)]
 mod permissions_test;
 
-use std::fmt;
-use std::sync::Arc;
-
-use prometheus_client::registry::Registry;
-
 pub(crate) use access::{Access, Anonymous};
 pub use body::BODY_SIZE_MAX;
-pub use connection::serve;
 pub use connection::CONNECTIONS_MAX;
-pub(crate) use connection::serve_at_most;
+pub(crate) use connection::serve;
 pub(crate) use front::Front;
 pub(crate) use logins::ConsoleLogins;
 pub(crate) use memory::Memory;
@@ -77,17 +71,4 @@ pub use crate::service::Node;
 #[cfg(test)]
 pub(crate) fn routes() -> impl Iterator<Item = String> {
     route::ROUTES.iter().map(|route| format!("{} {}", route.method, route.path))
-}
-
-/// What the API serves.
-#[derive(Clone)]
-pub struct AdminApi {
-    pub node: Arc<dyn Node>,
-    pub registry: Arc<Registry>,
-}
-
-impl fmt::Debug for AdminApi {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("AdminApi")
-    }
 }

@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn hosts_and_origins() {
         let access = Access { host_names: vec!["Alias.test".to_owned()], ..Access::default() };
-        let front = Front { access: access.into(), ..Front::from(&fake::FakeNode::new().api()) };
+        let front = Front { access: access.into(), ..fake::FakeNode::new().front() };
         let check = |host: &'static str, origin: Option<&'static str>| {
             let mut headers = HeaderMap::new();
             headers.insert(HOST, HeaderValue::from_static(host));

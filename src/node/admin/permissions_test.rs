@@ -78,8 +78,7 @@ async fn a_denied_caller_gets_nothing_from_any_route() {
     let node = FakeNode::new();
     let policy = Policy { authorizer: Some(Arc::new(DenyAll)), ..Policy::default() };
     let access = Arc::new(Access { remote_logins: true, ..Access::default() });
-    let front =
-        Front { service: Service::new(node.clone(), policy), access, ..Front::from(&node.api()) };
+    let front = Front { service: Service::new(node.clone(), policy), access, ..node.front() };
     for route in ROUTES {
         let expected = match route.operation {
             Operation::Health

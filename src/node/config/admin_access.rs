@@ -2,7 +2,7 @@
 
 use super::keys::*;
 use super::tls::strip_https;
-use super::{NodeSasl, Problems, Reader, Topology, Texts};
+use super::{NodeSasl, Problems, Reader, Texts, Topology};
 use crate::admin::{Access, Anonymous};
 
 const AUTHORIZER: &str = "authorizer.class.name";

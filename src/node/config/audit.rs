@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::keys::*;
-use super::{Problems, Topology, Texts};
+use super::{Problems, Texts, Topology};
 use crate::security::audit::{Destination, FileSettings};
 
 const FILE_SIZE_MIN: u64 = 64 << 10;

@@ -159,7 +159,8 @@ impl Config {
         let is_displaced = self.texts.is_set(DATA_DIR) && self.texts.is_set(METADATA_DIR);
         let data_dir = self.texts.explicit.get(DATA_DIR).filter(|_| is_displaced).map(Path::new);
         let own = self.metadata_dir().canonicalize().ok();
-        let mut homes = self.broker.log_dirs.iter().map(PathBuf::as_path).chain(data_dir).chain(default);
+        let mut homes =
+            self.broker.log_dirs.iter().map(PathBuf::as_path).chain(data_dir).chain(default);
         homes.find(|home| has_metadata(home) && home.join(META).canonicalize().ok() != own)
     }
 

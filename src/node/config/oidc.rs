@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::keys::*;
-use super::{NodeSasl, Problems, Topology, Texts};
+use super::{NodeSasl, Problems, Texts, Topology};
 use crate::admin::ConsoleLogins;
 use crate::security::node_principals::NodePrincipals;
 use crate::security::sasl::oauth::{self, AUDIENCE, JWKS_URL};
@@ -191,7 +191,9 @@ mod tests {
             assert!(load(settings).unwrap_err().contains(named), "{settings:?}");
         }
         let config = load(&[CONSOLE]).unwrap();
-        assert!(!format!("{config:?} {:?} {:?}", config.listeners, config.broker).contains("hunter2"));
+        assert!(
+            !format!("{config:?} {:?} {:?}", config.listeners, config.broker).contains("hunter2")
+        );
         assert_eq!(config.listeners.admin.anonymous, crate::admin::Anonymous::Nowhere);
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::keys::*;
 use super::listeners::Plaintext;
 use super::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM, NodeSasl};
-use super::{NamedListener, NodeTls, Problems, Topology, Texts};
+use super::{NamedListener, NodeTls, Problems, Texts, Topology};
 use crate::net::Dial;
 use crate::net::tls::Tls;
 use crate::security::node_principals::NodePrincipals;

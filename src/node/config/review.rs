@@ -93,7 +93,9 @@ impl Review {
                 review.warnings.extend(config.texts.group_warnings());
                 review.warnings.extend(config.adjustments.iter().cloned());
                 let set = config
-                    .texts.explicit.clone()
+                    .texts
+                    .explicit
+                    .clone()
                     .into_iter()
                     .map(|(key, value)| (key, ConfigOperation::Set(value)));
                 review.warnings.extend(

@@ -41,7 +41,10 @@ fn each_default_of_kafka_is_valid_alone_and_with_all_others() {
         all.push_str(&line);
     }
     let config = load(&all);
-    assert_eq!((config.broker.session_timeout, config.broker.creates_topics), (Duration::from_secs(9), true));
+    assert_eq!(
+        (config.broker.session_timeout, config.broker.creates_topics),
+        (Duration::from_secs(9), true)
+    );
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::keys::{INTER_BROKER_LISTENER, INTER_BROKER_PROTOCOL};
 use super::tls::ADMIN;
-use super::{Problems, Topology, Texts};
+use super::{Problems, Texts, Topology};
 use crate::net::listener_prefix;
 use crate::security::sasl::oauth::oidc::Provider;
 use crate::security::sasl::{
@@ -107,7 +107,11 @@ impl NodeSasl {
 
 impl Texts {
     /// Loads and validates the node's SASL settings. Reads the JAAS file, if one is used.
-    pub(super) fn sasl(&self, topology: &Topology, metadata_dir: &Path) -> Result<NodeSasl, Problems> {
+    pub(super) fn sasl(
+        &self,
+        topology: &Topology,
+        metadata_dir: &Path,
+    ) -> Result<NodeSasl, Problems> {
         let set = self.explicit.clone();
         let (mut sasl, mut problems) = (NodeSasl::default(), unused::problems(&set, topology));
         let served: BTreeMap<_, _> = topology
@@ -130,8 +134,10 @@ impl Texts {
         }
         sasl.provider = Provider::load(&self.all()).map_err(|it| problems.push(it)).ok().flatten();
         if problems.is_empty() {
-            problems
-                .extend(sasl.load_logins(&self.with_saved_renewal(metadata_dir, topology.roles), topology).err());
+            problems.extend(
+                sasl.load_logins(&self.with_saved_renewal(metadata_dir, topology.roles), topology)
+                    .err(),
+            );
         }
         sasl.notes = unused::notes(&set, &sasl, topology);
         sasl.notes.extend(super::oidc::notes(&set, &sasl, topology));

@@ -24,7 +24,11 @@ pub(crate) fn dynamic_threads(dynamic: &BTreeMap<String, String>) -> Option<usiz
 impl Texts {
     /// The operator's settings, overridden on a broker by the saved dynamic settings for renewing its Kerberos ticket
     /// or OAuth token.
-    pub(super) fn with_saved_renewal(&self, metadata_dir: &Path, roles: Roles) -> BTreeMap<String, String> {
+    pub(super) fn with_saved_renewal(
+        &self,
+        metadata_dir: &Path,
+        roles: Roles,
+    ) -> BTreeMap<String, String> {
         let mut set = self.explicit.clone();
         // A damaged copy is reported when the TLS stores are loaded.
         let saved = read(metadata_dir).into_iter().flatten();

@@ -49,7 +49,9 @@ pub fn check_start(config: &Config, warnings: &mut Vec<String>) -> Result<(), St
     warnings.extend(
         tls.all().filter_map(|it| Some(format!("{}; replace the key store", it.expiry()?.1))),
     );
-    warnings.extend([&tls.notes, &sasl.notes, &peers.notes, &topology.notes].into_iter().flatten().cloned());
+    warnings.extend(
+        [&tls.notes, &sasl.notes, &peers.notes, &topology.notes].into_iter().flatten().cloned(),
+    );
     warnings.extend(config.check_directories()?);
     warnings.extend(config.check_bucket_directory());
     config.check_owners()

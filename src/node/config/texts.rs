@@ -79,7 +79,8 @@ impl Texts {
     pub(super) fn described(&self, topology: &Topology, home: &Path) -> StaticConfig {
         let home = std::path::absolute(home).unwrap_or_else(|_| home.to_owned());
         let mut texts = self.with_addresses(topology);
-        texts.extend([DATA_DIR, METADATA_DIR].map(|it| (it.to_owned(), home.display().to_string())));
+        texts
+            .extend([DATA_DIR, METADATA_DIR].map(|it| (it.to_owned(), home.display().to_string())));
         let mut statics = StaticConfig::new(&self.explicit);
         for (key, value) in texts.into_iter().filter(|(key, _)| !self.is_set(key)) {
             statics.derive(&key, value);

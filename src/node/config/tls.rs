@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::keys::*;
-use super::{NamedListener, Problems, Topology, Texts, saved};
+use super::{NamedListener, Problems, Texts, Topology, saved};
 use crate::metadata::config::list_items;
 use crate::net::listener_prefix;
 use crate::net::tls::{Metrics, Settings, Tls, Usage, asks_for_tls};
@@ -54,7 +54,11 @@ impl NodeTls {
 impl Texts {
     /// Loads the node's TLS contexts. Key stores and trust stores that were set dynamically take precedence
     /// over the static ones.
-    pub(super) fn tls(&self, topology: &Topology, metadata_dir: &Path) -> Result<NodeTls, Problems> {
+    pub(super) fn tls(
+        &self,
+        topology: &Topology,
+        metadata_dir: &Path,
+    ) -> Result<NodeTls, Problems> {
         let set = self.explicit.clone();
         let brokers = broker_listener(&set, topology);
         let mut usages = BTreeMap::new();

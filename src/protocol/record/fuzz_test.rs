@@ -80,7 +80,7 @@ fn fuzz_validation() {
     fuzz(3_000, |random| {
         let mut bytes = damaged(random);
         let rules = rules(random);
-        let Ok(validated) = validate(&mut bytes, &rules) else { return };
+        let Ok(validated) = validate(&mut bytes, &rules, None) else { return };
         let mut bytes = validated.rewritten.unwrap_or(bytes);
         let (batch, rest) = Batch::split_first(&bytes).unwrap();
         batch.check_crc().unwrap();
@@ -91,7 +91,7 @@ fn fuzz_validation() {
         assert!(offsets.into_iter().eq(0..i64::from(batch.header.record_count)));
         if !rules.log_append_time {
             let before = bytes.clone();
-            let again = validate(&mut bytes, &rules).unwrap();
+            let again = validate(&mut bytes, &rules, None).unwrap();
             assert_eq!((bytes, again.rewritten), (before, None), "nothing is left to correct");
         }
     });

@@ -39,7 +39,7 @@ fn stored(plain: &[u8], compression: Compression, body: &[u8]) -> Result<Vec<u8>
     let mut header = BatchHeader::parse(plain).unwrap();
     header.set_compression(compression);
     header.write(&mut bytes);
-    let bytes = validate(&mut bytes, &RULES)?.rewritten.unwrap_or(bytes);
+    let bytes = validate(&mut bytes, &RULES, None)?.rewritten.unwrap_or(bytes);
     let (batch, _) = Batch::split_first(&bytes).unwrap();
     batch.check_crc().unwrap();
     Ok(batch.body().to_vec())

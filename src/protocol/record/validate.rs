@@ -44,12 +44,8 @@ pub struct Validated {
 const RECORD_ERRORS_MAX: usize = 1000;
 
 /// Checks the one batch in `bytes` and corrects its timestamp fields in place.
-pub fn validate(bytes: &mut [u8], rules: &ProduceRules) -> Result<Validated, Refusal> {
-    validate_with(bytes, rules, None)
-}
-
-/// As [`validate`], and checks schema ids in the same pass.
-pub fn validate_with(
+/// `ids` checks the schema ids of its records in the same pass.
+pub fn validate(
     bytes: &mut [u8],
     rules: &ProduceRules,
     ids: Option<IdCheck<'_>>,

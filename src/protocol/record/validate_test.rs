@@ -45,7 +45,7 @@ fn check(damage: impl FnOnce(&mut Vec<u8>), rules: ProduceRules) -> Result<Valid
     let mut bytes = good();
     damage(&mut bytes);
     seal(&mut bytes);
-    validate(&mut bytes, &rules).map_err(|refusal| refusal.code())
+    validate(&mut bytes, &rules, None).map_err(|refusal| refusal.code())
 }
 
 /// Offset deltas and values of what is to be appended.
@@ -62,7 +62,7 @@ fn appended(bytes: &[u8], validated: &Validated) -> Vec<(i64, Vec<u8>)> {
 #[test]
 fn a_good_batch_passes_unchanged() {
     let mut bytes = good();
-    let validated = validate(&mut bytes, &RULES).unwrap();
+    let validated = validate(&mut bytes, &RULES, None).unwrap();
     let header = validated.header;
     assert_eq!((header.record_count, header.max_timestamp_ms), (2, NOW + 5));
     assert_eq!((bytes, validated.rewritten), (good(), None));
@@ -110,7 +110,7 @@ fn each_rule_has_its_code() {
     assert_eq!(check(|_| (), small).map(|_| ()), Err(MessageTooLarge));
     let mut bytes = good();
     *bytes.last_mut().unwrap() ^= 1;
-    assert_eq!(validate(&mut bytes, &RULES).unwrap_err().code(), CorruptMessage);
+    assert_eq!(validate(&mut bytes, &RULES, None).unwrap_err().code(), CorruptMessage);
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn no_topic_takes_a_batch_that_cannot_be_replicated() {
     let length = i32::try_from(bytes.len() - LENGTH_OVERHEAD).unwrap();
     bytes[8..12].copy_from_slice(&length.to_be_bytes());
     let any = ProduceRules { size_max: u32::MAX, ..RULES };
-    let refusal = validate(&mut bytes, &any).unwrap_err();
+    let refusal = validate(&mut bytes, &any, None).unwrap_err();
     assert_eq!(refusal.code(), ErrorCode::MessageTooLarge, "{refusal}");
 }
 
@@ -149,7 +149,7 @@ fn a_header_whose_name_is_not_utf8_is_accepted_and_readable() {
         bytes[at] = 0xff;
         seal(&mut bytes);
         let rules = ProduceRules { compression: Some((compression, 1)), ..RULES };
-        let validated = validate(&mut bytes, &rules).unwrap();
+        let validated = validate(&mut bytes, &rules, None).unwrap();
         let bytes = validated.rewritten.unwrap_or(bytes);
         let batch = Batch::split_first(&bytes).unwrap().0;
         let records = records(&batch, 1 << 20).unwrap();
@@ -163,7 +163,7 @@ fn a_compacted_topic_needs_keys_and_a_bad_timestamp_wins() {
     let compacted = ProduceRules { compacted: true, ..RULES };
     for compression in Compression::ALL {
         let refusal = |records: &[(i64, Option<&[u8]>)]| {
-            validate(&mut batch(compression, records), &compacted).unwrap_err()
+            validate(&mut batch(compression, records), &compacted, None).unwrap_err()
         };
         let keyless = refusal(&[(NOW, Some(b"k")), (NOW, None)]);
         assert_eq!(keyless.code(), ErrorCode::InvalidRecord);
@@ -173,7 +173,7 @@ fn a_compacted_topic_needs_keys_and_a_bad_timestamp_wins() {
         assert_eq!(both.code(), ErrorCode::InvalidTimestamp);
         let named = both.into_record_errors();
         assert_eq!(named.iter().map(|error| error.index).collect::<Vec<_>>(), [0, 2]);
-        validate(&mut batch(compression, &[(NOW, Some(b""))]), &compacted).unwrap();
+        validate(&mut batch(compression, &[(NOW, Some(b""))]), &compacted, None).unwrap();
     }
 }
 
@@ -182,18 +182,18 @@ fn timestamps_are_corrected_or_set() {
     let mut bytes = good();
     bytes[35..43].copy_from_slice(&(NOW + 50).to_be_bytes());
     seal(&mut bytes);
-    validate(&mut bytes, &RULES).unwrap();
+    validate(&mut bytes, &RULES, None).unwrap();
     assert_eq!(bytes, good(), "the largest timestamp is that of the records");
 
     for compression in Compression::ALL {
         let append_time = ProduceRules { log_append_time: true, ..RULES };
         let mut bytes = batch(compression, &[(-7, None), (NOW * 2, None)]);
-        let header = validate(&mut bytes, &append_time).unwrap().header;
+        let header = validate(&mut bytes, &append_time, None).unwrap().header;
         assert!(header.is_log_append_time());
         assert_eq!(header.max_timestamp_ms, NOW);
         Batch::split_first(&bytes).unwrap().0.check_crc().unwrap();
     }
-    validate(&mut batch(Compression::None, &[(-1, None)]), &RULES).expect("-1 means no timestamp");
+    validate(&mut batch(Compression::None, &[(-1, None)]), &RULES, None).expect("-1 means no timestamp");
 }
 
 /// A record that no reader can take apart would stop every reader at its offset.
@@ -215,7 +215,7 @@ fn a_compressed_batch_is_opened() {
             let mut bytes = whole.clone();
             damage(&mut bytes);
             seal(&mut bytes);
-            validate(&mut bytes, &RULES).map(|_| ()).map_err(|refusal| refusal.code())
+            validate(&mut bytes, &RULES, None).map(|_| ()).map_err(|refusal| refusal.code())
         };
         assert_eq!(refused(&|_| ()), Ok(()));
         let garbage = |bytes: &mut Vec<u8>| bytes[HEADER_SIZE..].fill(0x5a);
@@ -230,7 +230,7 @@ fn a_compressed_batch_is_opened() {
         let mut bytes = whole.clone();
         bytes[35..43].copy_from_slice(&(NOW + 7).to_be_bytes());
         seal(&mut bytes);
-        assert_eq!(validate(&mut bytes, &RULES).unwrap().header.max_timestamp_ms, NOW);
+        assert_eq!(validate(&mut bytes, &RULES, None).unwrap().header.max_timestamp_ms, NOW);
         assert_eq!(bytes, whole);
     }
 }
@@ -245,9 +245,9 @@ fn a_record_may_be_larger_than_the_window_but_not_than_its_limit() {
         }
         let mut bytes = builder.build();
         let rules = ProduceRules { size_max: 10 << 20, record_size_max: 10 << 20, ..RULES };
-        assert!(validate(&mut bytes, &rules).is_ok(), "{compression:?}");
+        assert!(validate(&mut bytes, &rules, None).is_ok(), "{compression:?}");
         let small = ProduceRules { record_size_max: 300_000, ..rules };
-        let result = validate(&mut bytes, &small).map_err(Refusal::into_record_errors);
+        let result = validate(&mut bytes, &small, None).map_err(Refusal::into_record_errors);
         match compression {
             // As in Kafka, a limit of what is decompressed.
             Compression::None => assert!(result.is_ok()),
@@ -263,7 +263,7 @@ fn other_codecs_are_stored_as_the_topic_wants() {
             let mut bytes = batch(from, &[(NOW, Some(b"k")), (NOW + 3, None), (NOW + 1, None)]);
             let sent = bytes.clone();
             let rules = ProduceRules { compression: Some((to, to.default_level())), ..RULES };
-            let validated = validate(&mut bytes, &rules).unwrap();
+            let validated = validate(&mut bytes, &rules, None).unwrap();
             assert_eq!(validated.header.codec(), to as u8);
             assert_eq!(validated.rewritten.is_some(), from != to);
             assert_eq!(bytes, sent, "what came is not touched");
@@ -287,7 +287,7 @@ fn other_codecs_are_stored_as_the_topic_wants() {
         size_max: 1500,
         ..RULES
     };
-    let refusal = validate(&mut builder.build(), &uncompressed).unwrap_err();
+    let refusal = validate(&mut builder.build(), &uncompressed, None).unwrap_err();
     assert_eq!(refusal.code(), ErrorCode::MessageTooLarge, "when it is written anew");
 }
 
@@ -303,7 +303,7 @@ fn a_raw_snappy_block_stays_as_it_came() {
     header.write(&mut plain);
     let sent = plain.clone();
     let rules = ProduceRules { compression: Some((Compression::Snappy, 0)), ..RULES };
-    let validated = validate(&mut plain, &rules).unwrap();
+    let validated = validate(&mut plain, &rules, None).unwrap();
     assert_eq!((plain, validated.rewritten), (sent, None));
 }
 
@@ -329,7 +329,7 @@ fn judge(mut header: BatchHeader, compression: Compression, body: &[u8]) -> Resu
     header.set_compression(compression);
     header.write(&mut bytes);
     let rules = ProduceRules { size_max: 1 << 20, record_size_max: 1 << 20, ..RULES };
-    validate(&mut bytes, &rules).map(|_| ()).map_err(|refusal| refusal.code())
+    validate(&mut bytes, &rules, None).map(|_| ()).map_err(|refusal| refusal.code())
 }
 
 /// Java reads on until there is one.
@@ -402,7 +402,7 @@ fn gaps_between_offsets_are_closed() {
         (header.record_count, header.last_offset_delta) = (3, 2);
         header.set_compression(compression);
         header.write(&mut bytes);
-        let validated = validate(&mut bytes, &RULES).unwrap();
+        let validated = validate(&mut bytes, &RULES, None).unwrap();
         let expected = [(0, b"a".to_vec()), (1, b"b".to_vec()), (2, b"c".to_vec())];
         assert_eq!(appended(&bytes, &validated), expected, "{compression:?}");
         assert_eq!(validated.header.codec(), compression as u8);
@@ -441,7 +441,7 @@ fn bombs_take_little_memory() {
             header.set_compression(compression);
             header.write(&mut bytes);
             let rules = ProduceRules { size_max: u32::MAX, record_size_max: u32::MAX, ..RULES };
-            validate(&mut bytes, &rules).unwrap_err();
+            validate(&mut bytes, &rules, None).unwrap_err();
             decode::decompress(compression as u8, &bytes[HEADER_SIZE..], 64 << 20).unwrap_err();
         }
     }

@@ -19,7 +19,7 @@ const LARGE_SIZE: usize = 1 << 20;
 /// A connection keeps a buffer no larger than this for its next request: what it keeps, nobody counts.
 const KEPT_SIZE: usize = 64 << 10;
 
-/// `requests.memory.bytes` of a program that builds its own [`SharedMemory`].
+/// The size of the work memory of a [`SharedMemory`] that is made without one, as that for replies is.
 const WORK_SIZE_DEFAULT: usize = 1 << 30;
 
 /// Cheap to clone: all clones share the memory.

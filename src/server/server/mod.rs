@@ -20,20 +20,13 @@ mod request_latency;
 mod sasl_test;
 mod sniff;
 
-use std::sync::Arc;
 use std::time::Duration;
-
-use tokio::net::TcpListener;
-use tokio::sync::watch;
 
 pub use self::kafka::ControllerListener;
 pub use self::listener::ClientServer;
 pub use self::memory::SharedMemory;
 pub use self::memory::work::http_memory;
 pub use self::metrics::Metrics;
-use crate::broker::Broker;
-use crate::net::Acceptor;
-use crate::service::{BrokerService, Policy};
 use crate::types::HostPort;
 
 /// Why a connection was closed.
@@ -67,16 +60,4 @@ pub struct ServerConfig {
     /// "auto.create.topics.enable"
     pub auto_create_topics: bool,
     pub metrics: Metrics,
-}
-
-/// Serves clients until `shutdown` turns true, then lets open connections finish what they have started.
-pub async fn serve_clients(
-    listener: TcpListener,
-    broker: Arc<Broker>,
-    config: ServerConfig,
-    shutdown: watch::Receiver<bool>,
-) {
-    let server = ClientServer::new(config, shutdown);
-    server.open(BrokerService::new(broker, Policy::default()));
-    server.serve(Acceptor::new("PLAINTEXT", listener), None).await;
 }

@@ -134,10 +134,10 @@ impl BrokerService {
         let viewer = (!self.policy.allows_all()).then(|| (self.policy.clone(), context.clone()));
         let answer = shards.run(&group, move |shard, turn| {
             let Some((policy, context)) = viewer else {
-                return shard.consumer_heartbeat(&request, &member, turn);
+                return shard.consumer_heartbeat(&request, &member, RegexScope::All, turn);
             };
             let is_visible = |name: &str| policy.allows(&context, Describe, Resource::Topic(name));
-            shard.scoped_consumer_heartbeat(&request, &member, RegexScope::Own(&is_visible), turn)
+            shard.consumer_heartbeat(&request, &member, RegexScope::Own(&is_visible), turn)
         });
         let note =
             |it: &Refusal| self.policy.note_failed_join(&group, "group.consumer.max.size", it.code);

@@ -92,7 +92,7 @@ impl BrokerService {
         };
         shards
             .run_in_transaction(&group, guard, move |shard, turn| {
-                shard.commit_in_version(&request, producer, version, turn)
+                shard.commit_offsets(&request, producer, version, turn)
             })
             .await
     }

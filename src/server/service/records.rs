@@ -16,7 +16,10 @@ use super::metadata_view::broker_address;
 use super::usage::count_fetch;
 use super::{BrokerService, RequestContext, Resource};
 use crate::broker::usage::Client;
-use crate::broker::{FetchQuery, FetchedSlice, Search, TierQuery, TransactionProtocol, TrimResult};
+use crate::broker::{
+    FetchQuery, FetchedSlice, ProduceQuery, Search, TierQuery, TransactionProtocol, TrimResult,
+    WriteOrigin,
+};
 use crate::metadata::{BrokerImage, InternalTopic};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{ListedOffset, OffsetQuery, PartitionError, Produced};
@@ -59,13 +62,10 @@ impl BrokerService {
         // The client id only states the intent. The authority is that of an import, which is not checked either.
         let is_rollback = context.client_id().is_some_and(|it| it.as_str() == LINK_CLIENT_ID)
             && batches.iter().all(|it| self.authorize_partition(context, Alter, it.0).is_ok());
-        let produced = self.broker.produce_as(
-            context.client().map(Arc::as_ref),
-            batches,
-            acks,
-            timeout,
-            is_rollback,
-        );
+        let origin = if is_rollback { WriteOrigin::Rollback } else { WriteOrigin::Producer };
+        let client = context.client().map(Arc::as_ref);
+        let query = ProduceQuery { client, origin, ..ProduceQuery::new(batches, acks, timeout) };
+        let produced = self.broker.produce(query);
         produced.map(|results| denied.merge(results))
     }
 
@@ -85,13 +85,15 @@ impl BrokerService {
         let denied = self.remove_denied_batches(context, Some(&id), &mut batches);
         let (merge, client) = (|results| denied.merge(results), context.client().cloned());
         let Some(enlisting) = self.broker.enlist(id, &batches, protocol) else {
-            return TransactionalWrite::Appended(
-                self.broker.produce_as(client.as_deref(), batches, acks, timeout, false).map(merge),
-            );
+            let query = ProduceQuery::new(batches, acks, timeout);
+            let produced = self.broker.produce(ProduceQuery { client: client.as_deref(), ..query });
+            return TransactionalWrite::Appended(produced.map(merge));
         };
         let broker = self.broker.clone();
         let append = move |guards| {
-            broker.produce_enlisted_as(client.as_deref(), batches, guards, acks, timeout).map(merge)
+            let (client, enlisting) = (client.as_deref(), Some(guards));
+            let query = ProduceQuery::new(batches, acks, timeout);
+            broker.produce(ProduceQuery { client, enlisting, ..query }).map(merge)
         };
         TransactionalWrite::Enlisting(enlisting.map(append))
     }
@@ -150,7 +152,7 @@ impl BrokerService {
             query.wait = Duration::ZERO;
         }
         let is_reachable = |broker: &BrokerImage| broker_address(context, broker).is_some();
-        let mut results = self.broker.fetch_for(&query, &is_reachable).await;
+        let mut results = self.broker.fetch(&query, &is_reachable).await;
         // The client chooses how long a fetch waits, so the permission may have been revoked meanwhile.
         let (login, mut check) = (context.require_unrevoked(), self.partition_check(context, Read));
         for (entry, result) in query.entries.iter().zip(&mut results) {

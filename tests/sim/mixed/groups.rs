@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kontiki_broker::broker::Broker;
 use kontiki_control::coordinator::Producer;
 use kontiki_control::coordinator::group::Caller;
+use kontiki_control::coordinator::group::consumer::RegexScope;
 use kontiki_control::metadata::{InternalTopic, partition_of};
 use kontiki_protocol::protocol::ErrorCode;
 use kontiki_protocol::protocol::kafka::{
@@ -59,7 +60,7 @@ async fn store(
         producer = Some(of);
     }
     let stored = shards.run_in_transaction(&group, guard, move |shard, turn| {
-        shard.commit_offsets(&request, producer, turn)
+        shard.commit_offsets(&request, producer, None, turn)
     });
     check(stored.await?.topics[0].partitions[0].error_code)
 }
@@ -113,8 +114,9 @@ impl Cluster {
         let beat = move |broker: Arc<Broker>| async move {
             let caller = Caller { version: 1, client_id: "sim".into(), client_host: "/sim".into() };
             let (shards, group) = (&broker.coordinators().groups, sent.group_id.clone());
-            let answer = shards
-                .run(&group, move |shard, turn| shard.consumer_heartbeat(&sent, &caller, turn));
+            let answer = shards.run(&group, move |shard, turn| {
+                shard.consumer_heartbeat(&sent, &caller, RegexScope::All, turn)
+            });
             answer.await?.map_err(|refusal| refusal.code)
         };
         retry(async || self.at_coordinator(OFFSETS, &request.group_id, beat.clone()).await).await

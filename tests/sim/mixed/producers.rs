@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
-use kontiki_broker::broker::{Broker, TransactionProtocol};
+use kontiki_broker::broker::{Broker, ProduceQuery, TransactionProtocol};
 use kontiki_control::coordinator::Producer;
 use kontiki_control::metadata::InternalTopic;
 use kontiki_protocol::protocol::ErrorCode;
@@ -105,14 +104,9 @@ impl Cluster {
             let (client, size) =
                 (usage::connect(&broker, &entries[0].1), entries[0].1.len() as u64);
             let before = usage::bytes_in(&broker);
-            let written = match enlisted {
-                Some(enlisted) => broker
-                    .produce_enlisted_as(Some(&client), entries, enlisted, -1, REQUEST_TIMEOUT)
-                    .left_future(),
-                None => broker
-                    .produce_as(Some(&client), entries, -1, REQUEST_TIMEOUT, false)
-                    .right_future(),
-            };
+            let query = ProduceQuery::new(entries, -1, REQUEST_TIMEOUT);
+            let query = ProduceQuery { client: Some(&client), enlisting: enlisted, ..query };
+            let written = broker.produce(query);
             let counted = usage::bytes_in(&broker) - before;
             let result = written.await.remove(0);
             assert!(

@@ -15,7 +15,9 @@ use kontiki_control::metadata::Durability;
 use kontiki_protocol::types::simulation::{Group, World, mark, random, with_world};
 use kontiki_protocol::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use kontiki_storage::storage::tape::{Crash, Tape};
-use kontiki_storage::storage::{CompactionConfig, LogDirs, Opener, Owner, PartitionLog, StorageConfig};
+use kontiki_storage::storage::{
+    CompactionConfig, LogDirs, Opener, Owner, PartitionLog, StorageConfig,
+};
 
 use super::{Cluster, HOUSEKEEPING_MS, note};
 use crate::nemesis::{crash, pick};

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::coordinator::group::consumer::RegexScope;
 use crate::broker::Broker;
 use crate::broker::conditions::{Observations, kinds};
 use crate::broker::partition::Partition;
@@ -81,7 +82,7 @@ async fn commit_surely(nodes: &Nodes, offset: i64) -> NodeId {
         let request = commit(offset);
         let groups = &nodes.broker(node).coordinators().groups;
         let done = groups
-            .run(GROUP, move |shard, context| shard.commit_offsets(&request, None, context))
+            .run(GROUP, move |shard, context| shard.commit_offsets(&request, None, None, context))
             .await?;
         assert_eq!(done.topics[0].partitions[0].error_code, 0);
         Ok(node)
@@ -136,7 +137,7 @@ async fn what_is_too_much_for_one_batch_is_written_as_several() {
     *partitions = vec![partitions[0].clone(); BATCH_SIZE_MAX / 4096 + 1];
     let groups = &nodes.broker(coordinator).coordinators().groups;
     let done =
-        groups.run(GROUP, move |shard, context| shard.commit_offsets(&request, None, context));
+        groups.run(GROUP, move |shard, context| shard.commit_offsets(&request, None, None, context));
     let done = done.await.expect("written");
     assert!(done.topics[0].partitions.iter().all(|partition| partition.error_code == 0));
     assert_eq!(committed(&nodes).await, 7);
@@ -165,11 +166,11 @@ async fn what_no_segment_can_hold_is_refused_alone() {
     };
     let groups = &broker.coordinators().groups;
     let joined = groups.run(GROUP, move |shard, context| {
-        shard.consumer_heartbeat(&greedy, &Caller { version: 1, ..Caller::default() }, context)
+        shard.consumer_heartbeat(&greedy, &Caller { version: 1, ..Caller::default() }, RegexScope::All, context)
     });
     let request = commit(2);
     let beside =
-        groups.run(GROUP, move |shard, context| shard.commit_offsets(&request, None, context));
+        groups.run(GROUP, move |shard, context| shard.commit_offsets(&request, None, None, context));
     let refused = joined.await.expect("answered").expect_err("too much");
     assert_eq!(refused.code, ErrorCode::InvalidRequest);
     assert_eq!(beside.await.expect("written").topics[0].partitions[0].error_code, 0);
@@ -266,7 +267,7 @@ async fn commit_once(broker: &Broker, offset: i64) -> Result<(), ErrorCode> {
     let request = commit(offset);
     let groups = &broker.coordinators().groups;
     let done =
-        groups.run(GROUP, move |shard, context| shard.commit_offsets(&request, None, context));
+        groups.run(GROUP, move |shard, context| shard.commit_offsets(&request, None, None, context));
     done.await.map(|_| ())
 }
 

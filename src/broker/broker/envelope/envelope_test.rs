@@ -1,5 +1,5 @@
-//! Tests the versioned messages (envelopes) between brokers, on loopback. Uses three test-only messages: a request, a
-//! push from leader to follower, and a report from follower to leader.
+//! Tests the versioned messages (envelopes) between brokers, on loopback. Uses two test-only messages: a request, and a
+//! push from leader to follower.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::calls::PeerCall;
-use super::stream::{Push, Report, on_push, on_report, post};
+use super::stream::{Push, on_push, on_reply, post};
 use crate::broker::testing::{Nodes, until};
 use crate::broker::{Broker, NextStep, Outbox, Partition};
 use crate::codec::encode;
@@ -39,7 +39,7 @@ impl PeerCall for AskNodeId {
     }
 }
 
-/// A test message from a leader that asks a follower for its log end offset. If it holds 0, it ends the follower's
+/// A test message from a leader that makes a follower note its log end offset. If it holds 0, it ends the follower's
 /// replication of the partition instead.
 #[derive(Serialize, Deserialize)]
 pub(super) struct AskLogEnd(u8);
@@ -49,14 +49,17 @@ impl Message for AskLogEnd {
 }
 
 impl Push for AskLogEnd {
-    fn apply(self, partition: &Partition, _: u32) -> Result<Option<Sealed>, NextStep> {
-        match self.0 {
-            0 => Err(NextStep::SubscribeAgain),
-            token => Ok(Some(Sealed::new(&LogEndReport(token, partition.log().end_offset())))),
+    fn apply(self, partition: &Partition, slot: u32) -> Result<(), NextStep> {
+        if self.0 == 0 {
+            return Err(NextStep::SubscribeAgain);
         }
+        let report = LogEndReport(self.0, partition.log().end_offset());
+        RECEIVED.lock().push((partition.id(), slot, report));
+        Ok(())
     }
 }
 
+/// The token of an [`AskLogEnd`], and the log end offset of the follower that received it.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(super) struct LogEndReport(u8, Offset);
 
@@ -64,15 +67,9 @@ impl Message for LogEndReport {
     const SCHEMA: Schema = schema("LogEndReport", 60_000);
 }
 
-/// The test messages that partition leaders received from followers, each with the follower's id and its slot (the
-/// partition's number in the replication stream). All tests share the list; random topic ids keep them apart.
-static RECEIVED: Mutex<Vec<(TopicIdPartition, NodeId, u32, LogEndReport)>> = Mutex::new(Vec::new());
-
-impl Report for LogEndReport {
-    fn apply(self, partition: &Partition, follower: NodeId, slot: u32) {
-        RECEIVED.lock().push((partition.id(), follower, slot, self));
-    }
-}
+/// What followers noted, each with its partition and slot (the partition's number in the replication stream). All
+/// tests share the list; random topic ids keep them apart.
+static RECEIVED: Mutex<Vec<(TopicIdPartition, u32, LogEndReport)>> = Mutex::new(Vec::new());
 
 impl PeerCall for Unfinalized {
     type Reply = ();
@@ -122,13 +119,9 @@ impl Pair {
         self.leader.send_push(&self.nodes.controller.image(), self.follower_id, &AskLogEnd(token))
     }
 
-    fn report(&self, report: LogEndReport) -> Result<bool, Refusal> {
-        self.follower.send_report(&self.nodes.controller.image(), &report)
-    }
-
     async fn until_received(&self, slot: u32, report: LogEndReport) {
-        let expected = (self.leader.id(), self.follower_id, slot, report);
-        until("the leader has the report", || RECEIVED.lock().contains(&expected)).await;
+        let expected = (self.leader.id(), slot, report);
+        until("the follower has the push", || RECEIVED.lock().contains(&expected)).await;
     }
 
     /// Sends the encoded request `sealed` from broker 1 to broker 2, bypassing the sender's check that the cluster's
@@ -151,17 +144,14 @@ async fn a_call_is_answered_also_after_unreadable_ones() {
 }
 
 #[tokio::test]
-async fn pushes_answers_and_reports_cross_a_replica_stream() {
+async fn pushes_cross_a_replica_stream() {
     let pair = Pair::start().await;
     let slot = pair.slot().unwrap();
     assert_eq!(pair.push(7), Ok(true));
     pair.until_received(slot, LogEndReport(7, 1)).await;
-    assert_eq!(pair.report(LogEndReport(8, 42)), Ok(true));
-    pair.until_received(slot, LogEndReport(8, 42)).await;
 
     let image = pair.nodes.controller.image();
     assert_eq!(pair.leader.send_push(&image, NodeId(9), &AskLogEnd(1)), Ok(false));
-    assert_eq!(pair.leader.send_report(&image, &LogEndReport(1, 1)), Ok(false));
 
     assert_eq!(pair.push(0), Ok(true));
     until("the follower subscribes again", || pair.slot().is_some_and(|it| it != slot)).await;
@@ -185,18 +175,17 @@ async fn an_unreadable_envelope_gets_an_error_and_the_stream_survives() {
         on_push(&frame(&sealed), slot, &pair.follower, &replies);
         assert_error(&words);
     }
-    for (sealed, words) in unreadable(LogEndReport::SCHEMA) {
-        on_report(&frame(&sealed), slot, &pair.leader, &replies, pair.follower_id);
-        assert_error(&words);
-    }
+    let [(unknown, words), ..] = unreadable(AskLogEnd::SCHEMA);
+    on_reply(&frame(&unknown), slot, &pair.leader, &replies);
+    assert_error(&words);
 
-    // A new connection would have a new slot. By the third answer, each side has read the other's error frame.
-    let [(unknown, _), ..] = unreadable(AskLogEnd::SCHEMA);
+    // A new connection would have a new slot. Each record is acknowledged behind the frames that were posted before.
     post(&to_follower, slot, &unknown).unwrap();
     post(&to_leader, slot, &unknown).unwrap();
     for token in 1..=3 {
         assert_eq!(pair.push(token), Ok(true));
-        pair.until_received(slot, LogEndReport(token, 1)).await;
+        pair.until_received(slot, LogEndReport(token, token.into())).await;
+        pair.nodes.produce_surely(pair.leader.id(), "b").await;
     }
 }
 
@@ -208,7 +197,6 @@ async fn every_kind_is_refused_until_its_level_is_finalised() {
         broker.ask_peer(NodeId(2), &Unfinalized, LONG).await.unwrap().unwrap_err(),
         pair.call(&Sealed::new(&Unfinalized)).await.unwrap_err(),
         pair.leader.send_push(&image, pair.follower_id, &Unfinalized).unwrap_err(),
-        pair.follower.send_report(&image, &Unfinalized).unwrap_err(),
     ];
     for refusal in refusals {
         assert_eq!(refusal.code, ErrorCode::UnsupportedVersion);

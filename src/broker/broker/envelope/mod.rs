@@ -1,8 +1,6 @@
 //! Messages between brokers that are sent in envelopes, which tag a payload with its message type and version. New
 //! calls and new replica stream messages are added here.
 
-#![cfg_attr(not(test), expect(dead_code, reason = "reports have no user yet"))]
-
 pub(super) mod calls;
 #[cfg(test)]
 mod envelope_test;

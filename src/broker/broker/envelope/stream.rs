@@ -1,10 +1,10 @@
-//! Versioned control messages on a replica stream: *pushes* from leader to follower, and *reports* back.
+//! Versioned control messages on a replica stream: *pushes* from leader to follower.
 //!
 //! A message belongs to one subscription (a follower's replication of one partition). The subscription's number on the
 //! stream, its *slot*, is the frame's request id. A message describes a state, and is not acknowledged: it replaces an
 //! unsent message of its kind and slot, and is lost when the subscription ends or the leader has not accepted it yet.
 //! So a sender repeats it for each new subscription. A push arrives before the batches that are read after it was
-//! queued, and may overtake earlier ones. Reports are not ordered with acks.
+//! queued, and may overtake earlier ones.
 //!
 //! Only the sender checks that the cluster's format level allows a message. The receiver's metadata may be behind, and
 //! the sender would not retry.
@@ -37,38 +37,17 @@ const PUSHES: Registry<PushHandler> = Registry::new(&[
     push::<super::envelope_test::AskLogEnd>(),
 ]);
 
-/// The handlers of all follower-to-leader messages (reports, including answers to pushes), one for each version.
-const REPORTS: Registry<ReportHandler> = Registry::new(&[
-    #[cfg(test)]
-    report::<super::envelope_test::LogEndReport>(),
-]);
-
 /// A message from the leader of a partition to a follower, sent on the replica stream.
 pub(in crate::broker) trait Push: Message {
-    /// Handles this leader-to-follower message in the follower's replica stream task. May answer with a [`Report`] that
-    /// needs no newer format level than this message. `Err` ends the follower's subscription
-    /// to the partition and says when to subscribe again.
-    fn apply(self, partition: &Partition, slot: u32) -> Result<Option<Sealed>, NextStep>;
+    /// Handles the message in the follower's replica stream task. `Err` ends the follower's subscription to the
+    /// partition and says when to subscribe again.
+    fn apply(self, partition: &Partition, slot: u32) -> Result<(), NextStep>;
 }
 
-/// A message from a follower to the partition's leader, sent unsolicited or in answer to a push.
-pub(in crate::broker) trait Report: Message {
-    /// Handles the report in the leader's stream task. As with an ack, `slot` may identify a subscription
-    /// of an earlier leadership.
-    fn apply(self, partition: &Partition, follower: NodeId, slot: u32);
-}
-
-type PushHandler = fn(&Sealed, &Partition, u32) -> Result<Result<Option<Sealed>, NextStep>, Error>;
-type ReportHandler = fn(&Sealed, &Partition, NodeId, u32) -> Result<(), Error>;
+type PushHandler = fn(&Sealed, &Partition, u32) -> Result<Result<(), NextStep>, Error>;
 
 const fn push<P: Push>() -> (Schema, PushHandler) {
     (P::SCHEMA, |sealed, partition, slot| Ok(sealed.open::<P>()?.apply(partition, slot)))
-}
-
-const fn report<R: Report>() -> (Schema, ReportHandler) {
-    (R::SCHEMA, |sealed, partition, follower, slot| {
-        sealed.open::<R>().map(|report| report.apply(partition, follower, slot))
-    })
 }
 
 impl Partition {
@@ -82,18 +61,6 @@ impl Partition {
         require_level(image, P::SCHEMA.level)?;
         let Some((outbox, slot)) = self.stream_to_follower(follower) else { return Ok(false) };
         post(&outbox, slot, &Sealed::new(push)).map(|()| true)
-    }
-
-    /// Queues `report` on the replica stream to the leader. Returns `false` if this replica is
-    /// not subscribed to a leader.
-    pub(in crate::broker) fn send_report<R: Report>(
-        &self,
-        image: &MetadataImage,
-        report: &R,
-    ) -> Result<bool, Refusal> {
-        require_level(image, R::SCHEMA.level)?;
-        let Some((outbox, slot)) = self.stream_to_leader() else { return Ok(false) };
-        post(&outbox, slot, &Sealed::new(report)).map(|()| true)
     }
 }
 
@@ -131,8 +98,8 @@ pub(in crate::broker) fn slot_of(frame: &Frame) -> Option<u32> {
     u32::try_from(frame.request_id).ok().filter(|_| is_ours)
 }
 
-/// On the follower, handles a control message or error reply that the leader sent on the replica stream. Any answer is
-/// queued in `outbox`.
+/// On the follower, handles a control message or error reply that the leader sent on the replica stream. An error
+/// reply is queued in `outbox`.
 pub(in crate::broker) fn on_push(
     frame: &Frame,
     slot: u32,
@@ -141,26 +108,23 @@ pub(in crate::broker) fn on_push(
 ) -> NextStep {
     let mut next = NextStep::Ignore;
     receive(frame, slot, partition, outbox, |sealed| {
-        match (PUSHES.handler_of(sealed)?.1)(sealed, partition, slot)? {
-            Ok(Some(answer)) => return post(outbox, slot, &answer),
-            Ok(None) => {}
-            Err(step) => next = step,
+        if let Err(step) = (PUSHES.handler_of(sealed)?.1)(sealed, partition, slot)? {
+            next = step;
         }
         Ok(())
     });
     next
 }
 
-/// On the leader, handles a control message (a report) that `follower` sent on the replica stream.
-pub(in crate::broker) fn on_report(
+/// On the leader, handles a follower's error reply. A follower has no control messages, so any is refused as unknown.
+pub(in crate::broker) fn on_reply(
     frame: &Frame,
     slot: u32,
     partition: &Partition,
     outbox: &Outbox,
-    follower: NodeId,
 ) {
     receive(frame, slot, partition, outbox, |sealed| {
-        Ok((REPORTS.handler_of(sealed)?.1)(sealed, partition, follower, slot)?)
+        Err(Error::UnknownKind(sealed.number()).into())
     });
 }
 

@@ -25,7 +25,7 @@ impl Partition {
         deadline: Instant,
         admission: Admission,
     ) -> ProduceOutcome {
-        let valid = self.log().validate(&mut batch, self.log().with_clock(|it| it.now_ms()), admission);
+        let valid = self.log().validate(&mut batch, self.log().with_clock(|it| it.now_ms()), admission, None);
         let valid = valid.map_err(refused_batch);
         let batch = match valid {
             Ok(batch) => batch,
@@ -44,7 +44,7 @@ impl Partition {
     ) -> Result<ProduceOutcome, PartitionError> {
         let admission = Admission { by_coordinator: true, guard: None };
         let batch =
-            self.log().validate(&mut batch, self.log().with_clock(|it| it.now_ms()), admission).map_err(refused_batch)?;
+            self.log().validate(&mut batch, self.log().with_clock(|it| it.now_ms()), admission, None).map_err(refused_batch)?;
         self.update(|state, context, after| {
             leader_under(state, self.me, &(epoch..=epoch))?;
             self.check_not_mirror()?;

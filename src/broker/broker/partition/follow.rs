@@ -168,6 +168,7 @@ impl Partition {
     }
 
     /// The outbox and the slot of this replica's subscription.
+    #[cfg(test)]
     pub(in crate::broker) fn stream_to_leader(&self) -> Option<(Arc<Outbox>, u32)> {
         self.state.lock().acks.as_ref().map(|acks| (acks.outbox.clone(), acks.slot))
     }

@@ -35,7 +35,7 @@ impl Message for CopyAgain {
 }
 
 impl Push for CopyAgain {
-    fn apply(self, partition: &Partition, slot: u32) -> Result<Option<Sealed>, NextStep> {
+    fn apply(self, partition: &Partition, slot: u32) -> Result<(), NextStep> {
         let error = partition.update(|state, _, _| {
             // The leader repeats the push until this broker's metadata has caught up.
             if state.is_complete || state.acks.as_ref().is_none_or(|acks| acks.slot != slot) {
@@ -46,7 +46,7 @@ impl Push for CopyAgain {
             warn!(partition = %partition.name(), start, leader_start, "replica lacks records that its leader has; copying the log again");
             Some(partition.start_over(state, leader_start, "it starts later than the leader's log"))
         });
-        let Some(error) = error else { return Ok(None) };
+        let Some(error) = error else { return Ok(()) };
         partition.end_failed_subscription(slot, &error);
         Err(error.next_step())
     }

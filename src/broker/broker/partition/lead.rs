@@ -73,7 +73,7 @@ impl Partition {
             }
             // It may not have heard of the log start yet, and nobody joins with records that could not be compared.
             let news = leader.on_log(self.leader_ends(), context);
-            let subscribed = leader.on_subscribe_from(ends.start, &fetch, |_| epoch_end, context);
+            let subscribed = leader.on_subscribe(ends.start, &fetch, |_| epoch_end, context);
             self.take_effects(state, news, after);
             let effects = match subscribed {
                 Ok(effects) => effects,

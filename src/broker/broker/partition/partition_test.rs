@@ -116,7 +116,7 @@ impl Broker {
     }
 
     fn produce(&self, values: &[&str], acks: i16) -> ProduceOutcome {
-        self.partition.produce(batch(values), acks, time::now() + SOON, Admission::default())
+        self.partition.produce(batch(values), acks, time::now() + SOON, Admission::default(), None)
     }
 
     fn wait(&self, values: &[&str]) -> ProduceWaiter {
@@ -251,7 +251,7 @@ async fn a_duplicate_counts_when_its_first_copy_does() {
     let to_two = stream(&one, &two);
     let produce = |sequence: i32| {
         let batch = batch_of(&["x"], Some(sequence));
-        match one.partition.produce(batch, -1, time::now() + SOON, Admission::default()) {
+        match one.partition.produce(batch, -1, time::now() + SOON, Admission::default(), None) {
             ProduceOutcome::Wait(waiter) => waiter,
             ProduceOutcome::Done(result) => panic!("done already: {result:?}"),
         }
@@ -264,12 +264,7 @@ async fn a_duplicate_counts_when_its_first_copy_does() {
     for (waiter, base_offset) in [(first, 0), (second, 1), (again, 0)] {
         assert_eq!(answer(waiter).await.unwrap().base_offset, base_offset);
     }
-    let last = one.partition.produce(
-        batch_of(&["x"], Some(1)),
-        -1,
-        time::now() + SOON,
-        Admission::default(),
-    );
+    let last = one.partition.produce(batch_of(&["x"], Some(1)), -1, time::now() + SOON, Admission::default(), None);
     assert!(matches!(last, ProduceOutcome::Done(Ok(produced)) if produced.base_offset == 1));
 }
 
@@ -553,7 +548,7 @@ async fn readers_of_committed_records_wait_for_a_marker_that_is_committed() {
     let batch = BytesMut::from(&builder.build()[..]);
     let guard = one.partition.begin_verification((77, 3), 0, true).unwrap();
     let admission = Admission { guard, ..Admission::default() };
-    drop(one.partition.produce(batch, -1, time::now() + SOON, admission));
+    drop(one.partition.produce(batch, -1, time::now() + SOON, admission, None));
     drop(one.produce(&["yes"], 1));
     to_two.catch_up();
     let seen = |broker: &Broker| {

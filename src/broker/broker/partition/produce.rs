@@ -30,17 +30,8 @@ pub enum ProduceOutcome {
 impl Partition {
     /// Appends one batch, as leader. With `acks` 0 it counts at once, with 1 when this broker vouches for it, with -1
     /// when the high watermark has passed it. A duplicate counts when its first copy does.
+    /// `ids` checks the schema ids of its records.
     pub fn produce(
-        &self,
-        batch: BytesMut,
-        acks: i16,
-        deadline: Instant,
-        admission: Admission,
-    ) -> ProduceOutcome {
-        self.produce_with(batch, acks, deadline, admission, None)
-    }
-
-    pub(in crate::broker) fn produce_with(
         &self,
         mut batch: BytesMut,
         acks: i16,
@@ -52,7 +43,7 @@ impl Partition {
         let may_append = may_append(self.state.lock().leader(self.me), acks);
         let valid = may_append.and_then(|()| {
             self.log
-                .validate_with(&mut batch, self.log.with_clock(|it| it.record_time_ms()), admission, ids)
+                .validate(&mut batch, self.log.with_clock(|it| it.record_time_ms()), admission, ids)
                 .map_err(refused_batch)
         });
         match valid {

@@ -52,7 +52,7 @@ impl Message for LiveProducers {
 }
 
 impl Push for LogStart {
-    fn apply(self, partition: &Partition, slot: u32) -> Result<Option<Sealed>, NextStep> {
+    fn apply(self, partition: &Partition, slot: u32) -> Result<(), NextStep> {
         let inherited = partition.update(|state, _, _| -> Result<(), FollowerError> {
             if state.acks.as_ref().is_none_or(|acks| acks.slot != slot) {
                 return Ok(());
@@ -68,7 +68,7 @@ impl Push for LogStart {
             mark!("a follower gets the producers of deleted records");
             Ok(partition.log.inherit_producers(self.log_start_offset, snapshot)?)
         });
-        inherited.map(|()| None).map_err(|error| {
+        inherited.map_err(|error| {
             // After a gap, the partition has logged why it starts over.
             if !error.is_gap() {
                 warn!(partition = %partition.name(), %error, "cannot store the leader's producer state");
@@ -80,7 +80,7 @@ impl Push for LogStart {
 }
 
 impl Push for LiveProducers {
-    fn apply(self, partition: &Partition, slot: u32) -> Result<Option<Sealed>, NextStep> {
+    fn apply(self, partition: &Partition, slot: u32) -> Result<(), NextStep> {
         let ages = ProducerAges::new(self.end_offset, &self.idle_ms);
         partition.update(|state, _, _| {
             if let Some(acks) = state.acks.as_mut().filter(|acks| acks.slot == slot) {
@@ -88,7 +88,7 @@ impl Push for LiveProducers {
                 acks.ages = Some(Box::new(ages));
             }
         });
-        Ok(None)
+        Ok(())
     }
 }
 

@@ -18,7 +18,7 @@ use crate::broker::envelope::stream::Push;
 use crate::broker::tier::{Miss, Waiting};
 use crate::metadata::PartitionImage;
 use crate::metadata::tier::{Part, Tier, schema};
-use crate::protocol::envelope::{Message, Schema, Sealed};
+use crate::protocol::envelope::{Message, Schema};
 use crate::protocol::native::{ListedOffset, PartitionError, Subscription};
 use crate::replication::LogEnds;
 use crate::storage::{Aborted, AppendError, KnownTier, ReadError, Slice, TimestampedOffset};
@@ -43,13 +43,13 @@ impl Message for Tiered {
 }
 
 impl Push for Tiered {
-    fn apply(self, partition: &Partition, slot: u32) -> Result<Option<Sealed>, NextStep> {
+    fn apply(self, partition: &Partition, slot: u32) -> Result<(), NextStep> {
         partition.update(|state, _, _| {
             if state.acks.as_ref().is_some_and(|acks| acks.slot == slot) {
                 partition.log.set_leader_tiered(self.0);
             }
         });
-        Ok(None)
+        Ok(())
     }
 }
 
@@ -63,9 +63,9 @@ impl Message for LeaderBase {
 }
 
 impl Push for LeaderBase {
-    fn apply(self, partition: &Partition, _: u32) -> Result<Option<Sealed>, NextStep> {
+    fn apply(self, partition: &Partition, _: u32) -> Result<(), NextStep> {
         partition.log.learn_tier(self.0);
-        Ok(None)
+        Ok(())
     }
 }
 
@@ -79,11 +79,11 @@ impl Message for UploadAgain {
 }
 
 impl Push for UploadAgain {
-    fn apply(self, partition: &Partition, _: u32) -> Result<Option<Sealed>, NextStep> {
+    fn apply(self, partition: &Partition, _: u32) -> Result<(), NextStep> {
         if let Some(replica) = partition.tier.get() {
             replica.clone().upload_for_leader(self.0);
         }
-        Ok(None)
+        Ok(())
     }
 }
 

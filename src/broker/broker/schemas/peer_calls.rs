@@ -164,7 +164,7 @@ impl PeerCall for ReadSchemas {
             entries: vec![entry],
             ..FetchQuery::default()
         };
-        let fetched = match broker.fetch(query).await.remove(0) {
+        let fetched = match broker.fetch(&query, &|_| true).await.remove(0) {
             Ok(fetched) if fetched.diverging.is_none() => fetched,
             Err(error) if error.code != ErrorCode::OffsetOutOfRange => return Err(refusal(error)),
             _ => return Ok(None),

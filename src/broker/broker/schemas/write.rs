@@ -26,8 +26,10 @@ const SPREAD_WAIT: Duration = Duration::from_millis(250);
 impl Broker {
     /// The partition count, replication factor and configs with which `_schemas` is created.
     pub fn schemas_topic(&self, image: &MetadataImage) -> CreatableTopic {
-        let config =
-            InternalTopicConfig { partition_count: 1, ..self.config.internal_topics.offsets.clone() };
+        let config = InternalTopicConfig {
+            partition_count: 1,
+            ..self.config.internal_topics.offsets.clone()
+        };
         let safe = schemas::SAFE_CONFIGS.map(|(key, value)| (key, value.to_owned()));
         Self::compacted_topic(SCHEMAS_TOPIC, &config, safe.into(), image)
     }

@@ -9,44 +9,43 @@ use crate::types::settings::{INT_MAX, Reader, list_items};
 
 const ID_CLEANUP_INTERVAL: &str = "transaction.remove.expired.transaction.cleanup.interval.ms";
 
-    pub(super) fn groups(reader: &mut Reader<'_>) -> GroupConfig {
-        let (session_timeout_min_ms, session_timeout_max_ms) =
-            (reader.number(SESSION_MIN, 0..=INT_MAX), reader.number(SESSION_MAX, 1..=INT_MAX));
-        if session_timeout_min_ms > session_timeout_max_ms {
-            reader.problems.push(format!("{SESSION_MIN} must not be more than {SESSION_MAX}"));
-        }
-        let consumer = ConsumerSettings {
-            session_timeout_ms: reader.number(CONSUMER_SESSION, 1..=INT_MAX),
-            heartbeat_interval_ms: reader.number(CONSUMER_HEARTBEAT, 1..=INT_MAX),
-            size_max: reader.number(CONSUMER_SIZE, 1..=INT_MAX),
-            assignors: assignors(reader),
-        };
-        if consumer.heartbeat_interval_ms >= consumer.session_timeout_ms {
-            reader.problems
-                .push(format!("{CONSUMER_HEARTBEAT} must be less than {CONSUMER_SESSION}"));
-        }
-        GroupConfig {
-            session_timeout_min_ms,
-            session_timeout_max_ms,
-            initial_rebalance_delay_ms: reader.number(REBALANCE_DELAY, 0..=INT_MAX),
-            size_max: reader.number(GROUP_SIZE, 1..=INT_MAX),
-            metadata_size_max: reader.number(OFFSET_METADATA, 0..=INT_MAX),
-            retention_ms: 60_000 * reader.number::<i64>(OFFSETS_RETENTION, 1..=INT_MAX),
-            retention_check_ms: reader.number(OFFSETS_RETENTION_CHECK, 1..=i64::MAX),
-            consumer,
-            migration: reader.parsed(CONSUMER_MIGRATION, MigrationPolicy::default()),
-        }
+pub(super) fn groups(reader: &mut Reader<'_>) -> GroupConfig {
+    let (session_timeout_min_ms, session_timeout_max_ms) =
+        (reader.number(SESSION_MIN, 0..=INT_MAX), reader.number(SESSION_MAX, 1..=INT_MAX));
+    if session_timeout_min_ms > session_timeout_max_ms {
+        reader.problems.push(format!("{SESSION_MIN} must not be more than {SESSION_MAX}"));
     }
+    let consumer = ConsumerSettings {
+        session_timeout_ms: reader.number(CONSUMER_SESSION, 1..=INT_MAX),
+        heartbeat_interval_ms: reader.number(CONSUMER_HEARTBEAT, 1..=INT_MAX),
+        size_max: reader.number(CONSUMER_SIZE, 1..=INT_MAX),
+        assignors: assignors(reader),
+    };
+    if consumer.heartbeat_interval_ms >= consumer.session_timeout_ms {
+        reader.problems.push(format!("{CONSUMER_HEARTBEAT} must be less than {CONSUMER_SESSION}"));
+    }
+    GroupConfig {
+        session_timeout_min_ms,
+        session_timeout_max_ms,
+        initial_rebalance_delay_ms: reader.number(REBALANCE_DELAY, 0..=INT_MAX),
+        size_max: reader.number(GROUP_SIZE, 1..=INT_MAX),
+        metadata_size_max: reader.number(OFFSET_METADATA, 0..=INT_MAX),
+        retention_ms: 60_000 * reader.number::<i64>(OFFSETS_RETENTION, 1..=INT_MAX),
+        retention_check_ms: reader.number(OFFSETS_RETENTION_CHECK, 1..=i64::MAX),
+        consumer,
+        migration: reader.parsed(CONSUMER_MIGRATION, MigrationPolicy::default()),
+    }
+}
 
-    fn assignors(reader: &mut Reader<'_>) -> Vec<Assignor> {
-        let names = reader.text(CONSUMER_ASSIGNORS);
-        let known: Result<Vec<_>, ()> = list_items(names).map(str::parse).collect();
-        known.ok().filter(|known| !known.is_empty()).unwrap_or_else(|| {
-            let message = format!("{CONSUMER_ASSIGNORS}={names}: expected uniform, range or both");
-            reader.problems.push(message);
-            Vec::new()
-        })
-    }
+fn assignors(reader: &mut Reader<'_>) -> Vec<Assignor> {
+    let names = reader.text(CONSUMER_ASSIGNORS);
+    let known: Result<Vec<_>, ()> = list_items(names).map(str::parse).collect();
+    known.ok().filter(|known| !known.is_empty()).unwrap_or_else(|| {
+        let message = format!("{CONSUMER_ASSIGNORS}={names}: expected uniform, range or both");
+        reader.problems.push(message);
+        Vec::new()
+    })
+}
 
 pub(super) fn transactions(reader: &mut Reader<'_>) -> TransactionConfig {
     if !reader.parsed(TRANSACTION_VERIFICATION, true) {

@@ -67,9 +67,7 @@ impl BrokerConfig {
             replica_streams: replica_streams(reader),
             schemas_size_max: reader.optional(REGISTRY_BYTES, 1..=i64::MAX).unwrap_or(64 << 20),
             tier: TierSettings::read(reader),
-            usage_interval: Duration::from_millis(
-                reader.number(USAGE_INTERVAL, 100..=3_600_000),
-            ),
+            usage_interval: Duration::from_millis(reader.number(USAGE_INTERVAL, 100..=3_600_000)),
             ignored_groups: ignored_groups(reader),
             bucket: read_bucket(reader),
         }
@@ -98,9 +96,12 @@ impl BrokerConfig {
 
 /// Returns the heartbeat interval and the session timeout.
 fn session(reader: &mut Reader<'_>) -> (Duration, Duration) {
-    let (interval, timeout) = (reader.duration(HEARTBEAT_INTERVAL), reader.duration(SESSION_TIMEOUT));
+    let (interval, timeout) =
+        (reader.duration(HEARTBEAT_INTERVAL), reader.duration(SESSION_TIMEOUT));
     if timeout < 2 * interval {
-        reader.problems.push(format!("{SESSION_TIMEOUT} must be at least twice {HEARTBEAT_INTERVAL}"));
+        reader
+            .problems
+            .push(format!("{SESSION_TIMEOUT} must be at least twice {HEARTBEAT_INTERVAL}"));
     }
     // A broker-only node cannot see the controllers' session timeout. Kafka's 2-second interval would get it fenced
     // repeatedly under Kontiki's default timeout.
@@ -168,7 +169,10 @@ mod tests {
         assert_eq!((config.journal_bytes, config.replica_streams), (journal::SIZE_DEFAULT, 1));
         assert_eq!((config.transactions_min_isr, config.creates_topics), (None, false));
         assert_eq!((config.client_series_max, config.telemetry_bytes_max), (10_000, 1 << 20));
-        assert_eq!((config.schemas_size_max, config.usage_interval), (64 << 20, Duration::from_mins(1)));
+        assert_eq!(
+            (config.schemas_size_max, config.usage_interval),
+            (64 << 20, Duration::from_mins(1))
+        );
         assert_eq!(config.ignored_groups, "console-consumer-.*");
         assert_eq!(config.transactions.cleanup_interval_ms, 3_600_000);
     }

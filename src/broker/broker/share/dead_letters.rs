@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::partition::SharePartition;
 use super::persistence::BACKOFF;
-use crate::broker::{Broker, cold_read};
+use crate::broker::{Broker, ProduceQuery, cold_read};
 use crate::controller::{ControllerReply, ControllerRequest, CreatableTopic};
 use crate::coordinator::group::share::window::{DeadLetters, Failure};
 use crate::metadata::config::{ACCEPTS_DEAD_LETTERS, DeadLetterValues};
@@ -299,7 +299,9 @@ impl Broker {
         partition: TopicIdPartition,
         batch: &[u8],
     ) -> Result<(), ErrorCode> {
-        let results = self.produce(vec![(partition, BytesMut::from(batch))], -1, TIMEOUT).await;
+        let results = self
+            .produce(ProduceQuery::new(vec![(partition, BytesMut::from(batch))], -1, TIMEOUT))
+            .await;
         results.into_iter().try_for_each(|result| result.map(drop).map_err(|error| error.code))
     }
 }

@@ -151,7 +151,8 @@ impl Outbox {
     }
 
     /// The slots to look at. Waits until there are some. One task at a time. Cancel safe.
-    pub async fn take_dirty(&self) -> Vec<u32> {
+    #[cfg(test)]
+    pub(in crate::broker) async fn take_dirty(&self) -> Vec<u32> {
         self.due().await;
         self.take_due()
     }

@@ -248,9 +248,7 @@ impl Stream {
         let partition = self.slots.lock().get(&slot).cloned();
         match partition {
             Some(partition) if partition.is_blocked() => self.suspend(slot),
-            Some(partition) => {
-                envelope::on_report(frame, slot, &partition, &self.outbox, self.follower());
-            }
+            Some(partition) => envelope::on_reply(frame, slot, &partition, &self.outbox),
             // The subscription has ended, or still waits for its image.
             None => {}
         }

@@ -96,7 +96,7 @@ fn produce(partition: &Partition, value: &[u8]) {
     let mut batch = BatchBuilder::new(Compression::None);
     batch.push(1_000, None, Some(value), &[]);
     let batch = BytesMut::from(&batch.build()[..]);
-    drop(partition.produce(batch, 1, time::now(), Admission::default()));
+    drop(partition.produce(batch, 1, time::now(), Admission::default(), None));
 }
 
 /// By a follower that has nothing yet.

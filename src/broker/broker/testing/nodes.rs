@@ -16,7 +16,7 @@ use super::LaggingControl;
 use super::memory_controller::{CLUSTER_ID, MemoryController};
 use crate::broker::control_plane::ControlPlane;
 use crate::broker::{
-    Broker, BrokerConfig, BrokerResources, Error, FetchPartition, FetchQuery, InternalTopicsConfig, Metrics,
+    ProduceQuery, Broker, BrokerConfig, BrokerResources, Error, FetchPartition, FetchQuery, InternalTopicsConfig, Metrics,
 };
 use crate::controller::{ControllerReply, ControllerRequest, CreatableTopic};
 use crate::metadata::config::{Durability, StaticConfig};
@@ -310,7 +310,7 @@ impl Nodes {
         acks: i16,
     ) -> Result<Produced, PartitionError> {
         let broker = self.broker(self.leader(id));
-        let produced = broker.produce(vec![(id, batch(value))], acks, LONG);
+        let produced = broker.produce(ProduceQuery::new(vec![(id, batch(value))], acks, LONG));
         produced.await.pop().expect("one result")
     }
 
@@ -347,7 +347,7 @@ impl Nodes {
                 }],
                 ..Default::default()
             };
-            let mut fetched = self.broker(self.leader(id)).fetch(query).await;
+            let mut fetched = self.broker(self.leader(id)).fetch(&query, &|_| true).await;
             let slice = fetched.pop().expect("one result").expect("readable").slice;
             if slice.is_empty() {
                 return values;

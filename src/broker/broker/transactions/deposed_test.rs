@@ -180,7 +180,9 @@ async fn it_does_not_acknowledge_an_offset_deletion_that_changes_nothing() {
         let topics = vec![OffsetCommitTopic { name: "t".into(), partitions, ..Default::default() }];
         let request =
             OffsetCommitRequest { group_id: site.key.clone().into(), topics, ..Default::default() };
-        groups.run(&site.key, move |shard, turn| shard.commit_offsets(&request, None, turn)).await
+        groups
+            .run(&site.key, move |shard, turn| shard.commit_offsets(&request, None, None, turn))
+            .await
     });
     committed.await.expect("committed");
     let delete = async || {

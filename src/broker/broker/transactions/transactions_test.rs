@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep};
 
 use super::completions::CONCURRENT_WAIT_MAX;
 use super::{EnlistRequest, Marker, TransactionProtocol, WriteMarkersRequest};
-use crate::broker::Broker;
 use crate::broker::testing::{Nodes, until};
+use crate::broker::{Broker, Enlisting, ProduceQuery};
 use crate::coordinator::transaction::{EPOCH_BUMP_FROM, State};
 use crate::coordinator::{InternalTopic, Producer};
 use crate::metadata::config::Durability;
@@ -75,6 +75,10 @@ pub(super) async fn surely<R>(
             answer => return answer,
         }
     }
+}
+
+fn enlisted(entries: Vec<(TopicIdPartition, BytesMut)>, enlisting: Enlisting) -> ProduceQuery<'static> {
+    ProduceQuery { enlisting: Some(enlisting), ..ProduceQuery::new(entries, -1, LONG) }
 }
 
 /// Whoever was asked where it is may not have heard that it died.
@@ -159,10 +163,10 @@ impl Client {
         let broker = living(nodes, leader)?;
         let entries = vec![(self.at(partition), self.batch(partition, value))];
         let mut results = match broker.enlist(self.id.clone(), &entries, self.protocol()) {
-            None => broker.produce(entries, -1, LONG).await,
+            None => broker.produce(ProduceQuery::new(entries, -1, LONG)).await,
             Some(enlisting) => {
                 let enlisting = enlisting.await;
-                broker.produce_enlisted(entries, enlisting, -1, LONG).await
+                broker.produce(enlisted(entries, enlisting)).await
             }
         };
         results.pop().expect("one").map(|_| ()).map_err(|error| error.code)
@@ -244,7 +248,7 @@ async fn a_batch_that_arrives_just_before_leadership_gets_a_retriable_error() {
     let enlisting = follower.enlist(client.id.clone(), &entries, client.protocol());
     let enlisting = enlisting.expect("it must not be appended unverified").await;
     let leader = living(&nodes, leader).expect("it runs");
-    let results = leader.produce_enlisted(entries, enlisting, -1, LONG).await;
+    let results = leader.produce(enlisted(entries, enlisting)).await;
     assert_eq!(results[0].as_ref().expect_err("refused").code, ErrorCode::NotLeaderOrFollower);
 }
 
@@ -340,7 +344,7 @@ async fn a_transaction_outlives_a_marker_that_comes_while_its_coordinator_is_slo
     };
     let (enlisting, written) = tokio::join!(enlisting.expect("it is new here"), late);
     assert_eq!(written, [ErrorCode::None]);
-    let produced = broker.produce_enlisted(entries, enlisting, -1, LONG).await;
+    let produced = broker.produce(enlisted(entries, enlisting)).await;
     assert!(produced[0].is_ok(), "{produced:?}");
     drop(held);
 }
@@ -369,7 +373,7 @@ async fn what_comes_late_is_refused() {
         assert!(matches!(enlisting[..], [Ok(Some(_))]), "{enlisting:?}");
         client.end(&nodes, false).await.expect("ended");
         client.completes(&nodes).await;
-        let late = broker.produce_enlisted(entries, enlisting, -1, LONG).await;
+        let late = broker.produce(enlisted(entries, enlisting)).await;
         let code = late[0].as_ref().expect_err("its transaction is over").code;
         let is_refused =
             matches!(code, ErrorCode::InvalidTxnState | ErrorCode::InvalidProducerEpoch);
@@ -604,7 +608,7 @@ async fn commit_offset(nodes: &Nodes, client: &Client, offset: i64) -> Result<()
     let groups = &broker.coordinators().groups;
     let producer = client.producer;
     let done = groups.run_in_transaction("g", guard, move |shard, context| {
-        shard.commit_offsets(&request, Some(producer), context)
+        shard.commit_offsets(&request, Some(producer), None, context)
     });
     match done.await?.topics[0].partitions[0].error_code {
         0 => Ok(()),

@@ -195,8 +195,7 @@ impl Broker {
                 backlog.lost = lost.sum();
             }
         }
-        let (mirrors, ignored) =
-            (self.image().rows::<MirrorTopic>(), self.config.ignored_groups());
+        let (mirrors, ignored) = (self.image().rows::<MirrorTopic>(), self.config.ignored_groups());
         let sampled = positions.iter().zip(found).map(|(it, backlog)| {
             // The offsets in a mirror are copies. Their consumers read the source.
             let is_exempt = ignored(&it.group)

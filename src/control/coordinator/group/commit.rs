@@ -32,17 +32,8 @@ fn topic<'a>(context: &Context<'a>, name: &str, id: TopicId) -> Result<&'a Topic
 
 impl GroupShard {
     /// As part of a transaction, if there is one: then offsets count when it is committed.
-    pub fn commit_offsets(
-        &mut self,
-        request: &OffsetCommitRequest,
-        transaction: Option<Producer>,
-        context: &Context<'_>,
-    ) -> (Changes<Self>, OffsetCommitResponse) {
-        self.commit_in_version(request, transaction, None, context)
-    }
-
     /// `version` is that of an OffsetCommit request, which decides some error codes.
-    pub fn commit_in_version(
+    pub fn commit_offsets(
         &mut self,
         request: &OffsetCommitRequest,
         transaction: Option<Producer>,

@@ -3,6 +3,7 @@
 use super::*;
 use crate::coordinator::StateMachine;
 use crate::coordinator::group::Caller;
+use crate::coordinator::group::consumer::RegexScope;
 use crate::coordinator::group::test_support::{Bench, HOUR_MS, joining};
 use crate::metadata::test_support::{apply, partition, topic_records};
 use crate::protocol::kafka::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
@@ -41,8 +42,9 @@ fn heartbeat(
         ..Default::default()
     };
     let caller = Caller { version: 1, ..Caller::default() };
-    let (changes, reply) =
-        bench.run(|shard, context| shard.consumer_heartbeat(&request, &caller, context));
+    let (changes, reply) = bench.run(|shard, context| {
+        shard.consumer_heartbeat(&request, &caller, RegexScope::All, context)
+    });
     bench.take(changes);
     reply
 }
@@ -73,7 +75,8 @@ fn new_members_are_refused_until_others_expire() {
 fn stored_members_are_loaded_and_counted_above_the_limit() {
     let (mut bench, quota) = limited();
     fill(&mut bench);
-    let (mut loaded, lower) = (GroupShard::new(Arc::default(), Arc::default()), Quota::new("lower", 1));
+    let (mut loaded, lower) =
+        (GroupShard::new(Arc::default(), Arc::default()), Quota::new("lower", 1));
     limit(&mut loaded, &lower);
     for (record, _) in &bench.log {
         loaded.replay(&record.view(None)).expect("well formed");

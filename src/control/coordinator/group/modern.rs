@@ -27,17 +27,8 @@ const DUE_MAX: usize = 5_000;
 
 impl GroupShard {
     /// ConsumerGroupHeartbeat. The first one makes the group, of an empty or a classic one if need be.
+    /// Only the regular expressions in `scope` are resolved.
     pub fn consumer_heartbeat(
-        &mut self,
-        request: &ConsumerGroupHeartbeatRequest,
-        caller: &Caller,
-        context: &Context<'_>,
-    ) -> (Changes<Self>, Result<ConsumerGroupHeartbeatResponse, Refusal>) {
-        self.scoped_consumer_heartbeat(request, caller, RegexScope::All, context)
-    }
-
-    /// As [`GroupShard::consumer_heartbeat`], resolving only the regular expressions in `scope`.
-    pub fn scoped_consumer_heartbeat(
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,
         caller: &Caller,
@@ -77,7 +68,7 @@ impl GroupShard {
         let is_resolved = self.consumer.has_resolved(&name, &request.member_id, context);
         let interval_ms = self.settings.of(context.image, &name).consumer.assignment_interval_ms;
         let decide = |image_changed, interval_ms| {
-            group.scoped_heartbeat(
+            group.heartbeat(
                 request,
                 Client { id: &caller.client_id, host: &caller.client_host },
                 (image_changed, scope),

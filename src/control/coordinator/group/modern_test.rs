@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::super::test_support::*;
 use super::*;
+use crate::coordinator::group::consumer::RegexScope;
 use crate::coordinator::{BATCH_OVERHEAD, BATCH_SIZE_MAX, StateMachine};
 use crate::metadata::test_support::{apply, partition, topic_records};
 use crate::protocol::kafka::{
@@ -43,7 +44,7 @@ impl Bench {
     ) -> Result<ConsumerGroupHeartbeatResponse, ErrorCode> {
         let caller = Caller { version: 1, client_id: "c".into(), client_host: "/host".into() };
         let (changes, reply) =
-            self.run(|shard, context| shard.consumer_heartbeat(request, &caller, context));
+            self.run(|shard, context| shard.consumer_heartbeat(request, &caller, RegexScope::All, context));
         self.take(changes);
         reply.map_err(|refusal| refusal.code)
     }

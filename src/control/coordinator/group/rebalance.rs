@@ -96,6 +96,7 @@ mod tests {
 
     use super::*;
     use crate::coordinator::group::Caller;
+    use crate::coordinator::group::consumer::RegexScope;
     use crate::coordinator::group::test_support::{Bench, GROUP, MINUTE_MS, joining};
     use crate::protocol::kafka::{ConsumerGroupHeartbeatRequest, LEAVE_EPOCH, LeavingMember};
 
@@ -170,8 +171,9 @@ mod tests {
                 ..Default::default()
             };
             let caller = Caller { version: 1, ..Default::default() };
-            let (changes, reply) =
-                bench.run(|shard, context| shard.consumer_heartbeat(&request, &caller, context));
+            let (changes, reply) = bench.run(|shard, context| {
+                shard.consumer_heartbeat(&request, &caller, RegexScope::All, context)
+            });
             bench.take(changes);
             reply.unwrap().member_epoch
         };

@@ -91,7 +91,7 @@ fn commit_for(bench: &mut Bench, retention_time_ms: TimestampMs) {
         topics: vec![OffsetCommitTopic { name: "t".into(), partitions, ..Default::default() }],
         ..Default::default()
     };
-    let (changes, _) = bench.run(|shard, context| shard.commit_offsets(&request, None, context));
+    let (changes, _) = bench.run(|shard, context| shard.commit_offsets(&request, None, None, context));
     bench.take(changes);
 }
 

@@ -26,7 +26,7 @@ impl Bench {
             ..Default::default()
         };
         let (changes, response) =
-            self.run(|shard, context| shard.commit_offsets(&request, transaction, context));
+            self.run(|shard, context| shard.commit_offsets(&request, transaction, None, context));
         self.take(changes);
         assert_eq!(response.topics[0].partitions[0].error_code, 0);
     }

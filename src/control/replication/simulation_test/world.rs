@@ -300,7 +300,7 @@ impl World {
                     );
                 };
                 let log = &node.log;
-                match leader.on_subscribe(&fetch, |e| log.end_offset_for_epoch(e), context) {
+                match leader.on_subscribe(log.ends().start, &fetch, |e| log.end_offset_for_epoch(e), context) {
                     Ok(effects) => {
                         node.streams.insert(from, (slot, fetch.ends.end));
                         world.take_effects(id, node, effects);

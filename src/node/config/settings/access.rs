@@ -27,7 +27,8 @@ impl AccessSettings {
 /// Parses the authorizer's settings. `None` if the node has no authorizer.
 fn authorizer(texts: &Texts) -> Result<Option<AclSettings>, Problems> {
     let all = texts.all();
-    AclSettings::parse(|key| all.get(key).map(String::as_str)).map_err(|problem| Problems(vec![problem]))
+    AclSettings::parse(|key| all.get(key).map(String::as_str))
+        .map_err(|problem| Problems(vec![problem]))
 }
 
 #[cfg(test)]

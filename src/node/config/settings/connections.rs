@@ -17,7 +17,11 @@ pub(crate) struct ConnectionSettings {
 }
 
 impl ConnectionSettings {
-    pub(super) fn read(texts: &Texts, topology: &Topology, connections_max: usize) -> Result<Self, String> {
+    pub(super) fn read(
+        texts: &Texts,
+        topology: &Topology,
+        connections_max: usize,
+    ) -> Result<Self, String> {
         let mut statics = texts.all();
         statics.retain(|key, _| key.contains("max.connection"));
         // The given value may be above the highest usable one.

@@ -31,7 +31,8 @@ impl ListenerSettings {
         metadata_dir: &Path,
         requests: &RequestSettings,
     ) -> Result<Self, Problems> {
-        let security = both(texts.tls(&topology, metadata_dir), texts.sasl(&topology, metadata_dir));
+        let security =
+            both(texts.tls(&topology, metadata_dir), texts.sasl(&topology, metadata_dir));
         let security = security.and_then(|(tls, sasl)| {
             let peers = Arc::new(texts.peer_security(&topology, &tls, &sasl)?);
             Ok((texts.admin_access(&topology, &sasl)?, tls, sasl, peers))

@@ -20,7 +20,10 @@ pub(super) use self::requests::RequestSettings;
 use super::Problems;
 
 /// Combines two results into a pair. If either failed, the error has the problems of both.
-pub(super) fn both<A, B>(a: Result<A, Problems>, b: Result<B, Problems>) -> Result<(A, B), Problems> {
+pub(super) fn both<A, B>(
+    a: Result<A, Problems>,
+    b: Result<B, Problems>,
+) -> Result<(A, B), Problems> {
     match (a, b) {
         (Ok(a), Ok(b)) => Ok((a, b)),
         (a, b) => Err(Problems(a.err().into_iter().chain(b.err()).flat_map(|it| it.0).collect())),

@@ -74,7 +74,8 @@ fn connection_idle_max(reader: &mut Reader<'_>) -> Duration {
 fn nearest_replicas(reader: &mut Reader<'_>) -> bool {
     let selector = reader.text(REPLICA_SELECTOR);
     if !["", LEADER_SELECTOR, RACK_SELECTOR].contains(&selector) {
-        let problem = format!("{REPLICA_SELECTOR}={selector}: expected {RACK_SELECTOR} or {LEADER_SELECTOR}");
+        let problem =
+            format!("{REPLICA_SELECTOR}={selector}: expected {RACK_SELECTOR} or {LEADER_SELECTOR}");
         reader.problems.push(problem);
     }
     selector == RACK_SELECTOR

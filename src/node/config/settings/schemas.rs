@@ -36,8 +36,8 @@ pub(in crate::config) fn read(reader: &mut Reader<'_>) -> Option<RegistrySetting
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::keys::{NODE_ID, REGISTRY_URL};
     use crate::config::Config;
+    use crate::config::keys::{NODE_ID, REGISTRY_URL};
 
     fn load(url: &str, key: &str, value: &str) -> Result<Config, String> {
         let set = [(NODE_ID, "1"), (REGISTRY_URL, url), (key, value)];

@@ -106,7 +106,10 @@ mod tests {
     #[test]
     fn budgets_follow_memory_unless_they_are_set() {
         let config = load(&[(MEMORY, "536870912"), (MAX_GROUPS, "7")]).unwrap();
-        assert_eq!((config.requests.requests_size_max, config.broker.compaction.memory_max), (64 << 20, 32 << 20));
+        assert_eq!(
+            (config.requests.requests_size_max, config.broker.compaction.memory_max),
+            (64 << 20, 32 << 20)
+        );
         let quotas = config.sizing.quotas;
         assert_eq!((quotas.partitions_max, quotas.groups.max), (32_768, 7));
     }
@@ -148,11 +151,7 @@ mod tests {
             let lines = ["\u{feff}# limits", "node.id=1", "# small", "max.partitions=12"];
             std::fs::write(file.path(), lines.join(ending)).unwrap();
             let config = Config::load(Some(file.path()), &[]).unwrap();
-            assert_eq!(
-                config.sizing.quotas.partitions_max,
-                12,
-                "{ending:?}"
-            );
+            assert_eq!(config.sizing.quotas.partitions_max, 12, "{ending:?}");
         }
     }
 

@@ -5,7 +5,7 @@ use futures_util::FutureExt;
 
 use super::site::{ANONYMOUS, allow, any_acl, deny, fetch};
 use super::*;
-use crate::broker::{FetchPartition, FetchQuery};
+use crate::broker::{FetchPartition, FetchQuery, ProduceQuery};
 use crate::controller::{ConfigChange, ConfigOperation, ControllerRequest};
 use crate::protocol::kafka::{AclCreation, DescribeAclsRequest, FetchRequest, Records};
 use crate::protocol::native::{ImportReply, ImportRequest};
@@ -58,7 +58,10 @@ async fn a_waiting_fetch_gets_no_record_that_is_written_after_a_revocation() {
     let mut waiting = Box::pin(fixture.service.fetch(&context, query));
     assert!(waiting.as_mut().now_or_never().is_none());
     fixture.grant(&[]);
-    fixture.broker().produce(vec![(partition, batch("secret"))], 1, DEADLINE).await;
+    fixture
+        .broker()
+        .produce(ProduceQuery::new(vec![(partition, batch("secret"))], 1, DEADLINE))
+        .await;
     assert_eq!(waiting.await[0].as_ref().err().map(|it| it.code.code()), Some(29));
 }
 

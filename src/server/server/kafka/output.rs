@@ -258,8 +258,8 @@ mod tests {
         let mut builder = BatchBuilder::new(Compression::None);
         builder.push(1, None, Some(&[7; SENDFILE_SIZE_MIN]), &[]);
         let mut batch = builder.build();
-        let valid = log.validate(&mut batch, 1, Admission::default()).expect("valid");
-        log.append_as_leader(valid, LeaderEpoch(0)).expect("appended");
+        let valid = log.validate(&mut batch, 1, Admission::default(), None).expect("valid");
+        log.append_valid(valid, LeaderEpoch(0)).expect("appended");
 
         let slice = log.read(0, 1, 1, true).expect("written just now");
         slice.file.as_ref().expect("a batch").set_len(10_000).expect("cut");

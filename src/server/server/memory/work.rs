@@ -16,7 +16,6 @@
 //! memory. So requests cannot deadlock.
 
 use std::fmt;
-use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,9 +83,6 @@ pub(in crate::server) struct WorkMemory {
     contended: Vec<Arc<Pool>>,
     warnings: LogLimit,
 }
-
-// `SharedMemory` is public and must stay unwind safe. The lock in `warnings` guards only a time.
-impl RefUnwindSafe for WorkMemory {}
 
 /// The memory that one request has reserved.
 #[derive(Debug, Default)]

@@ -28,7 +28,12 @@ fn config(root: &Path, names: &[&str]) -> StorageConfig {
 
 fn open_with(config: &StorageConfig) -> LogDirs {
     let on_durable: OnDurable = Arc::new(|_| {});
-    LogDirs::open(StorageConfig { opener: Opener::Broker { kept_page_cache: true }, ..config.clone() }, on_durable).unwrap().0
+    LogDirs::open(
+        StorageConfig { opener: Opener::Broker { kept_page_cache: true }, ..config.clone() },
+        on_durable,
+    )
+    .unwrap()
+    .0
 }
 
 fn open(root: &Path, names: &[&str]) -> LogDirs {

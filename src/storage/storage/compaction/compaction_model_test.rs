@@ -88,7 +88,7 @@ struct Run {
 impl Run {
     fn append(&mut self, mut bytes: Vec<u8>) {
         assign_offset(&mut bytes, self.log.end_offset(), LeaderEpoch(self.epoch));
-        self.log.append_as_follower(&bytes).unwrap();
+        self.log.append_copied(&bytes, None).unwrap();
         self.originals.push(bytes);
     }
 

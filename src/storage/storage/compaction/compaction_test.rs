@@ -144,7 +144,7 @@ fn records_without_key_go_and_are_counted() {
     assert_eq!(keys(&log), ["a=1"]);
     let mut keyless = batch_of(Compression::Lz4, 1, None, &pairs);
     assert!(
-        log.validate(&mut keyless, 1, crate::storage::Admission::default()).is_err(),
+        log.validate(&mut keyless, 1, crate::storage::Admission::default(), None).is_err(),
         "and producers may not send them"
     );
 }
@@ -352,7 +352,7 @@ fn groups_end_where_offsets_are_too_far_apart() {
             batch_of(Compression::None, 1, None, &[(Some(&n.to_be_bytes()), Some(b"v"))]);
         let base = n * i64::from(i32::MAX / 2 + 1);
         assign_offset(&mut bytes, base, LeaderEpoch(0));
-        log.append_as_follower(&bytes).unwrap();
+        log.append_copied(&bytes, None).unwrap();
         log.roll_active().unwrap();
         bases.push(base);
     }
@@ -380,7 +380,7 @@ fn follow(leader: &PartitionLog, follower: &PartitionLog) {
         let slice = leader.read(follower.end_offset(), Offset::MAX, 300, true).unwrap();
         let mut bytes = Vec::new();
         slice.read_into(&mut bytes).unwrap();
-        follower.append_as_follower(&bytes).unwrap();
+        follower.append_copied(&bytes, None).unwrap();
     }
 }
 

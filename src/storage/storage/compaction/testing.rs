@@ -89,7 +89,7 @@ pub(in super::super) fn marker(
 pub(in super::super) fn append_raw(log: &PartitionLog, mut bytes: Vec<u8>) -> Offset {
     let base = log.end_offset();
     assign_offset(&mut bytes, base, LeaderEpoch(log.latest_epoch().0.max(0)));
-    log.append_as_follower(&bytes).unwrap();
+    log.append_copied(&bytes, None).unwrap();
     base
 }
 

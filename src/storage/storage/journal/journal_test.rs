@@ -40,7 +40,15 @@ fn open(root: &Path, size: u64, kept: bool, on_durable: &OnDurable) -> (LogDirs,
         compaction: without_thread(),
         ..StorageConfig::test_min(root, Durability::Fsync)
     };
-    LogDirs::open(StorageConfig { opener: Opener::Broker { kept_page_cache: kept }, journal_bytes: size, ..config }, on_durable.clone()).unwrap()
+    LogDirs::open(
+        StorageConfig {
+            opener: Opener::Broker { kept_page_cache: kept },
+            journal_bytes: size,
+            ..config
+        },
+        on_durable.clone(),
+    )
+    .unwrap()
 }
 
 fn reopen(root: &Path) -> (LogDirs, RecoveredLogs) {

@@ -62,7 +62,7 @@ pub fn check_batch(
         timestamp_after_max_ms: config.message_timestamp_after_max_ms,
         compression: config.compression(),
     };
-    let validated = record::validate::validate_with(batch, &rules, ids)?;
+    let validated = record::validate::validate(batch, &rules, ids)?;
     let (size, limit) = (validated.header.size as u64, u64::from(config.segment_bytes));
     if size > limit {
         return Err(AppendError::LargerThanSegment { size, limit });
@@ -78,17 +78,8 @@ impl PartitionLog {
 
     /// Validates one batch (kafka-protocol.md 3.4). Takes no lock: opening a batch, and compressing it anew where the
     /// topic wants that, is the long part of an append.
+    /// `ids` checks the schema ids of its records.
     pub fn validate<'a>(
-        &self,
-        batch: &'a mut [u8],
-        now_ms: TimestampMs,
-        admission: Admission,
-    ) -> Result<ValidBatch<'a>, AppendError> {
-        self.validate_with(batch, now_ms, admission, None)
-    }
-
-    /// As [`PartitionLog::validate`], with a check of schema ids.
-    pub fn validate_with<'a>(
         &self,
         batch: &'a mut [u8],
         now_ms: TimestampMs,
@@ -100,16 +91,7 @@ impl PartitionLog {
         Ok(ValidBatch { bytes: batch, validated, now_ms, admission })
     }
 
-    /// Assigns offsets and writes, unless the batch was written before.
-    pub fn append_as_leader(
-        &self,
-        batch: ValidBatch<'_>,
-        leader_epoch: LeaderEpoch,
-    ) -> Result<Appended, AppendError> {
-        self.append_valid(batch, leader_epoch).map(|(appended, _)| appended)
-    }
-
-    /// As [`PartitionLog::append_as_leader`]. Also returns the bytes that were written, unless it is a duplicate.
+    /// Assigns offsets and writes, unless the batch was written before. Also returns the bytes that were written.
     pub fn append_valid<'a>(
         &self,
         batch: ValidBatch<'a>,
@@ -208,11 +190,7 @@ impl PartitionLog {
     }
 
     /// Appends batches as they are in the leader's log, all or (if one is refused) none. Returns the new end offset.
-    pub fn append_as_follower(&self, bytes: &[u8]) -> Result<Offset, AppendError> {
-        self.append_copied(bytes, None)
-    }
-
-    /// As [`PartitionLog::append_as_follower`]. Without `ages`, the producers count as having written just now.
+    /// Without `ages`, the producers count as having written just now.
     pub fn append_copied(
         &self,
         bytes: &[u8],

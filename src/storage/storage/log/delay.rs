@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::PartitionLog;
-use crate::metadata::config::retention::RetentionRules;
 use crate::metadata::config::TopicConfig;
+use crate::metadata::config::retention::RetentionRules;
 use crate::types::time::now;
 
 /// Limits a delay under an interval that stands for "never", so that its end can be represented.

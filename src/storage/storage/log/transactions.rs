@@ -14,17 +14,7 @@ use crate::record;
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
 impl PartitionLog {
-    /// Ends the transaction of a producer, as leader. Harmless when it has none.
-    pub fn append_marker(
-        &self,
-        marker: &TransactionMarker,
-        leader_epoch: LeaderEpoch,
-        now_ms: TimestampMs,
-    ) -> Result<Appended, AppendError> {
-        self.write_marker(marker, leader_epoch, now_ms).map(|(appended, _)| appended)
-    }
-
-    /// As [`PartitionLog::append_marker`]. Also returns the bytes that were written.
+    /// Ends the transaction of a producer, as leader. Harmless when it has none. Also returns the bytes that were written.
     pub fn write_marker(
         &self,
         marker: &TransactionMarker,

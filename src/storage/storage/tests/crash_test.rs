@@ -170,7 +170,7 @@ impl Run {
                     self.push(self.some_batch(2), self.version.end + gap);
                 }
                 let bytes = self.version.batches[first..].concat();
-                self.log.append_as_follower(&bytes).unwrap();
+                self.log.append_copied(&bytes, None).unwrap();
             }
             Step::NextEpoch => self.epoch += 1,
             Step::Truncate { percent } => {

@@ -274,7 +274,7 @@ fn a_log_with_two_damaged_segments_is_repaired_from_the_first_of_them() {
         assert_eq!(log.end_offset(), bases[1], "{is_readable}, {starts}");
         for batch in batches(&whole).map(|batch| batch.unwrap()) {
             if batch.header.base_offset >= bases[1] {
-                log.append_as_follower(batch.bytes).unwrap();
+                log.append_copied(batch.bytes, None).unwrap();
             }
         }
         log.end_repair().unwrap();
@@ -329,7 +329,7 @@ fn a_log_without_its_segments_is_damaged_until_they_are_back_or_a_leader_has_rep
             assert_eq!(log.is_damaged(), is_repaired);
             if is_repaired {
                 log.begin_repair().unwrap();
-                log.append_as_follower(&whole).unwrap();
+                log.append_copied(&whole, None).unwrap();
                 log.end_repair().unwrap();
             }
             assert_eq!(log.start_offset(), 3);

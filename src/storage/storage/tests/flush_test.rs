@@ -164,7 +164,7 @@ fn a_cut_that_ends_half_way_takes_the_log_out_of_service() {
     log.truncate_fully(100).unwrap();
     let mut next = one_record();
     assign_offset(&mut next, 100, LeaderEpoch(1));
-    log.append_as_follower(&next).unwrap();
+    log.append_copied(&next, None).unwrap();
     log.end_repair().unwrap();
     drop(log);
     disk.crash();
@@ -185,14 +185,14 @@ fn a_first_batch_that_finds_no_room_leaves_no_end_below_the_start() {
     assign_offset(&mut first, 99, LeaderEpoch(1));
     wait_until("it is the write of the batch that fails, and not that of a checkpoint", || {
         tape.fail(Fault { kind: Kind::Write, after: 0, errno: Errno::NOSPC, is_partial: true });
-        let failed = log.append_as_follower(&first).is_err();
+        let failed = log.append_copied(&first, None).is_err();
         if !failed {
             log.truncate_fully(100).unwrap();
         }
         failed
     });
     assert_eq!((log.start_offset(), log.end_offset()), (100, 100));
-    log.append_as_follower(&first).unwrap();
+    log.append_copied(&first, None).unwrap();
     assert_eq!((log.start_offset(), log.end_offset()), (100, 102));
 }
 

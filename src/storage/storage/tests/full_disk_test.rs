@@ -113,7 +113,11 @@ fn reopen(path: &Path, crash: Crash) -> (LogDirs, Vec<Arc<PartitionLog>>) {
     }
     let on_durable: OnDurable = Arc::new(|_| {});
     let config = StorageConfig::test_min(path, Durability::Fsync);
-    LogDirs::open(StorageConfig { opener: Opener::Broker { kept_page_cache: false }, ..config }, on_durable).unwrap()
+    LogDirs::open(
+        StorageConfig { opener: Opener::Broker { kept_page_cache: false }, ..config },
+        on_durable,
+    )
+    .unwrap()
 }
 
 #[test]
@@ -165,7 +169,7 @@ fn records_are_not_set_aside_into_the_reserved_space() {
     let log = dirs.create(&name("t", 0), TOPIC_ID, Arc::new(config())).unwrap();
     let mut bytes = batch(Compression::None, &[(1_000, 400)]);
     crate::record::assign_offset(&mut bytes, 0, crate::types::LeaderEpoch(0));
-    log.append_as_follower(&bytes).unwrap();
+    log.append_copied(&bytes, None).unwrap();
     let refused = log.save_tail(0).unwrap_err();
     assert!(refused.is_full() && refused.to_string().contains("log.dirs.min.free"), "{refused}");
     assert!(log.set_tail_aside(0).is_err());

@@ -417,7 +417,7 @@ fn a_copy_knows_where_an_epoch_began_that_an_import_began_with_a_gap() {
         crate::record::assign_offset(&mut bytes, offset, LeaderEpoch(9));
         leader.append_imported(&mut bytes, end, LeaderEpoch(epoch)).unwrap();
     }
-    copy.append_as_follower(&read_all(&leader, 0)).unwrap();
+    copy.append_copied(&read_all(&leader, 0), None).unwrap();
     assert_eq!(copy.end_offset_for_epoch(LeaderEpoch(0)), Some((LeaderEpoch(0), 1)));
     assert_eq!(crate::record::batches(&read_all(&copy, 0)).count(), 4);
 }

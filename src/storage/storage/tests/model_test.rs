@@ -69,7 +69,7 @@ fn stored(kind: &Kind, records: &[(i64, usize)]) -> Vec<u8> {
                 timestamp_after_max_ms: 0,
                 compression: None,
             };
-            validate(&mut bytes, &rules).unwrap();
+            validate(&mut bytes, &rules, None).unwrap();
             bytes
         }
         Kind::Empty => without_records(&parsed(&batch(Compression::Zstd, records)).header),
@@ -292,7 +292,7 @@ fn run(steps: Vec<Step>, durability: Durability) {
                     model.push(stored(&kind, &records), base);
                     all.extend_from_slice(model.batches.last().unwrap());
                 }
-                assert_eq!(log.append_as_follower(&all).unwrap(), model.end);
+                assert_eq!(log.append_copied(&all, None).unwrap(), model.end);
             }
             Step::NextEpoch => {
                 model.epoch += 1;

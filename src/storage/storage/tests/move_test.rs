@@ -440,7 +440,7 @@ fn copies_stop_above_the_reserved_space_and_other_followers_do_not() {
     crate::record::assign_offset(&mut bytes, 0, crate::types::LeaderEpoch(0));
     for is_incoming in [true, false] {
         replica.set_incoming(is_incoming);
-        assert_eq!(replica.append_as_follower(&bytes).is_err(), is_incoming);
+        assert_eq!(replica.append_copied(&bytes, None).is_err(), is_incoming);
     }
 }
 

@@ -260,7 +260,7 @@ fn a_damaged_log_is_repaired_by_what_a_leader_has() {
     assert!(log.read(0, Offset::MAX, 500, true).is_err(), "it does not serve yet");
     for batch in batches(&whole).map(|batch| batch.unwrap()) {
         if batch.header.base_offset >= base {
-            log.append_as_follower(batch.bytes).unwrap();
+            log.append_copied(batch.bytes, None).unwrap();
         }
     }
     log.end_repair().unwrap();
@@ -536,7 +536,7 @@ fn gaps_larger_than_a_segment_can_address_are_recovered() {
     for base in [10, 5_000_000_000, 5_000_000_001, 9_000_000_000] {
         let mut bytes = batch(Compression::None, &[(2, 20), (3, 20)]);
         crate::record::assign_offset(&mut bytes, base * 2, LeaderEpoch(0));
-        log.append_as_follower(&bytes).unwrap();
+        log.append_copied(&bytes, None).unwrap();
         whole.extend_from_slice(&bytes);
     }
     wait_until("it is durable", || log.durable_end_offset() == log.end_offset());

@@ -24,9 +24,15 @@ fn temp() -> tempfile::TempDir {
 fn open(root: &Path, durability: Durability, kept_page_cache: bool) -> (LogDirs, RecoveredLogs) {
     let on_durable: OnDurable = Arc::new(|_| {});
     let config = StorageConfig::test_min(root, durability);
-    let opened =
-        LogDirs::open(StorageConfig { opener: Opener::Broker { kept_page_cache }, journal_bytes: JOURNAL, ..config }, on_durable)
-            .unwrap();
+    let opened = LogDirs::open(
+        StorageConfig {
+            opener: Opener::Broker { kept_page_cache },
+            journal_bytes: JOURNAL,
+            ..config
+        },
+        on_durable,
+    )
+    .unwrap();
     assert_eq!(opened.0.offline().len(), 0);
     opened
 }

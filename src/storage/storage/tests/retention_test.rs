@@ -313,8 +313,8 @@ fn a_full_directory_removes_a_deleted_log_without_delay() {
     let log = dirs.create(&name("t", 0), Uuid([1; 16]), Arc::new(topic)).unwrap();
     let mut bytes = batch(Compression::None, &[(wall_ms(), 1)]);
     let admission = Admission { by_coordinator: true, ..Admission::default() };
-    let valid = log.validate(&mut bytes, wall_ms(), admission).unwrap();
-    log.append_as_leader(valid, LeaderEpoch(0)).unwrap();
+    let valid = log.validate(&mut bytes, wall_ms(), admission, None).unwrap();
+    log.append_valid(valid, LeaderEpoch(0)).unwrap();
     let has_files = || {
         let mut entries = std::fs::read_dir(temp.path()).unwrap().flatten();
         entries.any(|entry| entry.file_name().to_string_lossy().starts_with("t-0"))

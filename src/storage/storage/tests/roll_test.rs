@@ -18,8 +18,8 @@ fn roomy() -> TopicConfig {
 /// Appends one record; how many segments there are then.
 fn append_at(log: &PartitionLog, timestamp_ms: i64, now_ms: i64) -> usize {
     let mut batch = batch(Compression::None, &[(timestamp_ms, 100)]);
-    let valid = log.validate(&mut batch, now_ms, crate::storage::Admission::default()).unwrap();
-    log.append_as_leader(valid, LeaderEpoch(0)).unwrap();
+    let valid = log.validate(&mut batch, now_ms, crate::storage::Admission::default(), None).unwrap();
+    log.append_valid(valid, LeaderEpoch(0)).unwrap();
     log.segment_bases().len()
 }
 
@@ -124,7 +124,7 @@ fn full_indexes_and_offsets_too_far_apart_end_it() {
     let follow = |base: Offset| {
         let mut batch = batch(Compression::None, &[(0, 10)]);
         assign_offset(&mut batch, base, LeaderEpoch(0));
-        log.append_as_follower(&batch).unwrap();
+        log.append_copied(&batch, None).unwrap();
         log.segment_bases()
     };
     let far = i64::from(i32::MAX);

@@ -63,7 +63,10 @@ pub(in crate::storage) fn try_open(
         ..StorageConfig::test_min(dirs[0], Durability::Fsync)
     };
     let on_durable: crate::storage::OnDurable = Arc::new(|_| {});
-    LogDirs::open(StorageConfig { opener: Opener::Broker { kept_page_cache: true }, ..config }, on_durable)
+    LogDirs::open(
+        StorageConfig { opener: Opener::Broker { kept_page_cache: true }, ..config },
+        on_durable,
+    )
 }
 
 fn open(temp: &TempDir) -> (LogDirs, Arc<PartitionLog>) {
@@ -95,7 +98,7 @@ fn grow(log: &Arc<PartitionLog>, seed: u64) {
             [batch_of(Compression::None, time, producer, &pairs)].into_iter().chain(end)
         {
             assign_offset(&mut batch, log.end_offset(), epoch);
-            log.append_as_follower(&batch).unwrap();
+            log.append_copied(&batch, None).unwrap();
         }
     }
     wait_until("it is synced", || log.durable_end_offset() == log.end_offset());
@@ -278,7 +281,7 @@ impl Truth {
         assert!(log.is_damaged() && log.takes_batches(), "{:?}", log.damage_reason());
         for batch in batches(&self.bytes).map(Result::unwrap) {
             if batch.header.next_offset() > log.end_offset() {
-                log.append_as_follower(batch.bytes).unwrap();
+                log.append_copied(batch.bytes, None).unwrap();
             }
         }
         log.end_repair().unwrap();
@@ -391,7 +394,7 @@ fn a_file_removed_under_a_running_node_affects_only_its_log() {
             fs::remove_dir_all(&path).unwrap();
             let mut batch = marker(1, 0, true);
             assign_offset(&mut batch, log.end_offset(), log.latest_epoch());
-            log.append_as_follower(&batch).unwrap_err();
+            log.append_copied(&batch, None).unwrap_err();
         } else {
             fs::remove_file(&path).unwrap();
         }
@@ -401,7 +404,7 @@ fn a_file_removed_under_a_running_node_affects_only_its_log() {
             log.begin_repair().unwrap();
             let rest = batches(&truth.bytes).map(Result::unwrap);
             for batch in rest.filter(|batch| batch.header.base_offset >= log.end_offset()) {
-                log.append_as_follower(batch.bytes).unwrap();
+                log.append_copied(batch.bytes, None).unwrap();
             }
             log.end_repair().unwrap();
         }

@@ -160,8 +160,8 @@ pub(in crate::storage) fn append(
     leader_epoch: i32,
     mut batch: Vec<u8>,
 ) -> Result<Appended, AppendError> {
-    let valid = log.validate(&mut batch, 1_000_000, Admission::default())?;
-    log.append_as_leader(valid, LeaderEpoch(leader_epoch))
+    let valid = log.validate(&mut batch, 1_000_000, Admission::default(), None)?;
+    Ok(log.append_valid(valid, LeaderEpoch(leader_epoch))?.0)
 }
 
 /// Everything from `from` to the end.

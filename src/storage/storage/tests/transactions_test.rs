@@ -45,8 +45,8 @@ fn append(
 ) -> Result<Offset, ErrorCode> {
     let admission = Admission { guard, ..Admission::default() };
     let append = |bytes: &mut [u8]| -> Result<Offset, AppendError> {
-        let valid = log.validate(bytes, now(), admission)?;
-        Ok(log.append_as_leader(valid, LeaderEpoch(0))?.base_offset)
+        let valid = log.validate(bytes, now(), admission, None)?;
+        Ok(log.append_valid(valid, LeaderEpoch(0))?.0.base_offset)
     };
     append(&mut bytes).map_err(|error| error.code())
 }
@@ -61,7 +61,7 @@ fn marker(producer: (ProducerId, i16), commits: bool, coordinator_epoch: i32) ->
 }
 
 fn write_marker(log: &PartitionLog, marker: &TransactionMarker) -> Result<Offset, ErrorCode> {
-    let appended = log.append_marker(marker, LeaderEpoch(0), now());
+    let appended = log.write_marker(marker, LeaderEpoch(0), now()).map(|it| it.0);
     appended.map(|appended| appended.base_offset).map_err(|error| error.code())
 }
 
@@ -122,7 +122,7 @@ fn a_replica_that_leads_again_awaits_no_sequence_of_its_earlier_term() {
         } else {
             let mut later = data((8, 0), 0, 1, false);
             assign_offset(&mut later, 3, LeaderEpoch(0));
-            log.append_as_follower(&later).unwrap();
+            log.append_copied(&later, None).unwrap();
         }
         let guard = log.begin_verification((7, 0), 3, false, now());
         assert_eq!(append(&log, data((7, 0), 3, 1, true), guard), Ok(4));
@@ -413,7 +413,7 @@ fn run(steps: Vec<Step>) {
                     };
                     bytes.extend(model.push(batch));
                 }
-                assert_eq!(log.append_as_follower(&bytes).unwrap(), model.end());
+                assert_eq!(log.append_copied(&bytes, None).unwrap(), model.end());
             }
             Step::HighWatermark(at) => {
                 let above = usize::try_from(model.end() - model.high_watermark).unwrap();
@@ -484,8 +484,8 @@ fn coordinators_write_where_there_is_no_room_for_clients() {
     let write = |by_coordinator| {
         let mut bytes = batch(Compression::None, &[(now(), 1)]);
         let admission = Admission { by_coordinator, ..Admission::default() };
-        let valid = log.validate(&mut bytes, now(), admission).unwrap();
-        log.append_as_leader(valid, LeaderEpoch(0))
+        let valid = log.validate(&mut bytes, now(), admission, None).unwrap();
+        log.append_valid(valid, LeaderEpoch(0)).map(|it| it.0)
     };
     assert!(matches!(write(false), Err(AppendError::NoRoom { .. })));
     write(true).unwrap();

@@ -13,7 +13,11 @@ use crate::storage::{LogDirs, OnDurable, PartitionLog, RecoveredLogs, StorageCon
 fn open(root: &Path) -> (LogDirs, RecoveredLogs) {
     let on_durable: OnDurable = Arc::new(|_| {});
     let config = StorageConfig::test_min(root, Durability::PageCache);
-    LogDirs::open(StorageConfig { opener: Opener::Broker { kept_page_cache: true }, ..config }, on_durable).unwrap()
+    LogDirs::open(
+        StorageConfig { opener: Opener::Broker { kept_page_cache: true }, ..config },
+        on_durable,
+    )
+    .unwrap()
 }
 
 fn write(log: &PartitionLog, epoch: i32, records: usize) {

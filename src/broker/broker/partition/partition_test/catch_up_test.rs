@@ -52,7 +52,7 @@ impl Broker {
         }
         builder.push(1_000, Some(key.as_bytes()), value.map(str::as_bytes), &[]);
         let batch = BytesMut::from(&builder.build()[..]);
-        match self.partition.produce(batch, 1, time::now() + SOON, admission) {
+        match self.partition.produce(batch, 1, time::now() + SOON, admission, None) {
             ProduceOutcome::Done(Ok(produced)) => produced.base_offset,
             other => panic!("{other:?}"),
         }
@@ -228,7 +228,7 @@ fn a_replaced_tombstone_makes_no_replica_start_again() {
     builder.push(1_000, Some(b"k"), None, &[]);
     builder.push(1_001, Some(b"beside"), Some(b"kept"), &[]);
     let batch = BytesMut::from(&builder.build()[..]);
-    drop(two.partition.produce(batch, 1, time::now() + SOON, Admission::default()));
+    drop(two.partition.produce(batch, 1, time::now() + SOON, Admission::default(), None));
     two.put(None, "filler", Some("v"));
     two.partition.log().compact_at(DAY_MS);
     two.put(None, "k", Some("again"));
@@ -513,8 +513,8 @@ async fn producer_state_crosses_a_real_stream_before_the_batches() {
     let (leader, follower_id) =
         (nodes.broker(leader_id).partition(id).unwrap(), NodeId(3 - leader_id.0));
     nodes.kill(follower_id);
-    drop(leader.produce(batch_of(&["deleted"], Some(0)), 1, deadline, Admission::default()));
-    drop(leader.produce(batch(&["kept"]), 1, deadline, Admission::default()));
+    drop(leader.produce(batch_of(&["deleted"], Some(0)), 1, deadline, Admission::default(), None));
+    drop(leader.produce(batch(&["kept"]), 1, deadline, Admission::default(), None));
     until("the leader commits alone", || leader.high_watermark() == 3).await;
     drop(leader.trim(Some(2), deadline).unwrap());
 

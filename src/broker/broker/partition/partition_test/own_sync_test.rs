@@ -11,7 +11,8 @@ async fn a_write_that_waits_for_no_follower_outlives_its_deadline() {
         // The flusher may win a single race against the tick.
         for _ in 0..20 {
             let now = time::now();
-            let outcome = one.partition.produce(batch(&["a"]), acks, now, Admission::default());
+            let outcome =
+                one.partition.produce(batch(&["a"]), acks, now, Admission::default(), None);
             one.partition.on_tick(now);
             let result = match outcome {
                 ProduceOutcome::Done(result) => result,

@@ -100,22 +100,8 @@ pub fn check_heartbeat(
 impl ConsumerGroup {
     /// A heartbeat that [`check_heartbeat`] found nothing wrong with. `image_changed`: since the group's last one.
     /// `fresh_id` is for a member of version 0 that has no id yet.
-    pub fn heartbeat(
-        &self,
-        request: &ConsumerGroupHeartbeatRequest,
-        client: Client<'_>,
-        image_changed: bool,
-        fresh_id: impl FnOnce() -> Arc<str>,
-        context: &Context<'_>,
-        settings: &ConsumerSettings,
-    ) -> Result<Decision<ConsumerGroupHeartbeatResponse>, Refusal> {
-        let refresh = (image_changed, RegexScope::All);
-        self.scoped_heartbeat(request, client, refresh, fresh_id, context, (settings, 0))
-    }
-
-    /// As [`ConsumerGroup::heartbeat`], resolving only the regular expressions in `scope`, and making new targets
-    /// at most once in `interval_ms`.
-    pub(crate) fn scoped_heartbeat(
+    /// Only the regular expressions in `scope` are resolved, and new targets are made at most once in `interval_ms`.
+    pub(crate) fn heartbeat(
         &self,
         request: &ConsumerGroupHeartbeatRequest,
         client: Client<'_>,

@@ -146,7 +146,8 @@ impl Bench {
         let client = Client { id: "client", host: "/host" };
         let fresh_id = || "fresh".into();
         let reply = self.decide(|group, context, settings| {
-            group.heartbeat(request, client, image_changed, fresh_id, context, settings)
+            let refresh = (image_changed, super::RegexScope::All);
+            group.heartbeat(request, client, refresh, fresh_id, context, (settings, 0))
         })?;
         self.seen = self.image.batch_index;
         Ok(reply)
