@@ -196,7 +196,8 @@ mod tests {
     #[test]
     fn a_node_id_is_enough() {
         let config = load(&[("node.id", "7")]).expect("valid");
-        assert_eq!(config.topology().voters(), vec![(NodeId(7), "127.0.0.1:9192".parse().expect("address"))]);
+        let address: HostPort = "127.0.0.1:9192".parse().expect("address");
+        assert_eq!(config.topology().voters(), [(NodeId(7), address)]);
         assert_eq!(config.broker.log_dirs, vec![PathBuf::from("kontiki-data/logs")]);
         assert_eq!(config.broker.durability, Durability::Fsync);
     }
@@ -211,7 +212,8 @@ mod tests {
         ])
         .expect("valid");
         assert_eq!(config.broker.log_dirs, ["/disk1/kontiki", "/disk2/kontiki"].map(PathBuf::from));
-        assert_eq!((config.topology().voters().len(), config.broker.groups.consumer.assignors.len()), (2, 2));
+        assert_eq!(config.topology().voters().len(), 2);
+        assert_eq!(config.broker.groups.consumer.assignors.len(), 2);
     }
 
     #[test]

@@ -86,7 +86,9 @@ impl Broker {
             if let Some(client) = unseen.take() {
                 client.on_produce(acks, &batch);
             }
-            let (outcome, validator) = (guards.next().unwrap_or(Ok(None)))
+            let (outcome, validator) = guards
+                .next()
+                .unwrap_or(Ok(None))
                 .and_then(|guard| {
                     let admission = Admission { guard, ..Admission::default() };
                     let attempt = self.append(id, batch, acks, deadline, admission, origin);

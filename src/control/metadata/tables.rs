@@ -1,9 +1,9 @@
 //! Stores the internal tables of a metadata image: security metadata, cluster operations and the tables of
 //! [`envelope`].
 //!
-//! The fields of [`MetadataImage`] are public API, so none can be added. Each table is therefore an entry of `configs`,
-//! under a name that no topic can have; config requests and records reach only topics that exist. Keys and values are
-//! Base64 of their binary encoding. Snapshots carry the tables; `Debug` and `Serialize` of an image leave them out.
+//! Each table is an entry of the `configs` of a [`MetadataImage`], under a name that no topic can have; config requests
+//! and records reach only topics that exist. Keys and values are Base64 of their binary encoding. Snapshots carry the
+//! tables; `Debug` and `Serialize` of an image leave them out.
 
 use std::fmt;
 use std::marker::PhantomData;

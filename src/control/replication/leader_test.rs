@@ -39,6 +39,8 @@ struct Case {
     leader: Leader,
     now: Instant,
     fenced: Vec<NodeId>,
+    /// Where the local log of the leader starts.
+    local_start: Offset,
 }
 
 impl Case {
@@ -50,7 +52,7 @@ impl Case {
         let now = time::now();
         let context = Context { now, active: &|_| None };
         let leader = Leader::new(ME, partition, &image(isr, 7), ends, 8, settings, context);
-        Self { leader, now, fenced: Vec::new() }
+        Self { leader, now, fenced: Vec::new(), local_start: 0 }
     }
 
     fn event<R>(&mut self, event: impl FnOnce(&mut Leader, Context<'_>) -> R) -> R {
@@ -84,7 +86,8 @@ impl Case {
             5 => Some((epoch, 10)),
             _ => None,
         };
-        self.event(|leader, context| leader.on_subscribe(leader.ends.start, &fetch, epoch_end, context))
+        let start = self.local_start;
+        self.event(|leader, context| leader.on_subscribe(start, &fetch, epoch_end, context))
     }
 
     fn subscribe(&mut self, node: i32, end: Offset) -> Effects {
@@ -269,6 +272,7 @@ fn nobody_joins_with_records_that_are_deleted_here() {
     let mut case = Case::new(&[1, 2]);
     let trimmed = LogEnds { start: 10, end: 10, durable: 10 };
     let _ = case.event(|leader, context| leader.on_log(trimmed, context));
+    case.local_start = trimmed.start;
     // Its last record may be another than the one that was here.
     assert_eq!(case.subscribe(3, 10), NONE);
     assert_eq!(

@@ -18,7 +18,7 @@ use crate::types::roles::Roles;
 type Explicit = BTreeMap<String, String>;
 
 #[derive(Debug, Default)]
-pub struct PeerSecurity {
+pub(crate) struct PeerSecurity {
     pub(crate) principals: NodePrincipals,
     /// How to connect to controllers according to the controller listener's protocol, ignoring
     /// `controller.listener.plaintext`.
@@ -35,7 +35,7 @@ pub struct PeerSecurity {
     pub(crate) serves_diverted: bool,
     /// True if some listener treats unauthenticated callers as cluster nodes.
     pub(crate) is_open: bool,
-    pub notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 #[derive(Debug, Clone)]

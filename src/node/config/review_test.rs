@@ -112,7 +112,7 @@ fn old_names_and_units_have_kafkas_precedence() {
         ("log.dirs=a\nlog.dir=b", "log.dirs", "a"),
         ("broker.id=+01", "node.id", "1"),
     ] {
-        assert_eq!(load(text).explicit()[key], value, "{text}");
+        assert_eq!(load(text).texts.explicit[key], value, "{text}");
     }
     assert_eq!(review("broker.id=7", "", "").1.unwrap().node_id, NodeId(7));
     assert_eq!(review("broker.id=7", "", "node.id=2").1.unwrap().node_id, NodeId(2));
@@ -141,14 +141,14 @@ fn values_are_read_by_their_types_in_kafka() {
 
 #[test]
 fn a_default_session_follows_a_slow_heartbeat() {
-    let session = |text| load(text).session_timeout.as_millis();
+    let session = |text| load(text).broker.session_timeout.as_millis();
     assert_eq!(session("broker.heartbeat.interval.ms=2000"), 9000);
     assert_eq!(session("broker.heartbeat.interval.ms=350"), 700);
     let broker = load(
         "process.roles=broker\ncontroller.listener.names=C\ncontroller.quorum.voters=2@localhost:1
         listeners=PLAINTEXT://localhost:2\nbroker.heartbeat.interval.ms=2000",
     );
-    assert!(2 * broker.heartbeat_interval < load("").session_timeout);
+    assert!(2 * broker.broker.heartbeat_interval < load("").broker.session_timeout);
     let both = "broker.heartbeat.interval.ms=2000\nbroker.session.timeout.ms=700";
     assert!(refusal(both).contains("twice"));
     assert_eq!(review(both, "", "node.id=1").0.rows[1].status, Status::Refused);
@@ -222,7 +222,7 @@ fn variables_are_translated_as_the_images_do() {
         let rows = review("", variables, "").0.rows;
         assert!(rows.iter().any(|row| row.key == key && row.value == value), "{rows:?}");
     }
-    assert!(!review("node.id=1", "CLUSTER_ID=eu-1", "").1.unwrap().is_set("cluster.id"));
+    assert!(!review("node.id=1", "CLUSTER_ID=eu-1", "").1.unwrap().texts.is_set("cluster.id"));
 }
 
 #[test]
@@ -242,7 +242,7 @@ fn providers_resolve_placeholders_within_their_limits() {
             config.providers.vault.class=com.example.Vault";
         format!("{declared}\n{line}").replace('@', temp.path().to_str().unwrap())
     };
-    let rack = |value| load(&with(&format!("broker.rack={value}"))).rack.unwrap();
+    let rack = |value| load(&with(&format!("broker.rack={value}"))).broker.rack.unwrap();
     assert_eq!(rack("${file:@/in/more:count}-${dir:@/in:rack}"), "6-north");
     assert_eq!(rack("${env:PATH}"), std::env::var("PATH").unwrap());
     assert_eq!(rack("${other:a}"), "${other:a}");
@@ -286,9 +286,9 @@ fn an_existing_directory_with_a_backslash_is_still_found() {
     let temp = tempfile::tempdir().unwrap();
     let literal = temp.path().join("my\\ disk");
     let text = format!("log.dirs={}", literal.display());
-    assert_eq!(load(&text).log_dirs, [temp.path().join("my disk")]);
+    assert_eq!(load(&text).broker.log_dirs, [temp.path().join("my disk")]);
     fs::create_dir(&literal).unwrap();
-    assert_eq!(load(&text).log_dirs, [literal]);
+    assert_eq!(load(&text).broker.log_dirs, [literal]);
 }
 
 #[test]

@@ -27,10 +27,10 @@ type Explicit = BTreeMap<String, String>;
 /// A node's SASL authenticators for its listeners, and its logins to other nodes. In every field, `None`
 /// means that SASL is not used.
 #[derive(Debug, Default)]
-pub struct NodeSasl {
+pub(crate) struct NodeSasl {
     listeners: BTreeMap<ListenerName, Arc<Authenticator>>,
     /// The admin listener's authenticator, if that listener has its own `sasl.enabled.mechanisms`.
-    pub admin: Option<Arc<Authenticator>>,
+    pub(crate) admin: Option<Arc<Authenticator>>,
     /// The SASL login for connections to the controller listeners of other nodes.
     pub(crate) to_controllers: Option<ClientLogin>,
     /// The SASL login for connections to the inter-broker listeners of other nodes.
@@ -38,11 +38,11 @@ pub struct NodeSasl {
     /// The identity provider of console logins.
     pub(crate) provider: Option<Arc<Provider>>,
     pub(crate) shared: Shared,
-    pub notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 impl NodeSasl {
-    pub fn of(&self, listener: &ListenerName) -> Option<Arc<Authenticator>> {
+    pub(crate) fn of(&self, listener: &ListenerName) -> Option<Arc<Authenticator>> {
         self.listeners.get(listener).cloned()
     }
 
@@ -50,7 +50,7 @@ impl NodeSasl {
         self.listeners.clone()
     }
 
-    pub fn all(&self) -> impl Iterator<Item = &Arc<Authenticator>> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Authenticator>> {
         self.listeners.values().chain(&self.admin)
     }
 

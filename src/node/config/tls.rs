@@ -24,23 +24,23 @@ type Explicit = BTreeMap<String, String>;
 /// A node's TLS contexts for its listeners and for its connections to other nodes. In every field,
 /// `None` means plaintext.
 #[derive(Debug, Default)]
-pub struct NodeTls {
+pub(crate) struct NodeTls {
     listeners: BTreeMap<ListenerName, Arc<Tls>>,
-    pub admin: Option<Arc<Tls>>,
+    pub(crate) admin: Option<Arc<Tls>>,
     /// The TLS context for connections to the controller listeners of other nodes.
     pub(crate) to_controllers: Option<Arc<Tls>>,
     /// The TLS context for connections to the inter-broker listeners of other nodes.
     pub(crate) to_brokers: Option<Arc<Tls>>,
     pub(crate) metrics: Metrics,
-    pub notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 impl NodeTls {
-    pub fn of(&self, listener: &ListenerName) -> Option<Arc<Tls>> {
+    pub(crate) fn of(&self, listener: &ListenerName) -> Option<Arc<Tls>> {
         self.listeners.get(listener).cloned()
     }
 
-    pub fn all(&self) -> impl Iterator<Item = &Arc<Tls>> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Tls>> {
         self.listeners.values().chain(&self.admin)
     }
 

@@ -43,7 +43,7 @@ impl Default for ClusterClock {
 
 impl ClusterClock {
     /// Creates a clock that always gives the wall time, so that retention never waits for a controller to confirm it.
-    /// For programs without a quorum.
+    /// For storage without a broker, and other code without a quorum.
     pub const fn unchecked() -> Self {
         Self::permitting_until(i64::MAX)
     }

@@ -33,7 +33,7 @@ pub enum ConfigResource {
     Group(Arc<str>),
 }
 
-/// [`ConfigResource`] is public and stored, so newer kinds are topics with names that no topic can have.
+/// [`ConfigResource`] is stored, so newer kinds are topics with names that no topic can have.
 const SUBSCRIPTION_PREFIX: &str = "/client-metrics/";
 const KEPT_THROTTLES: &str = "/kept-throttles";
 

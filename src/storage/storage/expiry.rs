@@ -1,6 +1,6 @@
 //! Selects the clock by which logs expire data. That clock also says whether deleting is currently permitted.
 //!
-//! A program that uses storage as a library expires data by the wall clock. In a broker, the cluster's clock decides,
+//! Without a broker, storage expires data by the wall clock. In a broker, the cluster's clock decides,
 //! and only the leader of a partition applies retention.
 
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -128,7 +128,7 @@ impl Lister<'_> {
     }
 
     /// Warns about a directory that is not one of this node's partitions, and leaves it alone. If `may_be_leftover`, a
-    /// crash may have left it behind; storage that is used as a library then removes it if it is empty.
+    /// crash may have left it behind; without a broker, it is then removed if it is empty.
     fn leave(&self, path: &Path, may_be_leftover: bool) {
         let is_log_dir = |dir: &PathBuf| fs::is_same(dir, path);
         if self.config.dirs.iter().any(is_log_dir) {

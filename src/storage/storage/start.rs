@@ -31,8 +31,8 @@ use crate::types::{BrokerEpoch, DirectoryId, FileLock};
 /// Who opens the log directories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Opener {
-    /// A test or benchmark that uses storage without a broker. It is given every log in the directories, and has no cluster that could
-    /// settle a doubtful one.
+    /// A test or benchmark that uses storage without a broker. It is given every log in the directories, and has no
+    /// cluster that could settle a doubtful one.
     Embedded,
     /// A broker. `kept_page_cache`: no unsynced write of its last run can be lost.
     Broker { kept_page_cache: bool },

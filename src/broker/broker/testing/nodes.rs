@@ -16,7 +16,8 @@ use super::LaggingControl;
 use super::memory_controller::{CLUSTER_ID, MemoryController};
 use crate::broker::control_plane::ControlPlane;
 use crate::broker::{
-    ProduceQuery, Broker, BrokerConfig, BrokerResources, Error, FetchPartition, FetchQuery, InternalTopicsConfig, Metrics,
+    Broker, BrokerConfig, BrokerResources, Error, FetchPartition, FetchQuery, InternalTopicsConfig,
+    Metrics, ProduceQuery,
 };
 use crate::controller::{ControllerReply, ControllerRequest, CreatableTopic};
 use crate::metadata::config::{Durability, StaticConfig};

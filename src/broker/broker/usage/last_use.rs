@@ -89,7 +89,7 @@ impl UseReport {
 
 /// Reports uses, and forgets gone clients, until the broker is gone.
 pub(in crate::broker) async fn keep_reported(broker: Weak<Broker>) {
-    while let Some(interval) = broker.upgrade().map(|it| it.settings.usage_interval) {
+    while let Some(interval) = broker.upgrade().map(|it| it.config.usage_interval) {
         sleep(interval).await;
         let Some(broker) = broker.upgrade() else { return };
         broker.clients.expire(time::steady_ms());

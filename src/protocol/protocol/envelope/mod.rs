@@ -1,7 +1,8 @@
 //! The private envelope: a numbered, versioned message that is carried inside a type that is already released.
 //!
-//! Public enums cannot gain variants, so new metadata records, controller requests, calls and pushes are [`Message`]s.
-//! Each receiver has a [`Registry`] of the message kinds that it knows. See `docs/decisions/0027-private-envelope.md`.
+//! Older releases cannot read a new variant, so new metadata records, controller requests, calls and pushes are
+//! [`Message`]s. Each receiver has a [`Registry`] of the message kinds that it knows. See
+//! `docs/decisions/0027-private-envelope.md`.
 //!
 //! Invariant: an unknown kind or version is an error. It is never skipped or read with another layout.
 
