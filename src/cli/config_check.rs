@@ -38,7 +38,7 @@ enum ConfigCommand {
     },
 }
 
-pub(super) fn run(args: &SummaryArgs) -> Result<(), Failure> {
+pub(super) fn run(args: &ConfigArgs) -> Result<(), Failure> {
     let ConfigCommand::Check { settings, output } = &args.command;
     let (mut review, loaded) = settings.review()?;
     let problems = match &loaded {

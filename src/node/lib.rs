@@ -76,7 +76,7 @@ use std::time::Duration;
 use kontiki_broker::{broker, link};
 use kontiki_client::client;
 use kontiki_cluster::{self as cluster, backup};
-use kontiki_control::{controller, coordinator, metadata};
+use kontiki_control::{controller, metadata};
 use kontiki_net::{self as net, properties};
 use kontiki_protocol::{protocol, types};
 use kontiki_quorum as quorum;

@@ -132,7 +132,6 @@ impl Texts {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::config::Config;
 
     fn load(key: &str, value: &str) -> Result<Config, String> {

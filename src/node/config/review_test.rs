@@ -157,7 +157,8 @@ fn a_default_session_follows_a_slow_heartbeat() {
 #[test]
 fn stronger_sources_win() {
     let partitions = |variables, overrides| {
-        review("node.id=1\nnum.partitions=2", variables, overrides).1.unwrap().partition_count
+        let config = review("node.id=1\nnum.partitions=2", variables, overrides).1.unwrap();
+        config.broker.partition_count.unwrap()
     };
     assert_eq!(partitions("KAFKA_NUM_PARTITIONS=", ""), 2);
     assert_eq!(partitions("KAFKA_NUM_PARTITIONS=3", ""), 3);

@@ -54,5 +54,6 @@ pub fn check_start(config: &Config, warnings: &mut Vec<String>) -> Result<(), St
     );
     warnings.extend(config.check_directories()?);
     warnings.extend(config.check_bucket_directory());
+    warnings.extend(crate::quorum::migration::warning(&config.metadata_dir()));
     config.check_owners()
 }

@@ -79,16 +79,6 @@ impl PeerCall for Unfinalized {
     }
 }
 
-impl Push for Unfinalized {
-    fn apply(self, _: &Partition, _: u32) -> Result<Option<Sealed>, NextStep> {
-        Ok(None)
-    }
-}
-
-impl Report for Unfinalized {
-    fn apply(self, _: &Partition, _: NodeId, _: u32) {}
-}
-
 /// Two brokers with one record in one partition.
 struct Pair {
     nodes: Nodes,
@@ -115,8 +105,9 @@ impl Pair {
         self.leader.stream_to_follower(self.follower_id).map(|(_, slot)| slot)
     }
 
-    fn push(&self, token: u8) -> Result<bool, Refusal> {
-        self.leader.send_push(&self.nodes.controller.image(), self.follower_id, &AskLogEnd(token))
+    fn push(&self, token: u8) {
+        let (outbox, slot) = self.leader.stream_to_follower(self.follower_id).unwrap();
+        post(&outbox, slot, &Sealed::new(&AskLogEnd(token))).unwrap();
     }
 
     async fn until_received(&self, slot: u32, report: LogEndReport) {
@@ -147,13 +138,10 @@ async fn a_call_is_answered_also_after_unreadable_ones() {
 async fn pushes_cross_a_replica_stream() {
     let pair = Pair::start().await;
     let slot = pair.slot().unwrap();
-    assert_eq!(pair.push(7), Ok(true));
+    pair.push(7);
     pair.until_received(slot, LogEndReport(7, 1)).await;
 
-    let image = pair.nodes.controller.image();
-    assert_eq!(pair.leader.send_push(&image, NodeId(9), &AskLogEnd(1)), Ok(false));
-
-    assert_eq!(pair.push(0), Ok(true));
+    pair.push(0);
     until("the follower subscribes again", || pair.slot().is_some_and(|it| it != slot)).await;
 }
 
@@ -183,20 +171,19 @@ async fn an_unreadable_envelope_gets_an_error_and_the_stream_survives() {
     post(&to_follower, slot, &unknown).unwrap();
     post(&to_leader, slot, &unknown).unwrap();
     for token in 1..=3 {
-        assert_eq!(pair.push(token), Ok(true));
+        pair.push(token);
         pair.until_received(slot, LogEndReport(token, token.into())).await;
         pair.nodes.produce_surely(pair.leader.id(), "b").await;
     }
 }
 
 #[tokio::test]
-async fn every_kind_is_refused_until_its_level_is_finalised() {
+async fn a_call_is_refused_until_its_level_is_finalised() {
     let pair = Pair::start().await;
-    let (broker, image) = (pair.nodes.broker(NodeId(1)), pair.nodes.controller.image());
+    let broker = pair.nodes.broker(NodeId(1));
     let refusals = [
         broker.ask_peer(NodeId(2), &Unfinalized, LONG).await.unwrap().unwrap_err(),
         pair.call(&Sealed::new(&Unfinalized)).await.unwrap_err(),
-        pair.leader.send_push(&image, pair.follower_id, &Unfinalized).unwrap_err(),
     ];
     for refusal in refusals {
         assert_eq!(refusal.code, ErrorCode::UnsupportedVersion);

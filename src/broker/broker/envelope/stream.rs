@@ -16,13 +16,10 @@ use crate::broker::partition::{
 };
 use crate::broker::streams::outbox::Outbox;
 use crate::controller::Refusal;
-use crate::controller::formats::require_level;
-use crate::metadata::MetadataImage;
 use crate::net::Limits;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Error, FRAME_KIND, Message, Registry, Schema, Sealed};
 use crate::protocol::native::{FRAME_HEADER_SIZE, Frame, Kind, WireError};
-use crate::types::NodeId;
 use crate::types::log::warn;
 
 /// The handlers of all leader-to-follower messages (pushes), one for each version of a push.
@@ -48,20 +45,6 @@ type PushHandler = fn(&Sealed, &Partition, u32) -> Result<Result<(), NextStep>, 
 
 const fn push<P: Push>() -> (Schema, PushHandler) {
     (P::SCHEMA, |sealed, partition, slot| Ok(sealed.open::<P>()?.apply(partition, slot)))
-}
-
-impl Partition {
-    /// Queues `push` on the replica stream to `follower`. Returns `false` if the follower is not subscribed.
-    pub(in crate::broker) fn send_push<P: Push>(
-        &self,
-        image: &MetadataImage,
-        follower: NodeId,
-        push: &P,
-    ) -> Result<bool, Refusal> {
-        require_level(image, P::SCHEMA.level)?;
-        let Some((outbox, slot)) = self.stream_to_follower(follower) else { return Ok(false) };
-        post(&outbox, slot, &Sealed::new(push)).map(|()| true)
-    }
 }
 
 pub(in crate::broker) fn post(outbox: &Outbox, slot: u32, sealed: &Sealed) -> Result<(), Refusal> {

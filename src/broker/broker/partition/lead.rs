@@ -118,6 +118,7 @@ impl Partition {
     }
 
     /// The outbox and the slot of a subscribed follower.
+    #[cfg(test)]
     pub(in crate::broker) fn stream_to_follower(&self, node: NodeId) -> Option<(Arc<Outbox>, u32)> {
         let state = self.state.lock();
         let stream = state.streams.iter().find(|stream| stream.node == node)?;
