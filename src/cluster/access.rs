@@ -127,7 +127,7 @@ impl ClusterService {
             let asked = self.describe_configs(context, ConfigResource::Broker(broker.node_id));
             let configs = timeout(BROKER_TIMEOUT, asked).await.unwrap_or_else(|_| {
                 let tried = vec![broker.endpoints.client.clone()];
-                Err(Error::Unreachable { tried, cause: "no answer".to_owned() })
+                Err(Error::Unreachable { tried, cause: "no answer".to_owned(), no_listener: false })
             });
             let settings = configs.and_then(|configs| {
                 let set =

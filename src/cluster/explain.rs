@@ -8,9 +8,9 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use super::conditions::{Condition, diagnosis};
-use super::{ClusterService, Result, refused};
-use crate::broker::NOT_CREATED;
+use super::{ClusterService, Error, Result, refused};
 use crate::client::{Admin, ReadReplicaRequest};
+use crate::metadata::reasons::ReplicaFault;
 use crate::metadata::{Explanation, PartitionState};
 use crate::protocol::ErrorCode;
 use crate::service::broker_probes::BrokerProbes;
@@ -53,11 +53,15 @@ impl ClusterService {
                     let damage = self.damage(topic, partition, replica.node_id);
                     let damage = timeout(ANSWER_TIMEOUT, damage).await.ok().flatten();
                     // The metadata only says that the replica is offline, and its explanation assumes damage.
-                    if damage.as_ref().is_some_and(|it| it.contains(NOT_CREATED)) {
-                        replica.reasons.retain(|it| !it.starts_with("its log is damaged"));
+                    if let Some(Error::Refused(refusal)) = &damage
+                        && let Some(ReplicaFault::NotCreated { .. }) = ReplicaFault::of(&refusal.message)
+                    {
+                        replica.reasons.retain(|it| {
+                            !matches!(ReplicaFault::of(it), Some(ReplicaFault::Damaged(_)))
+                        });
                         not_created += 1;
                     }
-                    replica.reasons.extend(damage);
+                    replica.reasons.extend(damage.map(|it| it.to_string()));
                 }
             }
             if not_created > 0 {
@@ -100,7 +104,7 @@ impl ClusterService {
 
     /// Asks broker `node` why its replica is offline, which the metadata does not record. `None` if it
     /// reports no storage error.
-    async fn damage(&self, topic: &str, partition: i32, node: NodeId) -> Option<String> {
+    async fn damage(&self, topic: &str, partition: i32, node: NodeId) -> Option<Error> {
         let admin = self.source.admin().await.ok()?;
         let topic_id = admin.describe_topic(topic).await.ok()?.topic_id;
         find_damage(admin, node, TopicIdPartition { topic_id, partition }).await.ok()?
@@ -113,14 +117,12 @@ pub(super) async fn find_damage(
     admin: &Admin,
     node: NodeId,
     partition: TopicIdPartition,
-) -> Result<Option<String>, String> {
+) -> Result<Option<Error>, String> {
     let request =
         ReadReplicaRequest { partition, from: 0, upper: 0, bytes_max: 1, with_bytes: false };
     match timeout(ANSWER_TIMEOUT, admin.read_replica(node, request)).await {
         Ok(Ok(_)) => Ok(None),
-        Ok(Err(error)) if error.code() == Some(ErrorCode::KafkaStorageError) => {
-            Ok(Some(error.to_string()))
-        }
+        Ok(Err(error)) if error.code() == Some(ErrorCode::KafkaStorageError) => Ok(Some(error)),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("no answer within {} s", ANSWER_TIMEOUT.as_secs())),
     }

@@ -161,9 +161,9 @@ impl ClusterService {
         // During the wait, the controller may have fenced those brokers or lost its quorum.
         let stale = self.staleness_warning(context).await;
         let view = self.visible_metadata(context).await?;
-        for probed in [&mut probes.failed, &mut probes.silent] {
-            probed.retain(|id, _| view.brokers.get(id).is_none_or(|it| !it.fenced));
-        }
+        let is_live = |id: &NodeId| view.brokers.get(id).is_none_or(|it| !it.fenced);
+        probes.failed.retain(|id, _| is_live(id));
+        probes.silent.retain(|id, _| is_live(id));
         Ok((stale, view, probes.into_observations().chain(found).collect()))
     }
 

@@ -88,7 +88,7 @@ mod tests {
         for (error, outcome) in [
             (refused(ErrorCode::TopicAuthorizationFailed, "denied"), "not deleted"),
             (Error::UnknownTopic { name: "b".to_owned(), nearest: None }, "not deleted"),
-            (Error::Unreachable { tried: Vec::new(), cause: String::new() }, "not confirmed"),
+            (Error::Unreachable { tried: Vec::new(), cause: String::new(), no_listener: false }, "not confirmed"),
         ] {
             let told = after_deleting(error.clone(), &names, 1);
             assert_eq!(told.code(), error.code());

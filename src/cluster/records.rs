@@ -181,17 +181,15 @@ pub async fn fill(
     });
     if let Some((partition, cause)) = given_up.or(failing).or(silent) {
         page.warnings.push(format!("partition {partition} cannot be read now: {cause}"));
+        page.unreadable_partition = Some(partition);
     }
     Ok(page)
 }
 
-/// Rewrites a `Deadline` error from a producer without retries, which reports any failed attempt that way, as
-/// `LeaderNotAvailable` or `RequestTimedOut`.
+/// Gives a code to the errors of a producer without retries, which reports any failed attempt as `Deadline`.
 fn map_produce_error(error: Error) -> Error {
     match error {
-        Error::Deadline { cause, .. } if cause.ends_with("has no leader") => {
-            refused(ErrorCode::LeaderNotAvailable, cause)
-        }
+        Error::NoLeader => refused(ErrorCode::LeaderNotAvailable, error.to_string()),
         Error::Deadline { cause, .. } => refused(
             ErrorCode::RequestTimedOut,
             format!("not acknowledged, and perhaps written: {cause}"),

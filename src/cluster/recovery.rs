@@ -88,7 +88,7 @@ impl ClusterService {
         for (node, _) in &survivors {
             let reason = match find_damage(admin, *node, id).await {
                 Ok(None) => continue,
-                Ok(Some(damage)) => damage,
+                Ok(Some(damage)) => damage.to_string(),
                 Err(error) => format!(
                     "its log was not checked ({error}), and may be damaged; see `kontiki explain partition {topic} {partition}`"
                 ),

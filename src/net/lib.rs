@@ -112,4 +112,22 @@ impl Error {
     pub fn certainly_not_delivered(&self) -> bool {
         matches!(self, Self::Connect { .. } | Self::Refused { .. } | Self::Busy)
     }
+
+    /// The name look-up or the TCP connect has failed, as opposed to a handshake or a request.
+    pub fn found_no_listener(&self) -> bool {
+        use io::ErrorKind as K;
+        let Self::Connect { source, .. } = self else { return false };
+        match source.get_ref() {
+            // A handshake explains its errors, and the operating system does not.
+            Some(explained) => explained.is::<resolver::LookupFailed>(),
+            None => matches!(
+                source.kind(),
+                K::ConnectionRefused
+                    | K::TimedOut
+                    | K::HostUnreachable
+                    | K::NetworkUnreachable
+                    | K::AddrNotAvailable
+            ),
+        }
+    }
 }

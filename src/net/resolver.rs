@@ -24,6 +24,11 @@ const REFRESH_WAIT_MAX: Duration = Duration::from_millis(50);
 /// A DNS look-up that takes longer than this is reported as a resolver outage.
 const LOOKUP_SLOW: Duration = Duration::from_secs(2);
 
+/// The error for a name without a known address.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct LookupFailed(String);
+
 #[derive(Debug, Default)]
 pub(super) struct Resolver {
     names: Mutex<HashMap<String, watch::Sender<Name>>>,
@@ -64,7 +69,7 @@ impl Resolver {
         let mut addresses = name.last_good.clone();
         addresses.iter_mut().for_each(|address| address.set_port(to.port));
         match &name.failure {
-            Some(failure) if addresses.is_empty() => Err(io::Error::other(failure.clone())),
+            Some(failure) if addresses.is_empty() => Err(io::Error::other(LookupFailed(failure.clone()))),
             _ => Ok(addresses),
         }
     }

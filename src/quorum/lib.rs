@@ -350,8 +350,7 @@ impl Quorum {
 
     /// Why this node is held back from the quorum, if it is.
     pub fn obstacle(&self) -> Option<String> {
-        let state = self.inner.gate.state();
-        state.migration.or(state.obstacle)
+        self.inner.gate.state().first_obstacle().map(|it| it.to_string())
     }
 
     /// A control connection of that node opened.

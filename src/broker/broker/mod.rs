@@ -97,7 +97,6 @@ use self::membership::lifecycle::{Phase, Signals};
 use self::membership::visibility::Visibility;
 use self::producer_ids::ProducerIds;
 use self::publication::Publication;
-pub use self::registry::NOT_CREATED;
 use self::registry::Registry;
 use self::start::PartitionsThread;
 use self::streams::stream_leader::LeaderStreams;

@@ -14,9 +14,6 @@ use imbl::OrdMap as HashMap;
 use super::partition::Partition;
 use crate::types::{TopicId, TopicIdPartition};
 
-/// The beginning of the error for a replica that its broker could not create. The cause follows.
-pub const NOT_CREATED: &str = "its log cannot be created";
-
 #[derive(Debug, Default)]
 pub(super) struct Registry {
     partitions: ArcSwap<Partitions>,

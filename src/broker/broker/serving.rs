@@ -20,6 +20,7 @@ use crate::coordinator::InternalTopic;
 use crate::broker::usage::Client;
 use crate::metadata::BrokerImage;
 use crate::metadata::deleted::is_hidden;
+use crate::metadata::reasons::ReplicaFault;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{ListedOffset, OffsetQuery, PartitionError, Produced, ReplicaState};
 use crate::record::schema_ids::{IdCheck, SchemaIds};
@@ -155,7 +156,7 @@ impl Broker {
             let is_absent = error.code == ErrorCode::NotLeaderOrFollower;
             let cause = self.registry.not_created.lock().get(&id).filter(|_| is_absent).cloned();
             cause.map_or(error, |cause| {
-                PartitionError::new(ErrorCode::KafkaStorageError, format!("{}: {cause}", super::NOT_CREATED))
+                PartitionError::new(ErrorCode::KafkaStorageError, ReplicaFault::NotCreated { cause }.to_string())
             })
         })?;
         disk_watch::on_log(partition.log(), || partition.read_replica(from, upper, bytes_max))

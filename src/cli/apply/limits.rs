@@ -204,7 +204,7 @@ pub(super) async fn review(
             }
             _ => continue,
         };
-        let is_refused = refusals.get(&index).map(|it| is_limit_refusal(it));
+        let is_refused = refusals.get(&index).map(is_limit_refusal);
         let is_outdated = is_refused == Some(true) && eased.iter().any(|it| it.covers(name));
         if !is_limitable(name) || is_refused.is_some() && !is_outdated {
             continue;
@@ -221,7 +221,7 @@ pub(super) async fn review(
         };
         refusals.remove(&index);
         if let Some(refusal) = check(&limits, is_outdated) {
-            refusals.insert(index, refusal.message);
+            refusals.insert(index, refusal);
             continue;
         }
         plan.warnings.extend(check(&tightened, true).map(|refusal| {
@@ -231,7 +231,7 @@ pub(super) async fn review(
         sizes.insert(name, size + added);
     }
     let deletes = plan.changes.iter().any(|it| matches!(it.step, Step::DeleteTopic(_)));
-    if deletes && refusals.values().any(|it| is_limit_refusal(it)) {
+    if deletes && refusals.values().any(is_limit_refusal) {
         let order =
             "topics are pruned last, so their partitions still count; prune them in an earlier run";
         plan.warnings.push(order.to_owned());

@@ -103,7 +103,7 @@ pub(super) struct Plan {
 
 impl Plan {
     pub(super) fn describe(&self, refusals: Refusals) -> Vec<String> {
-        refusals.into_iter().map(|(index, it)| self.changes[index].problem(&it)).collect()
+        refusals.into_iter().map(|(index, it)| self.changes[index].problem(&it.message)).collect()
     }
 }
 

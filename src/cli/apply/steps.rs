@@ -29,7 +29,7 @@ const BATCH_SIZE: usize = 2000;
 const DEFAULT_PARTITIONS: usize = 10;
 
 /// The messages of the refused changes, by their index.
-pub(super) type Refusals = BTreeMap<usize, String>;
+pub(super) type Refusals = BTreeMap<usize, Refusal>;
 
 pub(super) enum Step {
     CreateTopic(NewTopic),
@@ -85,7 +85,7 @@ pub(super) async fn run(
             refusals => refusals?,
         };
         let refusals = (start..start + batch.len()).zip(refusals);
-        problems.extend(refusals.filter_map(|(index, it)| Some((index, it?.message))));
+        problems.extend(refusals.filter_map(|(index, it)| Some((index, it?))));
     }
     Ok(problems)
 }

@@ -565,7 +565,7 @@ impl Admin {
             loop {
                 let tried = node.clone().map_or_else(|| self.cluster.candidates(), |it| vec![it]);
                 let mut last_cause = "no broker is available".to_owned();
-                let mut refused_login = None;
+                let (mut refused_login, mut no_listener) = (None, false);
                 let mut not_understood = 0;
                 for address in &tried {
                     let left = deadline.saturating_duration_since(Instant::now()).min(ANSWER_MAX);
@@ -603,7 +603,7 @@ impl Admin {
                             ));
                             is_there |= matches!(error, net::Error::Remote(_));
                             is_uncertain |= !error.certainly_not_delivered() && !refused;
-                            last_cause = cause(&error);
+                            (last_cause, no_listener) = (cause(&error), error.found_no_listener());
                             refused_login = refused_login.or(login_failure(&error));
                         }
                     }
@@ -623,7 +623,7 @@ impl Admin {
                 }
                 let is_there = is_there || is_uncertain || !self.cluster.view().brokers.is_empty();
                 if !is_there {
-                    return Err(Error::Unreachable { tried, cause: last_cause });
+                    return Err(Error::Unreachable { tried, cause: last_cause, no_listener });
                 }
                 if !retry.pause().await {
                     return Err(Error::Deadline { what: "the request", within, cause: last_cause });

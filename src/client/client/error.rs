@@ -19,7 +19,12 @@ pub enum Error {
     NoAddress,
     /// No node could be asked.
     #[error("cannot reach the cluster at {}: {cause}", list(tried))]
-    Unreachable { tried: Vec<HostPort>, cause: String },
+    Unreachable {
+        tried: Vec<HostPort>,
+        cause: String,
+        /// No connection was accepted, as opposed to a failed handshake or request.
+        no_listener: bool,
+    },
     #[error("topic {name:?} does not exist{}", did_you_mean(nearest.as_ref()))]
     UnknownTopic { name: String, nearest: Option<String> },
     #[error("topic {topic:?} has no partition {partition}: it has {count}, numbered from 0")]
@@ -30,6 +35,9 @@ pub enum Error {
     /// It was tried again and again. Whether a write was applied is unknown.
     #[error("{what} did not succeed within {within:?}; the last attempt: {cause}")]
     Deadline { what: &'static str, within: Duration, cause: String },
+    /// A record of a producer that does not retry was not sent.
+    #[error("the partition has no leader")]
+    NoLeader,
     #[error("a record of {size} bytes is over the limit of {limit} (batch_bytes)")]
     RecordTooLarge { size: usize, limit: usize },
     /// Of one partition among several.
@@ -56,10 +64,9 @@ impl Error {
         }
     }
 
-    /// No connection was accepted, as opposed to a failed handshake or request.
-    #[doc(hidden)]
-    pub fn found_no_listener(&self) -> bool {
-        matches!(self, Self::Unreachable { cause, .. } if means_no_listener(cause))
+    /// The error for nodes that did not answer, although they may have accepted a connection.
+    pub(super) fn no_answer(tried: Vec<HostPort>) -> Self {
+        Self::Unreachable { tried, cause: "no answer".to_owned(), no_listener: false }
     }
 
     /// Nodes that are down could explain it, as opposed to a request that is wrong.
@@ -110,7 +117,7 @@ impl Error {
     pub fn is_unreachable(&self) -> bool {
         match self {
             Self::Partition { error, .. } => error.is_unreachable(),
-            _ => matches!(self, Self::Unreachable { .. } | Self::Deadline { .. }),
+            _ => matches!(self, Self::Unreachable { .. } | Self::Deadline { .. } | Self::NoLeader),
         }
     }
 }
@@ -155,21 +162,9 @@ pub(super) fn at_advertised(cause: &str, address: &HostPort) -> String {
     format!("{cause} at the broker's advertised address {address}")
 }
 
-/// Whether a [`cause`] is a failed name look-up or TCP connect. [`Error::Unreachable`] carries only the text.
-pub(super) fn means_no_listener(cause: &str) -> bool {
-    const STARTS: [&str; 9] = [
-        "connection refused",
-        "timed out",
-        "connection timed out",
-        "no route to host",
-        "network is unreachable",
-        "address not available",
-        "cannot assign requested address",
-        "failed to lookup address",
-        "no answer within",
-    ];
-    let cause = cause.to_lowercase();
-    STARTS.iter().any(|start| cause.starts_with(start))
+pub(super) fn topic_denied(name: &str) -> Refusal {
+    let message = format!("authorization failed: this user may not describe topic {name:?}");
+    Refusal::new(ErrorCode::TopicAuthorizationFailed, message)
 }
 
 /// The error for a call that failed at its login. It is not retried.
@@ -183,8 +178,11 @@ pub(super) fn login_failure(error: &net::Error) -> Option<Error> {
 
 /// The error for a failed call to one address.
 pub(super) fn failed_at(address: &HostPort, error: &net::Error) -> Error {
-    login_failure(error)
-        .unwrap_or_else(|| Error::Unreachable { tried: vec![address.clone()], cause: cause(error) })
+    login_failure(error).unwrap_or_else(|| Error::Unreachable {
+        tried: vec![address.clone()],
+        cause: cause(error),
+        no_listener: error.found_no_listener(),
+    })
 }
 
 /// The cause of a failed call to a broker that may be retried.

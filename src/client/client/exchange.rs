@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-use super::error::{at_advertised, means_no_listener};
+use super::error::at_advertised;
 use super::metadata::{Cluster, ClusterView};
 use super::retry::{Retry, first_answer, is_retriable};
 use super::{Error, KafkaConnection};
@@ -117,8 +117,8 @@ impl Exchange {
         let idle = self.idle.remove(&address);
         let called = call(&self.cluster, idle, &address, version, request).await;
         let (connection, response) = called.map_err(|error| match error {
-            Error::Unreachable { tried, cause } if means_no_listener(&cause) => {
-                Error::Unreachable { tried, cause: at_advertised(&cause, &address) }
+            Error::Unreachable { tried, cause, no_listener: true } => {
+                Error::Unreachable { tried, cause: at_advertised(&cause, &address), no_listener: true }
             }
             other => other,
         })?;
@@ -184,9 +184,7 @@ async fn call<Q: Request>(
         let response = connection.call_in(version, request).await?;
         Ok((connection, response))
     };
-    timeout(ANSWER_MAX.min(cluster.deadline), exchange).await.unwrap_or_else(|_| {
-        Err(Error::Unreachable { tried: vec![address.clone()], cause: "no answer".to_owned() })
-    })
+    timeout(ANSWER_MAX.min(cluster.deadline), exchange).await.unwrap_or_else(|_| Err(Error::no_answer(vec![address.clone()])))
 }
 
 /// Whether the same request may succeed later.

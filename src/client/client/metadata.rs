@@ -15,11 +15,12 @@ use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::error::{cause, login_failure, means_no_listener};
+use super::error::{cause, login_failure, topic_denied};
 use super::kafka::KafkaDialect;
 use super::retry::{Retry, first_answer};
-use super::{ClientConfig, Error, Protocol, denial};
+use super::{ClientConfig, Error, Protocol};
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
+use crate::metadata::format::level_8::reasons::denial_in;
 use crate::net::{self, BoxFuture, Connector, Limits, Peers};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
@@ -227,7 +228,7 @@ impl Cluster {
             }
             let question = MetadataRequest { topics: Some(vec![name.to_owned()]) };
             let found = move |mut reply: MetadataReply| match reply.topics.pop() {
-                None if reply.has_denial() => Ok(Err(denial::of_topic(&reply.unknown[0]))),
+                None if reply.has_denial() => Ok(Err(topic_denied(&reply.unknown[0]))),
                 None if !is_decisive => Err("the broker does not know the topic".to_owned()),
                 topic => Ok(Ok(topic)),
             };
@@ -238,8 +239,8 @@ impl Cluster {
                     Err(denial.into())
                 }
                 Err(Failure { login: Some(error), .. }) => Err(error),
-                Err(Failure { cause, answered, .. }) if is_decisive || !answered => {
-                    Err(Error::Unreachable { tried: asked, cause })
+                Err(Failure { cause, answered, no_listener, .. }) if is_decisive || !answered => {
+                    Err(Error::Unreachable { tried: asked, cause, no_listener })
                 }
                 Ok(Ok(None)) | Err(_) => Err(self.unknown_topic(name).await),
             }
@@ -297,8 +298,7 @@ impl Cluster {
             // Also for those who wait while somebody else asks in vain.
             let deadline = Instant::now() + self.deadline;
             let Ok(_refreshing) = timeout_at(deadline, self.refreshing.lock()).await else {
-                let (tried, cause) = (self.candidates(), "no answer".to_owned());
-                return Err(Error::Unreachable { tried, cause });
+                return Err(Error::no_answer(self.candidates()));
             };
             let current = self.view();
             if !Arc::ptr_eq(&current, seen) {
@@ -416,17 +416,15 @@ impl Cluster {
             match self.ask_each(&tried, kind, &question, accept).await {
                 Ok(answer) => return Ok(answer),
                 Err(Failure { login: Some(error), answered: false, .. }) => return Err(error),
-                Err(Failure { cause, answered, .. }) => {
-                    if let Some(denial) = denial::in_cause(&cause) {
-                        return Err(denial.into());
-                    }
+                Err(Failure { denial: Some(denial), .. }) => return Err(denial.into()),
+                Err(Failure { cause, answered, no_listener, .. }) => {
                     *self.preferred.lock() = None;
                     let exists = answered || !self.view().brokers.is_empty();
                     // Nodes that start refuse connections. A cluster that was not reached for longer than that takes is
                     // most likely not there at all.
                     let may_start = Instant::now() < first_contact_end;
                     if !(exists || may_start) || !retry.pause().await {
-                        return Err(Error::Unreachable { tried, cause });
+                        return Err(Error::Unreachable { tried, cause, no_listener });
                     }
                     self.find_returned_broker().await;
                 }
@@ -475,9 +473,11 @@ impl Cluster {
                     cause: cause(&error),
                     login: login_failure(&error),
                     answered: matches!(error, net::Error::Remote(_)),
+                    no_listener: error.found_no_listener(),
+                    denial: if let net::Error::Remote(it) = &error { denial_in(it) } else { None },
                 })?;
                 let accepted =
-                    accept(answer).map_err(|cause| Failure { cause, answered: true, login: None });
+                    accept(answer).map_err(|cause| Failure { cause, answered: true, ..Failure::default() });
                 accepted.map(|answer| (address, answer))
             }
         });
@@ -489,12 +489,9 @@ impl Cluster {
             Err(mut failures) => Err(Failure {
                 answered: failures.iter().any(|failure| failure.answered),
                 login: failures.iter_mut().find_map(|failure| failure.login.take()),
-                cause: failures
-                    .into_iter()
-                    .max_by_key(|it| {
-                        (denial::in_cause(&it.cause).is_some(), !means_no_listener(&it.cause))
-                    })
-                    .map_or_else(|| "no answer".to_owned(), |last| last.cause),
+                ..(failures.into_iter())
+                    .max_by_key(|it| (it.denial.is_some(), !it.no_listener))
+                    .unwrap_or_else(|| Failure { cause: "no answer".to_owned(), ..Failure::default() })
             }),
         }
     }
@@ -534,12 +531,17 @@ impl From<MetadataReply> for ClusterView {
 }
 
 /// A node, or a round over all of them, without an answer.
+#[derive(Default)]
 struct Failure {
     /// Set if a node refused the login.
     login: Option<Error>,
     cause: String,
     /// Somebody is there, but cannot answer yet.
     answered: bool,
+    /// No connection was accepted.
+    no_listener: bool,
+    /// Set if a node refused for want of a permission.
+    denial: Option<Refusal>,
 }
 
 /// Takes over partitions that `known` has in a later epoch: the answer came from a node that lags.

@@ -31,7 +31,6 @@ mod config;
 mod consumer;
 pub mod coordinators;
 mod decode;
-mod denial;
 mod error;
 mod exchange;
 #[cfg(test)]

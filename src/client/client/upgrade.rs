@@ -60,6 +60,7 @@ impl Admin {
         let finalized = levels.max().ok_or_else(|| Error::Unreachable {
             tried: brokers.into_iter().map(|broker| broker.endpoints.client).collect(),
             cause: "no broker reported its format level".to_owned(),
+            no_listener: false,
         })?;
         let supported =
             answers.iter().map(|(id, answer)| (*id, answer.as_ref().map(supported_levels)));

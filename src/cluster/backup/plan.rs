@@ -22,6 +22,7 @@ use crate::metadata::config::group_def;
 use crate::metadata::config::schemas::{KEY_VALIDATION, SCHEMAS_TOPIC, VALUE_VALIDATION};
 use crate::metadata::security::{AclBinding, AclFilter};
 use crate::metadata::{InternalTopic, tier};
+use crate::protocol::ErrorCode;
 use crate::protocol::native::TopicView;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
@@ -508,26 +509,35 @@ async fn validate(admin: &Admin, topic: &Topic, view: &ClusterView) -> Result<()
     if view.topics.contains_key(&topic.name) {
         let resource = ConfigResource::Topic(topic.name.as_str().into());
         admin.alter_configs(resource, settings::to_operations(&configs), true).await?;
-    } else {
-        admin.check_topic(new_topic(topic, configs)).await.map_err(|error| {
-            let is_named = |key: &&str| error.to_string().contains(&format!("{key} needs"));
-            if let Some(key) = [KEY_VALIDATION, VALUE_VALIDATION].into_iter().find(is_named) {
-                return Error::Refused(format!(
-                    "topic {}: {error}; to restore without validation, pass --config {key}=false",
-                    topic.name
-                ));
-            }
-            match error.to_string().contains(tier::ENABLE) {
-                true => Error::Refused(format!(
-                    "topic {}: {error}; to restore without tiering, pass --config {}=false",
-                    topic.name,
-                    tier::ENABLE
-                )),
-                false => error.into(),
-            }
-        })?;
+    } else if let Err(error) = admin.check_topic(new_topic(topic, configs)).await {
+        let is_of_a_config = error.code() == Some(ErrorCode::InvalidConfig);
+        let lacking = if is_of_a_config { lacking_feature(admin, topic).await } else { None };
+        return Err(lacking.unwrap_or_else(|| error.into()));
     }
     Ok(())
+}
+
+/// The refusal, with its remedy, if the cluster takes `topic` only without a feature that its configs turn on.
+async fn lacking_feature(admin: &Admin, topic: &Topic) -> Option<Error> {
+    const FEATURES: [(&str, &str); 3] =
+        [(KEY_VALIDATION, "validation"), (VALUE_VALIDATION, "validation"), (tier::ENABLE, "tiering")];
+    let mut configs = topic.configs.clone();
+    let is_on = |(key, _): &(&str, &str)| configs.get(*key).is_some_and(|it| it == "true");
+    let used = Vec::from_iter(FEATURES.into_iter().filter(is_on));
+    configs.extend(used.iter().map(|(key, _)| ((*key).to_owned(), "false".to_owned())));
+    admin.check_topic(new_topic(topic, configs.clone())).await.ok()?;
+    for (key, feature) in used {
+        configs.insert(key.to_owned(), "true".to_owned());
+        if let Err(error) = admin.check_topic(new_topic(topic, configs.clone())).await {
+            return (error.code() == Some(ErrorCode::InvalidConfig)).then(|| {
+                Error::Refused(format!(
+                    "topic {}: {error}; to restore without {feature}, pass --config {key}=false",
+                    topic.name
+                ))
+            });
+        }
+    }
+    None
 }
 
 /// Checks that each partition of the existing topic `found` holds a prefix of the backup's records. Returns

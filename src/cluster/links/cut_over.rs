@@ -11,11 +11,11 @@ use super::views::{MirrorView, missing_start, summarised};
 use super::{Calls, EFFECT_WITHIN, Ends, POLL, concerns, refusal};
 use crate::broker::link::questions::Question;
 use crate::broker::link::status::{LinkStatus, MirrorStatus};
-use crate::broker::link::sync::{HAS_MEMBERS, SyncStatus};
+use crate::broker::link::sync::SyncStatus;
 use crate::controller::link::{LinkChange, topic_flags};
-use crate::link::plan::FENCES;
 use crate::metadata::link::MirrorState;
 use crate::metadata::protection::Scope;
+use crate::metadata::reasons::NoteReason;
 use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext};
 use crate::{ClusterService, Result};
@@ -154,6 +154,15 @@ pub(super) fn judge_sync(sync: &SyncStatus, topics: &[String]) -> (Vec<String>, 
     )
 }
 
+/// Puts the notes on groups that still have members first, and drops that on the fence which the promotion has set itself.
+fn for_report(mut sync: SyncStatus, request: &CutOverRequest) -> SyncStatus {
+    if request.fences_source && !request.dry_run {
+        sync.notes.retain(|it| !matches!(it.reason(), Some(NoteReason::FencesNotCopied(_))));
+    }
+    sync.notes.sort_by_cached_key(|it| it.reason() != Some(NoteReason::HasMembers));
+    sync
+}
+
 /// The topics among `chosen` that are still being mirrored from their source.
 pub(super) fn following(status: &LinkStatus, chosen: &[String]) -> Vec<String> {
     let following = status.mirrors_of(chosen).filter(|it| it.state.follows());
@@ -290,7 +299,7 @@ impl ClusterService {
                     Err(error) if error.code() == Some(ErrorCode::RequestTimedOut) => {
                         (vec![error.to_string()], Vec::new())
                     }
-                    sync => judge_sync(&sync?, &request.topics),
+                    sync => judge_sync(&for_report(sync?, request), &request.topics),
                 };
                 remarks.extend(watch.missing.iter().filter(|_| request.accepts_loss).cloned());
                 let after;
@@ -329,8 +338,6 @@ impl ClusterService {
         }
         let mut report = self.stop_mirrors(context, calls, request, &topics).await?;
         report.warnings = warnings;
-        report.warnings.retain(|it| !(request.fences_source && it.ends_with(FENCES)));
-        report.warnings.sort_by_key(|it| !it.ends_with(HAS_MEMBERS));
         check_nothing_is_left(calls, &mut report).await?;
         Ok(report)
     }

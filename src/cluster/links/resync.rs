@@ -9,8 +9,8 @@ use crate::broker::link::questions::ANSWER_MAX;
 use crate::broker::link::status::LinkStatus;
 use crate::broker::link::sync::{Note, Subject, SyncStatus};
 use crate::controller::link::LinkChange;
-use crate::link::plan::NOT_MIRRORED;
 use crate::metadata::link::{LinkOptions, MirrorState, Start};
+use crate::metadata::reasons::NoteReason;
 use crate::protocol::ErrorCode;
 use crate::service::link_calls::since_level_7::ReleaseGroup;
 use crate::service::{AclOperation, RequestContext};
@@ -43,8 +43,8 @@ impl Calls<'_> {
 
 /// If `note`, a cluster link's message about its source, says that a topic is not mirrored, returns that topic's name.
 pub(super) fn unmirrored(note: &Note) -> Option<&String> {
-    match &note.subject {
-        Subject::Topic(name) if note.text.starts_with(NOT_MIRRORED) => Some(name),
+    match (&note.subject, note.reason()?) {
+        (Subject::Topic(name), NoteReason::NotMirrored { .. }) => Some(name),
         _ => None,
     }
 }

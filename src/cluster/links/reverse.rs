@@ -71,12 +71,9 @@ fn left_behind(own: &ClusterView, followed: &BTreeSet<String>, link: &str) -> Op
     })
 }
 
-/// Prefixes a message from the old source with "the old source says: " if it contains "here" or "this cluster",
-/// which the user would take for the local cluster.
+/// Marks a message from the old source, in which "here" and "this cluster" do not mean the local cluster.
 fn attribute_to_old_source(text: &mut String) {
-    if text.contains(" here") || text.contains("this cluster") {
-        text.insert_str(0, "the old source says: ");
-    }
+    text.insert_str(0, "the old source says: ");
 }
 
 impl ClusterService {

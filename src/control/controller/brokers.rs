@@ -6,14 +6,12 @@
 
 use super::sweep::Sweep;
 use super::{ControllerReply, Decision, DecisionContext, Liveness, Refusal, RegisterBrokerRequest};
+use crate::metadata::reasons::AbsenceReason;
 use crate::metadata::{
     BrokerChangeRecord, BrokerImage, MetadataImage, MetadataRecord, RegisterBrokerRecord,
 };
 use crate::protocol::ErrorCode;
 use crate::types::{BrokerEpoch, DirectoryId, MetadataIndex, NodeId};
-
-/// How the audit trail begins the cause of a registration.
-pub(super) const REGISTER_CAUSE: &str = "register broker";
 
 type Decided = Result<Decision, Refusal>;
 
@@ -98,7 +96,7 @@ fn is_rolled_back(
     request: &RegisterBrokerRequest,
 ) -> bool {
     let absence = image.absences.get(&known.registration.node_id);
-    let never_served = absence.is_some_and(|absence| absence.because.starts_with(REGISTER_CAUSE));
+    let never_served = absence.is_some_and(|it| matches!(it.because, AbsenceReason::Registered { .. }));
     let named = request.previous_broker_epoch;
     named != BrokerEpoch::NONE && named < known.broker_epoch && !never_served
 }

@@ -2,12 +2,10 @@
 
 use super::Refusal;
 use super::brokers::{change, is_leaderless, leave, unregistered};
-use super::request::refuse;
 use super::sweep::Sweep;
+use crate::metadata::reasons::RefusalReason;
 use crate::metadata::{MetadataImage, MetadataRecord};
-use crate::protocol::ErrorCode;
-use crate::types::NodeId;
-use crate::types::text::{count, nodes};
+use crate::types::{NodeId, TopicPartition};
 
 /// Starts a drain: a controlled shutdown of the broker that an operator asks for. Unless forced, refuses one that would
 /// leave a partition without a leader or below its minimum ISR.
@@ -22,39 +20,29 @@ pub(super) fn drain(
     }
     let records = leave(image, node_id, broker.broker_epoch);
     match harm(image, node_id, &records).filter(|_| !force) {
-        Some(harm) => refuse(ErrorCode::PolicyViolation, format!("{harm}, or force the drain")),
+        Some(harm) => Err(harm.into()),
         None => Ok(records),
     }
 }
 
-fn harm(image: &MetadataImage, node_id: NodeId, records: &[MetadataRecord]) -> Option<String> {
+fn harm(image: &MetadataImage, node_id: NodeId, records: &[MetadataRecord]) -> Option<RefusalReason> {
     let stopped = records.iter().find_map(|record| match record {
         MetadataRecord::PartitionChange(change) if is_leaderless(record) => {
             let topic = image.live_topic(change.topic_id)?;
-            Some(format!("{}-{}", topic.name, change.partition))
+            Some(TopicPartition { topic: topic.name.clone(), partition: change.partition })
         }
         _ => None,
     });
-    if let Some(partition) = stopped {
-        return Some(format!(
-            "node {node_id} is the only in-sync replica of {partition}, which would have no leader; \
-             wait for another replica, add one"
-        ));
+    if stopped.is_some() {
+        return Some(RefusalReason::LastInSyncReplica { node_id, partition: stopped });
     }
     let impact = image.stop_impact(node_id);
-    let (stopped, remedy) = match (impact.at_risk, impact.without_spare) {
+    let (partitions, lagging) = match (impact.at_risk, impact.without_spare) {
         (0, 0) => return None,
-        (0, stopped) => (stopped, "raise their replication factor".to_owned()),
-        (stopped, _) => {
-            let lagging = nodes(&Vec::from_iter(impact.out_of_sync));
-            (stopped, format!("wait until broker {lagging} is undrained, running and in sync"))
-        }
+        (0, stopped) => (stopped, None),
+        (stopped, _) => (stopped, Some(Vec::from_iter(impact.out_of_sync))),
     };
-    Some(format!(
-        "draining broker {node_id} would stop writes to {} by leaving fewer than \
-         min.insync.replicas in sync; {remedy}",
-        count(stopped, "partition")
-    ))
+    Some(RefusalReason::DrainStopsWrites { node_id, partitions, lagging })
 }
 
 /// Ends the controlled shutdown of a drained broker. A broker that is really shutting down requests its controlled

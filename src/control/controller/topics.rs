@@ -12,6 +12,7 @@ use super::{
     DeletedTopic, RECORDS_MAX, Refusal, TopicSelector,
 };
 use crate::metadata::config::validate_topic;
+use crate::metadata::reasons::RefusalReason;
 use crate::metadata::wanted_factor::WantedFactor;
 use crate::metadata::{
     LeaderRecovery, MetadataImage, MetadataRecord, PartitionImage, PartitionRecord, TopicImage,
@@ -185,10 +186,8 @@ impl<'a> Creation<'a> {
             return refuse(ErrorCode::TopicAlreadyExists, format!("Topic '{name}' already exists"));
         }
         if let Some(other) = self.taken.get(&collision_key(name)) {
-            return refuse(
-                ErrorCode::InvalidTopicException,
-                format!("{name} collides with existing topic {other}: metrics show '.' as '_'"),
-            );
+            let (name, existing) = (name.to_owned(), Some(other.to_string()));
+            return Err(RefusalReason::NameCollision { name, existing }.into());
         }
         Ok(())
     }

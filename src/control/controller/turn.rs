@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use super::brokers::{REGISTER_CAUSE, provisional_index};
+use super::brokers::provisional_index;
 use super::steps::Steps;
 use super::{
     ControllerCall, ControllerReply, ControllerRequest, Decision, DecisionContext, DecisionRequest,
     OperationReply, Refusal, TopicSelector, decide, formats, throttles, topics,
 };
 use crate::metadata::change_notes::{may_have_notes, notes};
+use crate::metadata::reasons::AbsenceReason;
 use crate::metadata::{Cause, MetadataBatch, MetadataImage, MetadataRecord, ReplayError, batch_version};
 use crate::protocol::ErrorCode;
 use crate::types::random::Seeded;
@@ -296,7 +297,8 @@ fn cause(image: &MetadataImage, request: &DecisionRequest, record_count: usize) 
             (principal.clone(), describe(image, request))
         }
         DecisionRequest::Fence { node_id, cause, .. } => {
-            (controller(), format!("fence broker {node_id}: {cause}"))
+            let fenced = AbsenceReason::Fenced { node_id: *node_id, cause: cause.to_string() };
+            (controller(), fenced.to_string())
         }
         DecisionRequest::Unfence { node_id, .. } => {
             (controller(), format!("unfence broker {node_id}"))
@@ -326,10 +328,8 @@ fn describe(image: &MetadataImage, request: &ControllerRequest) -> String {
         }
         ControllerRequest::RegisterBroker(request) => {
             let node_id = request.registration.node_id;
-            match request.previous_broker_epoch {
-                BrokerEpoch::NONE => format!("{REGISTER_CAUSE} {node_id}, not after a clean stop"),
-                _ => format!("{REGISTER_CAUSE} {node_id}"),
-            }
+            let after_clean_stop = request.previous_broker_epoch != BrokerEpoch::NONE;
+            AbsenceReason::Registered { node_id, after_clean_stop }.to_string()
         }
         ControllerRequest::Heartbeat(request) => format!("heartbeat of broker {}", request.node_id),
         ControllerRequest::AlterPartition(request) => {

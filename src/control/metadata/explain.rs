@@ -5,6 +5,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::reasons::{AbsenceReason, Repair, ReplicaFault};
 use super::{LeaderRecovery, MetadataImage, PartitionImage, RECOVERY_TIMEOUT};
 use crate::types::{NodeId, TimestampMs, TopicIdPartition};
 
@@ -208,13 +209,12 @@ impl Subject<'_> {
         };
         let mut absences = Vec::new();
         if broker.fenced {
-            let because = self.image.absences.get(&node_id).map(|absence| &*absence.because);
-            absences.push(match because.filter(|because| !because.is_empty()) {
-                Some(because) => {
-                    let request = format!("fence broker {node_id}: ");
-                    let cause = because.strip_prefix(&request).unwrap_or(because);
-                    format!("broker {node_id} is fenced ({cause})")
-                }
+            let cause = self.image.absences.get(&node_id).map(|absence| match &absence.because {
+                AbsenceReason::Fenced { cause, .. } => cause.clone(),
+                other => other.to_string(),
+            });
+            absences.push(match cause.filter(|cause| !cause.is_empty()) {
+                Some(cause) => format!("broker {node_id} is fenced ({cause})"),
                 None => format!("broker {node_id} is fenced: it is down or unreachable"),
             });
         }
@@ -226,11 +226,12 @@ impl Subject<'_> {
             let failed = directories.into_iter().flatten();
             let failed: Vec<String> = failed.map(|(path, why)| format!("{path}: {why}")).collect();
             absences.push(match failed.is_empty() {
-                true if self.state.leader == NodeId::NONE => {
-                    "its log is damaged, and no leader can repair it".to_owned()
-                }
-                true if self.state.leader == node_id => "its log is damaged".to_owned(),
-                true => "its log is damaged, and waits for repair from the leader".to_owned(),
+                true => ReplicaFault::Damaged(match self.state.leader {
+                    NodeId::NONE => Repair::NoLeader,
+                    leader if leader == node_id => Repair::IsLeader,
+                    _ => Repair::FromLeader,
+                })
+                .to_string(),
                 false => format!(
                     "its log directory failed, or its log is damaged ({})",
                     failed.join("; ")
@@ -497,7 +498,7 @@ mod tests {
             in_controlled_shutdown: None,
         };
         apply(&mut image, vec![MetadataRecord::BrokerChange(fence)]);
-        let because = "fence broker 3: no heartbeat for 700 ms".to_owned();
+        let because = "fence broker 3: no heartbeat for 700 ms".to_owned().into();
         image.absences.insert(NodeId(3), crate::metadata::Absence { since_ms: 0, because });
         let replicas = image.explain("t", 0, &nodes(&[1, 2, 3])).unwrap().replicas;
         assert_eq!(replicas[2].reasons[0], "broker 3 is fenced (no heartbeat for 700 ms)");

@@ -144,7 +144,7 @@ impl ImageV1 {
                 replicas: offline.replicas.clone(),
             }),
             unclean: to_pairs(&image.unclean, Clone::clone),
-            absences: to_pairs(&image.absences, |it| (it.since_ms, it.because.clone())),
+            absences: to_pairs(&image.absences, |it| (it.since_ms, it.because.to_string())),
             answers: image.answers.iter().cloned().collect(),
         }
     }
@@ -171,7 +171,7 @@ impl ImageV1 {
                 Arc::new(OfflineImage { directories, replicas })
             }),
             unclean: self.unclean.into_iter().collect(),
-            absences: to_map(self.absences, |(since_ms, because)| Absence { since_ms, because }),
+            absences: to_map(self.absences, |(since_ms, text)| Absence { since_ms, because: text.into() }),
             answers: Arc::new(self.answers.into()),
         }
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use super::reasons::AbsenceReason;
 use super::record::{OfflineImage, PartitionImage, RegisterBrokerRecord};
 use super::tables::{serialize_configs, without_tables};
 use crate::types::{
@@ -55,7 +56,7 @@ pub(super) const ANSWERS_SIZE_MAX: usize = 16 << 20;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Absence {
     pub since_ms: TimestampMs,
-    pub because: String,
+    pub because: AbsenceReason,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -98,7 +98,7 @@ impl MetadataImage {
                 _ => continue,
             };
             if is_away {
-                let absence = Absence { since_ms: self.time_ms, because: because.to_owned() };
+                let absence = Absence { since_ms: self.time_ms, because: because.to_owned().into() };
                 self.absences.insert(node_id, absence);
             } else {
                 self.absences.remove(&node_id);

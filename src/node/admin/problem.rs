@@ -146,7 +146,7 @@ impl From<Error> for Problem {
                 };
             }
             Error::Refused(refusal) => return refusal.into(),
-            Error::Unreachable { .. } => ErrorCode::LeaderNotAvailable,
+            Error::Unreachable { .. } | Error::NoLeader => ErrorCode::LeaderNotAvailable,
             Error::RecordTooLarge { .. } => ErrorCode::MessageTooLarge,
             Error::Deadline { .. } => ErrorCode::RequestTimedOut,
             _ => error.code().unwrap_or(ErrorCode::UnknownServerError),

@@ -52,10 +52,27 @@ pub(crate) struct State {
     /// The old and new address of each member when the whole cluster moves.
     pub(crate) relocations: BTreeMap<RaftNodeId, (HostPort, HostPort)>,
     /// Why the node is not ready.
-    pub(crate) obstacle: Option<String>,
+    pub(crate) obstacle: Option<Obstacle>,
     pub(crate) older: Older,
     /// Why the cluster cannot be migrated to a format level that this node serves.
     pub(crate) migration: Option<String>,
+}
+
+impl State {
+    /// Why the node is not ready. A migration comes first, because nothing else is mended without it.
+    pub(crate) fn first_obstacle(self) -> Option<Obstacle> {
+        self.migration.map(Obstacle::Other).or(self.obstacle)
+    }
+}
+
+/// Why a node is not ready, with the sentence for its operator.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Obstacle {
+    /// No active controller exists, or none answers this node.
+    #[error("{0}")]
+    NoController(String),
+    #[error("{0}")]
+    Other(String),
 }
 
 #[derive(Debug)]
@@ -215,8 +232,7 @@ impl Gate {
     }
 
     fn refusal(&self) -> WireError {
-        let State { migration, obstacle, .. } = self.state();
-        let obstacle = migration.or(obstacle);
+        let obstacle = self.state().first_obstacle().map(|it| it.to_string());
         WireError::NotReady(obstacle.unwrap_or_else(|| "comparing metadata logs".to_owned()))
     }
 }

@@ -29,7 +29,7 @@ use openraft::raft::VoteRequest;
 use openraft::storage::RaftLogStorage;
 
 use self::address::{AddressCheck, Verdict};
-use self::gate::{Gate, State};
+use self::gate::{Gate, Obstacle, State};
 use self::survey::{History, Query};
 use self::view::View;
 use self::voting::{GRACE, Voting, VotingCheck};
@@ -238,7 +238,7 @@ impl Admission {
         node.raft.runtime_config().elect(false);
         node.gate.update(|state| {
             (state.follows, state.may_join, state.is_copy) = (false, false, is_copy);
-            state.obstacle = Some(reason);
+            state.obstacle = Some(Obstacle::Other(reason));
         });
         Ok(false)
     }
@@ -287,7 +287,7 @@ impl Admission {
                 (self.pass_forgotten_terms(node, view, &absent).await?, floor, None)
             }
         };
-        let obstacle = self.report_wiped_majority(view).or(obstacle);
+        let obstacle = self.report_wiped_majority(view).or(obstacle).map(Obstacle::NoController);
         node.gate.update(|state| {
             (state.votes, state.vote_floor, state.obstacle) = (votes, floor, obstacle);
         });

@@ -16,6 +16,7 @@ use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver;
 
 use super::introduction::Introduced;
+use crate::admission::gate::Obstacle;
 use crate::engine::spawn_until;
 use crate::net;
 use crate::protocol::native::{FormedCluster, Refused};
@@ -182,7 +183,7 @@ impl Inner {
                             logged.clone_from(&reason);
                         }
                         let reason = format!("this node is starting: {reason}");
-                        self.gate.update(|state| state.obstacle = Some(reason));
+                        self.gate.update(|state| state.obstacle = Some(Obstacle::Other(reason)));
                     }
                 }
             }

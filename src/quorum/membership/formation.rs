@@ -17,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 
+use crate::admission::gate::Obstacle;
 use crate::metadata::MetadataImage;
 use crate::net;
 use crate::protocol::native::{
@@ -121,7 +122,7 @@ impl Inner {
              any stopped voters. If voters were wiped, {RECOVERY_ADVICE}"
         );
         warn!(reason, "cannot join the quorum yet");
-        self.gate.update(|gate| gate.obstacle = Some(reason));
+        self.gate.update(|gate| gate.obstacle = Some(Obstacle::NoController(reason)));
     }
 
     fn report_unreached(&self) {
@@ -131,7 +132,7 @@ impl Inner {
              inter.broker.listener.name and that listener's security settings",
             self.peer
         );
-        self.gate.update(|gate| gate.obstacle = Some(reason));
+        self.gate.update(|gate| gate.obstacle = Some(Obstacle::Other(reason)));
     }
 
     /// Waits until brokers that are registered at addresses they have left are fenced. Until then, this node would send

@@ -10,6 +10,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use super::discovery::Plan;
 use super::introduction::introduce;
+use crate::admission::gate::Obstacle;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest};
 use crate::controller_loop::ControllerLoop;
 use crate::engine::spawn_until;
@@ -51,10 +52,19 @@ impl Quorum {
 
     /// Whether this node is in contact with an active controller, or is one. `Err` says why not.
     pub fn readiness(&self) -> Result<(), String> {
+        self.check_ready().map_err(|it| it.to_string())
+    }
+
+    /// Whether this node is not ready because no active controller answers it.
+    pub fn lacks_controller(&self) -> bool {
+        matches!(self.check_ready(), Err(Obstacle::NoController(_)))
+    }
+
+    fn check_ready(&self) -> Result<(), Obstacle> {
         let inner = &self.inner;
-        self.obstacle().map_or(Ok(()), Err)?;
+        inner.gate.state().obstacle.map_or(Ok(()), Err)?;
         let is_in_contact = match inner.leader() {
-            _ if *inner.stopping.borrow() => return Err("shutting down".to_owned()),
+            _ if *inner.stopping.borrow() => return Err(Obstacle::Other("shutting down".to_owned())),
             None => false,
             Some((id, _)) if id == inner.me => {
                 let acked = inner.raft.data_metrics().borrow_watched().last_quorum_acked;
@@ -65,8 +75,8 @@ impl Quorum {
         };
         match (is_in_contact, inner.gate.is_confirmed()) {
             (true, true) => Ok(()),
-            (true, false) => Err("catching up with the cluster's metadata".to_owned()),
-            (false, _) => Err("no active controller".to_owned()),
+            (true, false) => Err(Obstacle::Other("catching up with the cluster's metadata".to_owned())),
+            (false, _) => Err(Obstacle::NoController("no active controller".to_owned())),
         }
     }
 }

@@ -28,6 +28,7 @@ use super::{HALF_CLOSE_WAIT, ServerConfig, UNREAD_REPLY};
 use crate::broker::usage::Client;
 use crate::broker::{FetchPartition, FetchQuery, FetchedSlice, cold_read, disk_watch};
 use crate::controller::{ControllerCall, Refusal};
+use crate::metadata::format::level_8::reasons::refusal_as_error;
 use crate::net::login::accept_login;
 use crate::net::{FrameReader, Limits, Reply, Stream, accept_hello};
 use crate::protocol::ErrorCode;
@@ -450,7 +451,7 @@ impl Service {
 
 /// For replies that have no place for a refusal.
 fn failed(refusal: Refusal) -> WireError {
-    WireError::Failed(refusal.to_string())
+    refusal_as_error(&refusal)
 }
 
 fn body<T: serde::de::DeserializeOwned>(frame: &Frame) -> Result<T, WireError> {

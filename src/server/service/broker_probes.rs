@@ -18,6 +18,7 @@ use super::{AclOperation, BrokerService, RequestContext, Service};
 use crate::broker::FullDirectory;
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
+use crate::metadata::reasons::ProbeFailure;
 use crate::net::{self, Peers, ProbeOutcome};
 use crate::protocol::envelope::{Message, Schema};
 use crate::protocol::native::{Kind, WhoAmI, WhoAmIReply};
@@ -28,9 +29,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The payload of the large probe. It exceeds a jumbo frame, so that the probe sends full-size packets and detects
 /// MTU problems.
 static PADDING: [u8; 16 << 10] = [0; 16 << 10];
-/// The phrase that marks a probe failure as a full disk. The reply's wire format cannot change, so only its text can
-/// distinguish a full disk from a failed connection.
-const OUT_OF_SPACE: &str = "is out of disk space";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ProbeBrokers;
@@ -44,7 +42,7 @@ impl Message for ProbeBrokers {
 pub struct BrokerProbes {
     /// The brokers that certainly cannot be replicated from, or that refuse writes for lack of disk space, each
     /// with the reason.
-    pub failed: BTreeMap<NodeId, String>,
+    pub failed: BTreeMap<NodeId, ProbeFailure>,
     /// The brokers whose probe was inconclusive, each with the reason. They may work, and only be slow or
     /// unreachable from the prober.
     pub silent: BTreeMap<NodeId, String>,
@@ -64,10 +62,12 @@ impl BrokerProbes {
     }
 
     pub fn into_observations(self) -> impl Iterator<Item = Observation> {
-        let failed = self.failed.into_iter().map(|(id, text)| {
-            let kind =
-                if text.contains(OUT_OF_SPACE) { &kinds::DISK_FULL } else { &kinds::PROBE_FAILED };
-            Observation::new(kind, text).on(id)
+        let failed = self.failed.into_iter().map(|(id, failure)| {
+            let kind = match failure {
+                ProbeFailure::OutOfSpace { .. } => &kinds::DISK_FULL,
+                ProbeFailure::NoConnection(_) => &kinds::PROBE_FAILED,
+            };
+            Observation::new(kind, failure.to_string()).on(id)
         });
         let silent = self.silent.into_iter();
         failed
@@ -109,7 +109,7 @@ impl Service {
         let demotions = image.demotions();
         let suffix = |id| if demotions.contains_key(&id) { DEMOTED } else { "" };
         let failed =
-            answers.filter_map(|(id, full)| Some((id, out_of_space(id, &full?)? + suffix(id))));
+            answers.filter_map(|(id, full)| Some((id, out_of_space(id, &full?, suffix(id))?)));
         BrokerProbes { failed: failed.gather(), ..BrokerProbes::default() }
     }
 
@@ -137,14 +137,15 @@ impl Service {
     }
 }
 
-fn out_of_space(id: NodeId, full: &[FullDirectory]) -> Option<String> {
+fn out_of_space(node_id: NodeId, full: &[FullDirectory], suffix: &str) -> Option<ProbeFailure> {
     let min_free = full.iter().map(|it| it.min_free_bytes).max()?;
     let paths = full.iter().map(|it| format!("{} ({} bytes free)", it.path, it.free_bytes));
-    Some(format!(
-        "broker {id} {OUT_OF_SPACE}: it refuses writes to {} that would leave less than \
-         log.dirs.min.free ({min_free}); add space, or delete topics or old segments",
+    let detail = format!(
+        "it refuses writes to {} that would leave less than \
+         log.dirs.min.free ({min_free}); add space, or delete topics or old segments{suffix}",
         Vec::from_iter(paths).join(", ")
-    ))
+    );
+    Some(ProbeFailure::OutOfSpace { node_id, detail })
 }
 
 /// Probes broker `other` with a small call, a large padded call and a new connection. The padded call uses the separate
@@ -198,7 +199,7 @@ async fn probe(
         "broker {own} cannot connect to broker {other} at {address}: {cause}; if both run, check that \
          advertised address and their inter-broker security settings"
     );
-    found.failed.insert(other, text);
+    found.failed.insert(other, ProbeFailure::NoConnection(text));
     found
 }
 

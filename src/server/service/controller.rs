@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::AclOperation::{Alter, Create, Delete, Describe};
 use super::denied::Denied;
+use super::hiding::Hiding;
 use super::{Policy, RequestContext, Resource, Service};
 use crate::controller::envelope::Opened;
 use crate::controller::roles::ChangeRole;
@@ -84,19 +85,19 @@ impl Service {
                 call.once = None;
             }
             let reviews = self.review_items(&call.request);
+            let may_describe = |name: &str| self.allows(context, Describe, Resource::Topic(name));
+            let hiding = Hiding::of(&call.request, may_describe);
             let mut reply = match empty_reply {
                 Some(reply) if !denied.is_empty() => reply,
                 _ => trail
                     .decided(Box::pin(self.forward_within_quota(context, call, timeout)).await)
-                    .map_err(|refusal| self.hide_last_replica(context, refusal))?,
+                    .map_err(|refusal| hiding.of_request(refusal))?,
             };
             self.log_reviews(context, reviews, &reply);
             match &mut reply {
                 ControllerReply::Security { reply, .. } => self.sign_created(context, reply),
                 ControllerReply::CreateTopics { results, .. } => {
-                    for refusal in results.iter_mut().filter_map(|it| it.as_mut().err()) {
-                        self.hide_colliding_topic(context, refusal);
-                    }
+                    hiding.in_creations(results);
                     *results = denied.merge(mem::take(results))
                 }
                 ControllerReply::DeleteTopics { results, .. } => {
@@ -189,31 +190,6 @@ impl Service {
             | ControllerRequest::ReportLogs(_)
             | ControllerRequest::AllocateProducerIds { .. } => Err(for_nodes_only()),
         }
-    }
-
-    /// Removes the existing topic's name from a name collision error if the caller may not describe that topic. The
-    /// controller, which wrote the message, does not know the caller's permissions.
-    fn hide_colliding_topic(&self, context: &RequestContext, refusal: &mut Refusal) {
-        if let Some((name, rest)) = refusal.message.split_once(" collides with existing topic ")
-            && let Some((other, reason)) = rest.split_once(':')
-            && !self.allows(context, Describe, Resource::Topic(other))
-        {
-            refusal.message = format!("{name} collides with another name:{reason}");
-        }
-    }
-
-    /// Removes the partition's name from the error of a refused broker drain if the caller may not describe that
-    /// partition's topic.
-    fn hide_last_replica(&self, context: &RequestContext, mut refusal: Refusal) -> Refusal {
-        const WORDS: &str = " is the only in-sync replica of ";
-        if let Some((node, rest)) = refusal.message.split_once(WORDS)
-            && let Some((partition, advice)) = rest.split_once(',')
-            && let Some((topic, _)) = partition.rsplit_once('-')
-            && !self.allows(context, Describe, Resource::Topic(topic))
-        {
-            refusal.message = format!("{node}{WORDS}a partition,{advice}");
-        }
-        refusal
     }
 
     fn authorize_deletion(

@@ -29,6 +29,7 @@ mod groups;
 pub mod hanging_calls;
 pub mod hidden_offsets;
 pub mod hidden_topics;
+mod hiding;
 mod history;
 pub mod identity;
 pub mod inventory;

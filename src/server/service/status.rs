@@ -15,8 +15,7 @@ pub const NO_CONTROLLER: &str = "no active controller answers; start a majority 
 impl Service {
     /// Whether this node has lost contact with the active controller. Asks no other node.
     pub fn lacks_controller(&self) -> bool {
-        let readiness = self.policy.quorum.as_ref().map(|quorum| quorum.readiness());
-        readiness.is_some_and(|it| it.is_err_and(|why| why.contains("no active controller")))
+        self.policy.quorum.as_ref().is_some_and(|quorum| quorum.lacks_controller())
     }
 
     /// Checks whether this node is ready to serve clients; the error is the reason why not. Needs no permission, because

@@ -93,7 +93,7 @@ impl std::fmt::Display for Failure {
 impl From<client::Error> for Failure {
     fn from(error: client::Error) -> Self {
         let hint = match &error {
-            error if error.found_no_listener() => {
+            client::Error::Unreachable { no_listener: true, .. } => {
                 "\nList your brokers with --bootstrap or KONTIKI_BOOTSTRAP, or start a local cluster with `kontiki dev`.\
                  \nA new `kontiki server` accepts clients only once all nodes in --peers are running; see its log."
             }

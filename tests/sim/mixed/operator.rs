@@ -106,7 +106,7 @@ impl Cluster {
         let answer = answer.await?;
         answer.map(|()| attempts).map_err(|refusal| {
             super::note(format!("refused: {refusal}"));
-            if is_limit_refusal(&refusal.message) {
+            if is_limit_refusal(&refusal) {
                 mark(super::limits::REFUSED);
             }
             // An earlier attempt that is still on its way can be accepted later.

@@ -6,15 +6,11 @@ use std::collections::BTreeSet;
 use super::{Note, Plan, Subject, listed};
 use crate::link::source::{SourceAcls, is_fence};
 use crate::metadata::link::{LinkOptions, LinkedAcl, LinkedRole};
+use crate::metadata::reasons::NoteReason;
 use crate::metadata::roles::ROLE;
 use crate::metadata::security::{AclBinding, PatternType, ResourceType};
 use crate::types::gather::Gather;
 use crate::types::text::count;
-
-/// The closing words of the message which reports that source ACLs denying Write to all users were not copied.
-/// `link promote --fence-source` creates such ACLs.
-pub const FENCES: &str =
-    "denying all users to write, which would stop producers after the cut-over";
 
 #[derive(Debug, Default)]
 pub struct AclChanges {
@@ -100,7 +96,6 @@ impl Plan<'_> {
                 of_cluster,
                 " on the cluster, its users or its tokens; add those that are needed with `kontiki acl`",
             ),
-            (fences, &format!(" {FENCES}")),
             (of_source.unknown, " with a resource type or operation that Kafka does not have"),
             (
                 unenforced,
@@ -111,6 +106,9 @@ impl Plan<'_> {
         notes.extend(left_out.map(|(number, why)| {
             Subject::Link.remark(format!("not copied: {}{why}", count(number, "ACL")))
         }));
+        if fences > 0 {
+            notes.push(Subject::Link.remark(NoteReason::FencesNotCopied(fences).to_string()));
+        }
         let differing = differing.iter().map(|(it, side)| {
             let (permission, operation, kind) =
                 (it.permission.name(), it.operation.name(), it.resource_type.name());

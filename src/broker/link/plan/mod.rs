@@ -14,12 +14,13 @@ use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::acls::{AclChanges, FENCES, is_copied_acl};
+pub use self::acls::{AclChanges, is_copied_acl};
 pub use self::clients::SettingKind;
-pub use self::selection::{NOT_MIRRORED, Selected};
+pub use self::selection::Selected;
 use super::source::Layout;
 use crate::metadata::MetadataImage;
 use crate::metadata::link::Link;
+use crate::metadata::reasons::NoteReason;
 
 /// The most names that one message about a difference between the source cluster and this cluster lists.
 const NAMED_MAX: usize = 20;
@@ -57,6 +58,13 @@ impl Subject {
 
     pub fn remark(self, text: impl Into<String>) -> Note {
         Note { subject: self, text: text.into(), is_problem: false }
+    }
+}
+
+impl Note {
+    /// `None` for a note that is only shown.
+    pub fn reason(&self) -> Option<NoteReason> {
+        NoteReason::of(&self.text)
     }
 }
 

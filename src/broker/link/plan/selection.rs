@@ -6,10 +6,8 @@ use super::{Note, Plan, Subject, listed};
 use crate::link::source::{GroupOffsets, Result, SourceTopic, needing};
 use crate::metadata::config::schemas::{self, SCHEMAS_TOPIC};
 use crate::metadata::link::{LinkOptions, Moved};
+use crate::metadata::reasons::NoteReason;
 use crate::protocol::ErrorCode;
-
-/// The opening words of the message about a selected topic for which the link creates no mirror.
-pub const NOT_MIRRORED: &str = "it is selected and has no mirror";
 
 /// A topic of the source that has a mirror, or is to get one.
 #[derive(Clone, Copy)]
@@ -100,11 +98,12 @@ impl<'a> Plan<'a> {
             ),
             (false, false) => ("auto.create.mirror.topics.enable is false", false),
         };
-        let text = format!(
-            "{NOT_MIRRORED}: {cause}; `kontiki mirror resync {topic} --link {}` mirrors it, or \
+        let cause = format!(
+            "{cause}; `kontiki mirror resync {topic} --link {}` mirrors it, or \
              exclude it from the link",
             self.name
         );
+        let text = NoteReason::NotMirrored { cause }.to_string();
         Note { subject: Subject::Topic(topic.to_owned()), text, is_problem }
     }
 

@@ -45,7 +45,8 @@ impl KafkaConnection {
         address: &HostPort,
         within: Duration,
     ) -> Result<Self, Error> {
-        bounded(address, within, Self::connect(connector, address)).await
+        let connected = timeout(within, Self::connect(connector, address)).await;
+        connected.unwrap_or_else(|_| Err(too_late(address, within, true)))
     }
 
     /// As [`Self::open`], without a time limit.
@@ -82,7 +83,8 @@ impl KafkaConnection {
         within: Duration,
     ) -> Result<Q::Response, Error> {
         let (address, version) = (self.address.clone(), self.version(Q::API)?);
-        bounded(&address, within, self.call_in(version, request)).await
+        let answered = timeout(within, self.call_in(version, request)).await;
+        answered.unwrap_or_else(|_| Err(too_late(&address, within, false)))
     }
 
     /// Sends `request` in exactly `version`, without a time limit. Fails without sending anything if the broker does
@@ -138,15 +140,9 @@ pub fn decode_fetched(
     Ok((records, next_offset))
 }
 
-async fn bounded<T>(
-    address: &HostPort,
-    within: Duration,
-    step: impl Future<Output = Result<T, Error>>,
-) -> Result<T, Error> {
-    timeout(within, step).await.unwrap_or_else(|_| {
-        let cause = format!("no answer within {within:?}");
-        Err(Error::Unreachable { tried: vec![address.clone()], cause })
-    })
+fn too_late(address: &HostPort, within: Duration, no_listener: bool) -> Error {
+    let cause = format!("no answer within {within:?}");
+    Error::Unreachable { tried: vec![address.clone()], cause, no_listener }
 }
 
 fn failed(address: &HostPort, source: io::Error) -> Error {

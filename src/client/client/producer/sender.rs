@@ -288,7 +288,11 @@ impl PartitionSender {
         let unsent = |cause: String| Ok(known(Outcome::Unknown(cause)));
         let Some(leader) = self.cluster.view().leader(&self.topic, self.partition) else {
             self.cluster.want(&self.topic);
-            return unsent("the partition has no leader".to_owned());
+            // Without retries, no earlier attempt can be in the log.
+            return match self.is_idempotent {
+                true => unsent(Error::NoLeader.to_string()),
+                false => Ok(known(Outcome::Rejected(Error::NoLeader))),
+            };
         };
         let now = Instant::now();
         let wait = deadline.saturating_duration_since(now).min(BROKER_WAIT_MAX);

@@ -161,7 +161,7 @@ impl Draft<'_> {
         }
         match self.grow(topic.partitions.len()) {
             // Only an adoption has made records so far, and it must not be done by halves.
-            Err(refusal) if self.records.is_empty() && is_limit_refusal(&refusal.message) => {
+            Err(refusal) if self.records.is_empty() && is_limit_refusal(&refusal) => {
                 self.skipped = Err(refusal);
             }
             grown => grown?,

@@ -7,15 +7,12 @@ use std::collections::BTreeMap;
 
 use crate::controller::Refusal;
 use crate::controller::protection::{resource_changed_in, with_records};
-use crate::controller::request::refuse;
 use crate::metadata::protection::Scope;
+use crate::metadata::reasons::{Breach, RefusalReason};
 use crate::metadata::topic_limits::{FOREVER, LimitKind, Limits, retention_text};
 use crate::metadata::{MetadataImage, MetadataRecord};
-use crate::protocol::ErrorCode;
 use crate::types::text::count;
 use crate::types::{ConfigResource, NodeId, TopicIdPartition};
-
-const EASING: &str = "or have an administrator run";
 
 /// Checks the topics of one request, and counts the partitions that it adds.
 pub(in crate::controller) struct Guard<'a> {
@@ -103,9 +100,9 @@ pub fn check_figures(
     ])
 }
 
-/// Whether `message` is that of a refusal by a limit.
-pub fn is_limit_refusal(message: &str) -> bool {
-    message.contains(EASING)
+/// Whether a limit is the reason for `refusal`.
+pub fn is_limit_refusal(refusal: &Refusal) -> bool {
+    matches!(RefusalReason::of(refusal), Some(RefusalReason::OverLimits(_)))
 }
 
 fn too_many(
@@ -113,7 +110,7 @@ fn too_many(
     name: &str,
     used: &mut dyn FnMut(&Scope) -> usize,
     added: usize,
-) -> Option<String> {
+) -> Option<Breach> {
     let rooms = all.iter().filter_map(|(scope, limits)| {
         let (max, used) = (limits.partitions()?, used(scope));
         Some((max.saturating_sub(used), scope, max, used + added))
@@ -128,30 +125,32 @@ fn too_many(
         (0, Scope::Prefix(_)) => "delete topics of the prefix".to_owned(),
         _ => format!("add at most {}", count(room, "partition")),
     };
-    let raise = easing(scope, LimitKind::MaxPartitions, Some(total.to_string()));
-    Some(format!("topic {name} {figure}, over its limit of {max}; {remedy}, {raise}"))
+    Some(Breach {
+        problem: format!("topic {name} {figure}, over its limit of {max}; {remedy}"),
+        easing: easing(scope, LimitKind::MaxPartitions, Some(total.to_string())),
+    })
 }
 
-/// The remedy that moves a limit to `value`, or lifts it.
+/// The command that moves a limit to `value`, or lifts it.
 fn easing(scope: &Scope, kind: LimitKind, value: Option<String>) -> String {
-    let command = match value {
+    match value {
         Some(value) => scope.command("limit", &format!("{} {value}", kind.flag())),
         None => scope.command("unlimit", kind.flag()),
-    };
-    format!("{EASING} `{command}`")
+    }
 }
 
-fn too_few(all: &[(Scope, Limits)], name: &str, factor: usize) -> Option<String> {
+fn too_few(all: &[(Scope, Limits)], name: &str, factor: usize) -> Option<Breach> {
     let least = all.iter().filter_map(|(scope, limits)| Some((limits.factor()?, scope))).max();
     let (min, scope) = least.filter(|(min, _)| factor < *min)?;
-    let lower = easing(scope, LimitKind::MinReplicationFactor, Some(factor.to_string()));
-    Some(format!(
+    let problem = format!(
         "topic {name} would have a replication factor of {factor}, under the limit of {min} for \
-         the {scope}; use {min} replicas, {lower}"
-    ))
+         the {scope}; use {min} replicas"
+    );
+    let easing = easing(scope, LimitKind::MinReplicationFactor, Some(factor.to_string()));
+    Some(Breach { problem, easing })
 }
 
-fn too_long(all: &[(Scope, Limits)], name: &str, retention: (i64, &str)) -> Option<String> {
+fn too_long(all: &[(Scope, Limits)], name: &str, retention: (i64, &str)) -> Option<Breach> {
     let (retention_ms, key) = retention;
     let most = all.iter().filter_map(|(scope, it)| Some((it.max_retention_ms?, scope))).min();
     let (max, scope) = most.filter(|(max, _)| retention_ms > *max)?;
@@ -161,17 +160,17 @@ fn too_long(all: &[(Scope, Limits)], name: &str, retention: (i64, &str)) -> Opti
         "cleanup.policy" => "give it a cleanup.policy".to_owned(),
         _ => format!("set its {key} to {max} or less"),
     };
-    Some(format!(
-        "topic {name} would keep records {kept}, over the limit of {} for the {scope}; {remedy}, {}",
-        retention_text(max),
-        easing(scope, LimitKind::MaxRetentionMs, period)
-    ))
+    let problem = format!(
+        "topic {name} would keep records {kept}, over the limit of {} for the {scope}; {remedy}",
+        retention_text(max)
+    );
+    Some(Breach { problem, easing: easing(scope, LimitKind::MaxRetentionMs, period) })
 }
 
-fn refuse_for(reasons: impl IntoIterator<Item = Option<String>>) -> Result<(), Refusal> {
-    match Vec::from_iter(reasons.into_iter().flatten()) {
-        reasons if reasons.is_empty() => Ok(()),
-        reasons => refuse(ErrorCode::PolicyViolation, reasons.join(". Also, ")),
+fn refuse_for(breaches: impl IntoIterator<Item = Option<Breach>>) -> Result<(), Refusal> {
+    match Vec::from_iter(breaches.into_iter().flatten()) {
+        breaches if breaches.is_empty() => Ok(()),
+        breaches => Err(RefusalReason::OverLimits(breaches).into()),
     }
 }
 
@@ -192,8 +191,11 @@ pub(in crate::controller) fn check_configs(
         for (name, new) in after.extents_in(&scope) {
             if new.retention_ms > max.max(image.longest_retention(name).0) {
                 let retention = (new.retention_ms, new.retention_key);
-                let reason = too_long(&image.limits_of(name), name, retention);
-                return refuse_for([reason.map(|it| format!("with this default, {it}"))]);
+                let breach = too_long(&image.limits_of(name), name, retention);
+                return refuse_for([breach.map(|it| Breach {
+                    problem: format!("with this default, {}", it.problem),
+                    ..it
+                })]);
             }
         }
     }

@@ -48,9 +48,9 @@ fn limit(world: &mut World, prefix: &str, set: Limits) -> Vec<String> {
 
 #[track_caller]
 fn assert_refused(verdict: Verdict, text: &str) {
-    let Refusal { code, message, .. } = verdict.unwrap_err();
-    assert_eq!(code, ErrorCode::PolicyViolation, "{message}");
-    assert!(message.contains(text) && is_limit_refusal(&message), "{message}");
+    let refusal = verdict.unwrap_err();
+    assert_eq!(refusal.code, ErrorCode::PolicyViolation, "{refusal}");
+    assert!(refusal.message.contains(text) && is_limit_refusal(&refusal), "{refusal}");
 }
 
 /// The verdict on each item of `request`.

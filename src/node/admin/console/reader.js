@@ -52,7 +52,7 @@ const readPage = ({ topic, partitions, key }, query, signal) =>
  * Such a page has all that the other partitions hold, and the next would fail alike.
  * @param {RecordPage} page
  */
-const hasReadError = ({ warnings = [] }) => warnings.some((it) => /^partition \d+ cannot be read/.test(it));
+const hasReadError = (page) => page.unreadable_partition !== undefined;
 
 /**
  * One partition keeps the order of its offsets, whatever its timestamps are.

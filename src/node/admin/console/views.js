@@ -3,7 +3,7 @@
 /**
  * @typedef {{principal: string, node_id: number, version: string, may_describe_cluster: boolean, may_alter_cluster: boolean, groups?: string[], roles?: {name: string, through: string[]}[]}} Identity
  * @typedef {{cluster_id: string, node_id: number, controller_id: number | null, stale: boolean, brokers: {registered: number, active: number}, topics: number, internal_topics: number, partitions: number, leaderless_partitions: number, under_replicated_partitions: number, under_min_isr_partitions: number}} Cluster
- * @typedef {{code: string, severity: "error" | "warning", topics: string[], message: string, remedy: string}} Condition
+ * @typedef {{code: string, severity: "error" | "warning", nodes: number[], topics: string[], message: string, remedy: string}} Condition
  * @typedef {{healthy: boolean, conditions: Condition[], remark: string | null}} Health
  * @typedef {{log_bytes: number | null, free_bytes: number | null, total_bytes: number | null, unknown: string | null, growth: DiskGrowth | null}} DiskUse
  * @typedef {{path: string, bytes_per_second: number, full_in_ms: number | null, topics: {name: string, bytes_per_second: number}[]}} DiskGrowth
@@ -28,7 +28,7 @@
  * @typedef {{format: string, schema_id: number | null, json: string}} Decoded
  * @typedef {{partition: number, offset: number, timestamp_ms: number, key: string | null, key_base64?: string, value: string | null, value_base64?: string, key_decoded?: Decoded, key_error?: string, value_decoded?: Decoded, value_error?: string, headers: Header[]}} StoredRecord
  * @typedef {{scanned_records: number, scanned_bytes: number, scanned_offsets: number, undecoded_records: number, remaining_offsets: number}} ScanProgress
- * @typedef {{records: StoredRecord[], cursor: string, at_end: boolean, progress: ScanProgress, warnings?: string[]}} RecordPage
+ * @typedef {{records: StoredRecord[], cursor: string, at_end: boolean, progress: ScanProgress, warnings?: string[], unreadable_partition?: number}} RecordPage
  * @typedef {{records: {partition: number | null, offset: number | null, error: string | null}[]}} Produced
  */
 

@@ -79,6 +79,9 @@ pub(in crate::admin) struct RecordPage {
     /// Why records or matches may be missing from this page.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    /// A partition that cannot be read now. Nothing of it is skipped, and `warnings` has the cause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unreadable_partition: Option<i32>,
 }
 
 /// A record read from a partition. If a key or value is not UTF-8, it is in the `_base64` field, and the text field is null.
@@ -196,5 +199,6 @@ pub(in crate::admin) async fn browse(call: Call, Query(query): Query<Browse>) ->
         at_end: page.progress.remaining_offsets == 0,
         progress: page.progress,
         warnings: page.warnings,
+        unreadable_partition: page.unreadable_partition,
     }))
 }

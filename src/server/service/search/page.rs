@@ -67,6 +67,9 @@ pub struct Page {
     pub records: Vec<Found>,
     pub progress: ScanProgress,
     pub warnings: Vec<String>,
+    /// A partition that failed or did not answer, and so is missing from this page.
+    pub unreadable_partition: Option<i32>,
+    has_warned_of_undecoded: bool,
     size: usize,
 }
 
@@ -191,7 +194,7 @@ impl Page {
 
     fn warn_of_undecoded(&mut self, error: &str) {
         const WARNING: &str = "matches may be missing, because some records cannot be decoded";
-        if !self.warnings.iter().any(|it| it.starts_with(WARNING)) {
+        if !std::mem::replace(&mut self.has_warned_of_undecoded, true) {
             self.warnings.push(format!("{WARNING}: {error}"));
         }
     }

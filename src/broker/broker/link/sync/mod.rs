@@ -20,7 +20,6 @@ use tokio::sync::{Notify, watch};
 
 pub(super) use self::acls::planned_acls;
 pub(super) use self::clients::planned_settings;
-pub use self::offsets::HAS_MEMBERS;
 use self::offsets::OffsetSync;
 pub(in crate::broker) use self::offsets::{CopyOffsets, EditOffsets, ListOffsetsIn};
 use super::{Running, View};
@@ -28,11 +27,12 @@ use crate::broker::Broker;
 use crate::broker::envelope::calls::PeerCall;
 use crate::controller::Refusal;
 use crate::controller::envelope::Request;
-use crate::link::plan::{NOT_MIRRORED, Plan};
+use crate::link::plan::Plan;
 pub use crate::link::plan::{Note, Subject};
 use crate::link::source::{Bound, Layout, Source};
 use crate::metadata::MetadataImage;
 use crate::metadata::link::{Link, LinkOptions, schema};
+use crate::metadata::reasons::NoteReason;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::gather::Gather;
@@ -255,8 +255,8 @@ impl Syncer {
             let new =
                 pass.plan(&image).topics(&mut notes).into_iter().filter(|it| it.present.is_none());
             notes.extend(new.map(|it| {
-                Subject::Topic(it.name.to_owned())
-                    .problem(format!("{NOT_MIRRORED}: the link is paused"))
+                let paused = NoteReason::NotMirrored { cause: "the link is paused".to_owned() };
+                Subject::Topic(it.name.to_owned()).problem(paused.to_string())
             }));
         }
         let ends = if is_copying && link.options.syncs_offsets {

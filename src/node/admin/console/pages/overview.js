@@ -35,9 +35,9 @@ function verdict({ healthy, conditions, remark }) {
       : notice("bad", h("strong", {}, "Unhealthy. "), list(conditions.map((it) => prose(it.message))));
   const isDown = summary.leaderless_partitions + summary.under_min_isr_partitions > 0;
   const isWell = conditions.length === 0 && !isDown && summary.under_replicated_partitions === 0;
-  // A broker that is down is the cause of the other problems.
+  // A faulty node, or one that cannot be reached, is the cause of the other problems.
   const isCause = (/** @type {Condition} */ it) =>
-    Number(it.severity === "error" && /^(broker|node) /.test(it.message));
+    Number(it.severity === "error" && it.topics.length === 0 && (it.nodes.length > 0 || it.code === "probe-failed"));
   /** @type {Child[]} */
   const notes = conditions.toSorted((left, right) => isCause(right) - isCause(left)).map(conditionText);
   if (remark) notes.push([prose(remark), "."]);

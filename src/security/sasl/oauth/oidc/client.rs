@@ -21,8 +21,12 @@ use crate::types::settings::keys::{
 };
 
 const PREFIX: &str = "admin.oidc.";
-pub(super) const CODE_REFUSED: &str =
-    "the provider refused the code, which has expired, was used before or belongs to another login";
+
+/// The answer to a code, from a provider that accepts the client.
+pub(super) enum Redeemed {
+    Token(String),
+    CodeRefused,
+}
 
 /// The type does not implement `Debug`, because it holds the client secret.
 pub(super) struct Client {
@@ -91,7 +95,7 @@ impl Client {
         &self,
         discovery: &Discovery,
         returned: &Returned,
-    ) -> Result<String, Failure> {
+    ) -> Result<Redeemed, Failure> {
         let mut form = form_urlencoded::Serializer::new(String::new());
         form.append_pair("grant_type", "authorization_code")
             .append_pair("code", &returned.code)
@@ -119,7 +123,7 @@ impl Client {
         // No text of the response is passed on, because it could repeat the secret or the code.
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         match (status, body["error"].as_str()) {
-            (StatusCode::OK, None) => (body["id_token"].as_str().map(str::to_owned))
+            (StatusCode::OK, None) => (body["id_token"].as_str().map(|it| Redeemed::Token(it.into())))
                 .ok_or_else(|| fault("the response has no id_token")),
             (_, Some("invalid_client" | "unauthorized_client" | "unsupported_grant_type"))
             | (StatusCode::UNAUTHORIZED, None) => Err(fault(&format!(
@@ -129,7 +133,7 @@ impl Client {
             _ if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
                 Err(fault(&format!("HTTP {status}")))
             }
-            (_, Some("invalid_grant")) => Err(Failure::denied(CODE_REFUSED)),
+            (_, Some("invalid_grant")) => Ok(Redeemed::CodeRefused),
             // A caller can provoke these with a malformed code, so they are no fault of the provider.
             (_, Some(error)) => {
                 let known = ["invalid_request", "invalid_scope", "access_denied"].contains(&error);

@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 
 use self::attempt::Attempt;
 pub use self::attempt::random_secret;
-use self::client::{CODE_REFUSED, Client};
+use self::client::{Client, Redeemed};
 use self::discovery::Discovery;
 use self::id_token::IdTokenRules;
 use super::jwt::Jwt;
@@ -162,7 +162,11 @@ impl Provider {
         self.check_issuer(&discovery, returned.issuer.as_deref()).map_err(Failure::denied)?;
         let (client, endpoints) = (self.client.clone(), discovery.clone());
         let redeem = move || {
-            client.redeem(&endpoints, &returned).inspect_err(|_| std::thread::sleep(FAILURE_PAUSE))
+            let redeemed = client.redeem(&endpoints, &returned);
+            if !matches!(redeemed, Ok(Redeemed::Token(_))) {
+                std::thread::sleep(FAILURE_PAUSE);
+            }
+            redeemed
         };
         let redeemed = self.workers.for_source(from).run(redeem).await?;
         match &redeemed {
@@ -171,10 +175,15 @@ impl Provider {
                 self.discovery.renew_early(FETCH_SPACING);
             }
             // Such an answer does not show that the provider accepts the client.
-            Err(failure) if failure.reason != CODE_REFUSED => {}
-            _ => *self.fault.lock() = None,
+            Err(_) => {}
+            Ok(_) => *self.fault.lock() = None,
         }
-        let (token, received_at) = (redeemed?, time::now());
+        let Redeemed::Token(token) = redeemed? else {
+            return Err(Failure::denied(
+                "the provider refused the code, which has expired, was used before or belongs to another login",
+            ));
+        };
+        let received_at = time::now();
         let jwt = Jwt::parse(&token).map_err(Failure::denied)?;
         let mut signature = discovery.keys.verify(&jwt);
         // The provider may have a new key, even under an old id.

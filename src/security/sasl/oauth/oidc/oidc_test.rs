@@ -155,7 +155,7 @@ async fn the_client_authenticates_in_the_way_that_the_provider_lists() {
         let [code, state, verifier, redirect_url] = ["c", "s", "v", "u"].map(str::to_owned);
         let returned = Returned { code, state, issuer: None, verifier, redirect_url };
         let token = blocking(move || client.redeem(&Discovery::fetch(&client).unwrap(), &returned));
-        assert_eq!(token.await.unwrap(), "t");
+        assert!(matches!(token.await.unwrap(), Redeemed::Token(it) if it == "t"));
         let request = server.requests.lock().pop().unwrap();
         assert_eq!(request.headers().get("authorization").map(|it| it.to_str().unwrap()), header);
         assert!(request.body().ends_with(form_end.as_bytes()), "{request:?}");

@@ -26,6 +26,7 @@ use crate::coordinator::group::linked::{Linked, LinkedOffset};
 use crate::link::source::{GroupOffsets, SourceGroup};
 use crate::metadata::InternalTopic;
 use crate::metadata::link::{MirrorState, schema};
+use crate::metadata::reasons::NoteReason;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::tasks::sleep;
@@ -289,7 +290,8 @@ async fn read(pass: &Pass<'_>, view: &View) -> Held {
     let copied: Vec<_> = copied.collect();
     if pass.wanted.is_some() {
         let in_use = pass.source.with_members(pass.layout, &copied).await;
-        held.notes.extend(in_use.into_iter().map(|name| Subject::Group(name).remark(HAS_MEMBERS)));
+        let note = |name| Subject::Group(name).remark(NoteReason::HasMembers.to_string());
+        held.notes.extend(in_use.into_iter().map(note));
     }
     held
 }
@@ -350,8 +352,3 @@ impl Held {
         true
     }
 }
-
-/// The remark in a cluster link's sync status about a group that still has consumers at the source cluster. Only a full
-/// sync pass makes it.
-pub const HAS_MEMBERS: &str =
-    "it still has members at the source; what they commit after a cut-over is not copied";
