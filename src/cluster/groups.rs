@@ -21,6 +21,7 @@ use super::{ClusterService, Result, refused};
 use crate::broker::usage::backlog::Backlog;
 use crate::client::share_groups::is_share;
 use crate::client::{Admin, ClusterView, OffsetQuery};
+use crate::coordinator::group::positions::lag_behind;
 use crate::protocol::ErrorCode;
 use crate::service::hidden_offsets::CountHiddenOffsets;
 use crate::service::usage::lag::ReportLag;
@@ -325,7 +326,7 @@ fn sum(lags: impl Iterator<Item = Option<i64>>) -> Option<i64> {
 /// The lag in one partition, never negative. `None` if either offset is unknown; a negative committed offset means "no
 /// offset", as it does to consumers.
 fn lag(committed: Option<Offset>, end: Option<Offset>) -> Option<i64> {
-    Some(end?.saturating_sub(committed.filter(|offset| *offset >= 0)?).max(0))
+    Some(lag_behind(end?, committed.filter(|offset| *offset >= 0)?))
 }
 
 /// The high watermarks of those partitions whose leaders answer.

@@ -10,6 +10,7 @@ use super::groups::{member, refusal};
 use super::{BrokerService, RequestContext, Resource};
 use crate::controller::Refusal;
 use crate::coordinator::group::GroupShard;
+use crate::coordinator::group::positions::lag_behind;
 use crate::coordinator::group::share::Progress;
 use crate::coordinator::{Changes, Context, CoordinatorRecord, InternalTopic};
 use crate::protocol::ErrorCode;
@@ -95,7 +96,7 @@ impl BrokerService {
                     (row.start_offset, row.leader_epoch) =
                         (progress.start_offset, progress.leader_epoch.max(0));
                     let lag =
-                        ends.get(&id).zip(progress.position()).map(|(end, at)| (end - at).max(0));
+                        ends.get(&id).zip(progress.position()).map(|(end, at)| lag_behind(*end, at));
                     row.lag = lag.unwrap_or(-1);
                 }
                 Err(denial) if denial.code == ErrorCode::TopicAuthorizationFailed => {

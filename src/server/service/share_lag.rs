@@ -10,6 +10,7 @@ use super::envelope::ClientCall;
 use super::{BrokerService, RequestContext, Resource};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
+use crate::coordinator::group::positions::lag_behind;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::TopicIdPartition;
 use crate::types::gather::Gather;
@@ -55,7 +56,7 @@ impl ClientCall for MeasureShareLag {
         let lags = topics.iter().map(|it| {
             let lags = it.offsets.iter().filter_map(|&(partition, offset)| {
                 let end = ends.get(&id(it.topic_id, partition))?;
-                Some((partition, end.saturating_sub(offset).max(0)))
+                Some((partition, lag_behind(*end, offset)))
             });
             (it.topic.to_string(), lags.gather())
         });

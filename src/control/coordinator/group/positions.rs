@@ -27,12 +27,17 @@ pub enum Unstarted {
     AtFirstRecord,
 }
 
+/// The lag of a group at `position` in a partition that ends at `end`. A position beyond the end has none.
+pub fn lag_behind(end: Offset, position: Offset) -> i64 {
+    end.saturating_sub(position).max(0)
+}
+
 impl Positions {
     /// The group's total lag in the topic. `None` while the group's offset or the end offset of a partition is unknown,
     /// because a partial sum would look like progress.
     pub fn lag(&self, end_of: impl Fn(i32) -> Option<Offset>) -> Option<i64> {
         let sum = self.offsets.iter().try_fold(0_i64, |sum, &(partition, offset)| {
-            Some(sum.saturating_add(end_of(partition)?.saturating_sub(offset).max(0)))
+            Some(sum.saturating_add(lag_behind(end_of(partition)?, offset)))
         });
         sum.filter(|_| self.unstarted.is_empty())
     }

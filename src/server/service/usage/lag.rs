@@ -1,6 +1,6 @@
 //! The native call that asks one broker for the offsets, lag and backlog of the groups that it coordinates.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -121,17 +121,13 @@ impl ReportLag {
     }
 
     fn row(&self, positions: Positions, backlogs: &Backlogs) -> LagRow {
-        let answers =
-            Vec::from_iter(positions.offsets.iter().map(|it| (*it, backlogs.at(&positions, *it))));
-        let lags = answers
-            .iter()
-            .map(|((_, offset), answer)| Some(answer.as_ref()?.0.saturating_sub(*offset).max(0)));
+        let answer = |it: &(i32, Offset)| Some((it.0, backlogs.at(&positions, *it)?));
+        let answers = BTreeMap::from_iter(positions.offsets.iter().filter_map(answer));
         let is_located = positions.unstarted.is_empty();
-        let partitions = answers
-            .iter()
-            .map(|&((partition, offset), answer)| (partition, offset, answer.map(|it| it.1)));
+        let partitions = (positions.offsets.iter())
+            .map(|&(partition, offset)| (partition, offset, answers.get(&partition).map(|it| it.1)));
         LagRow {
-            lag: lags.sum::<Option<i64>>().filter(|_| is_located),
+            lag: positions.lag(|partition| answers.get(&partition).map(|it| it.0)),
             backlog: Backlog::worst(partitions.clone().map(|it| it.2)).filter(|_| is_located),
             partitions: if self.with_partitions { partitions.collect() } else { Vec::new() },
             group: positions.group,
