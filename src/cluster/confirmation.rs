@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::ClusterService;
-use crate::controller::{ControllerReply, ControllerRequest};
+use crate::controller::ControllerRequest;
 use crate::protocol::envelope::Sealed;
 use crate::service::RequestContext;
 use crate::service::revocation::HasApplied;
@@ -21,8 +21,8 @@ impl ClusterService {
     /// longer ask, as after it has deleted itself.
     pub async fn unconfirmed(&self, context: &RequestContext) -> Option<String> {
         let current = async {
-            let reply = self.source.submit(context, ControllerRequest::nothing()).await.ok()?;
-            let ControllerReply::AlterConfigs { index, .. } = reply else { return None };
+            let reply = self.source.submit(context, ControllerRequest::read_barrier()).await.ok()?;
+            let index = reply.index()?;
             let admin = self.source.admin().await.ok()?;
             Some((admin, admin.refresh().await.ok()?, Sealed::new(&HasApplied { index })))
         };

@@ -71,7 +71,7 @@ impl Source {
                 matches!(timeout(CONTROLLER_TIMEOUT, admin.check_quorum()).await, Ok(Ok(())))
             }
             Self::Local { service, .. } => service
-                .submit(context, ControllerRequest::nothing(), CONTROLLER_TIMEOUT)
+                .submit(context, ControllerRequest::read_barrier(), CONTROLLER_TIMEOUT)
                 .await
                 .is_ok(),
         }

@@ -45,7 +45,7 @@ pub(super) async fn admit_change(
     within: Duration,
 ) -> Result<Result<(), Refusal>, Unanswered> {
     if !guard.is_decided() {
-        let probe = ControllerCall::new("", ControllerRequest::nothing());
+        let probe = ControllerCall::new("", ControllerRequest::read_barrier());
         let _ = ControlPlane::submit(quorum, probe, within).await?;
         let _ = timeout(within, guard.stops_node()).await;
     }

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::controller::{ControllerCall, ControllerReply, ControllerRequest};
 use crate::metadata::MetadataImage;
-use crate::quorum::Quorum;
+use crate::quorum::{self, Quorum};
 use crate::security::acl::AclSettings;
 use crate::service::StandardAuthorizer;
 use crate::types::NodeId;
@@ -50,14 +49,13 @@ pub(super) async fn run(authorizer: Option<Arc<StandardAuthorizer>>, quorum: Quo
 /// Waits until this node's metadata has caught up with the active controller's. Returns false if
 /// the quorum stops first.
 pub(super) async fn catch_up(quorum: &Quorum) -> bool {
-    let index = loop {
-        let call = ControllerCall::new("", ControllerRequest::nothing());
-        match quorum.submit(call, CONTROLLER_TIMEOUT).await {
-            Ok(Ok(ControllerReply::AlterConfigs { index, .. })) => break index,
-            _ => sleep(RETRY).await,
+    loop {
+        match quorum.catch_up(CONTROLLER_TIMEOUT).await {
+            Ok(()) => return true,
+            Err(quorum::Error::ShutDown) => return false,
+            Err(_) => sleep(RETRY).await,
         }
-    };
-    quorum.images().wait_for(|image| image.index >= index).await.is_ok()
+    }
 }
 
 fn conflict(image: &MetadataImage, me: NodeId, own: Option<&AclSettings>) -> Option<String> {

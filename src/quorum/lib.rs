@@ -14,6 +14,7 @@
 //! An internal crate without a stable interface: programs depend on `kontiki` or `kontiki-client`.
 
 mod admission;
+mod barrier;
 pub mod check;
 pub mod clone;
 mod config;

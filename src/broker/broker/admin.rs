@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 use super::Broker;
-use super::membership::visibility::{VISIBLE_WAIT_MAX, reply_index};
+use super::membership::visibility::VISIBLE_WAIT_MAX;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
 use crate::net::BoxFuture;
 use crate::net::Reply;
@@ -45,7 +45,7 @@ impl Broker {
             .submit(call, timeout)
             .await
             .map_err(|error| Refusal::new(ErrorCode::RequestTimedOut, error.to_string()))??;
-        if let Some(index) = reply_index(&reply) {
+        if let Some(index) = reply.index() {
             let deadline = deadline.min(Instant::now() + VISIBLE_WAIT_MAX);
             let have_followed = if changes_nothing {
                 timeout_at(deadline, self.publication.wait_applied(index)).await.is_ok()

@@ -250,7 +250,7 @@ impl Cluster {
     /// Returns when an active controller has confirmed with its quorum that it is one. The node that had this from it
     /// is the first candidate then.
     pub(super) async fn check_quorum(&self, deadline: Instant) -> Result<(), Error> {
-        let call = ControllerCall::new("", ControllerRequest::nothing());
+        let call = ControllerCall::new("", ControllerRequest::read_barrier());
         let confirmed = |answer: Result<ControllerReply, Refusal>| {
             answer.map(drop).map_err(|refusal| Error::Refused(refusal).to_string())
         };

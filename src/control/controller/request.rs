@@ -113,9 +113,9 @@ pub enum ControllerRequest {
 }
 
 impl ControllerRequest {
-    /// Changes nothing. Refusals and empty answers too are given only by a controller that still leads: the answer shows
-    /// that there is one.
-    pub fn nothing() -> Self {
+    /// Changes nothing. Only a controller that still leads answers, and the [`ControllerReply::index`] of its answer
+    /// covers all that was decided before the request. It needs no permission.
+    pub fn read_barrier() -> Self {
         Self::AlterConfigs { changes: Vec::new(), validate_only: true }
     }
 
@@ -212,6 +212,31 @@ pub enum ControllerReply {
         reply: super::OperationReply,
         index: MetadataIndex,
     },
+}
+
+impl ControllerReply {
+    /// Where the result of an admin request is in the metadata log.
+    pub fn index(&self) -> Option<MetadataIndex> {
+        match self {
+            Self::CreateTopics { index, .. }
+            | Self::DeleteTopics { index, .. }
+            | Self::AlterConfigs { index, .. }
+            | Self::CreatePartitions { index, .. }
+            | Self::Drain { index }
+            | Self::FinalizeFormat { index }
+            | Self::Security { index, .. }
+            | Self::Operation { index, .. }
+            | Self::UnregisterBroker { index }
+            | Self::ElectLeaders { index, .. }
+            | Self::Reassign { index, .. } => Some(*index),
+            Self::Done
+            | Self::Quorum(_)
+            | Self::RegisterBroker { .. }
+            | Self::Heartbeat(_)
+            | Self::AlterPartition { .. }
+            | Self::AllocateProducerIds { .. } => None,
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

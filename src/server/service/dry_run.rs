@@ -117,7 +117,7 @@ impl Service {
     }
 
     async fn catch_up_with_controller(&self, context: &RequestContext) -> Result<(), Refusal> {
-        match self.submit(context, ControllerRequest::nothing(), CONTROLLER_TIMEOUT).await {
+        match self.submit(context, ControllerRequest::read_barrier(), CONTROLLER_TIMEOUT).await {
             Ok(_) => Ok(()),
             Err(_) => Err(Refusal::new(
                 ErrorCode::NotController,

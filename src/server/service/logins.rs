@@ -13,9 +13,9 @@ use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::{Principal, RequestContext, Service};
+use crate::controller::Refusal;
 use crate::controller::envelope::Request;
 use crate::controller::logins::ChangeLogin;
-use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::logins::{ConsoleLogin, LoginKey};
 use crate::protocol::ErrorCode;
 use crate::quorum::Quorum;
@@ -93,16 +93,13 @@ impl CaughtUp {
         if began_at.is_some_and(|it| it > arrived_at) {
             return true;
         }
-        let (now, call) = (time::now(), ControllerCall::new("", ControllerRequest::nothing()));
-        let Ok(Ok(ControllerReply::AlterConfigs { index, .. })) =
-            quorum.submit(call, CATCH_UP_TIMEOUT).await
-        else {
+        let now = time::now();
+        if quorum.catch_up(CATCH_UP_TIMEOUT).await.is_err() {
             return false;
-        };
-        let is_applied = quorum.images().wait_for(|it| it.index >= index).await.is_ok();
-        *began_at = is_applied.then_some(now);
-        self.has_ever.fetch_or(is_applied, Ordering::Release);
-        is_applied
+        }
+        *began_at = Some(now);
+        self.has_ever.store(true, Ordering::Release);
+        true
     }
 }
 

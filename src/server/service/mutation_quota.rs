@@ -126,7 +126,7 @@ impl Service {
         let dry_run = match call.request.clone() {
             CreateTopics { topics, .. } => CreateTopics { topics, validate_only: true },
             CreatePartitions { topics, .. } => CreatePartitions { topics, validate_only: true },
-            _ => ControllerRequest::nothing(),
+            _ => ControllerRequest::read_barrier(),
         };
         let reply =
             self.node.forward(ControllerCall::new(&call.principal, dry_run), timeout).await?;

@@ -39,10 +39,10 @@ pub(in crate::broker) struct Visibility {
 impl Broker {
     /// Waits until this broker serves all that the active controller had decided at the call. False if that takes too long.
     pub(in crate::broker) async fn catch_up_with_controller(&self, within: Duration) -> bool {
-        let call = ControllerCall::new("", ControllerRequest::nothing());
+        let call = ControllerCall::new("", ControllerRequest::read_barrier());
         let caught_up = timeout(within, async {
             let reply = self.control.submit(call, within).await.ok()?.ok()?;
-            self.publication.wait_applied(reply_index(&reply)?).await;
+            self.publication.wait_applied(reply.index()?).await;
             Some(())
         });
         matches!(caught_up.await, Ok(Some(())))
@@ -142,34 +142,11 @@ pub async fn wait_until_visible(
     mut images: watch::Receiver<Arc<MetadataImage>>,
     reply: &ControllerReply,
 ) {
-    let Some(index) = reply_index(reply) else { return };
+    let Some(index) = reply.index() else { return };
     let deadline = Instant::now() + VISIBLE_WAIT_MAX;
     let _ = timeout_at(deadline, images.wait_for(|image| image.index >= index)).await;
     let publication = Arc::new(Publication::new());
     publication.set_applied(index);
     let visibility = Visibility { node_id: NodeId::NONE, peers, publication };
     visibility.wait_everywhere(images, index, deadline).await;
-}
-
-/// Where the result of an admin request is in the metadata log.
-pub(in crate::broker) fn reply_index(reply: &ControllerReply) -> Option<MetadataIndex> {
-    match reply {
-        ControllerReply::CreateTopics { index, .. }
-        | ControllerReply::DeleteTopics { index, .. }
-        | ControllerReply::AlterConfigs { index, .. }
-        | ControllerReply::CreatePartitions { index, .. }
-        | ControllerReply::Drain { index }
-        | ControllerReply::FinalizeFormat { index }
-        | ControllerReply::Security { index, .. }
-        | ControllerReply::Operation { index, .. }
-        | ControllerReply::UnregisterBroker { index }
-        | ControllerReply::ElectLeaders { index, .. }
-        | ControllerReply::Reassign { index, .. } => Some(*index),
-        ControllerReply::Done
-        | ControllerReply::Quorum(_)
-        | ControllerReply::RegisterBroker { .. }
-        | ControllerReply::Heartbeat(_)
-        | ControllerReply::AlterPartition { .. }
-        | ControllerReply::AllocateProducerIds { .. } => None,
-    }
 }

@@ -176,7 +176,7 @@ async fn a_request_without_items_stores_no_answer() {
         ControllerRequest::CreatePartitions { topics: Vec::new(), validate_only: false },
         ControllerRequest::DeleteTopics { topics: Vec::new() },
         ControllerRequest::AlterConfigs { changes: Vec::new(), validate_only: false },
-        ControllerRequest::nothing(),
+        ControllerRequest::read_barrier(),
     ] {
         let once = Some(crate::types::random::uuid());
         let call = ControllerCall { once, ..ControllerCall::new("", request) };
