@@ -20,8 +20,9 @@ use super::review::reviewed;
 use super::session::Session;
 use super::trim::{self, TrimArgs};
 use crate::client::NewTopic;
+use crate::cluster::deletion::DeleteRequest;
 use crate::cluster::plans::Goal;
-use crate::cluster::topics::{CreateRequest, DeleteRequest};
+use crate::cluster::topics::CreateRequest;
 use crate::types::{ConfigResource, NodeId};
 
 /// Create, describe, change and delete topics

@@ -21,7 +21,8 @@ impl ClusterService {
     /// longer ask, as after it has deleted itself.
     pub async fn unconfirmed(&self, context: &RequestContext) -> Option<String> {
         let current = async {
-            let reply = self.source.submit(context, ControllerRequest::read_barrier()).await.ok()?;
+            let reply =
+                self.source.submit(context, ControllerRequest::read_barrier()).await.ok()?;
             let index = reply.index()?;
             let admin = self.source.admin().await.ok()?;
             Some((admin, admin.refresh().await.ok()?, Sealed::new(&HasApplied { index })))

@@ -54,7 +54,8 @@ impl ClusterService {
                     let damage = timeout(ANSWER_TIMEOUT, damage).await.ok().flatten();
                     // The metadata only says that the replica is offline, and its explanation assumes damage.
                     if let Some(Error::Refused(refusal)) = &damage
-                        && let Some(ReplicaFault::NotCreated { .. }) = ReplicaFault::of(&refusal.message)
+                        && let Some(ReplicaFault::NotCreated { .. }) =
+                            ReplicaFault::of(&refusal.message)
                     {
                         replica.reasons.retain(|it| {
                             !matches!(ReplicaFault::of(it), Some(ReplicaFault::Damaged(_)))

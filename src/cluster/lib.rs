@@ -21,6 +21,7 @@ pub mod configs;
 mod confirmation;
 pub(crate) mod contents;
 pub mod deleted;
+pub mod deletion;
 mod difference;
 pub(crate) mod drain;
 pub mod encode;

@@ -6,7 +6,7 @@ use super::links::cut_over::CutOverRequest;
 use super::moves::{MoveRequest, MoveScope};
 use super::quorum::QuorumChange;
 use super::recovery::RecoveryRequest;
-use super::topics::{CreateRequest, DeleteRequest};
+use super::topics::CreateRequest;
 use super::trim::TrimRequest;
 use super::*;
 use crate::client::{Client, NewTopic, StartAt};
@@ -76,9 +76,6 @@ async fn changes_need_their_permission_even_in_a_dry_run() {
     denied("TOPIC", service.add_partitions(context, "t", 2, dry_run)).await;
 
     let service = without(AclOperation::Delete);
-    let request =
-        DeleteRequest { names: vec!["t".into()], if_exists: true, permanent: false, dry_run };
-    denied("TOPIC", service.delete_topics(context, request)).await;
     let request = TrimRequest { topic: "t".into(), partitions: vec![], to, at_most: None, dry_run };
     denied("TOPIC", service.trim(context, request)).await;
     denied("GROUP", service.delete_groups(context, vec!["g".into()], dry_run)).await;

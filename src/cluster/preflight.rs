@@ -22,20 +22,18 @@ impl ClusterService {
         self.ask_permission(CheckAccess::new(operation, resource), resource).await
     }
 
-    pub(super) async fn check_deletion(&self, topic: &str) -> Result<()> {
+    /// Fails as the deletion of `topic` would.
+    pub(super) async fn check_deletion(&self, context: &RequestContext, topic: &str) -> Result<()> {
+        if let Source::Local { service, .. } = &self.source {
+            return Ok(service.check_deletion(context, topic)?);
+        }
         self.ask_permission(CheckDeletion { topic: topic.to_owned() }, Resource::Topic(topic)).await
     }
 
     /// Whether the schema registry protects this topic from a caller who may delete it.
     pub(super) async fn is_registry_topic(&self, context: &RequestContext, topic: &str) -> bool {
-        let checked = match &self.source {
-            _ if topic != SCHEMAS_TOPIC => return false,
-            Source::Remote(_) => self.check_deletion(topic).await,
-            Source::Local { service, .. } => {
-                service.check_deletion(context, topic).map_err(Error::from)
-            }
-        };
-        checked.is_err_and(|it| it.code() == Some(ErrorCode::PolicyViolation))
+        let is_spared = |error: Error| error.code() == Some(ErrorCode::PolicyViolation);
+        topic == SCHEMAS_TOPIC && self.check_deletion(context, topic).await.is_err_and(is_spared)
     }
 
     async fn ask_permission(&self, call: impl Message, resource: Resource<'_>) -> Result<()> {
@@ -88,7 +86,10 @@ mod tests {
         for (error, outcome) in [
             (refused(ErrorCode::TopicAuthorizationFailed, "denied"), "not deleted"),
             (Error::UnknownTopic { name: "b".to_owned(), nearest: None }, "not deleted"),
-            (Error::Unreachable { tried: Vec::new(), cause: String::new(), no_listener: false }, "not confirmed"),
+            (
+                Error::Unreachable { tried: Vec::new(), cause: String::new(), no_listener: false },
+                "not confirmed",
+            ),
         ] {
             let told = after_deleting(error.clone(), &names, 1);
             assert_eq!(told.code(), error.code());

@@ -1,27 +1,23 @@
-//! Topics: creation, listing, description, more partitions and deletion.
+//! Topics: creation, listing, description and more partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::join;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
 use super::configs::plain_configs;
-use super::preflight::after_deleting;
 use super::protections::covering;
 use super::quorum::has_separate_roles;
-use super::review::DeletionPlan;
-use super::{ClusterService, Error, Result};
+use super::{ClusterService, Result};
 use crate::client::{Admin, ClusterView, NewTopic};
-use crate::controller::deleted::is_kept;
 use crate::controller::{CreatedTopic, DEFAULT_REPLICATION_FACTOR};
 use crate::protocol::ErrorCode;
 use crate::service::inventory::{CONFIGS_HIDDEN, PartitionView, TopicDetail, TopicSummary};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
-use crate::types::{ConfigResource, NodeId, TimestampMs, TopicId};
+use crate::types::{ConfigResource, NodeId};
 
 #[derive(Debug)]
 pub struct CreateRequest {
@@ -69,30 +65,6 @@ pub struct TopicDescription {
     /// Why `configs` is not shown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub configs_hidden: Option<&'static str>,
-}
-
-#[derive(Debug, Clone)]
-pub struct DeleteRequest {
-    pub names: Vec<String>,
-    pub if_exists: bool,
-    /// Purges the topics too, so that their records leave the disks now.
-    pub permanent: bool,
-    pub dry_run: bool,
-}
-
-#[derive(Debug, Default, Serialize)]
-pub struct TopicDeletion {
-    pub found: Vec<String>,
-    deleted: Vec<String>,
-    /// Those of `found` that can be undeleted for `window_ms`.
-    pub kept: Vec<String>,
-    pub window_ms: TimestampMs,
-    /// A warning for each name under which a permanent deletion leaves topics that were deleted earlier.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub still_kept: Vec<String>,
-    /// The partition count of each topic in `found`.
-    #[serde(skip)]
-    pub partition_counts: Vec<usize>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -201,96 +173,6 @@ impl ClusterService {
             configs: topic.configs,
             configs_hidden: is_hidden.then_some(CONFIGS_HIDDEN),
         })
-    }
-
-    /// Deletes topics. Before it deletes any, it checks that every one exists and may be deleted.
-    pub async fn delete_topics(
-        &self,
-        context: &RequestContext,
-        request: DeleteRequest,
-    ) -> Result<TopicDeletion> {
-        let checked = self.check_deletions(context, request.clone()).await?;
-        self.delete_checked(context, &request, checked).await
-    }
-
-    /// As [`ClusterService::delete_topics`]. Also returns the review of the topics as they were before.
-    pub async fn review_and_delete_topics(
-        &self,
-        context: &RequestContext,
-        request: DeleteRequest,
-    ) -> Result<(TopicDeletion, Vec<DeletionPlan>)> {
-        // Each read of the metadata waits for news of a dead broker, so they run side by side.
-        let review = Box::pin(self.review_deletion(context, &request.names));
-        let (plans, checked) = join(review, self.check_deletions(context, request.clone())).await;
-        Ok((self.delete_checked(context, &request, checked?).await?, plans))
-    }
-
-    /// Returns what the request would delete, with the topics' ids.
-    async fn check_deletions(
-        &self,
-        context: &RequestContext,
-        request: DeleteRequest,
-    ) -> Result<(TopicDeletion, Vec<TopicId>)> {
-        let DeleteRequest { names, if_exists, permanent, dry_run } = request;
-        let (mut deletion, mut ids) = (TopicDeletion::default(), Vec::new());
-        for name in &names {
-            self.policy.authorize(context, AclOperation::Delete, Resource::Topic(name))?;
-        }
-        if dry_run {
-            self.require_current(context).await?;
-        }
-        let admin = self.source.admin().await?;
-        for name in names {
-            let kept = if permanent { self.kept_namesakes(context, &name).await? } else { None };
-            let topic = match (admin.describe_topic(&name).await, &kept) {
-                (Err(Error::UnknownTopic { .. }), Some(kept)) => {
-                    let message = format!("topic {name} is deleted already, but {kept}");
-                    return Err(super::refused(
-                        crate::protocol::ErrorCode::InvalidRequest,
-                        message,
-                    ));
-                }
-                (Err(Error::UnknownTopic { .. }), None) if if_exists => continue,
-                (topic, _) => topic?,
-            };
-            deletion.still_kept.extend(kept);
-            self.check_deletion(&name).await?;
-            deletion.partition_counts.push(topic.partitions.len());
-            ids.push(topic.topic_id);
-            deletion.found.push(name);
-        }
-        if !permanent {
-            deletion.window_ms = self.list_deleted_topics(context).await?.window_ms;
-            deletion.kept.extend(
-                deletion.found.iter().filter(|it| is_kept(deletion.window_ms, it)).cloned(),
-            );
-        }
-        Ok((deletion, ids))
-    }
-
-    async fn delete_checked(
-        &self,
-        context: &RequestContext,
-        &DeleteRequest { if_exists, permanent, dry_run, .. }: &DeleteRequest,
-        (mut deletion, ids): (TopicDeletion, Vec<TopicId>),
-    ) -> Result<TopicDeletion> {
-        if dry_run {
-            return Ok(deletion);
-        }
-        let admin = self.source.admin().await?;
-        for (deleted, name) in deletion.found.iter().enumerate() {
-            match admin.delete_topic(name).await {
-                // It was deleted concurrently, or described by a node with stale metadata.
-                Err(Error::UnknownTopic { .. }) if if_exists => {}
-                done => done.map_err(|error| after_deleting(error, &deletion.found, deleted))?,
-            }
-            if permanent {
-                let purged = self.purge_if_kept(context, name, ids[deleted]).await;
-                purged.map_err(|error| after_deleting(error, &deletion.found, deleted))?;
-            }
-            deletion.deleted.push(name.clone());
-        }
-        Ok(deletion)
     }
 
     /// Raises the partition count to `partitions`.

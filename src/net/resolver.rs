@@ -69,7 +69,9 @@ impl Resolver {
         let mut addresses = name.last_good.clone();
         addresses.iter_mut().for_each(|address| address.set_port(to.port));
         match &name.failure {
-            Some(failure) if addresses.is_empty() => Err(io::Error::other(LookupFailed(failure.clone()))),
+            Some(failure) if addresses.is_empty() => {
+                Err(io::Error::other(LookupFailed(failure.clone())))
+            }
             _ => Ok(addresses),
         }
     }

@@ -12,7 +12,7 @@ use super::plan::Change;
 use crate::cli::output::warn;
 use crate::cli::schema::remote::Remote;
 use crate::client::{Error, NewTopic};
-use crate::cluster::topics::DeleteRequest;
+use crate::cluster::deletion::DeleteRequest;
 use crate::controller::roles::{ChangeRole, RoleChange};
 use crate::controller::topic_limits::ChangeLimits;
 use crate::controller::{ConfigOperation, QuotaChange, Refusal};

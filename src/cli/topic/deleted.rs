@@ -9,7 +9,7 @@ use crate::cli::session::Session;
 use crate::cli::utc::utc;
 use crate::client::{StartAt, moment};
 use crate::cluster::deleted::{Selection, UndeleteRequest};
-use crate::cluster::topics::TopicDeletion;
+use crate::cluster::deletion::TopicDeletion;
 use crate::metadata::deleted::UNDELETE_WINDOW;
 use crate::types::TopicId;
 use crate::types::units::{Size, with_unit};

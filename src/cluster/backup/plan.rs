@@ -519,8 +519,11 @@ async fn validate(admin: &Admin, topic: &Topic, view: &ClusterView) -> Result<()
 
 /// The refusal, with its remedy, if the cluster takes `topic` only without a feature that its configs turn on.
 async fn lacking_feature(admin: &Admin, topic: &Topic) -> Option<Error> {
-    const FEATURES: [(&str, &str); 3] =
-        [(KEY_VALIDATION, "validation"), (VALUE_VALIDATION, "validation"), (tier::ENABLE, "tiering")];
+    const FEATURES: [(&str, &str); 3] = [
+        (KEY_VALIDATION, "validation"),
+        (VALUE_VALIDATION, "validation"),
+        (tier::ENABLE, "tiering"),
+    ];
     let mut configs = topic.configs.clone();
     let is_on = |(key, _): &(&str, &str)| configs.get(*key).is_some_and(|it| it == "true");
     let used = Vec::from_iter(FEATURES.into_iter().filter(is_on));

@@ -25,7 +25,11 @@ pub(super) fn drain(
     }
 }
 
-fn harm(image: &MetadataImage, node_id: NodeId, records: &[MetadataRecord]) -> Option<RefusalReason> {
+fn harm(
+    image: &MetadataImage,
+    node_id: NodeId,
+    records: &[MetadataRecord],
+) -> Option<RefusalReason> {
     let stopped = records.iter().find_map(|record| match record {
         MetadataRecord::PartitionChange(change) if is_leaderless(record) => {
             let topic = image.live_topic(change.topic_id)?;

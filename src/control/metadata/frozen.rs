@@ -171,7 +171,10 @@ impl ImageV1 {
                 Arc::new(OfflineImage { directories, replicas })
             }),
             unclean: self.unclean.into_iter().collect(),
-            absences: to_map(self.absences, |(since_ms, text)| Absence { since_ms, because: text.into() }),
+            absences: to_map(self.absences, |(since_ms, text)| Absence {
+                since_ms,
+                because: text.into(),
+            }),
             answers: Arc::new(self.answers.into()),
         }
     }

@@ -140,7 +140,9 @@ impl fmt::Display for ProbeFailure {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReplicaFault {
     /// Only the replica's broker knows this. The metadata takes such a replica for damaged.
-    NotCreated { cause: String },
+    NotCreated {
+        cause: String,
+    },
     Damaged(Repair),
 }
 

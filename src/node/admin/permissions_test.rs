@@ -22,6 +22,15 @@ impl Authorizer for DenyAll {
     }
 }
 
+#[derive(Debug)]
+struct DenyDelete;
+
+impl Authorizer for DenyDelete {
+    fn allows(&self, _: &RequestContext, operation: AclOperation, _: Resource<'_>) -> bool {
+        operation != AclOperation::Delete
+    }
+}
+
 /// A valid query string and request body for `operation`.
 fn sample(operation: Operation) -> (&'static str, &'static str) {
     use Operation::*;
@@ -126,4 +135,33 @@ async fn a_denied_caller_gets_nothing_from_any_route() {
         assert!(!String::from_utf8_lossy(&body).contains("orders"), "{path}");
     }
     assert_eq!(node.asked.lock()[..], [("probe".to_owned(), ControllerRequest::DescribeQuorum)]);
+}
+
+/// The code and the detail of the refusal to delete the topic that `target` names.
+async fn refused_deletion(policy: &Policy, target: &str) -> [serde_json::Value; 2] {
+    let node = FakeNode::new();
+    let service = Service::new(node.clone(), policy.clone());
+    let request = Request::delete(format!("/v1/topics/{target}")).body(Full::new(Bytes::new()));
+    let front = Front { service, ..Front::from(&node.api()) };
+    let response = handle(front, &Routes::new(), request.unwrap()).await;
+    let body = response.into_body().collect().await.unwrap().to_bytes();
+    let problem: serde_json::Value = serde_json::from_slice(&body).unwrap();
+    [problem["code"].clone(), problem["detail"].clone()]
+}
+
+#[tokio::test]
+async fn a_deletion_needs_its_permission_and_does_not_tell_whether_a_hidden_topic_exists() {
+    const DENIED: &str = "TOPIC_AUTHORIZATION_FAILED";
+    let reader = Policy { authorizer: Some(Arc::new(DenyDelete)), ..Policy::default() };
+    let stranger = Policy { authorizer: Some(Arc::new(DenyAll)), ..Policy::default() };
+    let disabled = Policy { delete_topic_enable: false, ..stranger.clone() };
+    for query in ["", "?dry_run=true", "?permanent=true", "?warnings=true"] {
+        let [existing, absent] = ["orders", "absent"].map(|name| format!("{name}{query}"));
+        assert_eq!(refused_deletion(&reader, &existing).await[0], DENIED, "{query}");
+        for (policy, code) in [(&stranger, DENIED), (&disabled, "TOPIC_DELETION_DISABLED")] {
+            let refusal = refused_deletion(policy, &existing).await;
+            assert_eq!(refusal[0], code, "{query}");
+            assert_eq!(refused_deletion(policy, &absent).await, refusal, "{query}");
+        }
+    }
 }

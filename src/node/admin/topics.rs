@@ -15,6 +15,7 @@ use super::records::position;
 use crate::controller::CreatableTopic;
 use crate::cluster::compare::Comparison;
 use crate::cluster::configs::plain_configs;
+use crate::cluster::deletion::DeleteRequest;
 use crate::cluster::explain::Diagnosis;
 use crate::cluster::tiers::TieredStorage;
 use crate::cluster::topics::PartitionIncrease;
@@ -175,24 +176,17 @@ pub(super) async fn delete(
 ) -> Result<Option<Json<ConfigWarnings>>, Problem> {
     let internal = names::deleted_topic(&call.name);
     let risk = internal.first(&[Concern::InternalTopic]).filter(|_| !force);
-    if dry_run || risk.is_some() {
-        call.node.check_deletion(&call.context, &call.name)?;
-    }
+    let names = vec![call.name.clone()];
+    let request = DeleteRequest { names, if_exists: false, permanent, dry_run: dry_run || risk.is_some() };
+    let warnings = if wanted.warnings && risk.is_none() {
+        let (deletion, plans) = Box::pin(call.cluster.review_and_delete_topics(&call.context, request)).await?;
+        Some([Review::from_iter(plans.into_iter().map(|it| it.review)).texts(), deletion.still_kept].concat())
+    } else {
+        Box::pin(call.cluster.delete_topics(&call.context, request)).await?;
+        None
+    };
     if let Some(risk) = risk {
         return Err(Problem::new(StatusCode::CONFLICT, format!("{risk}; add ?force=true to delete it")));
-    }
-    let mut warnings = None;
-    if wanted.warnings {
-        let plans = Box::pin(call.cluster.review_deletion(&call.context, std::slice::from_ref(&call.name))).await;
-        warnings = Some(Review::from_iter(plans.into_iter().map(|it| it.review)).texts());
-    }
-    if !dry_run {
-        let id = call.node.delete_topic(&call.context, &call.name).await?;
-        if permanent {
-            Box::pin(call.cluster.purge_if_kept(&call.context, &call.name, id)).await?;
-        }
-    } else if let Some(stale) = call.cluster.staleness_warning(&call.context).await {
-        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, stale));
     }
     Ok(warnings.map(|warnings| Json(ConfigWarnings { warnings })))
 }

@@ -64,7 +64,9 @@ impl Quorum {
         let inner = &self.inner;
         inner.gate.state().obstacle.map_or(Ok(()), Err)?;
         let is_in_contact = match inner.leader() {
-            _ if *inner.stopping.borrow() => return Err(Obstacle::Other("shutting down".to_owned())),
+            _ if *inner.stopping.borrow() => {
+                return Err(Obstacle::Other("shutting down".to_owned()));
+            }
             None => false,
             Some((id, _)) if id == inner.me => {
                 let acked = inner.raft.data_metrics().borrow_watched().last_quorum_acked;
@@ -75,7 +77,9 @@ impl Quorum {
         };
         match (is_in_contact, inner.gate.is_confirmed()) {
             (true, true) => Ok(()),
-            (true, false) => Err(Obstacle::Other("catching up with the cluster's metadata".to_owned())),
+            (true, false) => {
+                Err(Obstacle::Other("catching up with the cluster's metadata".to_owned()))
+            }
             (false, _) => Err(Obstacle::NoController("no active controller".to_owned())),
         }
     }

@@ -192,7 +192,7 @@ impl Service {
         }
     }
 
-    fn authorize_deletion(
+    pub(super) fn authorize_deletion(
         &self,
         context: &RequestContext,
         topic: &TopicSelector,

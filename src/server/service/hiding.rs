@@ -49,7 +49,9 @@ impl<F: Fn(&str) -> bool> Hiding<F> {
                 *refusal = self
                     .of_known(refusal)
                     .or_else(|| check_topic_name(&name).err())
-                    .unwrap_or_else(|| RefusalReason::NameCollision { name, existing: None }.into());
+                    .unwrap_or_else(|| {
+                        RefusalReason::NameCollision { name, existing: None }.into()
+                    });
             }
         }
     }
@@ -117,7 +119,9 @@ mod tests {
         };
         let reworded = Refusal::new(ErrorCode::PolicyViolation, "secret-0 needs node 1");
         let operation = OperationRequest::Drain { node_id, force: false, validate_only: true };
-        for request in [ControllerRequest::Drain { node_id }, ControllerRequest::Operation(operation)] {
+        for request in
+            [ControllerRequest::Drain { node_id }, ControllerRequest::Operation(operation)]
+        {
             let shown = |refusal| hiding(&request).of_request(refusal);
             assert_eq!(shown(last("open-0")), last("open-0"));
             assert!(shown(last("secret-0")).message.contains("replica of a partition, which"));

@@ -95,8 +95,10 @@ impl BrokerService {
                     let Some(progress) = progress.get(&id) else { return row };
                     (row.start_offset, row.leader_epoch) =
                         (progress.start_offset, progress.leader_epoch.max(0));
-                    let lag =
-                        ends.get(&id).zip(progress.position()).map(|(end, at)| lag_behind(*end, at));
+                    let lag = ends
+                        .get(&id)
+                        .zip(progress.position())
+                        .map(|(end, at)| lag_behind(*end, at));
                     row.lag = lag.unwrap_or(-1);
                 }
                 Err(denial) if denial.code == ErrorCode::TopicAuthorizationFailed => {

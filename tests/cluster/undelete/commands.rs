@@ -49,6 +49,7 @@ ends 0 'undeleted as v' kontiki metadata log
 kontiki topic delete t u
 kontiki topic delete v --permanent
 ends 1 'kontiki topic purge t --all' kontiki topic delete t --permanent --if-exists
+ends 0 'kontiki topic purge t --all' http DELETE '/v1/topics/t?permanent=true'
 make t fourth
 ends 0 'still keeps 1 deleted topic with the name t' kontiki topic delete t --permanent
 kontiki topic purge t

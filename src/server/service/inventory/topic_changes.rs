@@ -1,5 +1,7 @@
 //! Creates, reconfigures and deletes one topic through [`Service::submit`].
 
+use std::sync::Arc;
+
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -9,6 +11,7 @@ use crate::controller::{
     ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, CreatableTopic, Refusal,
     TopicSelector,
 };
+use crate::metadata::TopicImage;
 use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext, Resource, Service};
 use crate::types::ConfigResource;
@@ -68,6 +71,24 @@ impl Service {
         is_visible.then(|| self.topic_view(context, name)).transpose()
     }
 
+    /// The topic that a deletion of `name` would remove. It needs no permission if the topic exists, so show nothing of it
+    /// before the deletion or its dry run has passed. Otherwise it fails as they do, and so does not tell that it is absent.
+    pub async fn topic_to_delete(
+        &self,
+        context: &RequestContext,
+        name: &str,
+    ) -> Result<Arc<TopicImage>, Refusal> {
+        if let Some(topic) = self.node.image().topic(name) {
+            return Ok(topic.clone());
+        }
+        if self.allows(context, AclOperation::Describe, Resource::Topic(name)) {
+            // This node may lag.
+            self.submit(context, ControllerRequest::read_barrier(), CHANGE_TIMEOUT).await?;
+        }
+        self.check_deletion(context, name).map_err(|it| self.with_suggestion(context, name, it))?;
+        self.find_topic(context, name)
+    }
+
     pub async fn delete_topic(
         &self,
         context: &RequestContext,
@@ -92,7 +113,7 @@ impl Service {
             self.policy.require_deletion_enabled()?;
         }
         if !self.allows(context, AclOperation::Delete, Resource::Cluster) {
-            self.authorize(context, AclOperation::Delete, Resource::Topic(name))?;
+            self.authorize_deletion(context, &TopicSelector::Name(name.to_owned()))?;
         }
         spared?;
         let image = self.node.image();

@@ -124,8 +124,9 @@ impl ReportLag {
         let answer = |it: &(i32, Offset)| Some((it.0, backlogs.at(&positions, *it)?));
         let answers = BTreeMap::from_iter(positions.offsets.iter().filter_map(answer));
         let is_located = positions.unstarted.is_empty();
-        let partitions = (positions.offsets.iter())
-            .map(|&(partition, offset)| (partition, offset, answers.get(&partition).map(|it| it.1)));
+        let partitions = (positions.offsets.iter()).map(|&(partition, offset)| {
+            (partition, offset, answers.get(&partition).map(|it| it.1))
+        });
         LagRow {
             lag: positions.lag(|partition| answers.get(&partition).map(|it| it.0)),
             backlog: Backlog::worst(partitions.clone().map(|it| it.2)).filter(|_| is_located),

@@ -65,7 +65,10 @@ mod tests {
         for line in [2, 3, 4, 7] {
             missing.add(line, &Error::UnknownTopic { name: "t".to_owned(), nearest: None });
         }
-        missing.add(8, &Error::Unreachable { tried: Vec::new(), cause: String::new(), no_listener: false });
+        missing.add(
+            8,
+            &Error::Unreachable { tried: Vec::new(), cause: String::new(), no_listener: false },
+        );
         assert_eq!(
             missing.sentences(),
             [

@@ -106,7 +106,8 @@ impl From<ProbeFailure> for String {
 impl ReplicaFault {
     /// `text` is the message of a broker's storage error, or one of the reasons in a `ReplicaVerdict`.
     pub fn of(text: &str) -> Option<Self> {
-        let not_created = text.split_once(": ").map(|it| Self::NotCreated { cause: it.1.to_owned() });
+        let not_created =
+            text.split_once(": ").map(|it| Self::NotCreated { cause: it.1.to_owned() });
         let repairs = [Repair::FromLeader, Repair::NoLeader, Repair::IsLeader];
         exact(text, repairs.map(Self::Damaged).map(Some).into_iter().chain([not_created]))
     }

@@ -69,7 +69,8 @@ fn refusals() {
 
 #[test]
 fn absences_lose_no_text() {
-    let registered = |after_clean_stop| AbsenceReason::Registered { node_id: NODE, after_clean_stop };
+    let registered =
+        |after_clean_stop| AbsenceReason::Registered { node_id: NODE, after_clean_stop };
     let fenced = AbsenceReason::Fenced { node_id: NODE, cause: "probe: refused".to_owned() };
     let known = [
         (registered(true), "register broker 12"),

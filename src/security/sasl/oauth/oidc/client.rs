@@ -123,8 +123,10 @@ impl Client {
         // No text of the response is passed on, because it could repeat the secret or the code.
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         match (status, body["error"].as_str()) {
-            (StatusCode::OK, None) => (body["id_token"].as_str().map(|it| Redeemed::Token(it.into())))
-                .ok_or_else(|| fault("the response has no id_token")),
+            (StatusCode::OK, None) => {
+                (body["id_token"].as_str().map(|it| Redeemed::Token(it.into())))
+                    .ok_or_else(|| fault("the response has no id_token"))
+            }
             (_, Some("invalid_client" | "unauthorized_client" | "unsupported_grant_type"))
             | (StatusCode::UNAUTHORIZED, None) => Err(fault(&format!(
                 "the provider refuses the console's client; check {OIDC_CLIENT_ID} and {OIDC_CLIENT_SECRET}, \

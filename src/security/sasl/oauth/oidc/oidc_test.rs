@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::client::Client;
+use super::client::{Client, Redeemed};
 use super::discovery::Discovery;
 use super::id_token::IdTokenRules;
 use super::{Provider, Returned};
