@@ -37,7 +37,7 @@ function verdict({ healthy, conditions, remark }) {
   const isWell = conditions.length === 0 && !isDown && summary.under_replicated_partitions === 0;
   // A faulty node, or one that cannot be reached, is the cause of the other problems.
   const isCause = (/** @type {Condition} */ it) =>
-    Number(it.severity === "error" && it.topics.length === 0 && (it.nodes.length > 0 || it.code === "probe-failed"));
+    Number(it.code === "probe-failed" || (it.severity === "error" && it.nodes.length > 0 && it.topics.length === 0));
   /** @type {Child[]} */
   const notes = conditions.toSorted((left, right) => isCause(right) - isCause(left)).map(conditionText);
   if (remark) notes.push([prose(remark), "."]);
