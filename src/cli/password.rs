@@ -59,7 +59,7 @@ fn read_text(input: impl Read) -> io::Result<String> {
     if input.take(INPUT_SIZE_MAX + 1).read_to_end(&mut bytes)? as u64 > INPUT_SIZE_MAX {
         return Err(io::Error::other(format!("it is longer than {INPUT_SIZE_MAX} bytes")));
     }
-    decode(&bytes).map_err(io::Error::other)
+    decode(&bytes).map(String::from).map_err(io::Error::other)
 }
 
 /// Extracts the password from text with exactly one non-blank line. Line endings are dropped; spaces in the line
@@ -84,11 +84,10 @@ mod tests {
     fn encodings_and_line_endings_do_not_change_the_password() {
         let read = |bytes: &[u8]| read_text(bytes).and_then(|text| only_line(&text)).ok();
         let utf16: Vec<_> = "\u{feff} pä \r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for input in [" pä ".as_bytes(), "\u{feff} pä \r\n \r\n".as_bytes(), b" p\xe4 \n", &utf16]
-        {
+        for input in [" pä ".as_bytes(), "\u{feff} pä \r\n \r\n".as_bytes(), &utf16] {
             assert_eq!(read(input), Some(SecretBytes::new(" pä ")), "{input:?}");
         }
-        for input in [&b""[..], b" \n", b"one\ntwo\n", b"abc\0", &[b'x'; 5000]] {
+        for input in [&b""[..], b" \n", b"one\ntwo\n", b"abc\0", b"p\xe4", &[b'x'; 5000]] {
             assert_eq!(read(input), None, "{input:?}");
         }
     }

@@ -8,7 +8,6 @@ use clap::{Args, ValueEnum};
 
 use super::bench::units::parse_throttle;
 use super::error::Failure;
-use super::moment::age_ms;
 use super::operation;
 use super::output::{Output, count, escape, nodes, table, warn};
 use super::session::Session;
@@ -16,7 +15,7 @@ use crate::cluster::operations::BalancerChange;
 use crate::cluster::plans::{Goal, Plan, ReassignmentFile};
 use crate::controller::BrokerLoad;
 use crate::types::text_file::read_text;
-use crate::types::units::Size;
+use crate::types::units::{Size, duration_seconds};
 
 /// The maximum number of partition moves in the table. JSON output lists all of them.
 const MOVES_SHOWN: usize = 20;
@@ -128,8 +127,8 @@ enum Continuous {
 }
 
 fn parse_seconds(text: &str) -> Result<NonZeroU32, &'static str> {
-    let seconds = age_ms(text).and_then(|ms| NonZeroU32::new(u32::try_from(ms / 1000).ok()?));
-    seconds.ok_or("expected a duration such as 30s, 10m or 2h")
+    let seconds = duration_seconds(text).and_then(|it| NonZeroU32::new(it.try_into().ok()?));
+    seconds.ok_or("expected whole seconds, such as 30s, 10m or 2h")
 }
 
 pub(super) async fn balance(session: &Session, args: BalanceArgs) -> Result<(), Failure> {

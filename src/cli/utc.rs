@@ -1,17 +1,14 @@
 //! Formats timestamps in the UTC form that `kontiki consume --from` accepts, or by their age.
 
-use time::UtcDateTime;
+use jiff::Timestamp;
 
 use crate::types::TimestampMs;
 use crate::types::units::Span;
 
 /// Formats a timestamp as RFC 3339 in UTC, in whole seconds.
 pub(super) fn utc(ms: TimestampMs) -> String {
-    let Ok(time) = UtcDateTime::from_unix_timestamp(ms.div_euclid(1000)) else {
-        return format!("@{ms}");
-    };
-    let (hour, minute, second) = time.as_hms();
-    format!("{}T{hour:02}:{minute:02}:{second:02}Z", time.date())
+    Timestamp::from_second(ms.div_euclid(1000))
+        .map_or_else(|_| format!("@{ms}"), |it| it.to_string())
 }
 
 /// Formats a past time by its age, such as `3h 12m ago`.

@@ -10,10 +10,10 @@ async fn text_is_converted_unless_it_is_raw() {
     /// code, and a part of the message.
     type Case = (&'static [u8], &'static [&'static str], &'static [u8], i32, &'static str);
     let cases: [Case; 15] = [
-        (b"\x1f\x8b\x08\0\n", &[], b"", 1, "gzip-compressed"),
+        (b"\x1f\x8b\x08\0\n", &[], b"", 1, "decompress the input"),
         (b"\x1f\x8b\x08\0\n", &["--raw"], b"\x1f\x8b\x08\0\n", 0, ""),
-        (b"PK\x03\x04\n", &[], b"", 1, "is zip-compressed"),
-        (b"\x28\xb5\x2f\xfd\n", &[], b"", 1, "zstd-compressed"),
+        (b"PK\x03\x04\x14\0\n", &[], b"", 1, "decompress the input"),
+        (b"\x28\xb5\x2f\xfd\n", &[], b"", 1, "decompress the input"),
         (b"k,a\nb\nk,c\n", &["--key-separator=,"], b"a\n", 1, "nothing from line 2 on"),
         (b"a\n\nb\n", &[], b"a\n\nb\n", 0, "line 2 is blank"),
         (b"k,a\r\n \r\n\r\n", &["--skip-blank-lines", "--key-separator=,"], b"a\n", 0, ""),
@@ -22,8 +22,8 @@ async fn text_is_converted_unless_it_is_raw() {
         (b"\xef\xbb\xbfa\n\xef\xbb\xbfb\n", &[], b"a\nb\n", 0, ""),
         (b"k\xa7a\rl\xa7b\r", &["--encoding=latin1", "--key-separator=§"], b"a\nb\n", 0, ""),
         (b"\xff\xfe\r\0\r\n\xef\xbb\xbf", &["--raw"], b"\xff\xfe\r\0\r\n\xef\xbb\xbf\n", 0, ""),
-        (b"a\ncaf\xe9\n", &[], b"a\ncaf\xe9\n", 0, "line 2 is not UTF-8"),
-        (b"a\0b\0\n\0", &[], b"", 1, "UTF-16"),
+        (b"a\ncaf\xe9\n", &[], b"a\n", 1, "line 2: it is not valid UTF-8"),
+        (b"a\0b\0\n\0", &[], b"", 1, "utf-16le"),
         (b"\xff\xfea\0\n\0b\0c", &[], b"a\n", 1, "line 2: it is not valid UTF-16"),
     ];
     let cluster = Cluster::start().await;

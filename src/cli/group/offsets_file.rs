@@ -18,14 +18,21 @@ pub(super) fn read(path: &Path, group: &str) -> Result<Offsets, String> {
     parse(&read_text(path)?, group).map_err(|problem| format!("{}: {problem}", path.display()))
 }
 
-/// The cells of a line, without the empty ones at its end.
-fn split(line: &str, delimiter: u8) -> Vec<String> {
+/// The rows that are not blank, each with its line number and without the empty cells at its end. Lines in `text`
+/// end in LF.
+fn rows(text: &str, delimiter: u8) -> impl Iterator<Item = (u64, Vec<String>)> {
     let mut format = csv::ReaderBuilder::new();
-    format.has_headers(false).trim(csv::Trim::All).delimiter(delimiter);
-    let row = format.from_reader(line.trim().as_bytes()).into_records().flatten().next();
-    let mut cells = Vec::from_iter(row.iter().flatten().map(str::to_owned));
-    while cells.pop_if(|it| it.is_empty()).is_some() {}
-    cells
+    format.has_headers(false).flexible(true).trim(csv::Trim::All).delimiter(delimiter);
+    // Text in memory, with any number of columns, causes no error.
+    format.from_reader(text.as_bytes()).into_records().flatten().filter_map(move |row| {
+        let mut cells = Vec::from_iter(row.iter().map(str::to_owned));
+        while cells.pop_if(|it| it.is_empty()).is_some() {}
+        // The position of a row is before the empty lines that precede it.
+        let start = row.position()?;
+        let rest = text.bytes().skip(start.byte().try_into().ok()?);
+        let number = start.line() + rest.take_while(|it| *it == b'\n').count() as u64;
+        (!cells.is_empty()).then_some((number, cells))
+    })
 }
 
 /// If `row` is a header, returns the position of the group's column, if any, and those of the other [`COLUMNS`].
@@ -44,13 +51,10 @@ fn whole_number<T: FromStr>(column: &str, cell: &str) -> Result<T, String> {
 }
 
 fn parse(text: &str, group: &str) -> Result<Offsets, String> {
-    let text = text.replace("\r\n", "\n");
-    let is_blank = |line: &str| line.chars().all(|it| it.is_whitespace() || ",;".contains(it));
-    let lines = (1_usize..).zip(text.split(['\r', '\n'])).filter(|(_, line)| !is_blank(line));
-    let mut lines = lines.peekable();
-    let (first_number, first) = lines.peek().copied().unwrap_or_default();
-    let delimiter = (*b",;\t").into_iter().find(|it| split(first, *it).len() >= 3).unwrap_or(b',');
-    let first = split(first, delimiter);
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let fits = |delimiter: &u8| rows(&text, *delimiter).next().is_some_and(|it| it.1.len() >= 3);
+    let mut lines = rows(&text, (*b",;\t").into_iter().find(fits).unwrap_or(b',')).peekable();
+    let (first_number, first) = lines.peek().cloned().unwrap_or_default();
     let (owner_at, positions) = match (find_columns(&first), first.len()) {
         (Some((owner_at, positions)), _) => {
             lines.next();
@@ -65,8 +69,7 @@ fn parse(text: &str, group: &str) -> Result<Offsets, String> {
     };
 
     let (mut offsets, mut others) = (Offsets::new(), BTreeSet::new());
-    for (number, line) in lines {
-        let mut row = split(line, delimiter);
+    for (number, mut row) in lines {
         if row.len() > first.len() || positions.iter().chain(&owner_at).any(|at| *at >= row.len()) {
             return Err(format!(
                 "line {number} has {}, and line {first_number} has {}; name the group in every line or in none, and write offsets without thousands separators",
@@ -95,4 +98,17 @@ fn parse(text: &str, group: &str) -> Result<Offsets, String> {
     }
     warn(others.map(|it| format!("the lines of other groups are skipped: {it}")));
     Ok(offsets)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quoted_cell_may_span_lines_and_errors_name_the_line() {
+        let text = ";;\r\ntopic;partition;offset;note\r\n\r\nt;0;5;\"one\r\ntwo\"\r\n \r\n\r\nt;1;";
+        let offsets = parse(&format!("{text}7"), "g").unwrap();
+        assert_eq!(Vec::from_iter(offsets.into_values()), [5, 7]);
+        assert!(parse(&format!("{text}x"), "g").unwrap_err().starts_with("line 8: the offset"));
+    }
 }

@@ -11,7 +11,7 @@ use crate::service::inventory::{TopicLastUse, TopicSummary, TopicUser};
 use crate::service::usage::calls::DescribeUses;
 use crate::types::TopicId;
 use crate::types::text::count;
-use crate::types::units::Span;
+use crate::types::units::{Span, duration_ms};
 use crate::{ClusterService, Result, refused};
 
 /// The most topics that a request lists by id. For more, the brokers are asked to report all topics.
@@ -55,7 +55,7 @@ pub(crate) async fn last_uses(
 
 /// Parses a period such as `30d`.
 pub fn period_ms(text: &str) -> Result<i64, String> {
-    let period_ms = crate::client::moment::age_ms(text).filter(|it| *it > 0);
+    let period_ms = duration_ms(text).filter(|it| *it > 0);
     period_ms.ok_or_else(|| format!("{text:?} is not a period such as 90m, 12h or 30d"))
 }
 

@@ -13,7 +13,7 @@ use super::{InternalTopic, MetadataImage, TopicImage};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::NodeId;
 use crate::types::text::count;
-use crate::types::units::{Unit, with_unit};
+use crate::types::units::{duration_ms, with_unit};
 
 /// The retention of a topic that no age ends.
 pub const FOREVER: i64 = i64::MAX;
@@ -65,9 +65,7 @@ pub fn retention_text(ms: i64) -> String {
 
 /// Parses a retention such as `30d`. It needs a unit, because a plain `30` would mean milliseconds.
 pub fn parse_retention(text: &str) -> Result<i64, String> {
-    let ms = Unit::Milliseconds.parse(text).ok().filter(|_| text.ends_with(char::is_alphabetic));
-    ms.and_then(|it| i64::try_from(it).ok())
-        .ok_or_else(|| format!("{text:?} is not a period such as 90m, 12h or 30d"))
+    duration_ms(text).ok_or_else(|| format!("{text:?} is not a period such as 90m, 12h or 30d"))
 }
 
 impl Limits {

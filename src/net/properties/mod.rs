@@ -12,7 +12,7 @@ pub use self::syntax::parse;
 use crate::types::gather::Gather;
 use crate::types::settings::keys::{DATA_DIR, LOG_DIRS};
 use crate::types::settings::list_items;
-use crate::types::text_file::read_text;
+use crate::types::text_file::read_commented;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
@@ -39,7 +39,7 @@ pub struct Entry {
 }
 
 pub fn read_file(path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Entry>, String> {
-    let text = read_text(path)?;
+    let text = read_commented(path)?;
     let mut escaped = String::new();
     for line in syntax::lines(&text) {
         if names_directory_with_backslash(line) {
@@ -83,4 +83,46 @@ pub fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, String> 
         Err(reason) => Err(format!("{key}: {reason}")),
     });
     resolved.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), bytes).unwrap();
+        read_properties(file.path())
+    }
+
+    #[test]
+    fn a_file_reads_the_same_however_an_editor_saved_it() {
+        let line = "broker.rack=Zürich-€\r\n";
+        let marked = format!("\u{feff}{line}");
+        for bytes in [
+            line.into(),
+            marked.clone().into_bytes(),
+            marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            [b"# Z\xfcrich\r\n", line.as_bytes()].concat(),
+            format!("# Two files, joined\n{marked}").into_bytes(),
+        ] {
+            assert_eq!(read(&bytes), Ok([("broker.rack".into(), "Zürich-€".into())].into()));
+        }
+    }
+
+    #[test]
+    fn a_key_or_value_in_another_encoding_is_refused() {
+        for bytes in [
+            &b"a=1\nbroker.rack=Z\xfcrich-\x80\n"[..],
+            b"a=1\nZ\xfcrich=1\n",
+            b"a=1\nb=\\\n#Z\xfcrich\n",
+            b"\nZ\0=\0a\0",
+        ] {
+            let error = read(bytes).unwrap_err();
+            assert!(
+                error.ends_with("line 2: the text is not valid UTF-8; save it as UTF-8"),
+                "{error}"
+            );
+        }
+    }
 }

@@ -7,9 +7,10 @@ use std::path::Path;
 
 use regex::Regex;
 
-use super::{Entry, parse, read_text};
+use super::{Entry, parse};
 use crate::types::gather::Gather;
 use crate::types::settings::list_items;
+use crate::types::text_file::{read_commented, read_text};
 
 const PROVIDERS: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
@@ -58,14 +59,16 @@ impl<'a> Providers<'a> {
                 self.variable(provider, reference.trim_start_matches(':'))
             }
             "FileConfigProvider" => {
-                let all = parse(&self.read(provider, Path::new(path))?)?;
+                let all = parse(&read_commented(self.allowed(provider, Path::new(path))?)?)?;
                 let found = all.into_iter().rfind(|property| property.key == key);
                 found.map(|it| it.value).ok_or_else(|| "the file has no such key".to_owned())
             }
             "DirectoryConfigProvider" if path.is_empty() || key.contains('/') => {
                 Err("expected a directory and the name of a file in it".to_owned())
             }
-            "DirectoryConfigProvider" => self.read(provider, &Path::new(path).join(key)),
+            "DirectoryConfigProvider" => {
+                read_text(self.allowed(provider, &Path::new(path).join(key))?)
+            }
             _ => Err(format!(
                 "{class} is not supported; use Kafka's EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider"
             )),
@@ -82,7 +85,8 @@ impl<'a> Providers<'a> {
         std::env::var(name).map_err(|_| "the variable is not set, or is not UTF-8".to_owned())
     }
 
-    fn read(&self, provider: &str, path: &Path) -> Result<String, String> {
+    /// Returns `path` if the provider's `allowed.paths` permit reading it.
+    fn allowed<'p>(&self, provider: &str, path: &'p Path) -> Result<&'p Path, String> {
         let allowed = self.setting(provider, "param.allowed.paths").unwrap_or_default();
         if !allowed.is_empty() {
             let real = path.canonicalize().map_err(|error| error.to_string())?;
@@ -91,7 +95,7 @@ impl<'a> Providers<'a> {
                 return Err("the file is outside allowed.paths".to_owned());
             }
         }
-        read_text(path)
+        Ok(path)
     }
 }
 

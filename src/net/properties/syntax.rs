@@ -4,6 +4,8 @@ use encoding_rs::UTF_8;
 use java_properties::{LineContent, PropertiesIter};
 use regex::{Captures, Regex};
 
+use crate::types::text_file::check;
+
 #[derive(Debug)]
 pub struct Property {
     pub key: String,
@@ -30,6 +32,7 @@ pub fn parse(text: &str) -> Result<Vec<Property>, String> {
             Ok(parsed) => {
                 let line = parsed.line_number();
                 if let LineContent::KVPair(key, value) = parsed.consume_content() {
+                    check(&key).and(check(&value)).map_err(|it| format!("line {line}: {it}"))?;
                     properties.push(Property { key, value, line });
                 }
             }

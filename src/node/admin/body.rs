@@ -3,7 +3,6 @@
 use std::error::Error as StdError;
 
 use bytes::{Buf, Bytes};
-use encoding_rs::Encoding;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::StatusCode;
 use hyper::body::Body;
@@ -11,6 +10,7 @@ use hyper::header::{CONTENT_TYPE, HeaderMap};
 use serde::de::DeserializeOwned;
 
 use super::problem::Problem;
+use crate::types::text_file::decode;
 
 /// Largest body that is read. A topic with 10,000 assigned partitions takes less than half of it.
 pub const BODY_SIZE_MAX: usize = 1 << 20;
@@ -34,12 +34,8 @@ impl RequestBody {
             let detail = "the body must be JSON, sent with Content-Type: application/json";
             return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail).and_close());
         }
-        // Windows editors save files with a byte order mark.
-        let decoded = Encoding::for_bom(&self.bytes).and_then(|(encoding, mark_size)| {
-            encoding.decode_without_bom_handling_and_without_replacement(&self.bytes[mark_size..])
-        });
-        serde_json::from_slice(decoded.as_ref().map_or(&self.bytes[..], |text| text.as_bytes()))
-            .map_err(|error| without_value(error.to_string()))
+        decode(&self.bytes)
+            .and_then(|text| serde_json::from_str(&text).map_err(|error| without_value(error.to_string())))
             .map_err(|error| Problem::bad_request(format!("invalid request body: {error}")))
     }
 

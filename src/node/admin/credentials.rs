@@ -27,9 +27,7 @@ impl Credentials {
             return Err(EXPECTED);
         }
         let bytes = BASE64_STANDARD.decode(value).map_err(|_| BASIC)?;
-        // Some clients, such as Python's requests, send Latin-1.
-        let latin1 = |_| encoding_rs::mem::decode_latin1(&bytes);
-        let pair = str::from_utf8(&bytes).map_or_else(latin1, Into::into);
+        let pair = str::from_utf8(&bytes).map_err(|_| "Basic credentials must be sent as UTF-8")?;
         match pair.split_once(':') {
             // With an empty password, the name is often a token.
             None | Some(("", _) | (_, "")) => Err(BASIC),
@@ -80,7 +78,6 @@ mod tests {
         for (header, expected) in [
             ("Basic YTpiOmM=", basic("a", "b:c")),
             ("bASIC   YTrDvA== ", basic("a", "ü")),
-            ("Basic YTr8", basic("a", "ü")),
             ("bearer a.b.c", Credentials::Bearer("a.b.c".into())),
         ] {
             assert!(Credentials::parse(header.as_bytes()) == Ok(expected), "{header}");
@@ -91,5 +88,7 @@ mod tests {
         {
             assert!(Credentials::parse(header.as_bytes()).is_err(), "{header}");
         }
+        // `a:ü` in Latin-1.
+        assert!(Credentials::parse(b"Basic YTr8").is_err_and(|it| it.contains("UTF-8")));
     }
 }

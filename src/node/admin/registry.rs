@@ -12,6 +12,7 @@ use serde_json::json;
 use super::call::Answer;
 use super::problem::Problem;
 use super::{Front, handle, memory};
+use crate::types::text_file::decode;
 
 const MEDIA_TYPES: [&str; 3] = [
     "application/vnd.schemaregistry.v1+json",
@@ -63,8 +64,9 @@ where
     {
         return Err(plain(StatusCode::UNSUPPORTED_MEDIA_TYPE));
     }
-    let body =
-        String::from_utf8(body).map_err(|_| Problem::bad_request("the body is not UTF-8"))?;
+    let text = decode(&body).map(String::from);
+    drop(body); // The memory grant covers one copy.
+    let body = text.map_err(|it| Problem::bad_request(format!("invalid request body: {it}")))?;
     let method = if head.method == Method::HEAD { "GET" } else { head.method.as_str() };
     let call = Call::new(method, head.uri.path_and_query().map_or("/", |it| it.as_str()), body);
     let grant = front.memory.reserve_for_schemas(head.uri.path()).await?;

@@ -1,6 +1,7 @@
 //! The routes under `/v1/users`.
 
 use hyper::StatusCode;
+use kontiki_schemas::registry::escape;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -110,8 +111,7 @@ pub(super) async fn create(
         return Ok(Created { view, location: None });
     }
     let view = call.cluster.create_user(&call.context, &body.name, &password).await?;
-    let encoded: String = form_urlencoded::byte_serialize(body.name.as_bytes()).collect();
-    Ok(Created { view, location: Some(format!("/v1/users/{}", encoded.replace('+', "%20"))) })
+    Ok(Created { view, location: Some(format!("/v1/users/{}", escape(&body.name))) })
 }
 
 pub(super) async fn set_password(

@@ -2,12 +2,16 @@
 
 use std::fmt;
 use std::num::NonZeroU64;
+use std::time::Duration;
 
+use bytesize::ParseOptions;
+use jiff::SpanRelativeTo;
+use jiff::fmt::friendly::SpanParser;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-/// The size units and their values in bytes, largest first.
+/// The units in which sizes are shown and their values in bytes, largest first.
 const SIZES: &[(&str, u64)] = &[
     ("TiB", 1 << 40),
     ("TB", 1_000_000_000_000),
@@ -19,17 +23,9 @@ const SIZES: &[(&str, u64)] = &[
     ("kB", 1000),
     ("B", 1),
 ];
-/// The duration units and their values in milliseconds, largest first, followed by units that are
-/// accepted but never shown.
-const DURATIONS: &[(&str, u64)] = &[
-    ("d", 86_400_000),
-    ("h", 3_600_000),
-    ("m", 60_000),
-    ("s", 1000),
-    ("ms", 1),
-    ("min", 60_000),
-    ("w", 604_800_000),
-];
+/// The units in which durations are shown and their values in milliseconds, largest first.
+const DURATIONS: &[(&str, u64)] =
+    &[("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000)];
 
 /// The base unit of a number that is written without a unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,40 +57,62 @@ impl Unit {
         if self == Self::BytesPerSecond { "/s" } else { "" }
     }
 
-    /// Parses a decimal number with an optional unit suffix into this base unit. The result must be
-    /// a whole number.
+    /// Parses a plain number, or an amount with a unit, into this base unit.
     pub fn parse(self, text: &str) -> Result<u64, &'static str> {
-        self.amount(text.strip_suffix(self.suffix()).unwrap_or(text)).ok_or(match self {
-            Self::Milliseconds => {
-                "expected whole milliseconds, or a duration such as 30s, 15m, 12h or 7d"
-            }
-            Self::Bytes => "expected whole bytes, or a size such as 500kB, 64MiB or 1.5GB",
-            Self::BytesPerSecond => {
-                "expected whole bytes per second, or a rate such as 50MB or 64MiB/s"
-            }
-        })
-    }
-
-    fn amount(self, text: &str) -> Option<u64> {
-        let digits = text.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b'.').count();
-        let (number, name) = (&text[..digits], text[digits..].trim_start());
-        // `1M` may mean a month.
-        let is_named = |known: &str| {
-            known == name || (self != Self::Milliseconds && known.eq_ignore_ascii_case(name))
-        };
-        let factor = match name {
-            "" => 1,
-            _ => self.multiples().iter().find(|(known, _)| is_named(known))?.1,
-        };
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        let scale = 10_u64.checked_pow(fraction.len().try_into().ok()?)?;
-        let scaled = format!("{whole}{fraction}").parse::<u64>().ok()?.checked_mul(factor)?;
-        (scaled.is_multiple_of(scale) && (factor > 1 || scale == 1)).then_some(scaled / scale)
+        match self {
+            Self::Milliseconds => (text.parse().ok())
+                .or_else(|| duration_ms(text).map(i64::unsigned_abs))
+                .ok_or("expected whole milliseconds, or a duration such as 30s, 15m, 12h or 7d"),
+            Self::Bytes => parse_bytes(text)
+                .ok_or("expected whole bytes, or a size such as 500kB, 64MiB or 1.5GB"),
+            Self::BytesPerSecond => parse_bytes(text.strip_suffix("/s").unwrap_or(text))
+                .ok_or("expected whole bytes per second, or a rate such as 50MB or 64MiB/s"),
+        }
     }
 }
 
+/// Parses whole bytes, or a size such as `1.5GB`, which is rounded down to whole bytes. `1G` is
+/// refused, because it may be decimal or binary.
 pub fn parse_bytes(text: &str) -> Option<u64> {
-    Unit::Bytes.amount(text)
+    let number = text.strip_suffix(['B', 'b']).unwrap_or(text).trim_end();
+    if !number.ends_with(char::is_alphabetic) {
+        return number.parse().ok();
+    }
+    let size = ParseOptions::default().reject_short_units().parse(text).ok()?.as_u64();
+    // The library saturates.
+    (size < u64::MAX).then_some(size)
+}
+
+/// Parses a duration with units, such as `90s`, `1.5h` or `1w 2d`. This is the grammar of every
+/// duration that users write. The result is a whole number of milliseconds, up to `i64::MAX`.
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    // jiff would read `1,500s` as 1.5 seconds, and the time of day `15:09:26` as a duration.
+    if text.contains([',', ':']) {
+        return None;
+    }
+    let parser = SpanParser::new();
+    // jiff takes no fraction of a day or a week, so these are read as hours and scaled.
+    let scaled = [('d', 24), ('w', 7 * 24)].into_iter().find_map(|(unit, hours)| {
+        let count = text.strip_suffix(unit).filter(|it| !it.contains(char::is_alphabetic))?;
+        parser.parse_unsigned_duration(format!("{count}h")).ok()?.checked_mul(hours)
+    });
+    // Only a span has days and weeks, but it ends at 20,000 years.
+    let duration = scaled.or_else(|| parser.parse_unsigned_duration(text).ok()).or_else(|| {
+        let span = parser.parse_span(text).ok()?;
+        span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok()
+    })?;
+    let is_whole = duration.subsec_nanos().is_multiple_of(1_000_000);
+    (is_whole && i64::try_from(duration.as_millis()).is_ok()).then_some(duration)
+}
+
+/// [`parse_duration`] in milliseconds.
+pub fn duration_ms(text: &str) -> Option<i64> {
+    parse_duration(text)?.as_millis().try_into().ok()
+}
+
+/// [`parse_duration`] in seconds. A fraction of a second is refused.
+pub fn duration_seconds(text: &str) -> Option<u64> {
+    parse_duration(text).filter(|it| it.subsec_nanos() == 0).map(|it| it.as_secs())
 }
 
 /// Converts a config or quota value with a unit into the plain number that Kafka expects. A value without a
@@ -149,7 +167,7 @@ pub struct Span(pub i64);
 
 impl fmt::Display for Span {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (ms, units) = (self.0.max(0).unsigned_abs(), &DURATIONS[..4]);
+        let (ms, units) = (self.0.max(0).unsigned_abs(), DURATIONS);
         let at = units.iter().position(|it| ms >= it.1).unwrap_or(units.len() - 1);
         let (name, size) = units[at];
         write!(f, "{}{name}", ms / size)?;
@@ -171,10 +189,15 @@ mod tests {
         for (key, typed, plain, shown) in [
             ("retention.ms", "1w", "604800000", Some("7d")),
             ("retention.ms", " 1.5 h", "5400000", Some("90m")),
+            ("retention.ms", "1h30m", "5400000", Some("90m")),
+            ("retention.ms", "9223372036854775s", "9223372036854775000", Some("9223372036854775s")),
+            ("retention.ms", "99999999d", "8639999913600000", Some("99999999d")),
             ("retention.ms", "7ms", "7", None),
             ("retention.ms", "0d", "0", None),
             ("retention.ms", "-1", "-1", None),
             ("retention.bytes", "1gb", "1000000000", Some("1GB")),
+            ("retention.bytes", "1.1GiB", "1181116006", None),
+            ("segment.bytes", "64Mi", "67108864", Some("64MiB")),
             ("segment.bytes", "1024MiB", "1073741824", Some("1GiB")),
             ("producer_byte_rate", "2.5MB", "2500000", Some("2500kB/s")),
             ("log.cleaner.io.max.bytes.per.second", "1.0E7", "1.0E7", None),
@@ -189,12 +212,45 @@ mod tests {
 
     #[test]
     fn wrong_ambiguous_and_inexact_units_are_refused() {
-        for text in ["1GB", "1M", "1h30m", "0.5ms", "1s/s", "1é", "9999999999999999d"] {
+        for text in [
+            "1GB",
+            "1M",
+            "1mo",
+            "1y",
+            "1,500s",
+            "2h ago",
+            "0.5ms",
+            "1s/s",
+            "1é",
+            "9999999999999999d",
+        ] {
             assert!(without_unit("retention.ms", text).unwrap_err().contains("7d"), "{text}");
         }
-        for text in ["7d", "1G", "1,5GB", "1MB/s", "0.1KiB"] {
+        for text in ["7d", "1G", "1,5GB", "1MB/s", "1.5B", "99999999999999999GB"] {
             assert!(without_unit("retention.bytes", text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn durations_have_units_and_are_whole_milliseconds() {
+        for (text, ms) in [
+            ("500ms", 500),
+            ("15min", 900_000),
+            ("1.5h", 5_400_000),
+            ("1.5d", 129_600_000),
+            ("0.5 w", 302_400_000),
+            ("1w 2d", 777_600_000),
+            ("2 days", 172_800_000),
+            ("1d 1h", 90_000_000),
+        ] {
+            assert_eq!(duration_ms(text), Some(ms), "{text}");
+        }
+        for text in
+            ["", "d", "10", "-1s", "-1d", "1e3m", "15:09:26", "1us", "9223372036854775808ms"]
+        {
+            assert_eq!(parse_duration(text), None, "{text}");
+        }
+        assert_eq!(["1.5m", "1.5s"].map(duration_seconds), [Some(90), None]);
     }
 
     #[test]

@@ -98,7 +98,7 @@ impl RuleSet {
 
 impl Request {
     pub(super) fn body<T: DeserializeOwned>(&self) -> Result<T> {
-        let text = self.call.body.trim_start_matches('\u{feff}');
+        let text = &self.call.body;
         serde_json::from_str(text).map_err(|error| {
             let code = if error.is_data() || text.is_empty() {
                 Code::Unprocessable

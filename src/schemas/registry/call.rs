@@ -1,5 +1,6 @@
 //! The routes of the REST API, and the permission that each needs.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use url::form_urlencoded;
 
@@ -59,9 +60,11 @@ impl Call {
     }
 }
 
-/// Percent-encodes a subject for use as one path segment or as a query value.
-pub fn escape(subject: &str) -> String {
-    String::from_iter(form_urlencoded::byte_serialize(subject.as_bytes())).replace('+', "%20")
+/// Percent-encodes a name for use as one path segment or as a query value.
+pub fn escape(name: &str) -> String {
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'*').remove(b'-').remove(b'.').remove(b'_');
+    utf8_percent_encode(name, ESCAPED).to_string()
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -333,8 +336,7 @@ fn subject_index(path: &[&str]) -> Option<usize> {
 }
 
 fn unescape(segment: &str) -> String {
-    let pair = format!("={}", segment.replace('+', "%2B").replace('&', "%26"));
-    form_urlencoded::parse(pair.as_bytes()).next().unwrap_or_default().1.into_owned()
+    percent_decode_str(segment).decode_utf8_lossy().into_owned()
 }
 
 /// Validates a subject name, and returns it without the prefix of the default context.

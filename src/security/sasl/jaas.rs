@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
 use super::Mechanism;
+use crate::types::text_file;
 
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
@@ -146,6 +147,7 @@ impl<'a> Parser<'a> {
 
     /// Moves past `size` bytes, and past the spaces and comments after them.
     fn advance(&mut self, size: usize) -> Parsed<()> {
+        text_file::check(&self.rest[..size])?;
         self.rest = &self.rest[size..];
         loop {
             self.rest = self.rest.trim_start_matches(is_space);
@@ -261,6 +263,10 @@ mod tests {
             ("M required; p=hunter2;", "after the first ;"),
             ("M required p=“hunter2”;", "straight quotes"),
             ("M required #p=hunter2;", "comments start"),
+            (
+                "/* \u{fffd} */ M required p='hunter2\u{fffd}';",
+                "column 22: the text is not valid UTF-8",
+            ),
             ("M required /* hunter2", "no end"),
             ("'M required p=hunter2;'", "without quotes"),
         ] {

@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use super::{JaasEntry, Mechanism, jaas, java_property};
 use crate::net::listener_prefix;
-use crate::types::text_file::read_text;
+use crate::types::text_file::read_commented;
 
 pub const ENABLED_MECHANISMS: &str = "sasl.enabled.mechanisms";
 pub const JAAS_CONFIG: &str = "sasl.jaas.config";
@@ -179,7 +179,7 @@ impl Settings {
         // Java also takes `==path` and URLs.
         let path = written.trim_start_matches('=').trim_start_matches("file:");
         let problem = |reason: String| format!("{JAAS_FILE}={written}: {reason}");
-        let parsed = read_text(Path::new(path)).and_then(|text| jaas::parse_file(&text));
+        let parsed = read_commented(Path::new(path)).and_then(|text| jaas::parse_file(&text));
         let (mut file, sections) = (parsed.map_err(problem)?, self.sections());
         for name in file.keys().filter(|name| !sections.contains(name)) {
             if let Some(meant) = sections.iter().find(|it| it.eq_ignore_ascii_case(name)) {

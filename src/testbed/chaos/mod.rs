@@ -55,7 +55,6 @@ use super::check;
 use crate::cli::connect::read_command_config;
 use super::dev::Secrets;
 use crate::cli::error::Failure;
-use crate::client::moment::age_ms;
 use crate::cli::output::{Output, Progress, count, say};
 use crate::cli::pairs::parse_pair;
 use super::report_html;
@@ -619,8 +618,7 @@ fn parse_protocol(text: &str) -> Result<Protocol, String> {
 }
 
 fn parse_duration(text: &str) -> Result<Duration, String> {
-    let length_ms = age_ms(text).and_then(|length| u64::try_from(length).ok());
-    let length = length_ms.filter(|length| *length > 0).map(Duration::from_millis);
+    let length = crate::types::units::parse_duration(text).filter(|length| !length.is_zero());
     length.ok_or_else(|| {
         format!("invalid duration {text:?}; expected a value such as 90s, 30m or 2h")
     })

@@ -139,10 +139,16 @@ enum DevCommand {
     #[command(after_help = "Example:\n  kontiki dev clock 2 3600")]
     Clock {
         id: i32,
-        /// Offset from this machine's clock, positive or negative; 0 removes the skew
-        #[arg(value_name = "SECONDS", allow_negative_numbers = true)]
+        /// Offset from this machine's clock, positive or negative, in seconds or with a unit such as 2h; 0 removes the skew
+        #[arg(value_name = "SECONDS", allow_hyphen_values = true, value_parser = parse_shift)]
         shift_s: i64,
     },
+}
+
+fn parse_shift(text: &str) -> Result<i64, &'static str> {
+    let (sign, length) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
+    let with_unit = || Some(sign * i64::try_from(crate::types::units::duration_seconds(length)?).ok()?);
+    text.parse().ok().or_else(with_unit).ok_or("expected whole seconds, such as 3600, -90s or 2h")
 }
 
 /// Warnings for the environment variables that `kontiki server` would read. The nodes of `dev` read none.

@@ -13,9 +13,10 @@ use crate::client::{Client, ClientConfig, Error, Security};
 use crate::config::read_properties;
 use crate::types::listener::SecurityProtocol;
 use crate::types::time;
+use crate::types::units::parse_duration;
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
-const TIMEOUT_DEFAULT_S: u64 = 30;
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 const CONNECT_RETRY: Duration = Duration::from_millis(250);
 /// Bounds the check of the quorum after a failed command. An election takes less.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -39,18 +40,24 @@ pub struct Connect {
     #[arg(long, global = true, value_name = "FILE", help_heading = "Connection")]
     command_config: Option<PathBuf>,
 
-    /// Seconds to try before giving up. If it is given, a cluster that cannot be reached yet is waited for too [default: 30]
+    /// How long to try before giving up, in seconds or with a unit such as 2m. If it is given, a cluster that cannot be reached yet is waited for too [default: 30]
     #[arg(
         long,
         global = true,
         value_name = "SECONDS",
+        value_parser = parse_timeout,
         help_heading = "Connection"
     )]
-    timeout: Option<u64>,
+    timeout: Option<Duration>,
 
     /// Output format
     #[arg(long, global = true, value_enum, default_value_t = Output::Table)]
     pub output: Output,
+}
+
+fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
+    let seconds = text.parse().ok().map(Duration::from_secs);
+    seconds.or_else(|| parse_duration(text)).ok_or("expected seconds, or a duration such as 90s or 2m")
 }
 
 impl Connect {
@@ -89,7 +96,7 @@ impl Connect {
     }
 
     pub fn timeout(&self) -> Duration {
-        Duration::from_secs(self.timeout.unwrap_or(TIMEOUT_DEFAULT_S))
+        self.timeout.unwrap_or(TIMEOUT_DEFAULT)
     }
 
     pub async fn client(&self) -> Result<Client, Failure> {
@@ -157,7 +164,7 @@ impl Connect {
     /// Makes a command's first connection to a cluster, and waits for one that is unreachable if `--timeout` is given.
     /// Otherwise a wrong address or a stopped cluster is reported after one attempt.
     pub async fn reach(&self, config: ClientConfig, security: &Security) -> Result<Client, Error> {
-        let (start, wait) = (time::now(), Duration::from_secs(self.timeout.unwrap_or(0)));
+        let (start, wait) = (time::now(), self.timeout.unwrap_or_default());
         loop {
             match Client::connect_secured(config.clone(), security).await {
                 Err(Error::Unreachable { .. }) if time::now() - start + CONNECT_RETRY < wait => sleep(CONNECT_RETRY).await,

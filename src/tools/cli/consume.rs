@@ -14,13 +14,14 @@ use tokio::time::Instant;
 use self::printer::Printer;
 use super::connect::Connect;
 use super::error::Failure;
-use super::moment::{From, age_ms};
+use super::moment::From;
 use super::output::{Output, say, warn};
 use super::schemas::DecodeArgs;
 use crate::client::group_consumer::{Bounds, GroupConsumer};
 use crate::client::share::ShareConsumer;
 use crate::client::{Admin, ConsumerConfig, StartAt};
 use crate::service::search::{Criteria, Filter, Scope};
+use crate::types::units::duration_ms;
 use crate::types::{ConfigResource, Offset};
 
 /// Print records: one value per line, or all fields as JSON
@@ -109,7 +110,7 @@ enum IsolationLevel {
 }
 
 fn parse_within(text: &str) -> Result<Duration, &'static str> {
-    let ms = age_ms(text).and_then(|ms| u32::try_from(ms).ok()).filter(|ms| *ms > 0);
+    let ms = duration_ms(text).and_then(|ms| u32::try_from(ms).ok()).filter(|ms| *ms > 0);
     ms.map(|ms| Duration::from_millis(ms.into())).ok_or("expected a duration, such as 10s or 2m")
 }
 

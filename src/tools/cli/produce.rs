@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until};
 
 use self::json::JsonLines;
 use self::missing::Missing;
-use self::text::{TextReader, is_blank, is_text, parse_encoding, strip_byte_order_mark};
+use self::text::{TextReader, is_blank, parse_encoding, strip_byte_order_mark};
 use super::pairs::parse_pair;
 use super::connect::Connect;
 use super::error::Failure;
@@ -43,7 +43,7 @@ const OUTCOMES_MAX: usize = 1 << 17;
 /// Write one record per line from standard input or a file
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  echo hello | kontiki produce greetings\n  kontiki produce orders --file orders.csv --key-separator ,\n  yes tick | kontiki produce clock --rate 10 --header source=cli\n  kontiki produce orders --file orders.jsonl --schema orders-value\n\nLF, CRLF and CR each end a line, as in Kafka's console producer. Byte order marks are\nremoved and UTF-16 is converted to UTF-8. Use --raw for binary data. Without --schema, lines\nare not parsed as CSV or JSON: quotes stay, and a header row is a record.\n\nKeys are hashed with murmur2, as in the Java client. kcat and other librdkafka clients\nchoose the same partitions only with partitioner=murmur2_random."
+    after_help = "Examples:\n  echo hello | kontiki produce greetings\n  kontiki produce orders --file orders.csv --key-separator ,\n  yes tick | kontiki produce clock --rate 10 --header source=cli\n  kontiki produce orders --file orders.jsonl --schema orders-value\n\nLF, CRLF and CR each end a line, as in Kafka's console producer. Byte order marks are\nremoved and UTF-16 is converted to UTF-8. A line that is not valid text ends the command:\nuse --encoding, or --raw for binary data. Without --schema, lines are not parsed as CSV or\nJSON: quotes stay, and a header row is a record.\n\nKeys are hashed with murmur2, as in the Java client. kcat and other librdkafka clients\nchoose the same partitions only with partitioner=murmur2_random."
 )]
 pub struct ProduceArgs {
     #[command(flatten)]
@@ -221,7 +221,7 @@ async fn send_all(
 ) -> Result<(), Failure> {
     let input = if args.raw { input } else { Box::new(TextReader::new(input, args.encoding)) };
     let mut reads = read_lines(input);
-    let mut warnings = Warnings { binary: !args.raw && args.encoding.is_none(), blank: !args.raw };
+    let mut warns_of_blank = !args.raw;
     let mut pace = args.rate.map(|rate| Pace::new(rate, Instant::now()));
     let mut line = 0_u64;
     let is_json = args.input == Input::Json || args.schemas.encodes()[1];
@@ -252,7 +252,12 @@ async fn send_all(
             if let Some(pace) = &mut pace {
                 sleep_until(pace.next(Instant::now())).await;
             }
-            warnings.check(line, &text);
+            if warns_of_blank && is_blank(&text) {
+                warns_of_blank = false;
+                say(format_args!(
+                    "warning: line {line} is blank; it counts as a record without --skip-blank-lines"
+                ));
+            }
             let size = text.len() as u64 + 1;
             let record = record(args, json.as_mut(), text)
                 .map_err(|problem| Failure::refused(format!("line {line} {}", escape(&problem))))?;
@@ -260,30 +265,6 @@ async fn send_all(
             // Reserved first, so that every record that is sent is also counted.
             let Ok(place) = outcomes.reserve().await else { return Ok(()) };
             place.send(Pending { line, size, delivery: producer.send(record).await? });
-        }
-    }
-}
-
-/// The warnings that may still be printed. Each appears once.
-struct Warnings {
-    binary: bool,
-    blank: bool,
-}
-
-impl Warnings {
-    fn check(&mut self, line: u64, text: &[u8]) {
-        if self.binary && !is_text(text) {
-            self.binary = false;
-            say(format_args!(
-                "warning: line {line} is not UTF-8 text and is sent unconverted; pass --encoding \
-                 (e.g. windows-1252, UTF-16LE) for text, or --raw for binary data"
-            ));
-        }
-        if self.blank && is_blank(text) {
-            self.blank = false;
-            say(format_args!(
-                "warning: line {line} is blank; it counts as a record without --skip-blank-lines"
-            ));
         }
     }
 }

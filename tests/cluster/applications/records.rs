@@ -48,6 +48,29 @@ kontiki consume t --count 3 --within 4m
 }
 
 #[test]
+fn a_duration_is_written_the_same_way_everywhere() {
+    scenario(
+        "--nodes 1",
+        r#"
+kontiki topic create t --partitions 1
+echo a | kontiki produce t
+for length in 1w 1.5h 15min 1.5d '1h 30m'; do
+  kontiki topic config t --set "retention.ms=$length" --timeout "$length"
+  same "$(values t --from "$length" --within "$length")" a
+  kontiki topic list --unused "$length"
+  ends 0 '"a"' http GET "/v1/topics/t/records?from=${length// /%20}"
+done
+same "$(values t --from '2026-01-08 22:10:05.123 +01:00')" a
+ends 0 '"a"' http GET '/v1/topics/t/records?from=2026-01-08%2022:10:05.123%20%2B01:00'
+for wrong in 1M 1,500s; do
+  ends 2 'an age' kontiki consume t --from $wrong
+  ends 2 'a duration' kontiki topic config t --set retention.ms=$wrong
+done
+"#,
+    );
+}
+
+#[test]
 fn a_mistyped_time_deletes_nothing_and_a_dry_run_counts_the_loss() {
     scenario(
         "--nodes 1",

@@ -18,7 +18,7 @@ pub(crate) fn condition<'a>(view: &'a Value, code: &str) -> &'a Value {
 fn produce(cluster: &Cluster, line: &str) -> Result<(), String> {
     let file = cluster.directory().join("record");
     std::fs::write(&file, line).expect("written");
-    let arguments = ["produce", "t", "--bootstrap", &cluster.bootstrap()[0], "-f"];
+    let arguments = ["produce", "t", "--raw", "--bootstrap", &cluster.bootstrap()[0], "-f"];
     let output = kontiki().args(arguments).arg(file).output().expect("it runs");
     output
         .status

@@ -35,6 +35,17 @@ async fn a_start_without_log_dirs_warns_and_does_not_block_the_next() {
 }
 
 #[test]
+fn a_value_in_windows_1252_is_refused_with_the_remedy() {
+    let machine = Machine::new();
+    fs::write(machine.path("server.properties"), b"# Z\xfcrich\nbroker.rack=Z\xfcrich-\x80\n")
+        .unwrap();
+    let (code, out, error) = machine.run(CHECK, "");
+    let said = out + &error;
+    assert_eq!(code, 2, "{said}");
+    assert!(said.contains("line 2: the text is not valid UTF-8; save it as UTF-8"), "{said}");
+}
+
+#[test]
 fn an_emptied_directory_setting_is_refused_unless_the_first_release_took_it() {
     let machine = Machine::new();
     for (key, expected) in

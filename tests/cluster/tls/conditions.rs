@@ -1,20 +1,23 @@
 //! Tests that expiring certificates appear as conditions in the status of a node and of the
 //! cluster.
 
-use time::{Duration, OffsetDateTime};
-
 use super::authority::{Authority, request};
 use super::site::{Port, Site};
 use crate::harness::kontiki;
+
+/// The time from the Unix epoch until 290 minutes from now.
+fn until_the_end() -> std::time::Duration {
+    std::time::Duration::from_secs(
+        kontiki_protocol::types::time::wall_ms().unsigned_abs() / 1000 + 290 * 60,
+    )
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_that_ends_today_is_named_until_it_is_replaced() {
     const ENDS: &str = "the TLS certificate of listener EXTERNAL expires within 5 hours";
     let mut site = Site::prepare(&["controller", "broker"], "SSL", "PLAINTEXT");
     let mut params = request("external", &["localhost", "127.0.0.1"]);
-    let now = OffsetDateTime::from_unix_timestamp(kontiki_protocol::types::time::wall_ms() / 1000)
-        .unwrap();
-    params.not_after = now + Duration::minutes(290);
+    params.not_after = rcgen::date_time_ymd(1970, 1, 1) + until_the_end();
     let store = site.write("external.pem", &site.ca.sign(&params).pem());
     site.start().await;
     site.serves(0, "/v1/health", &format!("node 1: {ENDS}")).await;
@@ -51,9 +54,7 @@ async fn a_certificate_that_ends_today_is_named_until_it_is_replaced() {
 async fn a_ca_that_ends_before_its_certificates_is_named() {
     let mut site = Site::prepare(&["controller", "broker"], "SSL", "PLAINTEXT");
     let mut params = request("ending", &[]);
-    let now = OffsetDateTime::from_unix_timestamp(kontiki_protocol::types::time::wall_ms() / 1000)
-        .unwrap();
-    params.not_after = now + Duration::minutes(290);
+    params.not_after = rcgen::date_time_ymd(1970, 1, 1) + until_the_end();
     site.stores("controller", &Authority::of(params));
     site.start().await;
     let text = "the CA of the TLS certificate of listener CONTROLLER expires within 5 hours";

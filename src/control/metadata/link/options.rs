@@ -8,7 +8,7 @@ use super::AddedOptions;
 use crate::metadata::InternalTopic;
 use crate::types::gather::Gather;
 use crate::types::nearest;
-use crate::types::units::parse_bytes;
+use crate::types::units::{Unit, parse_bytes};
 
 const CREATES_TOPICS: &str = "auto.create.mirror.topics.enable";
 const SYNCS_OFFSETS: &str = "consumer.offset.sync.enable";
@@ -137,7 +137,8 @@ impl LinkOptions {
         let invalid = |expected: &str| format!("{key}={value}: must be {expected}");
         let flag = || value.to_lowercase().parse().map_err(|_| invalid("true or false"));
         let interval = || {
-            let ms = value.parse().ok().filter(|ms| INTERVALS_MS.contains(ms));
+            let ms = Unit::Milliseconds.parse(value).ok().and_then(|ms| ms.try_into().ok());
+            let ms = ms.filter(|ms| INTERVALS_MS.contains(ms));
             ms.ok_or_else(|| invalid("between 100 and 3600000"))
         };
         match key {

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
+use pem::{EncodeConfig, LineEnding, Pem};
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 
 use super::{Certificates, key_entry, key_source, trust_source, trusted};
@@ -47,5 +46,5 @@ fn blocks(certificates: &Certificates) -> String {
 }
 
 fn block(label: &str, der: &[u8]) -> String {
-    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", BASE64.encode(der))
+    pem::encode_config(&Pem::new(label, der), EncodeConfig::new().set_line_ending(LineEnding::LF))
 }

@@ -132,8 +132,7 @@ fn open(
         return Err(problem(format!("{} is set too; use only one", settings.key(key))));
     }
     let bytes = read(path).map_err(|error| problem(format!("cannot read the file: {error}")))?;
-    let text =
-        text_file::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+    let text = text_file::decode_lossy(&bytes).into_owned();
     let (found, store) = if let Some(format) = java::format(&bytes) {
         (format, Store::Java(bytes))
     } else if text.contains(pem::BEGIN) {

@@ -4,7 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ptr;
 
-use url::{Url, form_urlencoded};
+use percent_encoding::percent_decode_str;
+use url::Url;
 
 use super::graph::{ALL, ANYTHING, Graph, Id, NOTHING, NUMBER, Node, STRING};
 use super::keywords::{DRAFT_4, Drafts, EVERY, declared_draft};
@@ -175,7 +176,7 @@ impl<'a> Compiler<'a> {
             let Some(known) = known.or_else(|| self.scopes.get(address)) else { return Ok(None) };
             scope = *known;
         }
-        let fragment = percent_decode(fragment);
+        let fragment = percent_decode_str(fragment).decode_utf8_lossy().into_owned();
         if !fragment.is_empty() && !fragment.starts_with('/') {
             return Ok(self.anchors.get(&(scope.resource, &fragment)).copied());
         }
@@ -188,11 +189,6 @@ impl<'a> Compiler<'a> {
 
 fn split_fragment(uri: &str) -> (&str, &str) {
     uri.split_once('#').unwrap_or((uri, ""))
-}
-
-fn percent_decode(text: &str) -> String {
-    let field = format!("={}", text.replace('+', "%2B").replace('&', "%26"));
-    form_urlencoded::parse(field.as_bytes()).map(|(_, value)| value).collect()
 }
 
 /// Rewrites a URI to ASCII, with `~` in place of `%` as the escape character, because `url` is built without support for

@@ -143,9 +143,7 @@ pub fn is_exposed(url: &str) -> bool {
 
 fn file_path(text: &str) -> Option<PathBuf> {
     let path = text.strip_prefix("//").unwrap_or(text);
-    // In a path, only percent escapes have the meaning that they have in a form.
-    let field = format!("={}", path.replace('+', "%2B").replace('&', "%26"));
-    let (_, path) = form_urlencoded::parse(field.as_bytes()).next()?;
+    let path = percent_encoding::percent_decode_str(path).decode_utf8().ok()?;
     path.starts_with('/').then(|| path.into_owned().into())
 }
 

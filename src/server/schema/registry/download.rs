@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kontiki_schemas::registry::Call;
+use kontiki_schemas::registry::{Call, escape};
 use serde::Deserialize;
 
 use super::{Origin, RegistrySettings, rest};
@@ -56,9 +56,8 @@ pub(super) fn subject_path(subject: &str, version: Option<u32>) -> Result<String
     if subject.is_empty() || subject.split(['/', '\\']).any(|part| part == "..") {
         return Err(Error::invalid(format!("invalid subject {subject:?}")));
     }
-    let subject = String::from_iter(form_urlencoded::byte_serialize(subject.as_bytes()));
     let version = version.map_or("latest".to_owned(), |it| it.to_string());
-    Ok(format!("/subjects/{}/versions/{version}", subject.replace('+', "%20")))
+    Ok(format!("/subjects/{}/versions/{version}", escape(subject)))
 }
 
 /// Downloads the schema at `path` with its references. Tries the server at index `server` first, and

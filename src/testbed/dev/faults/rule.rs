@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::protocol::ErrorCode;
 use crate::types::nearest;
-use crate::types::units::without_unit;
+use crate::types::units::parse_duration;
 
 const HEARTBEATS: &[Api] = &[Api::Heartbeat, Api::ConsumerGroupHeartbeat, Api::ShareGroupHeartbeat];
 const RECORD_APIS: &[Api] = &[Api::Produce, Api::Fetch];
@@ -121,13 +121,9 @@ impl Rule {
                 Some(Effect::Error(code.code()))
             }
             (Kind::Delay, None, Some(delay)) => {
-                let ms = without_unit("delay.ms", delay)?
-                    .parse::<u32>()
-                    .ok()
-                    .filter(|_| delay.ends_with(char::is_alphabetic));
-                Some(Effect::Delay(Duration::from_millis(
-                    ms.ok_or("expected a delay such as 500ms or 2s")?.into(),
-                )))
+                let delay =
+                    parse_duration(delay).filter(|it| it.as_millis() <= u128::from(u32::MAX));
+                Some(Effect::Delay(delay.ok_or("expected a delay such as 500ms or 2s")?))
             }
             (Kind::LoseAck, None, None) => Some(Effect::LoseAck),
             (Kind::Disconnect, None, None) => Some(Effect::Disconnect),

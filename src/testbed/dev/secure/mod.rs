@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 pub(crate) use self::probe::Probe;
 pub(crate) use self::settings::Settings;
-use crate::types::{random, time};
+use crate::types::{random, text_file, time};
 
 pub(super) const USER: &str = "admin";
 pub(super) const JAVA: &str = "client.properties";
@@ -93,7 +93,7 @@ impl Secrets {
             let password = random_password();
             return self.write(PASSWORD, &format!("{password}\n")).map(|()| password);
         };
-        let password = text.trim_start_matches('\u{feff}').trim();
+        let password = text.trim();
         // These need no escaping in any of the generated files.
         let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.+/=".contains(it);
         if password.is_empty() || !password.chars().all(is_plain) {
@@ -109,7 +109,7 @@ impl Secrets {
             fs::set_permissions(&path, Permissions::from_mode(0o600)).map(|()| bytes)
         });
         match read {
-            Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+            Ok(bytes) => Ok(Some(text_file::decode_lossy(&bytes).into_owned())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(io::Error::other(format!("cannot read {}: {error}", path.display()))),
         }

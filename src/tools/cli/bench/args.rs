@@ -6,7 +6,7 @@ use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand, value_parser};
 
 use super::payload::Content;
-use super::units::{Rate, parse_duration, parse_rate, parse_size};
+use super::units::{Rate, parse_duration, parse_linger, parse_rate, parse_size};
 use crate::cli::connect::Connect;
 use crate::cli::moment;
 use crate::cli::pairs::parse_config;
@@ -129,7 +129,7 @@ pub(super) struct ProducerArgs {
     #[arg(long, value_parser = PossibleValuesParser::new(Compression::ALL.map(Compression::name)), default_value = "none", help_heading = PRODUCERS)]
     pub(super) compression: String,
     /// How long a batch waits for more records [default: 5; 0 for e2e]
-    #[arg(long, value_name = "MILLISECONDS", help_heading = PRODUCERS)]
+    #[arg(long, value_name = "MILLISECONDS", value_parser = parse_linger, help_heading = PRODUCERS)]
     pub(super) linger_ms: Option<u32>,
     /// Maximum size of a batch before compression
     #[arg(long, value_name = "SIZE", value_parser = parse_size, default_value = "256KiB", help_heading = PRODUCERS)]

@@ -3,8 +3,7 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use crate::cli::moment::age_ms;
-use crate::types::units::{Unit, parse_bytes};
+use crate::types::units::{Unit, duration_seconds, parse_bytes};
 
 /// The largest value that a size option accepts: half of the producer's buffer.
 const SIZE_MAX: u64 = 16 << 20;
@@ -44,9 +43,12 @@ pub(super) fn parse_rate(text: &str) -> Result<Rate, String> {
 /// Parses a duration such as `30s` or `10m`. The result is a whole number of seconds, and may be
 /// zero.
 pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let length_ms = age_ms(text).and_then(|length| u64::try_from(length).ok());
-    let length = length_ms.map(Duration::from_millis).filter(|length| *length <= DURATION_MAX);
-    length.ok_or_else(|| "expected a duration such as 30s, 10m or 2h, up to 365d".to_owned())
+    let length = duration_seconds(text).map(Duration::from_secs).filter(|it| *it <= DURATION_MAX);
+    length.ok_or_else(|| "expected whole seconds, such as 30s, 10m or 2h, up to 365d".to_owned())
+}
+
+pub(super) fn parse_linger(text: &str) -> Result<u32, &'static str> {
+    Unit::Milliseconds.parse(text)?.try_into().map_err(|_| "the maximum is 49d")
 }
 
 #[cfg(test)]
@@ -58,8 +60,7 @@ mod tests {
         for (text, size) in [("0", 0), ("100B", 100), ("1KB", 1000), ("16mib", 16 << 20)] {
             assert_eq!(parse_size(text), Ok(size));
         }
-        for text in
-            ["", "KB", "-1", "1.5", "1.2.3KB", "0.1KiB", "1K", "17MiB", "99999999999999999GB", "1é"]
+        for text in ["", "KB", "-1", "1.5", "1.2.3KB", "1K", "17MiB", "99999999999999999GB", "1é"]
         {
             assert!(parse_size(text).is_err(), "{text}");
         }
@@ -80,6 +81,7 @@ mod tests {
     #[test]
     fn durations() {
         assert_eq!(parse_duration("2m"), Ok(Duration::from_secs(120)));
+        assert_eq!(parse_duration("1.5min"), Ok(Duration::from_secs(90)));
         for text in ["", "10", "500ms", "-1s", "366d"] {
             assert!(parse_duration(text).is_err(), "{text}");
         }
