@@ -62,7 +62,7 @@ impl Quorum {
 
     fn check_ready(&self) -> Result<(), Obstacle> {
         let inner = &self.inner;
-        inner.gate.state().obstacle.map_or(Ok(()), Err)?;
+        inner.gate.state().first_obstacle().map_or(Ok(()), Err)?;
         let is_in_contact = match inner.leader() {
             _ if *inner.stopping.borrow() => {
                 return Err(Obstacle::Other("shutting down".to_owned()));
