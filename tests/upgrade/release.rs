@@ -17,6 +17,8 @@ pub(crate) enum Release {
     Level6,
     /// The release with version 7 of the on-disk and protocol formats, built from commit b65ab687.
     Level7,
+    /// The release with version 8 of the on-disk and protocol formats, built from commit 2c595bfa.
+    Level8,
     New,
 }
 
@@ -38,6 +40,9 @@ impl Release {
                 .into(),
             Self::Level7 => std::env::var_os("KONTIKI_LEVEL_7_BIN")
                 .expect("KONTIKI_LEVEL_7_BIN is set by `make upgrade-test`")
+                .into(),
+            Self::Level8 => std::env::var_os("KONTIKI_LEVEL_8_BIN")
+                .expect("KONTIKI_LEVEL_8_BIN is set by `make upgrade-test`")
                 .into(),
             Self::New => kontiki().get_program().into(),
         }
