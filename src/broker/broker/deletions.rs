@@ -18,6 +18,8 @@ use crate::types::TopicPartition;
 pub(super) enum Removal {
     /// Closes a replica that was in service, and deletes its log.
     Close(Arc<Partition>),
+    /// As `Close`, for a replica whose topic is deleted.
+    Withdraw(Arc<Partition>),
     CloseAndSetAside(Arc<Partition>),
     Delete(Arc<PartitionLog>),
     SetAside(Arc<PartitionLog>),
@@ -26,7 +28,7 @@ pub(super) enum Removal {
 impl Removal {
     fn log(&self) -> &Arc<PartitionLog> {
         match self {
-            Self::Close(partition) | Self::CloseAndSetAside(partition) => partition.log(),
+            Self::Close(it) | Self::Withdraw(it) | Self::CloseAndSetAside(it) => it.log(),
             Self::Delete(log) | Self::SetAside(log) => log,
         }
     }
@@ -37,8 +39,12 @@ impl Removal {
                 partition.close();
                 logs.delete(partition.log());
             }
+            Self::Withdraw(partition) => {
+                partition.withdraw();
+                logs.delete(partition.log());
+            }
             Self::CloseAndSetAside(partition) => {
-                partition.close();
+                partition.withdraw();
                 logs.set_aside(partition.log());
             }
             Self::Delete(log) => logs.delete(log),

@@ -135,7 +135,7 @@ impl Reconciler {
         self.tiering.follow((&self.followed, &image), &delta, &self.registry);
         self.streams.set_count(self.settings.dynamic_replica_streams());
         self.follow_brokers(&delta.brokers);
-        self.remove(&delta.partitions);
+        self.remove(&delta.partitions, &image);
         self.part_with_strays(&image);
         let mut blocked = self.deletions.unfinished();
         blocked.extend(self.follow_renames(&delta.partitions, &image));
@@ -238,7 +238,7 @@ impl Reconciler {
     }
 
     /// Stops and deletes what this broker is not to hold any more.
-    fn remove(&mut self, changes: &[PartitionDelta]) {
+    fn remove(&mut self, changes: &[PartitionDelta], image: &MetadataImage) {
         let removed: Vec<Arc<Partition>> = changes
             .iter()
             .filter(|change| change.old.is_some() && self.held(change).is_none())
@@ -258,6 +258,7 @@ impl Reconciler {
         let replaced = self.mirrors.replaced();
         let removal = |it: &Arc<Partition>| match replaced.contains(&it.id().topic_id) {
             true => Removal::CloseAndSetAside(it.clone()),
+            false if image.live_topic(it.id().topic_id).is_none() => Removal::Withdraw(it.clone()),
             false => Removal::Close(it.clone()),
         };
         self.deletions.run(removed.iter().map(removal).collect());
@@ -273,7 +274,7 @@ impl Reconciler {
         }
         for partition in renamed {
             self.streams.unfollow(partition.id());
-            partition.close();
+            partition.withdraw();
             self.renames.add(partition.log().clone());
         }
     }

@@ -111,8 +111,9 @@ fn grow(
         }
     };
     let first = i32::try_from(current).expect("a topic has fewer partitions");
+    let leader_epoch = image.former_epoch(name).next();
     let records = (first..).zip(assignments).map(|(partition, replicas)| {
-        let state = Arc::new(new_partition(image, replicas));
+        let state = Arc::new(new_partition(image, replicas, leader_epoch));
         let topic_id = topic.topic_id;
         MetadataRecord::Partition(PartitionRecord { topic_id, partition, state })
     });

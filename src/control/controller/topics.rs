@@ -282,8 +282,9 @@ impl<'a> Creation<'a> {
             key: key.to_owned(),
             value: Some(value),
         }));
+        let leader_epoch = self.image.former_epoch(name).next();
         for (partition, replicas) in (0..).zip(assignments) {
-            let state = Arc::new(new_partition(self.image, replicas));
+            let state = Arc::new(new_partition(self.image, replicas, leader_epoch));
             let record = PartitionRecord { topic_id, partition, state };
             records.push(MetadataRecord::Partition(record));
         }
@@ -364,7 +365,11 @@ fn check_configs(configs: &[(String, Option<String>)]) -> Result<BTreeMap<&str, 
 }
 
 /// Whoever is active has everything, for there is nothing yet.
-pub(super) fn new_partition(image: &MetadataImage, replicas: Vec<NodeId>) -> PartitionImage {
+pub(super) fn new_partition(
+    image: &MetadataImage,
+    replicas: Vec<NodeId>,
+    leader_epoch: LeaderEpoch,
+) -> PartitionImage {
     let isr: Vec<NodeId> = replicas.iter().copied().filter(|node| image.is_active(*node)).collect();
     PartitionImage {
         leader: isr.first().copied().unwrap_or(NodeId::NONE),
@@ -372,7 +377,7 @@ pub(super) fn new_partition(image: &MetadataImage, replicas: Vec<NodeId>) -> Par
         isr,
         elr: Vec::new(),
         last_known_elr: Vec::new(),
-        leader_epoch: LeaderEpoch(0),
+        leader_epoch,
         partition_epoch: PartitionEpoch(0),
         adding: Vec::new(),
         removing: Vec::new(),

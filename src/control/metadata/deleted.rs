@@ -76,8 +76,7 @@ impl Row for SoftDeletion {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Undeletion {
     pub name: String,
-    /// Every leader epoch rises above this one. Clients ignore metadata whose epoch is lower than one that they have
-    /// seen for the name (KAFKA-12257).
+    /// Every leader epoch rises above this one; see [`MetadataImage::former_epoch`].
     pub epoch_floor: LeaderEpoch,
 }
 
@@ -138,6 +137,11 @@ impl TopicImage {
     pub fn is_deleted(&self) -> bool {
         self.name.starts_with('~')
     }
+
+    /// The highest leader epoch among the partitions.
+    pub fn highest_epoch(&self) -> LeaderEpoch {
+        self.partitions.iter().map(|state| state.leader_epoch).max().unwrap_or(LeaderEpoch::NONE)
+    }
 }
 
 impl MetadataImage {
@@ -181,6 +185,14 @@ impl MetadataImage {
         let mut former = row.unwrap_or_default().0;
         former.retain(|(id, _)| self.topics.contains_key(id));
         former
+    }
+
+    /// The highest leader epoch of the [former topics](Self::former_topics) of `name`. Whatever gets that name starts
+    /// above it, because clients ignore metadata whose epoch is lower than one that they have seen (KAFKA-12257).
+    pub fn former_epoch(&self, name: &str) -> LeaderEpoch {
+        let former =
+            self.former_topics(name).into_iter().filter_map(|(id, _)| self.topic_by_id(id));
+        former.map(|topic| topic.highest_epoch()).max().unwrap_or(LeaderEpoch::NONE)
     }
 
     /// Whether the topic with this id has `name` now, or has had it, or has it as its hidden name.

@@ -180,7 +180,8 @@ impl<'a> MetadataView<'a> {
     /// The partition's current leader and leader epoch, for the leader hint in an error response. The operation must
     /// already be authorized.
     pub(crate) fn leader_and_epoch(&self, id: TopicIdPartition) -> Option<(NodeId, LeaderEpoch)> {
-        self.image.partition(id).map(|partition| (partition.leader, partition.leader_epoch))
+        let partition = self.image.live_topic(id.topic_id)?.partition(id.partition)?;
+        Some((partition.leader, partition.leader_epoch))
     }
 
     /// Replicas whose broker is unreachable or cannot serve them.

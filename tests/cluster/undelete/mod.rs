@@ -4,6 +4,7 @@
 
 mod commands;
 mod contents;
+mod epochs;
 mod purges;
 
 use std::path::Path;

@@ -68,6 +68,7 @@ pub(super) struct Shard<M: StateMachine> {
 fn told(error: &PartitionError) -> ErrorCode {
     match error.code {
         ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,
+        ErrorCode::UnknownTopicOrPartition => ErrorCode::NotCoordinator,
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
             ErrorCode::InvalidCommitOffsetSize
         }

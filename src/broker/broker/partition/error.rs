@@ -23,6 +23,11 @@ pub(super) fn not_leader(me: NodeId, leader: Option<(NodeId, LeaderEpoch)>) -> P
     }
 }
 
+/// For a request that was under way when its topic was deleted. Kafka gives this code even if the request has topic ids.
+pub(super) fn topic_deleted() -> PartitionError {
+    PartitionError::new(ErrorCode::UnknownTopicOrPartition, "the topic was deleted")
+}
+
 /// Why a follower could not do what the leader's message said.
 #[derive(Debug, thiserror::Error)]
 pub enum FollowerError {

@@ -208,6 +208,16 @@ impl Partition {
         });
     }
 
+    /// As [`Partition::close`], because the topic is deleted or renamed. Requests under way are told that it is unknown.
+    pub(super) fn withdraw(&self) {
+        self.state.lock().is_withdrawn = true;
+        self.close();
+    }
+
+    pub(super) fn is_withdrawn(&self) -> bool {
+        self.state.lock().is_withdrawn
+    }
+
     /// More of the log is on disk, or a later log start: called on the threads of the log directory.
     pub fn on_durable(&self) {
         self.update(|state, context, after| {

@@ -287,6 +287,20 @@ async fn whoever_waits_hears_of_a_lost_leadership_and_of_the_deadline() {
 }
 
 #[tokio::test]
+async fn whatever_is_under_way_hears_that_the_topic_of_a_withdrawn_replica_is_unknown() {
+    let [one] = brokers(Durability::PageCache, &image(&[1, 2, 3], 1, 0, 0));
+    let write = one.wait(&["a"]);
+    one.partition.withdraw();
+    let (error, unknown) = (answer(write).await.unwrap_err(), ErrorCode::UnknownTopicOrPartition);
+    assert_eq!((error.code, error.leader), (unknown, None));
+    assert_eq!(one.refusal(&["b"], 1), unknown);
+    assert_eq!(one.fetch(0).err(), Some(unknown));
+    let listed = one.partition.list_offset(OffsetQuery::Latest, LeaderEpoch::NONE, false);
+    assert_eq!(listed.unwrap_err().code, unknown);
+    assert_eq!(one.partition.trim(None, time::now()).unwrap_err().code, unknown);
+}
+
+#[tokio::test]
 async fn a_leader_that_nobody_vouches_for_serves_no_clients_until_somebody_does() {
     let [one, two] = brokers(Durability::PageCache, &image(&[1, 2], 1, 0, 0));
     let to_two = stream(&one, &two);

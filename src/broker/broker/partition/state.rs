@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use super::Partition;
 use super::catch_up::{FreshCopy, JoinSync};
-use super::error::not_leader;
+use super::error::{not_leader, topic_deleted};
 use super::events::PartitionEvents;
 use super::trim::{Trim, TrimResult};
 use crate::broker::purgatory::{Completion, FetchQueue, FetchWaiter, ProduceQueue};
@@ -26,6 +26,8 @@ pub(super) struct State {
     pub(super) replica: Replica,
     /// It may have been replaced, or its leader, without hearing of it: nothing is served.
     pub(super) isolated: bool,
+    /// Closed, because its topic is deleted or has another name now.
+    pub(super) is_withdrawn: bool,
     /// The subscribed followers, as leader.
     pub(super) streams: Vec<FollowerStream>,
     /// Where acks go, as follower.
@@ -131,6 +133,7 @@ impl State {
         Self {
             replica,
             isolated: false,
+            is_withdrawn: false,
             streams: Vec::new(),
             acks: None,
             committed: ProduceQueue::default(),
@@ -150,11 +153,17 @@ impl State {
     }
 
     pub(super) fn leader(&mut self, me: NodeId) -> Result<&mut Leader, PartitionError> {
-        let known = self.replica.current_leader();
+        let refusal = self.refusal(me);
         if self.isolated {
-            return Err(not_leader(me, known));
+            return Err(refusal());
         }
-        self.replica.leader_mut().ok_or_else(|| not_leader(me, known))
+        self.replica.leader_mut().ok_or_else(refusal)
+    }
+
+    /// Makes the error for those who need the leader, if this replica does not serve them.
+    fn refusal(&self, me: NodeId) -> impl Fn() -> PartitionError + Copy + use<> {
+        let (is_withdrawn, leader) = (self.is_withdrawn, self.replica.current_leader());
+        move || if is_withdrawn { topic_deleted() } else { not_leader(me, leader) }
     }
 
     /// What readers may know of this replica: of the leader, or also of a follower that hears from its leader.
@@ -214,8 +223,7 @@ impl State {
 
     pub(super) fn fail_waiters(&mut self, me: NodeId, after: &mut AfterUnlock) {
         self.waiting_at = None;
-        let leader = self.replica.current_leader();
-        let error = || not_leader(me, leader);
+        let error = self.refusal(me);
         self.committed.fail(error, &mut after.completions);
         self.durable.fail(error, &mut after.completions);
         after.fetches.append(&mut self.fetches.take());

@@ -105,6 +105,9 @@ impl Task<'_> {
 
     fn while_leading(&self) -> Result<Arc<Broker>, ErrorCode> {
         let partition = &self.shared.partition;
+        if partition.is_withdrawn() {
+            return Err(ErrorCode::UnknownTopicOrPartition);
+        }
         let leads = partition.is_leader() && self.shared.follows(partition);
         self.broker.upgrade().filter(|_| leads).ok_or(ErrorCode::NotLeaderOrFollower)
     }

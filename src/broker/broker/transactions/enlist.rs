@@ -102,7 +102,8 @@ impl Broker {
         sequence: i32,
         protocol: TransactionProtocol,
     ) -> Result<Option<VerificationGuard>, ErrorCode> {
-        let replica = self.partition(at).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let replica = self.partition(at).map_or_else(|| self.find_partition(at), Ok);
+        let replica = replica.map_err(|error| error.code)?;
         let bumps_epochs = protocol == TransactionProtocol::Implicit;
         replica
             .begin_verification((producer.id, producer.epoch), sequence, bumps_epochs)

@@ -4,7 +4,9 @@ use super::*;
 use crate::codec::testing::Golden;
 use crate::controller::envelope::Request;
 use crate::controller::test_support::{World, creatable};
-use crate::controller::{ControllerReply, ControllerRequest, CreatableTopic, TopicSelector};
+use crate::controller::{
+    ControllerReply, ControllerRequest, CreatableTopic, MorePartitions, TopicSelector,
+};
 use crate::metadata::deleted::{EarlyPurges, UNDELETE_WINDOW, Undeletion, hidden_name};
 use crate::metadata::partition_limit;
 use crate::metadata::test_support::{apply, uuid};
@@ -116,6 +118,20 @@ fn a_taken_name_is_refused_unless_its_topic_is_replaced_which_can_be_undone() {
     assert!(world.partition(1, 0).leader_epoch > newcomer_epoch);
     world.call(undelete(2, "u").to_request()).unwrap();
     assert!(world.image.has_had_name(uuid(2), "t") && !world.image.has_had_name(uuid(1), "u"));
+}
+
+#[test]
+fn new_partitions_start_above_the_epochs_of_deleted_topics_of_their_name() {
+    let mut world = world_at(8);
+    world.fence(2);
+    delete_named(&mut world, "t");
+    assert_eq!([0, 1].map(|it| world.partition(1, it).leader_epoch.0), [1, 2]);
+    world.create("t", 2, &[&[1]]);
+    world.create("other", 3, &[&[1]]);
+    let topics = vec![MorePartitions { name: "t".to_owned(), count: 2, assignments: None }];
+    world.call(ControllerRequest::CreatePartitions { topics, validate_only: false }).unwrap();
+    let new = [(2, 0), (2, 1), (3, 0)].map(|(id, it)| world.partition(id, it).leader_epoch.0);
+    assert_eq!(new, [3, 3, 0]);
 }
 
 #[test]

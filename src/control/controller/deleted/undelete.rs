@@ -122,7 +122,6 @@ fn check_name(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
 
 /// The highest leader epoch that clients may have seen under `name`, as far as the metadata still tells.
 fn last_epoch(image: &MetadataImage, name: &str) -> LeaderEpoch {
-    let former = image.former_topics(name).into_iter().filter_map(|(id, _)| image.topic_by_id(id));
-    let partitions = former.chain(image.topic(name)).flat_map(|topic| &topic.partitions);
-    partitions.map(|state| state.leader_epoch).max().unwrap_or(LeaderEpoch::NONE)
+    let present = image.topic(name).map_or(LeaderEpoch::NONE, |topic| topic.highest_epoch());
+    present.max(image.former_epoch(name))
 }

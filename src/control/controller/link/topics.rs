@@ -239,7 +239,7 @@ impl Draft<'_> {
         let mut rows = Vec::new();
         for record in &mut records {
             let MetadataRecord::Partition(new) = record else { continue };
-            let epoch = self.first_epoch(new.partition, LeaderEpoch(0));
+            let epoch = self.first_epoch(new.partition, new.state.leader_epoch);
             Arc::make_mut(&mut new.state).leader_epoch = epoch;
             let id = TopicIdPartition { topic_id: new.topic_id, partition: new.partition };
             rows.push(MetadataRecord::put_row(&id, &Mirror::new(epoch, 0, self.context.now_ms)));

@@ -84,10 +84,12 @@ impl<'a> LeaderHints<'a> {
         if self.may_be_outdated || !moved.contains(&error.code) {
             return LeaderIdAndEpoch::default();
         }
-        let known = self.image.leader_and_epoch(partition);
+        // A deleted topic gets no hint: librdkafka would ignore a new topic of that name while its epoch is lower.
+        let Some(known) = self.image.leader_and_epoch(partition) else {
+            return LeaderIdAndEpoch::default();
+        };
         // The partition may have heard of its next leader before the published image did, or the other way round.
-        let newest = error.leader.into_iter().chain(known).max_by_key(|(_, epoch)| *epoch);
-        let Some((leader, epoch)) = newest else { return LeaderIdAndEpoch::default() };
+        let (leader, epoch) = error.leader.filter(|(_, epoch)| *epoch > known.1).unwrap_or(known);
         let Some(endpoint) = self.image.live_endpoint(leader) else {
             return LeaderIdAndEpoch::default();
         };
@@ -101,8 +103,9 @@ impl<'a> LeaderHints<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::MetadataImage;
-    use crate::metadata::test_support::image_with_topic;
+    use crate::metadata::deleted::SoftDeletion;
+    use crate::metadata::test_support::{apply, image_with_topic};
+    use crate::metadata::{MetadataImage, MetadataRecord};
     use crate::types::LeaderEpoch;
 
     fn moved(leader: Option<(i32, i32)>) -> PartitionError {
@@ -140,6 +143,26 @@ mod tests {
         let mut expected = vec![in_image, other];
         expected.sort_unstable();
         assert_eq!(named, expected);
+    }
+
+    #[test]
+    fn a_deleted_topic_gets_no_hint() {
+        let mut image = image_with_topic("t", 1);
+        let topic_id = image.topic("t").expect("created").topic_id;
+        let row = SoftDeletion {
+            name: "t".into(),
+            principal: String::new(),
+            deleted_ms: 0,
+            purge_ms: 1,
+        };
+        apply(&mut image, vec![MetadataRecord::put_row(&topic_id, &row)]);
+        assert!(image.topics[&topic_id].is_deleted());
+        let view = MetadataView::for_test(image);
+        let mut hints = LeaderHints::new(&view, false);
+        for leader in [None, Some((2, 7))] {
+            let hint = hints.hint(TopicIdPartition { topic_id, partition: 0 }, &moved(leader));
+            assert_eq!(hint, LeaderIdAndEpoch::default());
+        }
     }
 
     #[test]
