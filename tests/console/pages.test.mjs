@@ -169,7 +169,7 @@ site.test("records are found by offset, time and key, and links keep the choice"
   assert.equal((await keys(page))[0], "order-181");
 
   const inTahiti = new Date(START_MS + 295_000 - 10 * 3_600_000).toISOString().slice(0, 19);
-  await fill(page, { Start: "At a time", "Local time": inTahiti, Partitions: "" });
+  await fill(page, { Start: "At a time", Time: inTahiti, Partitions: "" });
   await press(page, "Read");
   await see(page, /^5 records/);
   assert.deepEqual(

@@ -47,7 +47,7 @@ const FILES: &[(&str, &str)] = embed! {
     "pages/quotas.js" "pages/record.js" "pages/records.js" "pages/replicas.js" "pages/search.js"
     "pages/schemas.js" "pages/topic.js" "pages/topics.js" "pages/users.js" "pages/deleted.js"
     "pages/backlog.js" "pages/clients.js" "pages/access.js" "pages/limits.js" "pages/roles.js"
-    "pages/team.js"
+    "pages/team.js" "pages/preview.js" "positions.js"
     "style/controls.css" "style/data.css" "style/layout.css" "style/theme.css"
     "ui/chart.js" "ui/dialog.js" "ui/dom.js" "ui/fields.js" "ui/icons.js" "ui/payload.js"
     "ui/diff.js" "ui/table.js" "ui/widgets.js"

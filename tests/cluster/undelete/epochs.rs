@@ -8,6 +8,9 @@ use kontiki_protocol::protocol::kafka::{
 use crate::harness::kafka::{Connection, call};
 use crate::link::site::{Server, becomes};
 
+/// Enough that a waiting fetch reserves memory, which a metric shows.
+const PARTITIONS: i32 = 40;
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_fetch_is_told_that_its_deleted_topic_is_unknown() {
     let server = Server::start().await;
@@ -15,9 +18,10 @@ async fn a_waiting_fetch_is_told_that_its_deleted_topic_is_unknown() {
     let is_waiting = async || server.metric(waiting).is_some_and(|bytes| bytes > 0.0);
     for window in ["1d", "0"] {
         server.ok(&format!("broker config --set topic.undelete.window.ms={window}"));
-        server.ok("topic create t --partitions 1");
+        server.ok(&format!("topic create t --partitions {PARTITIONS}"));
         let topic_id = server.client().await.topic("t").await.unwrap().topic_id;
-        let partitions = vec![FetchPartition { partition_max_bytes: 1000, ..Default::default() }];
+        let asked = |partition| FetchPartition { partition, ..Default::default() };
+        let partitions = (0..PARTITIONS).map(asked).collect();
         let topics = vec![FetchTopic { topic_id, partitions, ..Default::default() }];
         let fetch =
             FetchRequest { topics, max_wait_ms: 60_000, min_bytes: 1, ..Default::default() };

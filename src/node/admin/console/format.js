@@ -55,19 +55,25 @@ export function period(ms) {
 }
 
 /**
- * In the browser's time zone, as `2026-03-14 15:09:26.535`. A producer can set a timestamp that is no date.
+ * In the browser's time zone, as `2026-03-14 15:09:26.535 +01:00`, which the console and the command line read back. A
+ * producer can set a timestamp that is no date; it is shown as `@MILLISECONDS`.
  * @param {number} ms
  */
 export function preciseTime(ms) {
-  const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
-  if (ms < 0 || !(local.getUTCFullYear() < 10_000)) return String(ms);
-  return local.toISOString().replace("T", " ").slice(0, -1);
+  const minutes = -Math.round(new Date(ms).getTimezoneOffset());
+  const local = new Date(ms + minutes * 60_000);
+  if (ms < 0 || !(local.getUTCFullYear() < 10_000)) return `@${ms}`;
+  const offset = new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16);
+  return `${local.toISOString().replace("T", " ").slice(0, -1)} ${minutes < 0 ? "-" : "+"}${offset}`;
 }
 
 /** @param {number} ms */
-export const time = (ms) => preciseTime(ms).slice(0, 19);
+export const time = (ms) => preciseTime(ms).replace(/\.\d+/, "");
 
-/** @param {number} ms */
+/**
+ * The time of day, for an axis.
+ * @param {number} ms
+ */
 export const clock = (ms) => preciseTime(ms).slice(11, 19);
 
 /**

@@ -21,6 +21,8 @@ export class Scan {
   warnings = new Set();
   /** @type {ApiError | undefined} The failure that is being retried. */
   failure;
+  /** The instants that the range stands for, as text. */
+  period = "";
   /** The partitions that are being read: the index of the first, and the offsets read and left. */
   #batch = { start: 0, cursor: "", done: 0, left: 0 };
 

@@ -4,6 +4,7 @@ import { get, path, request } from "../api.js";
 import { count, number } from "../format.js";
 import { may } from "../permissions.js";
 import { refresh } from "../poll.js";
+import { exampleTime, sentPosition } from "../positions.js";
 import { navigate } from "../router.js";
 import { HISTORY_MS } from "../traffic.js";
 import { chart } from "../ui/chart.js";
@@ -32,6 +33,7 @@ import {
 import { parsePartitions } from "../reader.js";
 import { age, backlogColumns, lossIn, lossNote, lossNotice, unread } from "./backlog.js";
 import { topicsOf, totalLag } from "./groups.js";
+import { positionPreview } from "./preview.js";
 
 /** @import {Values} from "../ui/dialog.js" */
 /** @import {Column} from "../ui/table.js" */
@@ -47,7 +49,11 @@ const GAP_MS = 10_000;
 function resetOffsets(group) {
   /** @type {(values: Values, dry_run: boolean) => Promise<{offsets: NewOffset[], warnings: string[]}>} */
   const send = ({ topic, to, partitions }, dry_run) => {
-    const body = { topic, to, partitions: partitions.trim() ? parsePartitions(partitions) : undefined };
+    const body = {
+      topic,
+      to: sentPosition(to),
+      partitions: partitions.trim() ? parsePartitions(partitions) : undefined,
+    };
     return request("POST", path`v1/groups/${group.name}/reset-offsets`, { query: { dry_run }, body });
   };
   /** @param {Values} values */
@@ -55,7 +61,6 @@ function resetOffsets(group) {
     const plan = await send(values, true);
     /** @type {Column<NewOffset>[]} */
     const columns = [
-      { title: "Partition", kind: "wide", cell: (it) => it.partition },
       numberColumn(
         "Committed",
         (it) =>
@@ -63,16 +68,7 @@ function resetOffsets(group) {
       ),
       numberColumn("New offset", (it) => it.offset),
     ];
-    const hidden = plan.offsets.length - PAGE_SIZE;
-    return [
-      warnings(plan.warnings),
-      h(
-        "div",
-        { class: "card" },
-        table(columns, plan.offsets.slice(0, PAGE_SIZE), (it) => it.partition),
-      ),
-      hidden > 0 && muted(`and ${count(hidden, "more partition")}`),
-    ];
+    return [warnings(plan.warnings), positionPreview(values.to, columns, plan.offsets)];
   };
   confirmChange({
     title: `Reset the offsets of ${group.name}`,
@@ -85,7 +81,7 @@ function resetOffsets(group) {
         "Position",
         "to",
         { required: true, value: "earliest" },
-        "earliest, latest, an offset, an age (10m) or a time (2026-03-14T15:09:26Z).",
+        `earliest, latest, an offset, an age (10m) or a time (${exampleTime()}).`,
       ),
       input("Partitions", "partitions", { placeholder: "All, or 0, 4-7" }),
     ],

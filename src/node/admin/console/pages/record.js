@@ -39,7 +39,8 @@ export function showRecord(topic, record) {
     h(
       "dl",
       { class: "facts" },
-      [h("dt", {}, "Timestamp"), h("dd", {}, preciseTime(timestamp_ms), muted(` (${timestamp_ms})`))],
+      [h("dt", {}, "Timestamp"), h("dd", {}, preciseTime(timestamp_ms))],
+      [h("dt", {}, "In milliseconds"), h("dd", {}, `@${timestamp_ms}`)],
       [h("dt", {}, "Link"), h("dd", {}, link(address, "This record"))],
     ),
     row(button("Send again", () => sendAgain(topic, record), { kind: "small" })),

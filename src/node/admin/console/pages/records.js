@@ -1,7 +1,8 @@
 // The record browser: by offset, time or key, or as a live tail. Its form is kept in the address.
 
 import { get, path } from "../api.js";
-import { count, number, preciseTime } from "../format.js";
+import { count, number, time } from "../format.js";
+import { linkedPosition, sentTime, shownPosition } from "../positions.js";
 import { parsePartitions, PARTITIONS_MAX, readForward, readNewest, tail } from "../reader.js";
 import { parameter, setParameters } from "../router.js";
 import { h, patch } from "../ui/dom.js";
@@ -66,7 +67,8 @@ async function showSelection(selection, signal, show) {
   if (parameter("tail")) return showTail(selection, signal, show);
   const start = parameter("start");
   if (start === "oldest") return showForward(selection, { from: "earliest" }, signal, show);
-  if (start === "offset" || start === "time") return showForward(selection, { from: parameter(start) }, signal, show);
+  if (start === "offset") return showForward(selection, { from: parameter(start) }, signal, show);
+  if (start === "time") return showForward(selection, { from: sentTime(parameter(start)) }, signal, show);
   const { records, back, warnings } = await readNewest(selection, signal);
   const depth = back !== selection.limit && ` From the last ${number(back)} offsets of each partition.`;
   return show(records, warnings, muted(`${count(records.length, "record")}, newest first.`, depth));
@@ -74,15 +76,12 @@ async function showSelection(selection, signal, show) {
 
 /** @param {() => void} onsubmit */
 function filterForm(onsubmit) {
-  // The address has the time in UTC, so that a link means the same in every time zone.
-  const time = Date.parse(parameter("time"));
   const positions = {
     offset: input("Offset", "offset", { type: "number", min: 0, required: true, value: parameter("offset") || 0 }),
-    time: input("Local time", "time", {
-      type: "datetime-local",
-      step: 1,
+    time: input("Time", "time", {
+      size: 30,
       required: true,
-      value: preciseTime(time || Date.now() - 600_000).slice(0, 19),
+      value: shownPosition(parameter("time")) || time(Date.now() - 600_000),
     }),
   };
   const showPosition = () => {
@@ -95,7 +94,7 @@ function filterForm(onsubmit) {
   const submit = (event) => {
     event.preventDefault();
     const { time, offset, ...rest } = valuesOf(form);
-    setParameters({ ...rest, offset, time: time && new Date(time).toISOString().replace(".000", "") });
+    setParameters({ ...rest, offset, time: time && linkedPosition(time) });
     onsubmit();
   };
   /** @type {HTMLFormElement} */

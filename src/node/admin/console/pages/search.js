@@ -2,6 +2,7 @@
 
 import { get, path } from "../api.js";
 import { bytes, count, number } from "../format.js";
+import { exampleTime, linkedPosition, resolvedTime, sentPosition, shownPosition } from "../positions.js";
 import { parsePartitions } from "../reader.js";
 import { parameter, setParameters } from "../router.js";
 import { Scan } from "../scan.js";
@@ -13,18 +14,28 @@ import { topicFrame } from "./topic.js";
 
 /** @import {Child} from "../ui/dom.js" */
 
-const POSITIONS = "From and Until take an offset, an age (2h) or a time (2026-03-14T15:09:26Z).";
+const POSITIONS = `From and Until take an offset, an age (2h) or a time (${exampleTime()}).`;
 
 /** @param {() => void} onsubmit */
 function searchForm(onsubmit) {
   /** @type {(label: string, name: string, placeholder: string, type?: string) => Child} */
   const text = (label, name, placeholder, type) => input(label, name, { placeholder, type, value: parameter(name) });
+  /** @type {(label: string, name: string, placeholder: string) => Child} */
+  const position = (label, name, placeholder) =>
+    input(label, name, { placeholder, size: 30, value: shownPosition(parameter(name)) });
   /** @type {(label: string, name: string) => Child} */
   const flag = (label, name) => checkbox(label, { name, value: "true", checked: parameter(name) === "true" });
   /** @param {SubmitEvent} event */
   const submit = (event) => {
     event.preventDefault();
-    setParameters({ regex: null, ignore_case: null, ...valuesOf(form) });
+    const { from, until, ...rest } = valuesOf(form);
+    setParameters({
+      regex: null,
+      ignore_case: null,
+      ...rest,
+      from: linkedPosition(from),
+      until: linkedPosition(until),
+    });
     onsubmit();
   };
   /** @type {HTMLFormElement} */
@@ -43,8 +54,8 @@ function searchForm(onsubmit) {
       "div",
       { class: "filters" },
       text("JSON field", "field", "Any, or customer.name=Ada"),
-      text("From", "from", "The oldest record"),
-      text("Until", "until", "Now"),
+      position("From", "from", "The oldest record"),
+      position("Until", "until", "Now"),
       text("Partitions", "partitions", "All, or 0, 4-7"),
       h("button", { type: "submit", class: "primary" }, "Search"),
     ),
@@ -58,11 +69,17 @@ function searchForm(onsubmit) {
  */
 async function newScan(topic, signal) {
   const chosen = parsePartitions(parameter("partitions"));
-  const range = { from: parameter("from") || "earliest", until: parameter("until") || "latest" };
+  const range = {
+    from: sentPosition(parameter("from")) || "earliest",
+    until: sentPosition(parameter("until")) || "latest",
+  };
   const names = parameter("grep") ? ["field", "grep", "in", "regex", "ignore_case"] : ["field"];
   const filter = Object.fromEntries(names.map((name) => [name, parameter(name)]));
   const { total } = await get(path`v1/topics/${topic}/partitions`, signal, { limit: 1 });
-  return new Scan(topic, chosen.length > 0 ? chosen : [...Array(total).keys()], range, filter);
+  const scan = new Scan(topic, chosen.length > 0 ? chosen : [...Array(total).keys()], range, filter);
+  const [from, until] = [range.from, range.until].map(resolvedTime);
+  scan.period = (from ? ` From ${from}.` : "") + (until ? ` Until ${until}.` : "");
+  return scan;
 }
 
 /**
@@ -71,12 +88,14 @@ async function newScan(topic, signal) {
  * @param {Child} action
  * @param {unknown} [error]
  */
-function scanView({ topic, matches, earlier, scanned, fraction, isComplete, warnings: doubts }, state, action, error) {
+function scanView(scan, state, action, error) {
+  const { topic, matches, earlier, scanned, fraction, isComplete, warnings: doubts } = scan;
   const total = earlier + matches.length;
   const figures = muted(
     `${number(total)} ${total === 1 ? "match" : "matches"} in ${count(scanned.records, "record")} (${bytes(scanned.bytes)}).`,
     scanned.undecoded > 0 && ` ${count(scanned.undecoded, "record")} could not be decoded.`,
     earlier > 0 && ` The first ${number(earlier)} are no longer shown.`,
+    scan.period,
   );
   const progress = !isComplete && [meter(fraction, 1, "Progress of the search"), `${Math.floor(100 * fraction)}%`];
   return [

@@ -4,10 +4,12 @@ import { get, path, request } from "../api.js";
 import { byteRate, bytes, count, number } from "../format.js";
 import { may } from "../permissions.js";
 import { supplement } from "../poll.js";
+import { exampleTime, sentPosition } from "../positions.js";
 import { navigate } from "../router.js";
 import { confirmChange } from "../ui/dialog.js";
 import { h, patch } from "../ui/dom.js";
 import { input } from "../ui/fields.js";
+import { numberColumn } from "../ui/table.js";
 import { button, code, heading, live, notice, row, stats, tabs, warnings } from "../ui/widgets.js";
 import { conditionNotice, watchTopicConditions } from "./conditions.js";
 import { configsCard } from "./configs.js";
@@ -15,10 +17,13 @@ import { undoNote } from "./deleted.js";
 import { limitsNotice, loadLimits } from "./limits.js";
 import { mirrorNotice, watchMirror } from "./mirrors.js";
 import { confirmPlan } from "./plan.js";
+import { positionPreview } from "./preview.js";
 import { produceRecord } from "./produce.js";
 import { isInternal, recordCount, replicationFactor, topicHealth } from "./topics.js";
 
+/** @import {Column} from "../ui/table.js" */
 /** @import {Topic} from "../views.js" */
+/** @typedef {{partition: number, from: number, start: number, end: number}} Trimmed */
 
 /**
  * @param {number | null | undefined} size Null unless the topic is tiered.
@@ -88,14 +93,20 @@ function trim({ name }) {
    * @type {number[]}
    */
   let starts = [];
-  /** @type {(to: string, dry_run: boolean) => Promise<{deleted: number, warnings?: string[]}>} */
+  /** @type {(to: string, dry_run: boolean) => Promise<{deleted: number, partitions: Trimmed[], warnings?: string[]}>} */
   const send = async (to, dry_run) => {
-    const body = { to, at_most: dry_run ? undefined : starts };
-    /** @type {{partitions: {from: number, start: number}[], warnings?: string[]}} */
+    const body = { to: sentPosition(to), at_most: dry_run ? undefined : starts };
+    /** @type {{partitions: Trimmed[], warnings?: string[]}} */
     const { partitions, warnings } = await request("POST", path`v1/topics/${name}/trim`, { query: { dry_run }, body });
     starts = partitions.map((it) => it.start);
-    return { deleted: partitions.reduce((sum, { from, start }) => sum + start - from, 0), warnings };
+    return { deleted: partitions.reduce((sum, { from, start }) => sum + start - from, 0), partitions, warnings };
   };
+  /** @type {Column<Trimmed>[]} */
+  const columns = [
+    numberColumn("Start", (it) => it.from),
+    numberColumn("New start", (it) => it.start),
+    numberColumn("End", (it) => it.end),
+  ];
   confirmChange({
     title: `Trim ${name}`,
     verb: "Delete records",
@@ -104,13 +115,17 @@ function trim({ name }) {
       "Delete before",
       "to",
       { required: true },
-      "An age (7d), a time (2026-03-14T15:09:26Z), an offset, or latest for all records.",
+      `An age (7d), a time (${exampleTime()}), an offset, or latest for all records.`,
     ),
     isDestructive: true,
     typed: name,
     preview: async ({ to }) => {
       const plan = await send(to, true);
-      return [notice("warn", `Up to ${count(plan.deleted, "record")} will be deleted.`), warnings(plan.warnings)];
+      return [
+        notice("warn", `Up to ${count(plan.deleted, "record")} will be deleted.`),
+        warnings(plan.warnings),
+        positionPreview(to, columns, plan.partitions),
+      ];
     },
     apply: async ({ to }) => `Trimmed ${count((await send(to, false)).deleted, "offset")} from ${name}.`,
   });

@@ -1,6 +1,6 @@
 // A line chart over time, with axes, a legend that has the values, and marks for events.
 
-import { clock } from "../format.js";
+import { clock, time as instant } from "../format.js";
 import { h, patch, svg } from "./dom.js";
 
 /** @typedef {{name: string, values: (number | null)[]}} Series */
@@ -108,7 +108,7 @@ export function chart(signal, label, format, read) {
     );
     patch(
       element,
-      h("figcaption", {}, legend, pointed !== -1 && h("span", { class: "muted" }, `at ${clock(times[pointed])}`)),
+      h("figcaption", {}, legend, pointed !== -1 && h("span", { class: "muted" }, `at ${instant(times[pointed])}`)),
       svg(
         "svg",
         { width, height: HEIGHT, role: "img", "aria-label": label },
