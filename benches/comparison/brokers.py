@@ -24,7 +24,7 @@ def cpu_seconds(pids: Iterable[int]) -> float:
 def install_kafka(work: Path) -> Path:
     libs = Path(os.environ.get("LIBS", work / "libs")).resolve()
     if not libs.is_dir():
-        goal = ["dependency:copy-dependencies", f"-DoutputDirectory={libs}"]
+        goal = ["validate", "dependency:copy-dependencies", f"-DoutputDirectory={libs}"]
         subprocess.run(["mvn", "-q", "-B", "-f", str(KAFKA_POM), *goal], check=True)
     return libs
 

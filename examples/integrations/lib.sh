@@ -116,7 +116,7 @@ expect_loopback_only() {
 # jars POM: downloads the dependencies of POM and prints their class path.
 jars() {
   JDK_JAVA_OPTIONS=$maven_java_options quietly mvn -q -B -f "$here/$1" -Dmaven.repo.local="$maven_repository" \
-    org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath -Dmdep.outputFile="$work/classpath"
+    validate org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath -Dmdep.outputFile="$work/classpath"
   cat classpath
 }
 

@@ -26,7 +26,7 @@ def jars(name: str) -> str:
     installed = directory / "pom.xml"
     if not installed.exists() or installed.read_bytes() != pom.read_bytes():
         shutil.rmtree(directory, ignore_errors=True)
-        goal = ["dependency:copy-dependencies", f"-DoutputDirectory={directory}"]
+        goal = ["validate", "dependency:copy-dependencies", f"-DoutputDirectory={directory}"]
         subprocess.run(["mvn", "-q", "-B", "-f", str(pom), *goal], check=True)
         shutil.copy(pom, installed)
     return f"{directory}/*"

@@ -2,6 +2,10 @@
 <!-- LocalTieredStorage, with which Apache Kafka tiers to a directory. The broker's jars are those of tests/link. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>kontiki.tests</groupId><artifactId>tools</artifactId><version>1</version>
+    <relativePath>../support/maven</relativePath>
+  </parent>
   <groupId>kontiki.tests</groupId>
   <artifactId>tier</artifactId>
   <version>1</version>

@@ -2,6 +2,10 @@
 <!-- Flink with its Kafka connector. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>kontiki.tests</groupId><artifactId>tools</artifactId><version>1</version>
+    <relativePath>../../../tests/support/maven</relativePath>
+  </parent>
   <groupId>kontiki.examples</groupId>
   <artifactId>flink</artifactId>
   <version>1</version>

@@ -2,6 +2,10 @@
 <!-- A Flume agent with its HDFS sink, and HDFS: the minicluster jar has the NameNode and the DataNode. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>kontiki.tests</groupId><artifactId>tools</artifactId><version>1</version>
+    <relativePath>../../../tests/support/maven</relativePath>
+  </parent>
   <groupId>kontiki.examples</groupId>
   <artifactId>hadoop</artifactId>
   <version>1</version>

@@ -2,6 +2,10 @@
 <!-- A Flume agent with its HBase sink, and HBase. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>kontiki.tests</groupId><artifactId>tools</artifactId><version>1</version>
+    <relativePath>../../../tests/support/maven</relativePath>
+  </parent>
   <groupId>kontiki.examples</groupId>
   <artifactId>hbase</artifactId>
   <version>1</version>

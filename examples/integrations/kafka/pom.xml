@@ -2,6 +2,10 @@
 <!-- The Apache Kafka broker to migrate from. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>kontiki.tests</groupId><artifactId>tools</artifactId><version>1</version>
+    <relativePath>../../../tests/support/maven</relativePath>
+  </parent>
   <groupId>kontiki.examples</groupId>
   <artifactId>kafka</artifactId>
   <version>1</version>

@@ -2,6 +2,10 @@
 <!-- Apache Kafka 2.8, as the source of a link. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>kontiki.tests</groupId><artifactId>tools</artifactId><version>1</version>
+    <relativePath>../../support/maven</relativePath>
+  </parent>
   <groupId>kontiki.tests</groupId>
   <artifactId>kafka-2.8</artifactId>
   <version>1</version>

@@ -2,6 +2,10 @@
 <!-- Hive: the metastore service and the query engine. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>kontiki.tests</groupId><artifactId>tools</artifactId><version>1</version>
+    <relativePath>../../../../tests/support/maven</relativePath>
+  </parent>
   <groupId>kontiki.examples</groupId>
   <artifactId>hive-server</artifactId>
   <version>1</version>

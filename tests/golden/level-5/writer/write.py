@@ -134,7 +134,7 @@ class Writer(Nodes):
 def main(out: Path) -> None:
     with tempfile.TemporaryDirectory(prefix="kontiki-golden-") as scratch, Writer(Path(scratch)) as writer:
         pom = HERE.parents[2] / "compat/exactly-once/pom.xml"
-        run("mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={scratch}/libs")
+        run("mvn", "-q", "-B", "-f", pom, "validate", "dependency:copy-dependencies", f"-DoutputDirectory={scratch}/libs")
         writer.write_snapshot()
         writer.hand_over()
         writer.write_metadata_after_the_snapshot()

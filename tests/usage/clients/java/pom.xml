@@ -2,6 +2,10 @@
 <!-- The libraries of Load.java. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>kontiki.tests</groupId><artifactId>tools</artifactId><version>1</version>
+    <relativePath>../../../support/maven</relativePath>
+  </parent>
   <groupId>kontiki.tests</groupId>
   <artifactId>usage</artifactId>
   <version>1</version>
