@@ -18,12 +18,16 @@ use crate::{kafka, seed};
 const LEVEL: &str = "level-5";
 const JOURNALED: &str = "in-the-segment\nonly-in-the-journal-1\nonly-in-the-journal-2\n";
 
-/// Enables ACLs, and adds a SASL listener at the node's spare address. Clients of the plaintext listener are super
-/// users.
-fn secure(mut node: GoldenNode) -> GoldenNode {
+/// Enables ACLs, and adds a SASL listener at the node's spare address.
+pub(crate) fn secure(mut node: GoldenNode) -> GoldenNode {
     let listeners = format!("PLAINTEXT://{},SASL_PLAINTEXT://{}", node.address, node.spare_address);
     node.set("listeners", &listeners);
     node.set("sasl.enabled.mechanisms", "SCRAM-SHA-256,SCRAM-SHA-512");
+    with_authorizer(node)
+}
+
+/// Enables ACLs. Clients of the plaintext listener are super users.
+pub(crate) fn with_authorizer(mut node: GoldenNode) -> GoldenNode {
     node.set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
     node.set("super.users", "User:ANONYMOUS");
     node
@@ -102,18 +106,27 @@ fn assert_group_offsets(address: &str) {
     assert_config(address, "group config workers", "share.auto.offset.reset earliest");
 }
 
+/// Logs in to a [`secure`] node with SCRAM, and returns the first record of `topic`, or the error.
+pub(crate) fn read_as(
+    node: &GoldenNode,
+    user: &str,
+    password: &str,
+    bits: u16,
+    topic: &str,
+) -> String {
+    let file = node.path("client.properties");
+    let properties = format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-{bits}\n\
+         sasl.username={user}\nsasl.password={password}\n"
+    );
+    fs::write(&file, properties).expect("written");
+    let line = format!("consume {topic} -p 0 --count 1 --command-config {}", file.display());
+    let output = New.output(&node.spare_address, &line);
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
 fn assert_users_log_in(node: &GoldenNode) {
-    let read = |user: &str, password: &str, bits: u16, topic: &str| {
-        let file = node.path("client.properties");
-        let properties = format!(
-            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-{bits}\n\
-             sasl.username={user}\nsasl.password={password}\n"
-        );
-        fs::write(&file, properties).expect("written");
-        let line = format!("consume {topic} -p 0 --count 1 --command-config {}", file.display());
-        let output = New.output(&node.spare_address, &line);
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
-    };
+    let read = |user, password, bits, topic| read_as(node, user, password, bits, topic);
     assert_eq!(read("alice", "alice-secret", 256, "orders"), "b\n");
     assert_eq!(read("alice", "alice-secret", 512, "orders"), "b\n");
     assert_eq!(read("bob", "bob-secret", 512, "payments"), "committed\n");

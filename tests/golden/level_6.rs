@@ -26,8 +26,12 @@ pub(crate) async fn reserve(source: &str, guard: &str) -> TcpListener {
     .await
 }
 
-pub(crate) async fn start_source(level: &str, address: &str) -> GoldenNode {
-    let mut source = GoldenNode::empty(2);
+pub(crate) async fn start_source(
+    level: &str,
+    address: &str,
+    configure: fn(GoldenNode) -> GoldenNode,
+) -> GoldenNode {
+    let mut source = configure(GoldenNode::empty(2));
     fs::rename(source.copy(level, "source"), source.path("data")).expect("renamed");
     source.set("listeners", address);
     source.start().await;
@@ -92,7 +96,7 @@ fn assert_link_state(golden: &GoldenNode) {
 }
 
 async fn assert_link_continues(address: &str) {
-    let mut source = start_source(LEVEL, SOURCE).await;
+    let mut source = start_source(LEVEL, SOURCE, |node| node).await;
     New.run(SOURCE, &produce_command(&source, "orders", 10));
     New.run(address, "link resume old --topic paused");
     for (topic, end) in [("orders", 11), ("paused", 8)] {

@@ -18,12 +18,12 @@ const SOURCE_GUARD: &str = "127.0.0.1:31607";
 /// The id of the permanently deleted schema, which is the highest id in the golden data.
 const REMOVED_ID: u64 = 6;
 
-fn with_registry(mut node: GoldenNode) -> GoldenNode {
+pub(crate) fn with_registry(mut node: GoldenNode) -> GoldenNode {
     node.set("schema.registry.listeners", &format!("http://{}", node.spare_address));
     node
 }
 
-async fn wait_for(address: &str, line: &str, expected: &str) {
+pub(crate) async fn wait_for(address: &str, line: &str, expected: &str) {
     eventually(line, || async {
         let output = New.output(address, line);
         let is_printed = String::from_utf8_lossy(&output.stdout).contains(expected);
@@ -72,7 +72,7 @@ async fn assert_link_continues(golden: &GoldenNode) {
     for setting in ["private*", r#""mirror.follow.deletions":"true""#] {
         assert!(link.contains(setting), "{link}");
     }
-    let mut source = start_source(LEVEL, SOURCE).await;
+    let mut source = start_source(LEVEL, SOURCE, |node| node).await;
     // At the offset of a truncated record.
     New.run(SOURCE, &produce_command(&source, "invoices", 5));
     wait_for(address, "consume invoices --until-end", "invoices-5").await;

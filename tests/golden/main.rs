@@ -16,6 +16,7 @@ mod features;
 mod level_5;
 mod level_6;
 mod level_7;
+mod level_8;
 mod node;
 
 use std::fs;

@@ -20,7 +20,7 @@ pub(crate) const LEVELS: [&str; 9] = [
     "level-9",
 ];
 /// The number of leading `LEVELS` that are released. Their golden files accept no new samples.
-const RELEASED_LEVELS: usize = 7;
+const RELEASED_LEVELS: usize = 8;
 
 pub(crate) fn golden_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden")

@@ -1,35 +1,18 @@
 """write.py OUT: writes data, bucket, source and backup in OUT with the binary BIN. See tests/golden/README.md."""
 
-import json
 import subprocess
 import sys
 import tempfile
 import time
 from pathlib import Path
 
-from cluster import BINARY, free_port
-from golden import TIERED, TIMELESS, Site, copy_directories
+from cluster import BINARY
+from golden import ID, NOTE, TIERED, TIMELESS, Site, avro, copy_directories, registry
 
 # The link stores this address, and level_7.rs starts the source there. No other suite uses the port.
 SOURCE = "127.0.0.1:31608"
 LINK = "--exclude-group private* --config quota.sync.enable=true --config mirror.follow.deletions=true"
 PROBLEM_FOUND = 10
-ID = {"name": "id", "type": "long"}
-NOTE = {"name": "note", "type": "string", "default": ""}
-
-
-def registry() -> str:
-    return f"schema.registry.listeners=http://127.0.0.1:{free_port()}"
-
-
-def avro(name: str, *fields: object) -> str:
-    return json.dumps({"type": "record", "name": name, "fields": fields})
-
-
-def register(site: Site, subject: str, extension: str, text: str, options: str = "") -> None:
-    file = site.root / f"schema.{extension}"
-    file.write_text(text)
-    site.eventually(site.cli, f"schema register {subject} {file} {options}")
 
 
 def rehearse(site: Site, topic: str) -> None:
@@ -50,8 +33,8 @@ def write_snapshot(site: Site, source: Site) -> None:
     site.eventually(site.assert_prints, "quota list", "alice")
     rehearse(site, "orders")
 
-    register(site, "payments-value", "avsc", avro("Payment", ID))
-    register(site, "clicks-value", "proto", 'syntax = "proto3"; message Click { string url = 1; }')
+    site.register("payments-value", "avsc", avro("Payment", ID))
+    site.register("clicks-value", "proto", 'syntax = "proto3"; message Click { string url = 1; }')
     site.cli("schema compatibility payments-value --set FULL")
     site.cli(f"topic create payments {TIMELESS} -c confluent.value.schema.validation=true")
     site.cli("produce payments --schema payments-value", '{"id": 1}\n')
@@ -68,13 +51,13 @@ def write_after_the_snapshot(site: Site, source: Site) -> None:
     site.eventually(site.assert_prints, "quota list", "bob")
     site.eventually(site.assert_prints, "consume orders --until-end", "orders-9")
 
-    register(site, "payments-value", "avsc", avro("Payment", ID, NOTE))
+    site.register("payments-value", "avsc", avro("Payment", ID, NOTE))
     site.cli("produce payments --schema payments-value", '{"id": 2, "note": "b"}\n')
     refund = avro("Refund", {"name": "payment", "type": "Payment"})
-    register(site, "refunds-value", "avsc", refund, "--reference Payment=payments-value:2")
-    register(site, "hidden-value", "json", '{"type": "string"}')
+    site.register("refunds-value", "avsc", refund, "--reference Payment=payments-value:2")
+    site.register("hidden-value", "json", '{"type": "string"}')
     site.cli("schema delete hidden-value")
-    register(site, "removed-value", "json", '{"type": "integer"}')
+    site.register("removed-value", "json", '{"type": "integer"}')
     site.cli("schema delete removed-value")
     site.cli("schema delete removed-value --permanent")
     site.cli("schema compatibility --set FORWARD")
